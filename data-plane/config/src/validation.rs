@@ -319,7 +319,12 @@ impl Context<'_> {
             .extend(own_warnings.into_iter().map(|warning| check.advisory(warning)));
         if let ConnectorInstance::Source(source) = &instance {
             let redact = |(code, cause)| (code, check.advisory(cause).message);
-            validation.causes = source.validation_causes().into_iter().map(redact).collect();
+            validation.causes = source
+                .copy()
+                .validation_causes()
+                .into_iter()
+                .map(redact)
+                .collect();
         }
         warnings::refuse_blocking(
             &mut validation.infos,

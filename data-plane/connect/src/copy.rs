@@ -3,6 +3,8 @@
 //!
 //! This module serves the built-in connectors, and later releases may add fields to its types.
 
+mod extension;
+
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -10,6 +12,10 @@ use async_trait::async_trait;
 pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
 /// The names of the default format's topics, by which a sink with [`REPLACES`] recognizes its predecessor's tables.
 pub use towpath_types::debezium::topics;
+
+pub(crate) use self::extension::NoExtension;
+#[doc(hidden)]
+pub use self::extension::{CopyExtension, CopyReader};
 
 /// The state of a sink. Cheap to clone. Its texts must not contain a secret, or a row's value other than its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -18,12 +18,11 @@ pub use self::topic_id::TopicChange;
 use crate::config::ConfigMap;
 use crate::config_def::{ConfigWarning, KeyResult};
 use crate::connector::ConnectorContext;
-use crate::copy::{CopyReport, CopyReporter};
+use crate::copy::{CopyExtension, CopyReport, CopyReporter, NoExtension};
 use crate::error::{ConnectorError, Result};
 use crate::finding::Finding;
 use crate::record::{SinkPlace, SinkRecord, Topic};
 use crate::report::{Outbox, Outgoing, RecordReference, TopicRecord};
-use crate::target::TargetDeclaration;
 use crate::trace::{BatchTrace, SinkTracer};
 use crate::verify::TargetReader;
 
@@ -90,17 +89,10 @@ pub trait SinkConnector: Send + Sync {
         Ok(None)
     }
 
-    /// Returns the reader with which `kcctl verify` checks an ordered copy, or `None` if the configuration is not of one.
-    /// Its type belongs to `towpath_copy::verify`, which is not part of the stable API.
+    /// Returns the hooks for database copies. Not part of the stable API.
     #[doc(hidden)]
-    async fn copy_reader(&self, _config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
-        Ok(None)
-    }
-
-    /// Declares the URLs for which `kcctl replicate` creates this connector. Not part of the stable API.
-    #[doc(hidden)]
-    fn target_declaration(&self) -> Option<TargetDeclaration> {
-        None
+    fn copy(&self) -> &dyn CopyExtension {
+        &NoExtension
     }
 
     /// Releases all resources. Called once, even if `start` failed.

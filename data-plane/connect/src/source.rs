@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use crate::config::ConfigMap;
 use crate::config_def::{ConfigWarning, KeyResult};
 use crate::connector::ConnectorContext;
-use crate::copy::{CopyReport, CopyReports};
+use crate::copy::{CopyExtension, CopyReport, CopyReports, NoExtension};
 use crate::error::{ConnectorError, Result};
 use crate::finding::Finding;
 use crate::metrics::SourceMetrics;
@@ -71,13 +71,6 @@ pub trait SourceConnector: Send + Sync {
         Vec::new()
     }
 
-    /// Returns codes for some of the errors and warnings of the preceding validation, each with its key and message. This
-    /// serves the built-in connectors, and is not part of the stable API.
-    #[doc(hidden)]
-    fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
-        Vec::new()
-    }
-
     /// Whether the connector supports exactly-once delivery with this configuration, or `None` if it does not declare
     /// this. Called on an instance that has not been started, when a user sets `exactly.once.support=required`.
     ///
@@ -124,24 +117,10 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
-    /// Returns the reader with which `kcctl verify` checks an ordered copy, or `None` if the configuration is not of one.
-    /// Its type belongs to `towpath_copy::verify`, which is not part of the stable API.
+    /// Returns the hooks for database copies. Not part of the stable API.
     #[doc(hidden)]
-    async fn copy_reader(&self, _config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
-        Ok(None)
-    }
-
-    /// Returns the resources that a task with this configuration may create, without contacting the external system.
-    #[doc(hidden)]
-    fn resources(&self, _config: &ConfigMap) -> Result<Vec<CreatedResource>> {
-        Ok(Vec::new())
-    }
-
-    /// Drops one of [`Self::resources`], such as one that a task has passed to [`SourceTaskContext::report_created`]. Returns
-    /// whether it still existed. Called on an instance that has not been started, while no tasks are running.
-    #[doc(hidden)]
-    async fn drop_resource(&self, _config: &ConfigMap, _resource: &CreatedResource) -> Result<bool> {
-        Err(ConnectorError::config("the connector cannot drop its resources"))
+    fn copy(&self) -> &dyn CopyExtension {
+        &NoExtension
     }
 
     /// Releases all resources. Called once, even if `start` failed.

@@ -1,17 +1,64 @@
-//! What `kcctl verify` needs from the two ends of an ordered copy. A connector's `copy_reader` returns a boxed
-//! `Box<dyn SourceReader>` or `Box<dyn TargetReader>`.
+//! What `kcctl verify` needs from the two ends of an ordered copy.
 //!
 //! A reader has its own connection, and writes nothing. Any of its futures may be dropped, and the reader with it.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 
 use async_trait::async_trait;
-use towpath_connect::{ConnectorError, Result};
+use towpath_connect::copy::{CopyExtension, CopyReader};
+use towpath_connect::{ConfigMap, ConnectorError, Result};
 
 use crate::messages::{Departure, Folding, Problem, Table, Transaction};
 use crate::record::Cursor;
 use crate::sink::{CopyState, Status, Stored, TableCopy};
 use crate::translation::Translator;
+
+/// The reader that a connector's [`CopyExtension`] returns.
+pub enum Reader {
+    Source(Box<dyn SourceReader>),
+    Target(Box<dyn TargetReader>),
+}
+
+impl CopyReader for Reader {}
+
+impl Reader {
+    /// Connects a connector's reader. Returns `None` unless the connector is one end of an ordered copy.
+    ///
+    /// # Errors
+    /// If the configuration is invalid, or the database is unavailable.
+    pub async fn open(connector: &dyn CopyExtension, config: &ConfigMap) -> Result<Option<Self>> {
+        let Some(reader) = connector.reader(config).await? else {
+            return Ok(None);
+        };
+
+        let reader: Box<dyn Any> = reader;
+        Ok(reader.downcast().ok().map(|reader| *reader))
+    }
+
+    pub fn into_source(self) -> Option<Box<dyn SourceReader>> {
+        match self {
+            Self::Source(reader) => Some(reader),
+            Self::Target(_) => None,
+        }
+    }
+
+    pub fn into_target(self) -> Option<Box<dyn TargetReader>> {
+        match self {
+            Self::Source(_) => None,
+            Self::Target(reader) => Some(reader),
+        }
+    }
+}
+
+impl std::fmt::Debug for Reader {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(match self {
+            Self::Source(_) => "Reader::Source",
+            Self::Target(_) => "Reader::Target",
+        })
+    }
+}
 
 /// Receives rows one at a time, because a single one can be very large.
 pub trait RowConsumer: Send {

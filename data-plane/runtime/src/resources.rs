@@ -89,7 +89,10 @@ pub async fn drop_named(
     kind: &str,
     name: &str,
 ) -> Result<bool> {
-    let mut resources = new_source(environment, config)?.resources(config)?.into_iter();
+    let mut resources = new_source(environment, config)?
+        .copy()
+        .resources(config)?
+        .into_iter();
     let resource = resources
         .find(|resource| resource.kind == kind && resource.name == name)
         .ok_or_else(|| ConnectorError::config("only the native connector can drop it"))?;
@@ -101,7 +104,7 @@ pub async fn drop_named(
 
 /// Remembers the replication slot of a starting source, if it has one.
 pub(crate) fn note_slot(environment: &Environment, raw: &ConfigMap, resolved: &ConfigMap) {
-    let resources = new_source(environment, resolved).and_then(|source| source.resources(resolved));
+    let resources = new_source(environment, resolved).and_then(|source| source.copy().resources(resolved));
     let mut resources = resources.into_iter().flatten();
     if let Some(slot) = resources.find(|resource| resource.kind == "replication slot") {
         environment.diagnostics.used_slots().add(raw, slot);
@@ -154,7 +157,7 @@ impl SourceResources {
 
 async fn drop_one(environment: &Environment, config: &ConfigMap, resource: &CreatedResource) -> Result<bool> {
     let source = new_source(environment, config)?;
-    source.drop_resource(config, resource).await
+    source.copy().drop_resource(config, resource).await
 }
 
 fn new_source(environment: &Environment, config: &ConfigMap) -> Result<Box<dyn SourceConnector>> {

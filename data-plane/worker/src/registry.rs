@@ -74,6 +74,7 @@ pub(crate) fn registered(plugins: &InstalledPlugins) -> Vec<v1::RegisteredPlugin
         has_claims: plugin.config_def().has_claims(),
         target_json: match &plugin.constructor {
             Constructor::Sink(new) if !plugin.is_hosted() => new()
+                .copy()
                 .target_declaration()
                 .map(|target| serde_json::to_string(&target).expect("a declaration has a JSON form")),
             _ => None,

@@ -3,6 +3,7 @@
 
 use async_trait::async_trait;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::copy::{CopyExtension, CopyReader};
 use towpath_connect::verify::TargetReader;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask, TopicPartition};
 use towpath_connector_kit::SettingError;
@@ -112,13 +113,6 @@ impl SinkConnector for ElasticsearchSinkConnector {
         Ok(Some(Box::new(Reader::new(settings, config.get("name"))?)))
     }
 
-    async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
-        match copy_connector(config) {
-            Some(copy) => copy.copy_reader(config).await,
-            None => Ok(None),
-        }
-    }
-
     async fn alter_offsets(
         &mut self,
         config: &ConfigMap,
@@ -128,6 +122,10 @@ impl SinkConnector for ElasticsearchSinkConnector {
             Some(mut copy) => copy.alter_offsets(config, offsets).await,
             None => Ok(false),
         }
+    }
+
+    fn copy(&self) -> &dyn CopyExtension {
+        self
     }
 
     async fn stop(&mut self) {}
@@ -141,5 +139,15 @@ impl SinkConnector for ElasticsearchSinkConnector {
 
     fn task_class(&self) -> &'static str {
         self.flavour.task_class()
+    }
+}
+
+#[async_trait]
+impl CopyExtension for ElasticsearchSinkConnector {
+    async fn reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn CopyReader>>> {
+        match copy_connector(config) {
+            Some(copy) => copy.copy().reader(config).await,
+            None => Ok(None),
+        }
     }
 }

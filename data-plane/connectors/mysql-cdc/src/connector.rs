@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use towpath_cdc::validation::Recommended;
 use towpath_cdc::{CaptureTask, Polls};
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::copy::{CopyExtension, CopyReader};
 use towpath_connect::verify::RowReader;
 use towpath_connect::{
     ConfigMap, ConnectorContext, ExactlyOnceSupport, OffsetMap, Result, SourceConnector, SourceTask,
@@ -63,10 +64,6 @@ impl SourceConnector for BinlogConnector {
         self.recommended.values()
     }
 
-    fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
-        self.recommended.causes()
-    }
-
     fn exactly_once_support(&self, _config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
         Ok(Some(ExactlyOnceSupport::Supported))
     }
@@ -96,8 +93,8 @@ impl SourceConnector for BinlogConnector {
         Box::pin(row_reader::open(self.class, config)).await.map(Some)
     }
 
-    async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
-        Box::pin(ordered::verify::open(self.class, config)).await
+    fn copy(&self) -> &dyn CopyExtension {
+        self
     }
 
     async fn stop(&mut self) {}
@@ -115,5 +112,16 @@ impl SourceConnector for BinlogConnector {
             Class::MySql => "io.debezium.connector.mysql.MySqlConnectorTask",
             Class::MariaDb => "io.debezium.connector.mariadb.MariaDbConnectorTask",
         }
+    }
+}
+
+#[async_trait]
+impl CopyExtension for BinlogConnector {
+    fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
+        self.recommended.causes()
+    }
+
+    async fn reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn CopyReader>>> {
+        Box::pin(ordered::verify::open(self.class, config)).await
     }
 }

@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use towpath_cdc::validation::Recommended;
 use towpath_cdc::{CaptureTask, Polls};
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::copy::{CopyExtension, CopyReader};
 use towpath_connect::resource::CreatedResource;
 use towpath_connect::verify::RowReader;
 use towpath_connect::{
@@ -51,10 +52,6 @@ impl SourceConnector for PostgresConnector {
         self.recommended.values()
     }
 
-    fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
-        self.recommended.causes()
-    }
-
     fn exactly_once_support(&self, _config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
         Ok(Some(ExactlyOnceSupport::Supported))
     }
@@ -82,7 +79,28 @@ impl SourceConnector for PostgresConnector {
         Box::pin(row_reader::open(config)).await.map(Some)
     }
 
-    async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
+    fn copy(&self) -> &dyn CopyExtension {
+        self
+    }
+
+    async fn stop(&mut self) {}
+
+    fn new_task(&self) -> Box<dyn SourceTask> {
+        Box::new(CaptureTask::<PostgresTask>::new(()).or_ordered(|| Box::<OrderedTask>::default()))
+    }
+
+    fn task_class(&self) -> &'static str {
+        "io.debezium.connector.postgresql.PostgresConnectorTask"
+    }
+}
+
+#[async_trait]
+impl CopyExtension for PostgresConnector {
+    fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
+        self.recommended.causes()
+    }
+
+    async fn reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn CopyReader>>> {
         Box::pin(ordered::verify::open(config)).await
     }
 
@@ -98,15 +116,5 @@ impl SourceConnector for PostgresConnector {
     async fn drop_resource(&self, config: &ConfigMap, resource: &CreatedResource) -> Result<bool> {
         let settings = Settings::parse(config)?;
         Box::pin(resources::drop_resource(&settings, resource)).await
-    }
-
-    async fn stop(&mut self) {}
-
-    fn new_task(&self) -> Box<dyn SourceTask> {
-        Box::new(CaptureTask::<PostgresTask>::new(()).or_ordered(|| Box::<OrderedTask>::default()))
-    }
-
-    fn task_class(&self) -> &'static str {
-        "io.debezium.connector.postgresql.PostgresConnectorTask"
     }
 }

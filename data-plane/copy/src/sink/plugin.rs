@@ -1,10 +1,10 @@
 //! Turns a [`Target`] into a sink connector that `kcctl replicate` and `kcctl verify` can use.
 
-use std::any::Any;
 use std::marker::PhantomData;
 
 use async_trait::async_trait;
 use towpath_connect::config_def::KeyResult;
+use towpath_connect::copy::{CopyExtension, CopyReader};
 use towpath_connect::target::{TargetDeclaration, URL};
 use towpath_connect::{
     ConfigDef, ConfigKey, ConfigMap, ConfigWarning, ConnectorContext, ConnectorError, Plugin, PluginFactory,
@@ -13,7 +13,7 @@ use towpath_connect::{
 
 use super::{CopyTask, FormatTask, Settings, Target};
 use crate::keys::ORDERED;
-use crate::verify::TargetReader;
+use crate::verify::{Reader, TargetReader};
 
 /// What a target provides outside of its task. Each `config` is the sink's, with the sink's name in `name`.
 #[async_trait]
@@ -119,13 +119,8 @@ impl<T: TargetPlugin> SinkConnector for CopyConnector<T> {
         T::reset(config, offsets).await.map(|()| true)
     }
 
-    async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn Any + Send>>> {
-        self.check_url(config)?;
-        Ok(Some(Box::new(T::reader(config).await?)))
-    }
-
-    fn target_declaration(&self) -> Option<TargetDeclaration> {
-        Some(T::declaration())
+    fn copy(&self) -> &dyn CopyExtension {
+        self
     }
 
     async fn stop(&mut self) {}
@@ -143,5 +138,17 @@ impl<T: TargetPlugin> SinkConnector for CopyConnector<T> {
 
     fn task_class(&self) -> &'static str {
         "io.towpath.copy.CopyTask"
+    }
+}
+
+#[async_trait]
+impl<T: TargetPlugin> CopyExtension for CopyConnector<T> {
+    fn target_declaration(&self) -> Option<TargetDeclaration> {
+        Some(T::declaration())
+    }
+
+    async fn reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn CopyReader>>> {
+        self.check_url(config)?;
+        Ok(Some(Box::new(Reader::Target(T::reader(config).await?))))
     }
 }

@@ -8,6 +8,7 @@ use towpath_config::secrets::{Resolved, SecretScope};
 use towpath_config::worker_config::keys::SPILL_DIRECTORY;
 use towpath_connect::verify::{Repair, RowReader, TargetReader};
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result, TopicPartitionOffsets};
+use towpath_copy::verify::Reader;
 use towpath_kafka_api::{ClientError, ClientOwner, GroupReader, ReadAs, TopicReader};
 use towpath_plugin_catalog::Constructor;
 use towpath_runtime::debezium::{format_partition, is_default, version_in_offset};
@@ -90,15 +91,21 @@ impl Connector {
         }
     }
 
-    fn copy_reader<R: 'static>(&self) -> Result<R> {
-        let (caller, config) = (&self.caller, &self.resolved.config);
+    /// Opens the connector's reader, which `select` must accept.
+    fn copy_reader<R>(&self, select: fn(Reader) -> Option<R>) -> Result<R> {
+        let caller = &self.caller;
+        let config = &self.resolved.config;
         let reader = caller.call(|| match self.native_constructor()? {
-            Some(Constructor::Source(new)) => caller.wait("the source's database", new().copy_reader(config)),
-            Some(Constructor::Sink(new)) => caller.wait("the sink's target", new().copy_reader(config)),
+            Some(Constructor::Source(new)) => {
+                caller.wait("the source's database", Reader::open(new().copy(), config))
+            }
+            Some(Constructor::Sink(new)) => {
+                caller.wait("the sink's target", Reader::open(new().copy(), config))
+            }
             _ => Ok(None),
         })?;
-        let reader = reader.and_then(|reader| reader.downcast::<R>().ok());
-        reader.map(|reader| *reader).ok_or_else(|| {
+
+        reader.and_then(select).ok_or_else(|| {
             ConnectorError::config(format!(
                 "connector \"{}\" cannot be verified, because its plugin cannot read an ordered copy",
                 self.name
@@ -190,8 +197,8 @@ impl Host for WorkerHost {
             return Ok(None);
         }
         Ok(Some(CopyReaders {
-            source: self.source.copy_reader()?,
-            target: self.sink()?.copy_reader()?,
+            source: self.source.copy_reader(Reader::into_source)?,
+            target: self.sink()?.copy_reader(Reader::into_target)?,
         }))
     }
 

@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::copy::{CopyExtension, CopyReader};
 use towpath_connect::verify::TargetReader;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask, TopicPartition};
 use towpath_copy::sink::{CopyConnector, FormatTask};
@@ -98,11 +99,8 @@ impl SinkConnector for JdbcSinkConnector {
         verify::open(settings).await.map(Some)
     }
 
-    async fn copy_reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn std::any::Any + Send>>> {
-        match copy_connector(config) {
-            Some(copy) => copy.copy_reader(config).await,
-            None => Ok(None),
-        }
+    fn copy(&self) -> &dyn CopyExtension {
+        self
     }
 
     async fn stop(&mut self) {}
@@ -119,6 +117,16 @@ impl SinkConnector for JdbcSinkConnector {
             SinkClass::Jdbc(Flavour::Confluent) => "io.confluent.connect.jdbc.sink.JdbcSinkTask",
             SinkClass::Debezium => "io.debezium.connector.jdbc.JdbcSinkConnectorTask",
             SinkClass::Jdbc(Flavour::Aiven) => "io.aiven.connect.jdbc.sink.JdbcSinkTask",
+        }
+    }
+}
+
+#[async_trait]
+impl CopyExtension for JdbcSinkConnector {
+    async fn reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn CopyReader>>> {
+        match copy_connector(config) {
+            Some(copy) => copy.copy().reader(config).await,
+            None => Ok(None),
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Reads the copied tables for `kcctl verify`, on connections of its own and without a binlog stream.
 
-use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +7,7 @@ use std::{mem, slice};
 
 use async_trait::async_trait;
 use towpath_cdc::TableId;
+use towpath_connect::copy::CopyReader;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_copy::cells::{Cell, Cells};
 use towpath_copy::connector::readers::unreadable;
@@ -56,12 +56,12 @@ struct OpenTable {
     columns: Vec<usize>,
 }
 
-pub(crate) async fn open(class: Class, config: &ConfigMap) -> Result<Option<Box<dyn Any + Send>>> {
+pub(crate) async fn open(class: Class, config: &ConfigMap) -> Result<Option<Box<dyn CopyReader>>> {
     if !config.is_ordered_copy() {
         return Ok(None);
     }
     let (server, database) = Server::identify(&Arc::new(Settings::parse(class, config)?)).await?;
-    let reader: Box<dyn SourceReader> = Box::new(Reader {
+    let reader = Box::new(Reader {
         server,
         config: config.clone(),
         database: Some(database),
@@ -73,7 +73,7 @@ pub(crate) async fn open(class: Class, config: &ConfigMap) -> Result<Option<Box<
         latest: 0,
         scanned_at: BTreeMap::new(),
     });
-    Ok(Some(Box::new(reader)))
+    Ok(Some(Box::new(towpath_copy::verify::Reader::Source(reader))))
 }
 
 fn opened<T>(part: &mut Option<T>) -> Result<&mut T> {

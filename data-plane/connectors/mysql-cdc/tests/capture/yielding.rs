@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::runtime::Builder;
 use towpath_connect::ErrorKind;
 use towpath_connect::copy::LoadState;
-use towpath_copy::verify::SourceReader;
+use towpath_copy::verify::Reader;
 use towpath_mysql_wire::{Connection, Flavor};
 use towpath_testkit::wait_until;
 
@@ -150,12 +150,9 @@ async fn verification_yields_to_ddl_on_each_table_that_it_still_locks() {
     for flavor in flavors().await {
         let mut database = Database::create(flavor, &format!("{}; CREATE TABLE u LIKE t", table(3))).await;
         database.set(&[("copy.ordered", "true")]);
-        let reader = connector(flavor)
-            .copy_reader(&database.config)
-            .await
-            .unwrap()
-            .unwrap();
-        let mut reader = reader.downcast::<Box<dyn SourceReader>>().unwrap();
+        let connector = connector(flavor);
+        let reader = Reader::open(connector.copy(), &database.config).await.unwrap();
+        let mut reader = reader.and_then(Reader::into_source).unwrap();
         let tables = reader.tables().await.unwrap();
         reader.begin().await.unwrap();
         for table in &tables {
@@ -175,12 +172,9 @@ async fn verification_works_without_spare_connections() {
     let mut database = Database::private(Flavor::MariaDb, "", &table(3)).await;
     database.sql("ALTER USER cdc WITH MAX_USER_CONNECTIONS 2").await;
     database.set(&[("copy.ordered", "true")]);
-    let reader = connector(database.flavor).copy_reader(&database.config).await;
-    let mut reader = reader
-        .unwrap()
-        .unwrap()
-        .downcast::<Box<dyn SourceReader>>()
-        .unwrap();
+    let connector = connector(database.flavor);
+    let reader = Reader::open(connector.copy(), &database.config).await.unwrap();
+    let mut reader = reader.and_then(Reader::into_source).unwrap();
     let tables = reader.tables().await.unwrap();
     reader.begin().await.unwrap();
     reader.open(&tables[0].definition).await.unwrap();

@@ -1,12 +1,12 @@
 //! Reads the copied tables for `kcctl verify`, on a connection of its own and without a slot.
 
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use towpath_connect::copy::CopyReader;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_copy::cells::{Cell, Cells};
 use towpath_copy::messages::Table;
@@ -37,21 +37,21 @@ struct Reader {
     encoder: RowEncoder,
 }
 
-pub(crate) async fn open(config: &ConfigMap) -> Result<Option<Box<dyn Any + Send>>> {
+pub(crate) async fn open(config: &ConfigMap) -> Result<Option<Box<dyn CopyReader>>> {
     if !config.is_ordered_copy() {
         return Ok(None);
     }
     let settings = Arc::new(Settings::parse(config)?);
     let mut database = Database::open(&settings).await?;
     prepare_session(&mut database.connection).await?;
-    let reader: Box<dyn SourceReader> = Box::new(Reader {
+    let reader = Box::new(Reader {
         database: Some(database),
         guard: None,
         topic: towpath_connect::copy::topic(config.get("topic.prefix").unwrap_or_default()),
         definitions: BTreeMap::new(),
         encoder: RowEncoder::new(Vec::new()),
     });
-    Ok(Some(Box::new(reader)))
+    Ok(Some(Box::new(towpath_copy::verify::Reader::Source(reader))))
 }
 
 impl Reader {

@@ -4,7 +4,7 @@ use futures::FutureExt;
 use tokio::runtime::Builder;
 use towpath_connect::ErrorKind;
 use towpath_connect::copy::LoadState;
-use towpath_copy::verify::SourceReader;
+use towpath_copy::verify::{Reader, SourceReader};
 use towpath_testkit::cdc::scan_all;
 
 use crate::ad_hoc_snapshots::wait_for;
@@ -38,8 +38,9 @@ fn run_while_frozen(database: &Database, sql: &str) {
 
 async fn copy_reader(database: &mut Database) -> Box<dyn SourceReader> {
     database.set(&[("copy.ordered", "true")]);
-    let reader = connector().copy_reader(&database.config).await.unwrap();
-    *reader.unwrap().downcast().unwrap()
+    let connector = connector();
+    let reader = Reader::open(connector.copy(), &database.config).await.unwrap();
+    reader.and_then(Reader::into_source).unwrap()
 }
 
 async fn with_own_role() -> Database {

@@ -5,7 +5,7 @@ use serde_json::json;
 use towpath_copy::cells::{self, Cell};
 use towpath_copy::messages::{Column, Reference, TypeKind as Kind};
 use towpath_copy::sink::{FaultKind, Move, Place, Target, TargetError};
-use towpath_copy::verify::{RowConsumer, TargetReader};
+use towpath_copy::verify::{Reader, RowConsumer};
 
 use super::{Copier, alter, changed, config, deletion, find, row, rows, run, table, with_reference, write};
 use crate::harness::{CONFLUENT, Search, connector, on_both_engines};
@@ -25,12 +25,9 @@ impl RowConsumer for Scanned {
 
 /// Compares what a verification reads.
 async fn assert_rows(search: &Search, place: &Place, mut expected: Vec<Bytes>) {
-    let reader = connector(CONFLUENT)
-        .copy_reader(&config(search))
-        .await
-        .unwrap()
-        .unwrap();
-    let mut reader = reader.downcast::<Box<dyn TargetReader>>().unwrap();
+    let connector = connector(CONFLUENT);
+    let reader = Reader::open(connector.copy(), &config(search)).await.unwrap();
+    let mut reader = reader.and_then(Reader::into_target).unwrap();
     let found = reader.inspect(&[&place.definition]).await.unwrap();
     assert!(found[&0].mismatches.is_empty(), "{found:?}");
     let mut scanned = Scanned(Vec::new());

@@ -2,7 +2,7 @@
 
 use rand::prelude::*;
 use towpath_copy::messages::{Folding, Reaction, Reference, TypeKind};
-use towpath_copy::verify::{RowConsumer, TargetReader};
+use towpath_copy::verify::{Reader, RowConsumer};
 
 use super::*;
 use crate::databases::MariaDb;
@@ -93,8 +93,9 @@ impl RowConsumer for Rows {
 
 /// Returns the sorted rows of a live table, after checking its columns.
 pub(super) async fn copied(config: &ConfigMap, table: &Table) -> Vec<String> {
-    let reader = connector(CONFLUENT).copy_reader(config).await.unwrap().unwrap();
-    let mut reader = *reader.downcast::<Box<dyn TargetReader>>().unwrap();
+    let connector = connector(CONFLUENT);
+    let reader = Reader::open(connector.copy(), config).await.unwrap();
+    let mut reader = reader.and_then(Reader::into_target).unwrap();
     let state = reader.begin().await.unwrap().unwrap();
     let known = &state.tables[&table.id];
     assert!(!known.is_loading, "{known:?}");

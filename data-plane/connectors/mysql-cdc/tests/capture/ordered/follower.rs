@@ -18,7 +18,7 @@ use towpath_copy::messages::{
     ScanRequest, Start, Table,
 };
 use towpath_copy::record::{Read, Reader};
-use towpath_copy::verify::{RowConsumer, SourceReader};
+use towpath_copy::verify::{self, RowConsumer};
 use towpath_testkit::cdc::POLL;
 
 use crate::support::{DEADLINE, Database, connector};
@@ -208,12 +208,11 @@ impl Follower {
     /// Compares the tables with what a verification reads.
     pub(crate) async fn assert_equal(&mut self, database: &mut Database) {
         self.catch_up(database).await;
-        let reader = connector(database.flavor)
-            .copy_reader(&database.config)
+        let connector = connector(database.flavor);
+        let reader = verify::Reader::open(connector.copy(), &database.config)
             .await
-            .unwrap()
             .unwrap();
-        let mut reader = reader.downcast::<Box<dyn SourceReader>>().unwrap();
+        let mut reader = reader.and_then(verify::Reader::into_source).unwrap();
         assert_eq!(reader.tables().await.unwrap().len(), self.replicas.len());
         reader.begin().await.unwrap();
         for replica in self.replicas.values() {
