@@ -2,6 +2,7 @@
 
 pub mod connector_file;
 pub mod environment;
+pub mod handling;
 pub mod ordered_copy;
 pub mod plugin_view;
 pub mod secrets;

@@ -2,6 +2,7 @@
 
 mod records;
 
+use towpath_config::handling::Handling;
 use towpath_connect::{ConfigMap, OffsetMap, OffsetValue};
 use towpath_plugin_catalog::debezium::{DEFAULT_RELEASE, release_of};
 use towpath_types::debezium::{DEBEZIUM_VERSION, VERSION_FIELD, native_connector};
@@ -9,13 +10,13 @@ use towpath_types::debezium::{DEBEZIUM_VERSION, VERSION_FIELD, native_connector}
 pub use self::records::version_in_topics;
 use crate::unit::Environment;
 
-/// Whether the connector is a native CDC source that keeps its earlier format. The connectors that a cluster had before
-/// behavior version 2 do not, because their offsets can look like Debezium's.
+/// Whether the connector is a native CDC source that keeps its earlier format. Connectors that a cluster had before
+/// behavior version 2 are excluded, because their offsets can be mistaken for Debezium's.
 pub(crate) fn keeps_format(environment: &Environment, config: &ConfigMap) -> bool {
     let is_standalone = environment.offsets_in_kafka.is_none();
     let plugin = environment.plugins.set.connector(config);
     plugin.is_ok_and(|plugin| !plugin.is_hosted() && native_connector(plugin.class).is_some())
-        && !config.is_ordered_copy()
+        && !Handling::from_config(config).has_encoded_batches
         && (is_standalone || config.behavior_version() >= 2)
 }
 
@@ -34,7 +35,8 @@ pub fn version_in_offset(offset: &OffsetMap) -> Option<&str> {
     }
 }
 
-/// The default release is never added to a configuration, because transforms would then ignore their deprecated keys.
+/// Whether `version` is the default release. That one is never added to a configuration, because transforms would
+/// then ignore their deprecated keys.
 pub fn is_default(version: &str) -> bool {
     release_of(version) == Some(DEFAULT_RELEASE)
 }

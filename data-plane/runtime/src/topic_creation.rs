@@ -51,6 +51,7 @@ pub async fn refusals(environment: &Environment, config: &ConfigMap, topics: &[&
     let Some(creation) = TopicCreation::from_config(config)? else {
         return Ok(Vec::new());
     };
+
     let admin = ClientOwner {
         connector: config.get("name").unwrap_or_default().into(),
         task: 0,
@@ -65,6 +66,7 @@ pub async fn refusals(environment: &Environment, config: &ConfigMap, topics: &[&
         .validate_topics(&admin, &new)
         .await
         .map_err(client_error)?;
+
     let message = |(topic, reason): (String, String)| {
         let settings = creation.group_of(&topic).map(Group::settings).unwrap_or_default();
         let reason = reason.trim_end_matches('.');
@@ -98,7 +100,8 @@ impl Group {
     }
 
     fn log_creation(&self, topic: &str) {
-        let (partitions, replicas) = (self.partitions, self.replication_factor);
+        let partitions = self.partitions;
+        let replicas = self.replication_factor;
         info!(%topic, group = self.name, partitions, replicas, "topic created");
     }
 
@@ -122,6 +125,7 @@ impl TopicCreation {
         {
             return Ok(None);
         }
+
         let mut problems = Vec::new();
         let default = Group::read(DEFAULT_GROUP, config, None, &mut problems);
         let names = config.get(GROUPS).unwrap_or_default().split(',').map(str::trim);
@@ -130,6 +134,7 @@ impl TopicCreation {
             .map(|name| Group::read(name, config, Some(&default), &mut problems))
             .collect();
         groups.push(default);
+
         if problems.is_empty() {
             return Ok(Some(Self {
                 groups,
@@ -140,7 +145,7 @@ impl TopicCreation {
         Err(ConnectorError::config(what))
     }
 
-    /// Creates those of the topics that do not exist.
+    /// Creates the topics that do not exist yet.
     ///
     /// # Errors
     /// `Retriable` while no broker responds. Other errors carry the broker's reason.
@@ -151,7 +156,10 @@ impl TopicCreation {
         admin: &ClientOwner,
     ) -> Result<()> {
         let unknown = topics.iter().filter(|topic| !self.known.contains(*topic));
-        let new = Vec::from_iter(unknown.filter_map(|topic| Some(self.group_of(topic)?.new_topic(topic))));
+        let new: Vec<_> = unknown
+            .filter_map(|topic| Some(self.group_of(topic)?.new_topic(topic)))
+            .collect();
+
         if new.len() > 1 {
             for (topic, is_new) in clients.try_create_topics(admin, &new).await {
                 if let Some(group) = self.group_of(&topic).filter(|_| is_new) {
@@ -160,6 +168,7 @@ impl TopicCreation {
                 self.known.insert(topic.into());
             }
         }
+
         for topics in topics.chunks(CONCURRENT_TOPICS) {
             let results = join_all(topics.iter().map(|topic| self.ensure_one(topic, clients, admin))).await;
             let existing = topics.iter().zip(&results).filter(|(_, result)| result.is_ok());
@@ -180,12 +189,14 @@ impl TopicCreation {
         let Some(group) = self.group_of(topic) else {
             return Ok(());
         };
+
         let new = group.new_topic(topic);
         let created = clients.create_topic(admin, &new).await.map_err(|error| {
             let cause = client_error(error);
             let what = format!("{cause}. The request had {}", group.settings());
             ConnectorError::new(cause.kind(), what)
         })?;
+
         if created {
             group.log_creation(topic);
         }
@@ -198,6 +209,7 @@ impl Group {
     /// `default`.
     fn read(name: &str, config: &ConfigMap, default: Option<&Self>, problems: &mut Vec<String>) -> Self {
         let own = config.with_prefix(&format!("{PREFIX}{name}."));
+
         let mut number = |key: &str, inherited: Option<i32>| {
             let full = format!("{PREFIX}{name}.{key}");
             let read = match (own.get(key).map(str::trim), inherited) {
@@ -220,6 +232,7 @@ impl Group {
             "replication.factor",
             default.map(|group| group.replication_factor),
         );
+
         let mut patterns = |key: &str| -> Vec<Pattern> {
             let list = own.get(key).unwrap_or_default().split(',').map(str::trim);
             list.filter(|text| !text.is_empty())
@@ -230,17 +243,20 @@ impl Group {
                 })
                 .collect()
         };
-        let (include, exclude) = (patterns("include"), patterns("exclude"));
+        let include = patterns("include");
+        let exclude = patterns("exclude");
         if default.is_some() && include.is_empty() {
             warn!(
                 group = name,
                 "`{PREFIX}{name}.include` is not set, so this group matches no topic"
             );
         }
+
         let mut configs = ConfigMap::new();
         for (key, value) in own.iter().filter(|(key, _)| !OWN_KEYS.contains(key)) {
             configs.insert(key, value.unwrap_or_default());
         }
+
         Self {
             name: name.to_owned(),
             include,

@@ -18,6 +18,7 @@ mod warnings;
 
 use std::sync::Arc;
 
+use towpath_config::handling::Handling;
 use towpath_config::secrets::{Resolve, Resolved};
 use towpath_config::tenant::Tenant;
 use towpath_config::worker_config::{ExactlyOnceSource, OffsetsInKafka, RuntimeSettings};
@@ -110,9 +111,9 @@ impl Environment {
         Resolved::new(raw, &*self.resolve, &self.plugins.set.current())
     }
 
-    /// Whether a source's tasks write in transactions. The sink of an ordered copy recognizes repeats and stale writers.
+    /// Whether a source's tasks write in transactions.
     pub fn uses_transactions(&self, config: &ConfigMap) -> bool {
-        self.exactly_once().is_some() && !config.is_ordered_copy()
+        self.exactly_once().is_some() && !Handling::from_config(config).checks_own_delivery
     }
 
     /// Whether a source writes to the in-memory broker of `towpath dev`.

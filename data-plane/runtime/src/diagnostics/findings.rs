@@ -6,6 +6,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use towpath_config::handling::Handling;
 use towpath_config::validation::{Warning, WarningKind};
 use towpath_connect::{ConfigMap, ConnectorError, Finding, FindingKind, GapState, Severity};
 use towpath_types::{Epoch, UnitId, UnitState};
@@ -126,10 +127,11 @@ impl Observed {
 
     /// Describes what fails a run. The run of an ordered copy waits for its repairs instead.
     pub(super) fn missing_data(&self, queue: &GapQueue, config: &ConfigMap) -> Option<String> {
+        let awaits_repairs = Handling::from_config(config).checks_own_delivery;
         let lasting = self
             .plugin
             .iter()
-            .filter(|finding| !(finding.is_being_repaired && config.is_ordered_copy()));
+            .filter(|finding| !(finding.is_being_repaired && awaits_repairs));
         missing_data(self.losses.values().chain(lasting), queue)
     }
 
@@ -252,7 +254,8 @@ impl UnitHistory {
     /// Only for the tasks of pipelines, whose copy is stale meanwhile. Other plugins may be slow to start by design.
     fn slow_start(&self, config: &ConfigMap, state: UnitState, time: Duration) -> Option<UnitFinding> {
         let backfills = config.get("auto.backfill").unwrap_or_default();
-        let is_copy = config.is_ordered_copy() || backfills.trim().eq_ignore_ascii_case("true");
+        let is_copy =
+            Handling::from_config(config).exchanges_reports || backfills.trim().eq_ignore_ascii_case("true");
         if !is_copy || self.unit.task_number().is_none() || time < SLOW_START_AFTER {
             return None;
         }

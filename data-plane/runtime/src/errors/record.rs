@@ -32,7 +32,7 @@ impl RecordFailure<'_> {
     }
 
     /// Returns the error that fails the source of an ordered copy when Kafka refuses a record.
-    pub(crate) fn to_ordered_copy_error(&self) -> ConnectorError {
+    pub(crate) fn to_refused_batch_error(&self) -> ConnectorError {
         self.with_advice(
             ". The topic needs `cleanup.policy=delete`, and a `max.message.bytes` above the source's \
              `copy.record.max.bytes`. Correct that, and restart the task",

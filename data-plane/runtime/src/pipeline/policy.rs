@@ -25,8 +25,6 @@ pub struct ErrorPolicy {
     pub log: bool,
     /// `errors.log.include.messages`.
     pub log_details: bool,
-    /// `copy.ordered`, which rules out skipping records.
-    pub is_ordered_copy: bool,
 }
 
 impl ErrorPolicy {
@@ -41,6 +39,7 @@ impl ErrorPolicy {
             None => DEFAULT_MAX_DELAY,
             Some(millis) => Duration::from_millis(u64::try_from(millis).unwrap_or(0)),
         };
+
         let tolerance = match config.get("errors.tolerance").map(str::trim) {
             Some("all") => Tolerance::All,
             _ => Tolerance::None,
@@ -49,13 +48,13 @@ impl ErrorPolicy {
             let text = config.get(key);
             text.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
         };
+
         Self {
             tolerance,
             retry_timeout,
             retry_delay_max,
             log: flag("errors.log.enable"),
             log_details: flag("errors.log.include.messages"),
-            is_ordered_copy: config.is_ordered_copy(),
         }
     }
 

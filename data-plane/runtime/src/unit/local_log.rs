@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use towpath_config::handling::Handling;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 
 use super::Environment;
@@ -28,7 +29,7 @@ impl Environment {
     /// Whether a connector's records are in the local log.
     pub fn uses_local_log(&self, config: &ConfigMap) -> bool {
         self.local_log.is_some()
-            && config.is_ordered_copy()
+            && Handling::from_config(config).has_private_topic
             && !BROKER_OVERRIDES.iter().any(|key| config.contains_key(key))
     }
 

@@ -93,6 +93,7 @@ async fn run_once(
 ) -> Result<(), Ended> {
     let environment = context.environment.clone();
     let start = TaskStart::new(context)?;
+
     let pipeline = environment.plugins.sink_pipeline_for(start.pipeline_owner());
     let mut pipeline = pipeline.map_err(ConnectorError::from)?;
     let mut task = pipeline.linked_task().unwrap_or(task);
@@ -100,10 +101,12 @@ async fn run_once(
     if policy.retries() {
         pipeline.keep_records();
     }
+
     let opened = DeadLetterTopic::open(&start, &*environment.clients);
     let Some(dead_letters) = start_step(opened, &context.stop).await? else {
         return Ok(());
     };
+
     let requests = task_context(&start, &policy, dead_letters.is_some());
     let requests = ordered_copy::with_reporter(requests, context);
     if start_step(task.start(requests.clone(), &start.task_config), &context.stop)
@@ -112,6 +115,7 @@ async fn run_once(
     {
         return Ok(());
     }
+
     let owner = consumer_owner(context, &start);
     let subscription = environment.subscription(&start.config)?;
     ordered_copy::await_topic(context, &owner, &subscription).await;
@@ -128,6 +132,7 @@ async fn run_once(
             return Err(super::client_error(error).into());
         }
     };
+
     let mut processing = Processing::new(pipeline, context, dead_letters.is_some());
     let traces = traced::for_task(context, &start, &requests, &*consumer);
     let mut sink = SinkLoop {
@@ -145,6 +150,7 @@ async fn run_once(
         notes: Notes::new(subscription, start.number),
         traces,
     };
+
     let outcome = sink.run(&mut processing).await;
     sink.finish(outcome.is_err()).await;
     outcome.map_err(|cause| {
@@ -170,6 +176,7 @@ impl SinkLoop {
             self.task.requests.set_consumer_group(group);
         }
         self.context.history.catch_up.set_checking_losses(true);
+
         let stop = self.context.stop.clone();
         while !stop.is_cancelled() {
             self.housekeep().await?;
@@ -179,6 +186,7 @@ impl SinkLoop {
                 self.retry_batch(processing).await?;
                 continue;
             }
+
             if let Some(traces) = &mut self.traces {
                 traces.mark_poll_start();
             }
@@ -195,6 +203,7 @@ impl SinkLoop {
     async fn housekeep(&mut self) -> Result<()> {
         self.follow_target().await?;
         self.apply_requests().await?;
+
         self.consumer.report_status(
             &self.context.history,
             self.side_output.stall(),
@@ -202,6 +211,7 @@ impl SinkLoop {
         )?;
         self.retry_notes().await;
         self.check_health();
+
         if Instant::now() >= self.commit_due_at {
             self.commit().await?;
             // Apply any seek or pause that `pre_commit` requested before consuming more records.
@@ -218,12 +228,14 @@ impl SinkLoop {
         if !self.task.activity.is_new(state) {
             return Ok(());
         }
+
         if self.consumer.is_paused_by_user {
             self.consumer.pause_all()?;
             self.commit().await?;
         } else if !self.batch.is_waiting() {
             self.consumer.resume()?;
         }
+
         self.task.activity.report(state, &self.context);
         Ok(())
     }
@@ -248,7 +260,7 @@ impl SinkLoop {
         }
         self.report_recreated(&TopicPartitionOffsets::new(), LossCause::TopicDeleted);
 
-        let partitions = Vec::from_iter(offsets.keys().cloned());
+        let partitions: Vec<_> = offsets.keys().cloned().collect();
         if self.task.calls == SinkCalls::KafkaConnect && self.batch.was_rejected() {
             self.batch.forget_positions(&partitions);
         } else {
@@ -281,6 +293,7 @@ impl SinkLoop {
         };
         let max_wait = self.context.history.requests.poll_wait(MAX_POLL_WAIT);
         let wait = max_wait.min(due_at.saturating_duration_since(Instant::now()));
+
         // A throttled task keeps polling without taking records, so that it stays in its group.
         let allowance = self.throttle.allowance();
         if allowance.is_none() {
@@ -288,17 +301,20 @@ impl SinkLoop {
         }
         self.consumer
             .limit_batches(allowance.unwrap_or(BatchLimit::NO_RECORDS));
+
         let throttle = &self.throttle;
         // While a retry is pending, all partitions are paused. Records that still arrive go to `late`, and the consumer
         // seeks back to them.
         let mut late = Vec::new();
         let buffer = self.batch.buffer_if_idle().unwrap_or(&mut late);
+
         let event = tokio::select! {
             event = self.consumer.next(wait, buffer) => event?,
             () = interrupted => return Ok(None),
             () = async { throttle.ready().await }, if allowance.is_none() => return Ok(None),
             _changed = self.context.target.changed() => return Ok(None),
         };
+
         if !late.is_empty() {
             self.consumer.seek_back_to(&late).await?;
             return Ok(Some(ConsumerEvent::Idle));
@@ -347,7 +363,7 @@ impl SinkLoop {
         let mut start = self.add_partitions(partitions, &offsets).await;
 
         let (task, beside) = self.split();
-        // Kafka Connect's context forgets the pauses of lost partitions also at an empty assignment.
+        // Kafka Connect's context forgets the pauses of lost partitions even when the new assignment is empty.
         let is_news = !partitions.is_empty() || task.calls == SinkCalls::KafkaConnect;
         if is_news && !task.open(partitions, beside).await? {
             return Ok(());
@@ -414,6 +430,7 @@ impl SinkLoop {
                     continue;
                 }
             };
+
             let error = match fetched {
                 Ok(offsets) => {
                     self.context.history.clear_retried_error();
@@ -422,6 +439,7 @@ impl SinkLoop {
                 Err(ClientError::Retriable(error)) => error,
                 Err(error) => return Err(self.consumer.fail(error)),
             };
+
             if backoff.attempts() == 0 {
                 warn!(
                     error,
@@ -432,6 +450,7 @@ impl SinkLoop {
             self.context
                 .history
                 .set_retried_error(failure, &ConnectorError::retriable(error));
+
             tokio::select! {
                 () = tokio::time::sleep(backoff.next_wait()) => {}
                 () = stop.cancelled() => return Ok(None),
@@ -444,7 +463,7 @@ impl SinkLoop {
     async fn revoke(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions revoked");
         let Closed { commit, close } = self.commit_and_close(partitions).await;
-        // No delivered offsets means that `pre_commit` failed, so the task may have dropped buffered records.
+        // If no delivered offsets remain, `pre_commit` failed, so the task may have dropped buffered records.
         let must_rewind = commit.is_err() && self.consumer.assignment.delivered(|_| true).is_empty();
         self.release(partitions).await?;
 

@@ -58,7 +58,8 @@ fn topic_logs(context: &UnitContext, start: &TaskStart) -> Arc<TaskTopicLogs> {
 }
 
 fn current_run(context: &UnitContext) -> impl Fn() -> Option<u64> + Send + Sync + use<> {
-    // Weak, because a unit is reported for as long as its history exists, and a plugin may keep its context.
+    // The reference is weak, because a unit is reported for as long as its history exists, and a plugin may keep its
+    // context.
     let history = Arc::downgrade(&context.history);
     move || history.upgrade()?.catch_up.current_run()
 }
@@ -71,9 +72,10 @@ fn task_context(
     let mut requests = SourceTaskContext::new(Arc::clone(&start.connector), start.number, offsets)
         .with_topic_logs(topic_logs(context, start))
         .with_current_run(current_run(context));
-    if !start.config.is_ordered_copy() {
+    if !context.handling.exchanges_reports {
         return requests;
     }
+
     if context.environment.settings.tracks_resources {
         note_slot(
             &context.environment,
@@ -84,6 +86,7 @@ fn task_context(
         let spec = Arc::clone(&context.spec);
         requests = requests.with_resource_listener(move |resource| log.add(&spec.connector_config, resource));
     }
+
     requests.with_copy_reports(
         context
             .environment
@@ -118,17 +121,20 @@ async fn run_once(
     task: Box<dyn SourceTask>,
 ) -> Result<(), Ended> {
     let environment = context.environment.clone();
+
     // An earlier attempt may have left uncommitted offsets. Commit them before the task reads its offsets.
     let committed = context.retained.commit(&*environment.offsets);
     if !context.retained.is_empty() && context.stop.run_until_cancelled(committed).await.is_none() {
         return Ok(());
     }
+
     let mut start = Arc::new(TaskStart::new(context)?);
     let prepared = start_step(Processing::prepare(context, &start), &context.stop).await?;
     let Some(mut processing) = prepared else {
         return Ok(());
     };
     let mut task = processing.linked_task().unwrap_or(task);
+
     let mut topics = TaskTopics::new(context, &start)?;
     if !topics.create_copy_topic(context).await? {
         return Ok(());
@@ -138,11 +144,13 @@ async fn run_once(
         .producer(&start.owner("producer.override."))
         .await
         .map_err(super::client_error)?;
+
     let offsets = Arc::new(SourceOffsets::new(context, &start));
     let guarded = format_guard::apply(context, &mut start, &mut processing, Arc::clone(&offsets) as _);
     let Some(reader) = start_step(guarded, &context.stop).await? else {
         return Ok(());
     };
+
     let requests = task_context(context, &start, reader);
     let started = start_step(task.start(requests.clone(), &start.task_config), &context.stop);
     if started.await?.is_none() {
@@ -150,6 +158,7 @@ async fn run_once(
     }
     format_guard::remember(context, &start);
     processing.begin(&*task);
+
     let traces = traced::for_task(context, &start);
     let mut acknowledged = Acknowledged::default();
     acknowledged.following = Following::for_task(&*task);
@@ -169,6 +178,7 @@ async fn run_once(
         topics,
         traces,
     };
+
     let outcome = stopping.run(source.follow()).await;
     let needs_restart = source.acknowledged.needs_restart;
     source.finish().await;
@@ -179,6 +189,7 @@ async fn run_once(
             "unwritten records will be read again, if the source can replay them"
         );
     }
+
     outcome.map_err(if needs_restart {
         Ended::Restart
     } else {
@@ -193,17 +204,20 @@ impl Drop for SourceLoop {
         if std::thread::panicking() {
             return;
         }
-        let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
+        let acknowledged = &mut self.acknowledged;
+        let outcomes = &self.processing.outcomes;
         self.sending
             .settle(|delivery| acknowledged.take(delivery, outcomes));
         self.committer.retain(&mut acknowledged.tracker);
+
         if let Some(at) = self.sending.last_write() {
             self.context.history.check_last_write(at);
         }
     }
 }
 
-/// Keeps the findings of a task that is not polled current. A paused CDC task, for example, retains more and more log.
+/// Refreshes the findings of a task while it is not polled. A paused CDC task, for example, retains more and more
+/// log.
 async fn refresh_findings(task: &mut dyn SourceTask, history: &UnitHistory) -> Infallible {
     loop {
         history.set_plugin_findings(task.findings());
@@ -220,6 +234,7 @@ impl SourceLoop {
             if let Some(pending) = self.acknowledged.tracker.unsettled() {
                 self.context.history.meter.settle(pending as u64);
             }
+
             if state == UnitState::Running || self.polling.has_pending_read() {
                 if let Some(records) = self.poll().await? {
                     has_unconfirmed = self.acknowledged.following.is_some();
@@ -256,14 +271,17 @@ impl SourceLoop {
     /// Polls the task. Delivery reports are handled concurrently if the task has a `RecordFollower`, or if traced
     /// records are in flight and their spans need accurate end times.
     async fn poll(&mut self) -> Result<Option<Vec<SourceRecord>>> {
-        let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
+        let acknowledged = &mut self.acknowledged;
+        let outcomes = &self.processing.outcomes;
         let mut polled = pin!(self.polling.poll(MAX_POLL_WAIT, &outcomes.meter, &self.context));
         if self.traces.is_none() && acknowledged.following.is_none() {
             return polled.await;
         }
+
         if let Some(traces) = &mut self.traces {
             traces.mark_poll_start();
         }
+
         loop {
             let are_traced = self.traces.as_ref().is_some_and(SourceTraces::are_in_flight);
             let are_followed = acknowledged
@@ -300,8 +318,10 @@ impl SourceLoop {
             self.committer
                 .follow_task_request(self.acknowledged.tracker.in_flight());
         }
+
         if has_caught_up || is_requested || Instant::now() >= self.committer.due_at() {
             let is_durable = self.commit().await;
+
             if has_caught_up && is_durable {
                 self.context.history.catch_up.mark_committed();
             }
@@ -314,10 +334,12 @@ impl SourceLoop {
         // If this times out, the session still sends the gaps before the offsets.
         self.context.history.await_gaps_stored().await;
         let began = self.traces.as_ref().map(|_| now());
+
         let committed = self.committer.commit(&mut self.acknowledged.tracker).await;
         if let (Some(traces), Some(began), Some(_)) = (&mut self.traces, began, &committed) {
             traces.committed(began);
         }
+
         if let Some(durable) = &committed {
             self.polling.notify_committed(durable).await;
         }
@@ -327,7 +349,8 @@ impl SourceLoop {
     /// Waits for in-flight records, commits once more and stops the task.
     async fn finish(&mut self) {
         let deadline = Instant::now() + self.context.environment.settings.offset_flush_timeout;
-        let (acknowledged, outcomes) = (&mut self.acknowledged, &self.processing.outcomes);
+        let acknowledged = &mut self.acknowledged;
+        let outcomes = &self.processing.outcomes;
         let is_all = self
             .sending
             .settle_all(deadline, |delivery| acknowledged.take(delivery, outcomes))
@@ -339,14 +362,17 @@ impl SourceLoop {
                 "records were not acknowledged in time; they will be read again"
             );
         }
+
         if let Err(error) = self.dispatcher().settle() {
             // Only log this error, because the task is already failing or stopping.
             debug!(error = %towpath_connect::error::Chain(&error), "a record was not written; it will be read again");
         }
+
         self.commit().await;
         if let Some(traces) = self.traces.take() {
             traces.end();
         }
+
         self.polling.task.stop().await;
         info!(
             polled = self.processing.outcomes.meter.read.get(),

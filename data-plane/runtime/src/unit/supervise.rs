@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use towpath_config::handling::Handling;
 use towpath_config::secrets::SecretScope;
 use towpath_config::tenant::Tenant;
 use towpath_connect::ConnectorError;
@@ -34,6 +35,7 @@ use crate::offsets::RetainedOffsets;
 pub(super) struct UnitContext {
     pub(super) environment: Environment,
     pub(super) spec: Arc<UnitSpec>,
+    pub(super) handling: Handling,
     pub(super) target: watch::Receiver<TargetState>,
     pub(super) stop: CancellationToken,
     pub(super) history: Arc<UnitHistory>,
@@ -159,6 +161,7 @@ impl Units {
             environment: environment
                 .for_tenant(tenant.as_ref())
                 .for_connector(&spec.connector_config),
+            handling: Handling::from_config(&spec.connector_config),
             spec: Arc::new(spec),
             target: receiver,
             stop: stop.clone(),

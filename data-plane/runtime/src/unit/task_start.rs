@@ -37,11 +37,13 @@ impl TaskStart {
     /// would write code into a plugin folder.
     pub(super) fn new(context: &UnitContext) -> Result<Self> {
         let spec = &context.spec;
-        let (secrets, environment) = (&context.secrets, &context.environment);
+        let secrets = &context.secrets;
+        let environment = &context.environment;
         let task_config = spec
             .task_config
             .as_ref()
             .ok_or_else(|| ConnectorError::bug("a task was assigned without its configuration"))?;
+
         let mut config = secrets.resolve(environment, &spec.connector_config)?;
         super::warnings::check_task(context, &config);
         let mut task_config = secrets.resolve_task(environment, task_config)?;
@@ -51,18 +53,21 @@ impl TaskStart {
                 task_config.insert(key, value);
             }
         }
+
         // Validation is not enough: links and referenced values change, and workers have different plugin folders.
         let connector = environment.plugins.set.connector(&config);
         if let Ok(plugin) = &connector {
             reject(&ordered_copy::violations(&spec.connector_config, &config, plugin))?;
         }
+
         // A task outlives the removal of its plugin. The rules for sinks include those for sources.
         let kind = connector.map_or(PluginKind::Sink, |connector| connector.kind());
         for config in [&config, &task_config] {
             reject(&written_files::violations(config, kind))?;
         }
+
         if kind == PluginKind::Source {
-            // The task needs them too, to size its records.
+            // The task also needs the brokers' limits, to size its records.
             for config in [&mut config, &mut task_config] {
                 ordered_copy::inherit_broker_limits(config, &environment.plugins.worker);
             }
@@ -72,6 +77,7 @@ impl TaskStart {
         }
         ordered_copy::add_implied(&mut config, kind);
         crate::traces::outbox::limit_default_column(&mut config, environment.traces.is_some());
+
         Ok(Self {
             connector: spec.unit.connector_name().as_str().into(),
             number: spec.unit.task_number().map_or(0, TaskNumber::get),
@@ -212,9 +218,11 @@ impl Activity {
         if shown.or(self.reported) == Some(state) {
             return;
         }
+
         *shown = Some(state);
         // Forget the reported state, so that the loop still pauses or resumes its partitions after the call.
         self.reported = None;
+
         if state == UnitState::Paused {
             let busy = ConnectorError::retriable(
                 "the sink gets no more records, but is still busy with earlier ones",

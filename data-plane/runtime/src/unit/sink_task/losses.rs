@@ -44,17 +44,18 @@ impl SinkLoop {
 
     pub(super) fn report_loss(&self, lost: &LostRecords) {
         warn!(topic = %lost.partition.topic, partition = lost.partition.partition, offset = lost.offsets.start, "{lost}");
-        // Such a sink finds every gap by the records' numbers, and reports it until it has loaded the tables again.
-        if self.context.spec.connector_config.is_ordered_copy() {
+        // The sink reports the gap itself, until it has loaded the tables again.
+        if self.context.handling.checks_own_delivery {
             return;
         }
+
         let (cause, severity, fix) = match lost.cause {
             LossCause::Retention | LossCause::RetentionAndReset => {
                 ("retention", Severity::Degraded, RETENTION_FIX)
             }
             LossCause::RecordOrMarker => ("record-or-marker", Severity::Notice, RETENTION_FIX),
             LossCause::TopicDeleted => ("topic-deleted", Severity::Degraded, ""),
-            // A verification can settle the doubt only for a copy.
+            // Only for a copy can a verification decide whether records were lost.
             LossCause::UnknownTopicEnd if self.task.requests.keeps_copy() => {
                 ("topic-deleted", Severity::Degraded, "")
             }
@@ -62,6 +63,7 @@ impl SinkLoop {
                 ("topic-end", Severity::Notice, DELETION_FIX)
             }
         };
+
         let finding = Finding::new(FindingKind::RecordsLost, severity, lost.to_string(), fix);
         let scope = GapScope::Partition(lost.partition.topic.to_string(), lost.partition.partition);
         // The same loss is found at every assignment until a later offset is committed.

@@ -1,4 +1,4 @@
-//! How the sink of an ordered copy starts and is judged differently.
+//! Starts the sink of an ordered copy, and judges its progress by its reports.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const MAX_ACTIVITY: Duration = Duration::from_secs(3600);
 
 pub(super) fn with_reporter(requests: SinkTaskContext, context: &UnitContext) -> SinkTaskContext {
     let spec = &context.spec;
-    if !spec.connector_config.is_ordered_copy() {
+    if !context.handling.exchanges_reports {
         return requests;
     }
     requests.with_copy_reporter(
@@ -32,7 +32,7 @@ pub(super) fn with_reporter(requests: SinkTaskContext, context: &UnitContext) ->
 /// Waits briefly for the topic. A consumer that subscribes before it exists notices it only seconds later.
 pub(super) async fn await_topic(context: &UnitContext, owner: &ClientOwner, subscription: &Subscription) {
     if let Subscription::Topics(topics) = subscription
-        && context.spec.connector_config.is_ordered_copy()
+        && context.handling.has_private_topic
     {
         let exists = async {
             while is_missing(context, owner, topics).await {
@@ -66,7 +66,7 @@ pub(super) fn shows_progress(context: &UnitContext) -> bool {
 
 pub(super) fn outdated_leader(context: &UnitContext) -> Option<Finding> {
     let is_too_old = context.environment.diagnostics.copies().is_leader_too_old();
-    (is_too_old && context.spec.connector_config.is_ordered_copy()).then(|| {
+    (is_too_old && context.handling.exchanges_reports).then(|| {
         let message = "the control plane is too old to pass the sink's requests to its source, so no table can be loaded";
         Finding::new(FindingKind::IncompleteCopy, Severity::Degraded, message, "upgrade the control plane")
     })

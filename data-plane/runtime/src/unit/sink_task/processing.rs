@@ -43,8 +43,8 @@ impl FailedRecord {
 
 impl Processing {
     pub(super) fn new(pipeline: SinkPipeline, context: &UnitContext, keeps_originals: bool) -> Self {
-        // An ordered copy converts nothing, so a second batch would only take memory.
-        let works_ahead = pipeline.is_stateless() && !context.spec.connector_config.is_ordered_copy();
+        // Encoded batches need no conversion, so preparing a second poll would only take memory.
+        let works_ahead = pipeline.is_stateless() && !context.handling.has_encoded_batches;
         Self {
             ahead: works_ahead.then(ConvertedAhead::default),
             pipeline,
@@ -77,9 +77,11 @@ impl Processing {
         // Only records with headers can be traced.
         let processed = match traces.filter(|_| !consumed.headers.is_empty()) {
             _ if is_converted => Ok(()),
+
             None => self.pipeline.process(&consumed, records),
             Some(traces) => traces.process(&mut self.pipeline, &consumed, records),
         };
+
         match processed {
             Ok(()) => {
                 self.converted(&consumed, records, before);
@@ -98,12 +100,14 @@ impl Processing {
     ) -> Result<(), Failure> {
         self.meter.retries.add(1);
         let before = records.len();
+
         let processed = self
             .pipeline
             .process_again(&failed.record, failed.reached.take(), records);
         if let Some(traces) = traces {
             traces.retried(&failed.record, processed.as_ref().err(), records.len() > before);
         }
+
         processed.inspect_err(|_| failed.tries.add())?;
         self.converted(&failed.record, records, before);
         Ok(())

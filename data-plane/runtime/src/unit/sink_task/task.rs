@@ -45,7 +45,7 @@ pub(super) struct Task {
     context: UnitContext,
 }
 
-/// Does what cannot wait for the end of a call.
+/// Keeps the consumer in its group and writes dead letters while a call to the plugin is in progress.
 struct Attendant<'t> {
     beside: Beside<'t>,
     requests: &'t SinkTaskContext,
@@ -119,6 +119,7 @@ impl Task {
     ) -> Result<()> {
         let (plugin, mut attendant) = self.split(beside);
         let mut call = plugin.put(records);
+
         if let Some(processing) = ahead {
             tokio::select! {
                 biased;
@@ -126,6 +127,7 @@ impl Task {
                 () = processing.convert_ahead(attendant.beside.consumer) => {}
             }
         }
+
         attendant.attend(call, WRITING).await
     }
 
@@ -163,6 +165,7 @@ impl Attendant<'_> {
         let began = Instant::now();
         let mut keepalive_at = began + KEEPALIVE_INTERVAL;
         let mut shown = None;
+
         loop {
             tokio::select! {
                 // Poll the call first, so that no timer is registered if it returns immediately.
@@ -182,7 +185,8 @@ impl Attendant<'_> {
     /// Keeps the consumer in its group, and reports a call that has taken too long. `shown` is the state last reported
     /// during this call.
     fn keep_alive(&mut self, doing: &'static str, elapsed: Duration, shown: &mut Option<UnitState>) {
-        let (consumer, context) = (&mut *self.beside.consumer, self.context);
+        let consumer = &mut *self.beside.consumer;
+        let context = self.context;
         consumer.keep_alive();
 
         let limit = if doing == FLUSHING {

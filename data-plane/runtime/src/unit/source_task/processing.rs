@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use towpath_config::handling::Handling;
 use towpath_connect::{
     ConnectRecord, ConnectorError, ErrorKind, OffsetMap, Result, SourceRecord, SourceTask, Topic,
 };
@@ -55,6 +56,7 @@ impl Attempt {
         } = source;
         let original = keeps_original.then(|| Box::new(record.clone()));
         let topic = pipeline.has_transforms().then(|| Arc::clone(&record.topic));
+
         match run(pipeline, record) {
             Ok(Some(record)) => Self::Ready(Processed {
                 record,
@@ -74,7 +76,8 @@ impl Attempt {
         }
     }
 
-    /// `pipeline` must be stateless, because it sees the records after a failed one before that is retried.
+    /// Runs all records through the pipeline. `pipeline` must be stateless, because it sees the records after a
+    /// failed one before the failed one is retried.
     pub(super) fn all(
         pipeline: &mut SourcePipeline,
         keeps_originals: bool,
@@ -111,6 +114,7 @@ pub(super) struct Processing {
 /// Counts and reports the outcomes of a task's records.
 pub(super) struct Outcomes {
     pub(super) policy: ErrorPolicy,
+    handling: Handling,
     pub(super) meter: Arc<TaskMeter>,
     reporter: RecordReporter,
 }
@@ -152,6 +156,7 @@ impl Processing {
         let environment = &context.environment;
         let pipeline = new_pipeline(environment, start)?;
         let policy = ErrorPolicy::from_config(&start.config);
+
         let topic = DeadLetterTopic::open(start, &*environment.clients).await?;
         let dead_letters = match topic {
             Some(topic) => Some(DeadLetters {
@@ -160,10 +165,12 @@ impl Processing {
             }),
             None => None,
         };
+
         Ok(Self {
             pipeline,
             outcomes: Outcomes {
                 policy,
+                handling: context.handling,
                 meter: Arc::clone(&context.history.meter),
                 reporter: RecordReporter::new(&policy, Arc::clone(&context.history)),
             },
@@ -262,10 +269,12 @@ impl Processing {
             let Some(reached) = unprocessed.failure.reached.take() else {
                 break;
             };
+
             tokio::select! {
                 () = tokio::time::sleep(wait) => {}
                 () = context.stop.cancelled() => return Ok(Recovered::Stopped),
             }
+
             self.outcomes.meter.retries.add(1);
             match self.pipeline.process_again(*reached) {
                 Ok(record) => {
@@ -276,6 +285,7 @@ impl Processing {
             }
             tries.add();
         }
+
         context.history.clear_wait();
         Ok(self.give_up(*unprocessed))
     }
@@ -288,7 +298,8 @@ impl Processing {
         tries: &mut Tries,
         history: &UnitHistory,
     ) -> Result<Option<Duration>> {
-        let (failure, policy) = (&unprocessed.failure, self.outcomes.policy);
+        let failure = &unprocessed.failure;
+        let policy = self.outcomes.policy;
         if let Some(lookup) = self.pipeline.lookup(failure) {
             if tries.is_first_failure() {
                 history.set_waiting(&unprocessed.to_record_failure().to_wait_reason());
@@ -297,6 +308,7 @@ impl Processing {
             let next = tries.after_lookup(answer, unprocessed.to_record_failure(), &policy, history);
             return next.map(Some);
         }
+
         let wait = tries.next_wait(&policy);
         let retries = wait.map_or(Retries::UsedUp, |_| Retries::Left);
         match decide(failure.stage, failure.error.kind(), policy.tolerance, retries) {
@@ -343,6 +355,7 @@ impl Processing {
             self.outcomes.reporter.report(&failure, RecordOutcome::Skipped);
             return Recovered::Skipped;
         };
+
         self.outcomes.reporter.report(&failure, RecordOutcome::DeadLetter);
         let record = dead_letters
             .topic
@@ -418,8 +431,8 @@ impl Outcomes {
     pub(super) fn refuse(&self, error: &ConnectorError, place: SourcePlace) -> ConnectorError {
         let failure = produce_failure(error, None, place);
         self.reporter.report(&failure, RecordOutcome::Failed);
-        if self.policy.is_ordered_copy {
-            return failure.to_ordered_copy_error();
+        if self.handling.has_encoded_batches {
+            return failure.to_refused_batch_error();
         }
         failure.to_task_error()
     }

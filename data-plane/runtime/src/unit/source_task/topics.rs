@@ -71,6 +71,7 @@ impl TaskTopics {
         let Some(topic) = ordered_copy::source_topic(config) else {
             return Ok(true);
         };
+
         self.note(&topic.into());
         match Box::pin(self.create(context)).await {
             // Some brokers only auto-create topics.
@@ -144,9 +145,11 @@ impl TaskTopics {
         if let Some(topic) = &self.denied {
             context.environment.check_topic(topic, TopicAccess::Write)?;
         }
+
         let Some(creation) = &mut self.creation else {
             return Ok(true);
         };
+
         let mut backoff = Backoff::new(RETRY.0, RETRY.1);
         while let Some(topics) = self.wanted.rchunks(TOPICS_PER_REQUEST).next() {
             let ensured = tokio::select! {
@@ -156,7 +159,8 @@ impl TaskTopics {
             match ensured {
                 Ok(()) => {
                     self.wanted.truncate(self.wanted.len() - topics.len());
-                    // Every start of an ordered source gets here, and must keep the error of the previous one.
+                    // Clear only this function's own wait: every start of an ordered source gets here, and must keep
+                    // showing the previous start's error.
                     if std::mem::take(&mut self.is_blocked) {
                         context.history.clear_wait();
                     }
