@@ -96,6 +96,11 @@ class Upgrade:
         Path(config["file"]).touch()
         file.write_text(json.dumps({"name": name, "config": config}))
         kcctl("apply", "-f", str(file))
+        # As in Kafka Connect, `get` omits a connector until its worker has reported a status.
+        eventually(
+            "the new connector to have a status",
+            lambda: name in self._group.request("GET", "/connectors?expand=status"),
+        )
         kcctl("patch", "connector", name, "--set", "batch.size=7")
         expect("`describe` shows the patch", "batch.size" in kcctl("describe", "connector", name), True)
         expect("`get` lists the new connector", name in kcctl("get", "connectors"), True)
