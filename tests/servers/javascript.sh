@@ -25,7 +25,7 @@ tool() { # FILE...
     while read -r file; do
         mkdir -p "$copy/${file%/*}"
         if [[ -f $file ]]; then sed '1i // @ts-nocheck' "$file" >"$copy/$file"; fi
-    done < <(grep '[.]js$' tests/lint-exempt.txt)
+    done < <(grep '[.]js$' tests/lint/exempt.txt)
     cp --parents "$@" "$copy"
     cp "$files"/javascript/* "$copy"
     ln -s "$javascript_home/node_modules" "$copy"
