@@ -8,18 +8,18 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.convergence.cluster import Cluster
-from tests.convergence.comparison import connect_sql
-from tests.convergence.engines import POSTGRES
-from tests.convergence.json_http import request
 from tests.convergence.observer.sources import Sources
 from tests.convergence.ordered.originals import Original
-from tests.convergence.ordered.status import ReloadWatch, necessary_advice, read_status
-from tests.convergence.ordered.targets import ClickHouseTarget, SearchTarget, SqlTarget, new_target
-from tests.convergence.pipeline import Pipeline, sink_name
-from tests.convergence.servers import Servers
-from tests.convergence.verification import EQUAL, verify_once
-from tests.operations.checks import CheckError, eventually_equal, expect, run_program
+from tests.harness.checks import CheckError, eventually_equal, expect, run_program
+from tests.harness.cluster import Cluster
+from tests.harness.comparison import connect_sql
+from tests.harness.engines import POSTGRES
+from tests.harness.json_http import request
+from tests.harness.ordered.status import ReloadWatch, necessary_advice, read_status
+from tests.harness.ordered.targets import ClickHouseTarget, SearchTarget, SqlTarget, new_target
+from tests.harness.pipeline import Pipeline, sink_name
+from tests.harness.servers import Servers
+from tests.harness.verification import EQUAL, verify_once
 
 OWNER = "app"
 

@@ -9,12 +9,12 @@ from functools import partial
 
 import psycopg
 
-from tests.convergence.backups import PostgresReplica
-from tests.convergence.ordered.status import read_status
-from tests.convergence.pipeline import SINK, SOURCE
-from tests.convergence.servers import Servers
-from tests.convergence.topics import Topics
-from tests.operations.checks import eventually, expect
+from tests.harness.backups import PostgresReplica
+from tests.harness.checks import eventually, expect
+from tests.harness.ordered.status import read_status
+from tests.harness.pipeline import SINK, SOURCE
+from tests.harness.servers import Servers
+from tests.harness.topics import Topics
 
 from . import pgbench
 from .copies import OWNER, Copy, say

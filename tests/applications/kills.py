@@ -5,11 +5,11 @@ import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from tests.convergence.comparison import connect_sql
-from tests.convergence.engines import POSTGRES
-from tests.convergence.local_server import LocalProcess
-from tests.convergence.servers import Servers
-from tests.operations.checks import eventually, expect
+from tests.harness.checks import eventually, expect
+from tests.harness.comparison import connect_sql
+from tests.harness.engines import POSTGRES
+from tests.harness.local_server import LocalProcess
+from tests.harness.servers import Servers
 
 from . import faults, pgbench
 from .copies import Copy, Ends, say

@@ -8,8 +8,8 @@ from tests.convergence.observer.record import summarize
 from tests.convergence.observer.rounds import Fault, Participant, Round
 from tests.convergence.observer.sources import Sources
 from tests.convergence.observer.workload import Workload
-from tests.convergence.pipeline import SOURCE
-from tests.operations.checks import expect
+from tests.harness.checks import expect
+from tests.harness.pipeline import SOURCE
 
 from .copies import Copy, say
 from .faults import await_current

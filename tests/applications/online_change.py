@@ -12,10 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
-from tests.convergence.json_http import request
-from tests.convergence.ordered.targets import SearchTarget, SqlTarget, Target
-from tests.convergence.servers import SERVICES
-from tests.operations.checks import eventually, expect, run_program
+from tests.harness.checks import eventually, expect, run_program
+from tests.harness.json_http import request
+from tests.harness.ordered.targets import SearchTarget, SqlTarget, Target
+from tests.harness.servers import SERVICES
 
 from .copies import Copy, say
 from .faults import await_current

@@ -4,7 +4,7 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tests.operations.checks import eventually, eventually_equal, expect, run_program
+from tests.harness.checks import eventually, eventually_equal, expect, run_program
 
 from .copies import Copy, say
 

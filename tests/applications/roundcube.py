@@ -2,8 +2,8 @@
 
 from functools import partial
 
-from tests.convergence.servers import SERVICES
-from tests.operations.checks import run_program
+from tests.harness.checks import run_program
+from tests.harness.servers import SERVICES
 
 from .copies import Copy, say
 

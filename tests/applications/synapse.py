@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from tests.convergence.json_http import request
-from tests.convergence.ports import free_addresses
-from tests.convergence.servers import SERVICES
-from tests.operations.checks import eventually, eventually_equal, expect
+from tests.harness.checks import eventually, eventually_equal, expect
+from tests.harness.json_http import request
+from tests.harness.ports import free_addresses
+from tests.harness.servers import SERVICES
 
 from .copies import Copy, say
 

@@ -1,7 +1,7 @@
 """Applies Unleash's later migrations, which change keys, add tables and write rows."""
 
-from tests.convergence.servers import SERVICES
-from tests.operations.checks import run_program
+from tests.harness.checks import run_program
+from tests.harness.servers import SERVICES
 
 from .copies import Copy, say
 

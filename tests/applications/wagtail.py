@@ -1,7 +1,7 @@
 """Upgrades Wagtail from 2.15 to 6.3, which renames tables and columns, and runs its queries on the copy."""
 
-from tests.convergence.servers import SERVICES
-from tests.operations.checks import expect, run_program
+from tests.harness.checks import expect, run_program
+from tests.harness.servers import SERVICES
 
 from .copies import Copy, say
 

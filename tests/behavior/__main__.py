@@ -4,10 +4,10 @@ import argparse
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.convergence.cluster import Cluster
-from tests.convergence.engines import ORDERED_TARGETS
-from tests.convergence.servers import Servers
-from tests.operations.checks import CheckError, run_test
+from tests.harness.checks import CheckError, run_test
+from tests.harness.cluster import Cluster
+from tests.harness.engines import ORDERED_TARGETS
+from tests.harness.servers import Servers
 
 from .case_files import load, uncovered
 from .recordings import difference, read_recordings, write_recordings

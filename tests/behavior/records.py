@@ -9,8 +9,8 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, Message, Producer, TopicPartition
 
-from tests.convergence.json_http import OPENER
-from tests.convergence.topics import TIMEOUT, Offsets
+from tests.harness.json_http import OPENER
+from tests.harness.topics import TIMEOUT, Offsets
 
 # The last millisecond of a leap day, so that time-based partitioners split the records.
 INPUT_TIME_MS = 1_709_251_199_999

@@ -13,12 +13,12 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from tests.convergence.clickhouse_client import ClickHouseClient
-from tests.convergence.comparison import connect_sql
-from tests.convergence.engines import CLICKHOUSE, POSTGRES, SOURCES, TARGETS
-from tests.convergence.json_http import OPENER, request
-from tests.convergence.search_client import SearchClient
-from tests.convergence.servers import SERVICES, Servers
+from tests.harness.clickhouse_client import ClickHouseClient
+from tests.harness.comparison import connect_sql
+from tests.harness.engines import CLICKHOUSE, POSTGRES, SOURCES, TARGETS
+from tests.harness.json_http import OPENER, request
+from tests.harness.search_client import SearchClient
+from tests.harness.servers import SERVICES, Servers
 
 from .records import printable
 

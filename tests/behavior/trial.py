@@ -6,14 +6,14 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.convergence.cluster import Cluster
-from tests.convergence.engines import SOURCES, family
-from tests.convergence.json_http import HttpError, request
-from tests.convergence.pipeline import sink_offsets
-from tests.convergence.servers import Servers
-from tests.convergence.topics import Offsets, Topics
-from tests.convergence.waiting import wait_until
-from tests.operations.checks import DEADLINE
+from tests.harness.checks import DEADLINE
+from tests.harness.cluster import Cluster
+from tests.harness.engines import SOURCES, family
+from tests.harness.json_http import HttpError, request
+from tests.harness.pipeline import sink_offsets
+from tests.harness.servers import Servers
+from tests.harness.topics import Offsets, Topics
+from tests.harness.waiting import wait_until
 
 from . import records
 from .case_files import FOLDER, Case

@@ -12,11 +12,14 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import closing
 from pathlib import Path
 
+from tests.harness.cluster import Cluster
+from tests.harness.engines import CLICKHOUSE, ORDERED_TARGETS, POSTGRES, SOURCES, TARGETS
+from tests.harness.local_server import LocalServer
+from tests.harness.servers import MAX_JOBS, Servers
+from tests.harness.topics import Topics
+
 from . import report, self_check
 from .cases import Case, engines_of, generate
-from .cluster import Cluster
-from .engines import CLICKHOUSE, ORDERED_TARGETS, POSTGRES, SOURCES, TARGETS
-from .local_server import LocalServer
 from .observer import cases as observed_cases
 from .observer.cases import ObservedCase
 from .observer.sources import Sources
@@ -27,11 +30,9 @@ from .ordered.local_trial import LocalTrial, NoTopics
 from .ordered.scan_trial import LocalScanTrial, ScanTrial
 from .ordered.trial import OrderedTrial
 from .recovery import RecoveryTrial
-from .servers import MAX_JOBS, Servers
 from .shaped import cases as shaped_cases
 from .shaped.cases import ShapedCase
 from .shaped.trial import LocalShapedTrial, ShapedTrial
-from .topics import Topics
 from .trial import Environment, Result, Trial, run_case
 
 # Later failures have their script only in their file.

@@ -4,8 +4,9 @@ from dataclasses import dataclass, field
 from enum import Enum
 from random import Random
 
+from tests.harness.engines import POSTGRES, SEARCH, SOURCES, TARGETS, family
+
 from . import column_changes, row_changes, table_changes
-from .engines import POSTGRES, SEARCH, SOURCES, TARGETS, family
 from .model import Model
 
 SCHEMA_CHANGES = column_changes.CHANGES | table_changes.CHANGES

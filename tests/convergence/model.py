@@ -8,9 +8,10 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from random import Random
 
+from tests.harness.engines import MYSQL, POSTGRES, family, quote
+
 from . import mysql_types, postgres_types
 from .column_types import KeyType, ValueType
-from .engines import MYSQL, POSTGRES, family, quote
 
 AWKWARD_TABLES = (
     *("Order Items ", "MixedCase", "naïve", "with-dash", "dollar$", 'quo"te', "back`tick", "it's"),

@@ -1,8 +1,9 @@
 """The types of MySQL and MariaDB, their edge values, and the changes between them."""
 
+from tests.harness.engines import MARIADB, POSTGRES
+
 from . import column_types as shared
 from .column_types import KeyType, TypeCatalog, TypeChange, ValueType, integers, quoted, words
-from .engines import MARIADB, POSTGRES
 
 ZERO_TIME = "'0000-00-00 00:00:00'"
 TEXTS = (*shared.TEXTS, r"'back\\slash \\N'")

@@ -1,8 +1,9 @@
 """PostgreSQL's types, their edge values, and the changes between them."""
 
+from tests.harness.engines import MYSQL, POSTGRES, SEARCH
+
 from . import column_types as shared
 from .column_types import KeyType, TypeCatalog, TypeChange, ValueType, integers, quoted, words
-from .engines import MYSQL, POSTGRES, SEARCH
 
 ONLY_POSTGRES = (MYSQL, SEARCH)
 NOT_FINITE = dict.fromkeys(words("NaN Infinity -Infinity"), ONLY_POSTGRES)

@@ -6,16 +6,17 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 
-from . import backups, marker
-from .advice import Command, Reason
+from tests.harness import backups, marker
+from tests.harness.advice import Command, Reason
+from tests.harness.comparison import compare_tables, connect, read_all
+from tests.harness.engines import POSTGRES
+from tests.harness.pipeline import SINK, SOURCE
+from tests.harness.tables import StatementError
+from tests.harness.waiting import Unchanged, wait_until
+
 from .cases import DISTRACTIONS, Action, Change
-from .comparison import compare_tables, connect, read_all
-from .engines import POSTGRES
-from .pipeline import SINK, SOURCE
-from .tables import StatementError
 from .trial import QUIET_SECONDS, Environment, Result, Trial
 from .verdicts import Outcome, Verdict, VerdictError
-from .waiting import Unchanged, wait_until
 
 MAX_SILENT_SECONDS = 15
 # A fix is applied once nothing has changed for this long, because many reasons clear automatically.

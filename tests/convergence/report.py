@@ -3,7 +3,8 @@
 from collections import Counter
 from pathlib import Path
 
-from .engines import ORDERED_TARGETS, SOURCES
+from tests.harness.engines import ORDERED_TARGETS, SOURCES
+
 from .observer.record import summarize
 from .trial import Result
 from .verdicts import Outcome

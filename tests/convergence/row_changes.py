@@ -2,7 +2,8 @@
 
 from collections.abc import Callable
 
-from .engines import family
+from tests.harness.engines import family
+
 from .model import Column, Model, Table
 
 Change = Callable[[Model, Table], list[str]]

@@ -2,11 +2,11 @@
 
 from decimal import Decimal
 
-from . import marker
-from .comparison import Client, SqlClient, compare_tables, is_equal, read_all
-from .json_http import request
-from .search_client import SearchClient
-from .tables import ColumnInfo, DocumentValue, Kind, TableName
+from tests.harness import marker
+from tests.harness.comparison import Client, SqlClient, compare_tables, is_equal, read_all
+from tests.harness.json_http import request
+from tests.harness.search_client import SearchClient
+from tests.harness.tables import ColumnInfo, DocumentValue, Kind, TableName
 
 # A source value, a form of it that a copy may hold, and values that are nearly the same.
 NEAR_MISSES: list[tuple[ColumnInfo, object, object, list[object]]] = [

@@ -7,19 +7,28 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 
-from . import marker, self_check
+from tests.harness import marker
+from tests.harness.cluster import Cluster
+from tests.harness.comparison import compare_tables, connect, connect_sql, read_all
+from tests.harness.engines import POSTGRES, SEARCH, family, quote
+from tests.harness.pipeline import SINK, SOURCE, Pipeline, UnitStatus
+from tests.harness.servers import Servers
+from tests.harness.tables import StatementError
+from tests.harness.topics import Offsets, Topics, topic_name
+from tests.harness.verification import (
+    DIFFERENT,
+    EQUAL,
+    INCONCLUSIVE,
+    Verification,
+    verify_healthy,
+    verify_once,
+)
+from tests.harness.waiting import wait_until
+
+from . import self_check
 from .cases import Action, Case, Change
-from .cluster import Cluster
-from .comparison import compare_tables, connect, connect_sql, read_all
-from .engines import POSTGRES, SEARCH, family, quote
 from .observer.record import Record
-from .pipeline import SINK, SOURCE, Pipeline, UnitStatus
-from .servers import Servers
-from .tables import StatementError
-from .topics import Offsets, Topics, topic_name
 from .verdicts import Outcome, Verdict, VerdictError, judge, judge_refusal
-from .verification import DIFFERENT, EQUAL, INCONCLUSIVE, Verification, verify_healthy, verify_once
-from .waiting import wait_until
 
 BACKFILL_INTERVAL_MS = 300
 # An equal copy counts after the topics have not grown for several backfill intervals.

@@ -3,10 +3,11 @@
 from dataclasses import dataclass, field
 from enum import Enum
 
+from tests.harness.comparison import Difference
+from tests.harness.pipeline import SOURCE, UnitStatus
+from tests.harness.search_client import simplified
+
 from .cases import Case
-from .comparison import Difference
-from .pipeline import SOURCE, UnitStatus
-from .search_client import simplified
 
 
 class Outcome(Enum):

@@ -5,9 +5,9 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.convergence.engines import POSTGRES
-from tests.convergence.servers import Servers
-from tests.operations.checks import expect, run_test
+from tests.harness.checks import expect, run_test
+from tests.harness.engines import POSTGRES
+from tests.harness.servers import Servers
 
 from .checkouts import (
     check_compiling_stage,

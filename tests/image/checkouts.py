@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.operations.checks import DEADLINE, expect, run_program
+from tests.harness.checks import DEADLINE, expect, run_program
 
 from .engines import CHECKOUT, DOCKERFILE, Engine, Spec, base_image
 from .roles import await_health

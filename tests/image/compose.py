@@ -10,10 +10,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from tests.convergence.json_http import request
-from tests.convergence.servers import SERVICES
-from tests.convergence.topics import Topics
-from tests.operations.checks import DEADLINE, eventually, eventually_equal, expect, run_program
+from tests.harness.checks import DEADLINE, eventually, eventually_equal, expect, run_program
+from tests.harness.json_http import request
+from tests.harness.servers import SERVICES
+from tests.harness.topics import Topics
 
 from .engines import CHECKOUT, VOLUME, list_processes
 from .processes import expect_no_zombies

@@ -12,7 +12,7 @@ from pathlib import Path
 from signal import SIGKILL, Signals
 from typing import Any
 
-from tests.operations.checks import DEADLINE, eventually, expect, run_program
+from tests.harness.checks import DEADLINE, eventually, expect, run_program
 
 from .debian import CACHE, base_archive
 

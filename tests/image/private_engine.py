@@ -5,8 +5,8 @@ import os
 import re
 import subprocess
 
-from tests.convergence.servers import Servers
-from tests.operations.checks import run_program
+from tests.harness.checks import run_program
+from tests.harness.servers import Servers
 
 from .debian import offline_archive
 from .engines import BASE_PATH, DOCKERFILE, base_image

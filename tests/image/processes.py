@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from signal import SIGTERM
 
-from tests.operations.checks import DEADLINE, eventually_equal, expect
+from tests.harness.checks import DEADLINE, eventually_equal, expect
 
 from .engines import Container, Engine, Spec, list_processes
 from .roles import await_health

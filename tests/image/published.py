@@ -8,12 +8,12 @@ from pathlib import Path
 from signal import SIGTERM
 from urllib.parse import urlsplit
 
-from tests.convergence.comparison import connect_sql
-from tests.convergence.engines import POSTGRES
-from tests.convergence.json_http import request, send
-from tests.convergence.ports import free_addresses
-from tests.convergence.servers import Servers
-from tests.operations.checks import eventually, eventually_equal, expect, run_program
+from tests.harness.checks import eventually, eventually_equal, expect, run_program
+from tests.harness.comparison import connect_sql
+from tests.harness.engines import POSTGRES
+from tests.harness.json_http import request, send
+from tests.harness.ports import free_addresses
+from tests.harness.servers import Servers
 
 from .engines import VOLUME, Docker, Spec
 from .roles import await_health

@@ -5,10 +5,10 @@ from dataclasses import replace
 from pathlib import Path
 from signal import SIGCONT, SIGSTOP, SIGTERM
 
-from tests.convergence.json_http import send
-from tests.convergence.ports import free_addresses
-from tests.convergence.waiting import wait_until
-from tests.operations.checks import CheckError, eventually, expect
+from tests.harness.checks import CheckError, eventually, expect
+from tests.harness.json_http import send
+from tests.harness.ports import free_addresses
+from tests.harness.waiting import wait_until
 
 from .engines import Container, Engine, Spec
 

@@ -10,12 +10,12 @@ from urllib.parse import urlsplit
 
 from confluent_kafka import Consumer, TopicPartition
 
-from tests.convergence.engines import POSTGRES
-from tests.convergence.json_http import request
-from tests.convergence.ports import free_addresses
-from tests.convergence.servers import SERVICES, Servers
-from tests.convergence.topics import Topics
-from tests.operations.checks import eventually, expect, run_program
+from tests.harness.checks import eventually, expect, run_program
+from tests.harness.engines import POSTGRES
+from tests.harness.json_http import request
+from tests.harness.ports import free_addresses
+from tests.harness.servers import SERVICES, Servers
+from tests.harness.topics import Topics
 
 from .engines import Engine, Spec
 from .roles import ARBITRARY_USER, TOPICS, await_health, node_variables

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from functools import partial
 
-from tests.convergence.engines import POSTGRES
-from tests.convergence.servers import Servers
-from tests.convergence.topics import Topics
+from tests.harness.engines import POSTGRES
+from tests.harness.servers import Servers
+from tests.harness.topics import Topics
 
 from .group import NODES, Group
 from .workload import file_sink, jdbc_sink, postgres_cdc

@@ -5,10 +5,10 @@ import subprocess
 from contextlib import closing
 from pathlib import Path
 
-from tests.convergence.comparison import compare, connect_sql
-from tests.convergence.servers import Servers
+from tests.harness.checks import eventually, eventually_equal, expect, run_program
+from tests.harness.comparison import compare, connect_sql
+from tests.harness.servers import Servers
 
-from .checks import eventually, eventually_equal, expect, run_program
 from .group import NODES, Group
 from .workload import check_copy, create_database
 

@@ -4,10 +4,9 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from tests.convergence.json_http import OPENER, HttpError, request
-from tests.convergence.ports import free_addresses
-
-from .checks import CheckError, eventually
+from tests.harness.checks import CheckError, eventually
+from tests.harness.json_http import OPENER, HttpError, request
+from tests.harness.ports import free_addresses
 
 NODES = ("node-1", "node-2", "node-3")
 WORKERS = ("worker-1", "worker-2")

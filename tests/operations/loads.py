@@ -6,11 +6,11 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
-from tests.convergence.comparison import connect_sql
-from tests.convergence.engines import MARIADB, POSTGRES
-from tests.convergence.servers import Servers
+from tests.harness.checks import eventually, eventually_equal, expect, run_program
+from tests.harness.comparison import connect_sql
+from tests.harness.engines import MARIADB, POSTGRES
+from tests.harness.servers import Servers
 
-from .checks import eventually, eventually_equal, expect, run_program
 from .group import NODES, PROCESSES, WORKERS, Group
 from .workload import check_copy, create_database, steady_writes
 

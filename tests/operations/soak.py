@@ -11,13 +11,13 @@ from pathlib import Path
 
 from confluent_kafka import KafkaException
 
-from tests.convergence.comparison import connect_sql
-from tests.convergence.engines import MARIADB, POSTGRES
-from tests.convergence.json_http import HttpError
-from tests.convergence.servers import Servers
-from tests.convergence.tables import StatementError, TableName
+from tests.harness.checks import CheckError, eventually_equal, run_program, run_test
+from tests.harness.comparison import connect_sql
+from tests.harness.engines import MARIADB, POSTGRES
+from tests.harness.json_http import HttpError
+from tests.harness.servers import Servers
+from tests.harness.tables import StatementError, TableName
 
-from .checks import CheckError, eventually_equal, run_program, run_test
 from .churn import PREFIX, Action, Churn
 from .group import NODES, PROCESSES, Group
 from .levels import compare_quarters, take_sample

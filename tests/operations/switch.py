@@ -6,11 +6,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
-from tests.convergence.comparison import connect_sql
-from tests.convergence.engines import MARIADB, POSTGRES
-from tests.convergence.servers import Servers
+from tests.harness.checks import eventually_equal, expect
+from tests.harness.comparison import connect_sql
+from tests.harness.engines import MARIADB, POSTGRES
+from tests.harness.servers import Servers
 
-from .checks import eventually_equal, expect
 from .copies import Copy
 from .group import PROCESSES, Group
 from .workload import check_copy, steady_writes

@@ -9,10 +9,10 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.convergence.engines import MARIADB, POSTGRES
-from tests.convergence.servers import Servers
+from tests.harness.checks import eventually, eventually_equal, expect, run_program, run_test
+from tests.harness.engines import MARIADB, POSTGRES
+from tests.harness.servers import Servers
 
-from .checks import eventually, eventually_equal, expect, run_program, run_test
 from .copies import Copy, can_replicate
 from .group import NODES, PROCESSES, WORKERS, Group
 from .loads import can_order, upgrade_during_loads

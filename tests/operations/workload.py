@@ -8,10 +8,9 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from tests.convergence.comparison import SqlClient, compare, connect_sql
-from tests.convergence.servers import Servers
-
-from .checks import eventually_equal
+from tests.harness.checks import eventually_equal
+from tests.harness.comparison import SqlClient, compare, connect_sql
+from tests.harness.servers import Servers
 
 ACCOUNTS = 50
 WRITE_INTERVAL = 0.5

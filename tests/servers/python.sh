@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Ruff and mypy for tests/check, the gRPC libraries of the Python example, and the clients of tests/convergence.
+# Ruff and mypy for tests/check, the gRPC libraries of the Python example, and the clients of tests/harness.
 # No server: nothing is started.
 
 about="Ruff, mypy and Python's client libraries; fetched, not started"

@@ -9,7 +9,7 @@ from .listed import find_mismatches, read_rounds
 if sys.argv[1:] == ["--check-docs"]:
     sys.exit("\n".join(f"error: {each} (see tests/versions/versions.txt)" for each in find_mismatches()) or 0)
 
-from tests.operations.checks import run_test
+from tests.harness.checks import run_test
 
 from .rounds import run_rounds
 

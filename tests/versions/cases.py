@@ -7,11 +7,11 @@ from tests.applications.copies import Copy, Ends
 from tests.behavior.case_files import load
 from tests.behavior.recordings import Recordings, difference, read_recordings
 from tests.behavior.trial import INPUTS, Trial
-from tests.convergence.cluster import Cluster
-from tests.convergence.engines import MARIADB, MYSQL, POSTGRES, TARGETS, family
-from tests.convergence.ordered.targets import PostgresTarget
-from tests.convergence.servers import Servers
-from tests.operations.checks import CheckError, expect
+from tests.harness.checks import CheckError, expect
+from tests.harness.cluster import Cluster
+from tests.harness.engines import MARIADB, MYSQL, POSTGRES, TARGETS, family
+from tests.harness.ordered.targets import PostgresTarget
+from tests.harness.servers import Servers
 
 # Cases of tests/behavior. For a database: the JDBC source, the JDBC sink and CDC.
 CONNECTORS = {

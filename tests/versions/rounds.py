@@ -12,9 +12,9 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from tests.convergence.engines import MARIADB, POSTGRES, SOURCES
-from tests.convergence.servers import SERVICES, Servers
-from tests.operations.checks import CheckError, expect
+from tests.harness.checks import CheckError, expect
+from tests.harness.engines import MARIADB, POSTGRES, SOURCES
+from tests.harness.servers import SERVICES, Servers
 
 from .cases import check_connectors, check_copy, one_worker
 from .listed import KAFKA, Versions, read_rounds

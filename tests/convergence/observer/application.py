@@ -6,12 +6,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from enum import Enum
 
-from ..comparison import SqlClient, connect_sql
-from ..engines import POSTGRES
-from ..pipeline import SINK, SOURCE, Pipeline
-from ..tables import StatementError
-from ..verification import DIFFERENT
-from ..waiting import wait_until
+from tests.harness.comparison import SqlClient, connect_sql
+from tests.harness.engines import POSTGRES
+from tests.harness.pipeline import SINK, SOURCE, Pipeline
+from tests.harness.tables import StatementError
+from tests.harness.verification import DIFFERENT
+from tests.harness.waiting import wait_until
+
 from .record import Record
 from .waits import WaitMonitor, is_locked_by_towpath, repeating
 from .workload import REKEYED, SCANNED, Workload

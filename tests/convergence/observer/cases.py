@@ -4,8 +4,9 @@ import itertools
 from dataclasses import dataclass
 from random import Random
 
+from tests.harness.engines import POSTGRES, SOURCES
+
 from ..cases import Case
-from ..engines import POSTGRES, SOURCES
 from .application import Activity
 from .rounds import Fault
 from .workload import Workload

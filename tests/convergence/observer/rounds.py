@@ -9,11 +9,12 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from enum import Enum
 
+from tests.harness.cluster import Cluster
+from tests.harness.engines import POSTGRES
+from tests.harness.pipeline import SOURCE
+from tests.harness.servers import Servers
+
 from ..cases import Change
-from ..cluster import Cluster
-from ..engines import POSTGRES
-from ..pipeline import SOURCE
-from ..servers import Servers
 from .application import Activity, Observer, require
 from .sources import Sources
 from .workload import BULK_WRITE

@@ -11,9 +11,10 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..comparison import connect_sql
-from ..engines import POSTGRES
-from ..servers import Servers
+from tests.harness.comparison import connect_sql
+from tests.harness.engines import POSTGRES
+from tests.harness.servers import Servers
+
 from .application import require
 from .waits import MYSQL_OPTIONS, MYSQL_USER
 

@@ -6,11 +6,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from functools import partial
 
-from .. import marker
+from tests.harness import marker
+from tests.harness.comparison import connect_sql
+from tests.harness.pipeline import UnitStatus
+
 from ..cases import Change
-from ..comparison import connect_sql
 from ..ordered.trial import OrderedTrial
-from ..pipeline import UnitStatus
 from ..trial import Environment, Result, Trial, run_case
 from ..verdicts import Outcome, Verdict, VerdictError, judge_refusal
 from .application import Activity, Observer

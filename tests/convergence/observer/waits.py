@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
-from ..comparison import SqlClient, connect_sql
-from ..engines import POSTGRES
+from tests.harness.comparison import SqlClient, connect_sql
+from tests.harness.engines import POSTGRES
 
 MAX_WAIT_SECONDS = 5
 SAMPLE_SECONDS = 0.25

@@ -3,8 +3,9 @@
 from dataclasses import dataclass
 from random import Random
 
+from tests.harness.engines import POSTGRES
+
 from ..cases import Change
-from ..engines import POSTGRES
 
 # The table that loads and verifications are held in.
 SCANNED = "observed_orders"

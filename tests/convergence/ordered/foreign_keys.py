@@ -6,8 +6,9 @@ Keys come from a few values, so they are often reused. `IGNORE` skips the rows t
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from tests.harness.engines import MYSQL
+
 from ..column_types import quoted, words
-from ..engines import MYSQL
 from ..model import Model
 
 # The prefixes of the tables that are copied, and of those that are not.

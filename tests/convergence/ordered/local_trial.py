@@ -6,16 +6,17 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+from tests.harness.comparison import connect_sql
+from tests.harness.engines import POSTGRES
+from tests.harness.local_server import LocalServer
+from tests.harness.ordered.status import ReloadWatch
+from tests.harness.pipeline import SINK, SOURCE
+from tests.harness.topics import Topics
+
 from ..cases import Action
-from ..comparison import connect_sql
-from ..engines import POSTGRES
-from ..local_server import LocalServer
-from ..pipeline import SINK, SOURCE
-from ..topics import Topics
 from ..trial import Environment, Result
 from ..verdicts import Verdict
 from . import log_disasters
-from .status import ReloadWatch
 from .trial import OrderedTrial
 
 MIB = 2**20

@@ -3,9 +3,10 @@
 from dataclasses import replace
 from random import Random
 
+from tests.harness.engines import POSTGRES
+
 from .. import postgres_types
 from ..column_types import TEXT_KEYS, KeyType, TypeChange, ValueType, quoted, text_key, words
-from ..engines import POSTGRES
 from ..model import Model, Table
 from ..postgres_types import LARGE_TEXT, TEXTS
 

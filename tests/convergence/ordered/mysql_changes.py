@@ -2,9 +2,10 @@
 
 from random import Random
 
+from tests.harness.engines import MYSQL
+
 from .. import cases, row_changes
 from ..column_changes import add_nullable, alter
-from ..engines import MYSQL
 from ..model import Model, Table
 from ..row_changes import Change, any_write, some_rows
 from ..table_changes import clone

@@ -4,13 +4,14 @@ from collections import defaultdict
 from collections.abc import Container
 from functools import cached_property
 
-from ..comparison import SqlClient, compare_rows, read_all
-from ..engines import CLICKHOUSE, MYSQL, POSTGRES, family
-from ..tables import Contents, Kind, ReadError, TableName
-from .comparison import Database, compare, compare_definitions, read_database
+from tests.harness.comparison import SqlClient, compare_rows, read_all
+from tests.harness.engines import CLICKHOUSE, MYSQL, POSTGRES, family
+from tests.harness.ordered.comparison import Database, compare, compare_definitions, read_database
+from tests.harness.ordered.mysql_catalog import Definition, read_definitions
+from tests.harness.ordered.targets import OWN_PREFIX, MysqlTarget, PostgresTarget, Target
+from tests.harness.tables import Contents, Kind, ReadError, TableName
+
 from .foreign_keys import EXCLUDED
-from .mysql_catalog import Definition, read_definitions
-from .targets import OWN_PREFIX, MysqlTarget, PostgresTarget, Target
 from .values import Rules, from_clickhouse, from_document
 
 # PostgreSQL's log lacks their values, and other engines cannot compute them.

@@ -5,8 +5,9 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 
+from tests.harness.engines import CLICKHOUSE, MARIADB, MYSQL, POSTGRES
+
 from ..cases import Action, Case, Change, create_tables
-from ..engines import CLICKHOUSE, MARIADB, MYSQL, POSTGRES
 from . import cases, foreign_keys, log_disasters, mysql_changes, reused_names
 from .cases import DISASTER_INTERVAL, PAUSES, Step, add_script, generate_disaster, generate_round, spread
 from .changes import choose

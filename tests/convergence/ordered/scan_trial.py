@@ -7,17 +7,18 @@ from functools import partial
 from random import Random
 from typing import Any
 
+from tests.harness.comparison import connect_sql
+from tests.harness.ordered.status import read_status
+from tests.harness.ordered.targets import SqlTarget
+from tests.harness.pipeline import SINK, SOURCE
+from tests.harness.waiting import Unchanged
+
 from ..cases import Action
-from ..comparison import connect_sql
-from ..pipeline import SINK, SOURCE
 from ..trial import Environment, Result
 from ..verdicts import Outcome, Verdict, VerdictError
-from ..waiting import Unchanged
 from . import scans
 from .local_trial import LocalTrial
 from .scans import ROWS, TABLE
-from .status import read_status
-from .targets import SqlTarget
 from .trial import OrderedTrial
 
 POLL_SECONDS = 0.15

@@ -5,8 +5,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from random import Random
 
+from tests.harness.engines import POSTGRES, SEARCH, SOURCES, family
+
 from ..cases import Action, Case, Change
-from ..engines import POSTGRES, SEARCH, SOURCES, family
 from . import log_disasters
 from .cases import Step
 

@@ -2,10 +2,10 @@
 
 from contextlib import closing
 
-from ..engines import POSTGRES
-from ..postgres_client import PostgresClient
-from ..servers import Servers
-from .comparison import compare, read_database
+from tests.harness.engines import POSTGRES
+from tests.harness.ordered.comparison import compare, read_database
+from tests.harness.postgres_client import PostgresClient
+from tests.harness.servers import Servers
 
 SETUP = """
     CREATE TYPE size AS ENUM ('s'); CREATE DOMAIN fit AS size; CREATE TYPE item AS (fit fit);

@@ -8,25 +8,26 @@ from functools import partial
 from random import Random
 from typing import Protocol
 
-from .. import marker
-from ..backups import PostgresBackup
+from tests.harness import marker
+from tests.harness.backups import PostgresBackup
+from tests.harness.engines import POSTGRES
+from tests.harness.json_http import HttpError
+from tests.harness.ordered.status import ReloadWatch, necessary_advice, read_status
+from tests.harness.ordered.targets import END_POSTGRES_SESSIONS, PostgresTarget, SqlTarget, Target, new_target
+from tests.harness.pipeline import SINK, SOURCE, sink_name
+from tests.harness.postgres_client import PostgresClient
+from tests.harness.tables import StatementError
+from tests.harness.verification import DIFFERENT, EQUAL, verify_healthy
+from tests.harness.waiting import Unchanged
+
 from ..cases import Action, Change
-from ..engines import POSTGRES
-from ..json_http import HttpError
-from ..pipeline import SINK, SOURCE, sink_name
-from ..postgres_client import PostgresClient
 from ..recovery import MAX_SILENT_SECONDS, RecoveryTrial
-from ..tables import StatementError
 from ..trial import Environment, Result, disputed
 from ..verdicts import Outcome, Verdict, VerdictError, judge_refusal
-from ..verification import DIFFERENT, EQUAL, verify_healthy
-from ..waiting import Unchanged
 from . import self_check
 from .foreign_keys import EXCLUDED, RELATED
 from .model import EXTENSIONS, SCHEMAS, SEARCH_PATH
 from .originals import Original
-from .status import ReloadWatch, necessary_advice, read_status
-from .targets import END_POSTGRES_SESSIONS, PostgresTarget, SqlTarget, Target, new_target
 from .writers import concurrent_writes
 
 POLL_SECONDS = 0.5

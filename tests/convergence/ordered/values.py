@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
 
-from ..engines import CLICKHOUSE, MYSQL, POSTGRES, SEARCH
-from ..meanings import binary, text
-from ..tables import ColumnInfo, DocumentValue, Kind
+from tests.harness.engines import CLICKHOUSE, MYSQL, POSTGRES, SEARCH
+from tests.harness.meanings import binary, text
+from tests.harness.tables import ColumnInfo, DocumentValue, Kind
 
 BOOLEAN_RULE = "tinyint(1)=boolean"
 # Without these, PostgreSQL's NaN, infinity and distant dates would park their tables in MySQL.

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 
-from ..comparison import connect_sql
-from ..tables import StatementError
+from tests.harness.comparison import connect_sql
+from tests.harness.tables import StatementError
 
 SETUP = ("CREATE TABLE ledger (writer integer, amount integer)", "ALTER TABLE ledger REPLICA IDENTITY FULL")
 # For how many seconds each writer keeps its transactions open.

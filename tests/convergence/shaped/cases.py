@@ -9,8 +9,9 @@ from contextlib import closing
 from dataclasses import dataclass
 from random import Random
 
+from tests.harness.engines import MARIADB, MYSQL, POSTGRES, SEARCH, SOURCES, family
+
 from ..cases import Action, Case, Change
-from ..engines import MARIADB, MYSQL, POSTGRES, SEARCH, SOURCES, family
 from ..model import Model
 from ..ordered import scans
 from ..ordered.cases import Step, spread

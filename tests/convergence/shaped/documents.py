@@ -4,14 +4,15 @@ from collections.abc import Iterable, Sequence
 from functools import cached_property
 from typing import Any
 
-from .. import marker
-from ..comparison import SqlClient, compare_rows
-from ..engines import POSTGRES
-from ..meanings import parse_json
-from ..ordered.comparison import compare_definitions
+from tests.harness import marker
+from tests.harness.comparison import SqlClient, compare_rows
+from tests.harness.engines import POSTGRES
+from tests.harness.meanings import parse_json
+from tests.harness.ordered.comparison import compare_definitions
+from tests.harness.ordered.targets import OWN_PREFIX, SearchTarget, Target
+from tests.harness.tables import ColumnInfo, DocumentValue, Kind, ReadError, Row
+
 from ..ordered.originals import SHOWN_DIFFERENCES
-from ..ordered.targets import OWN_PREFIX, SearchTarget, Target
-from ..tables import ColumnInfo, DocumentValue, Kind, ReadError, Row
 from .rules import Embedding, Rules
 from .schema import Schema, in_dialect
 

@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 from random import Random
 
-from ..engines import MYSQL
+from tests.harness.engines import MYSQL
+
 from .schema import CONTENT, TESTED, Schema
 
 

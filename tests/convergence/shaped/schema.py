@@ -3,8 +3,9 @@
 from dataclasses import dataclass
 from random import Random
 
+from tests.harness.engines import MYSQL, POSTGRES
+
 from ..column_types import UUIDS, quoted
-from ..engines import MYSQL, POSTGRES
 
 # The generator's own database.
 SQLITE = "sqlite"

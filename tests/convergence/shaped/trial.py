@@ -3,14 +3,15 @@
 from contextlib import ExitStack
 from urllib.parse import quote
 
+from tests.harness.json_http import request
+from tests.harness.ordered.targets import SearchTarget, Target
+from tests.harness.verification import DIFFERENT, verify_healthy
+
 from ..cases import Action, Change
-from ..json_http import request
 from ..ordered.local_trial import LocalTrial
-from ..ordered.targets import SearchTarget, Target
 from ..ordered.trial import OrderedTrial
 from ..trial import Environment, Result, disputed
 from ..verdicts import Outcome, Verdict, VerdictError
-from ..verification import DIFFERENT, verify_healthy
 from .cases import PATCH, ShapedCase
 from .documents import Documents
 

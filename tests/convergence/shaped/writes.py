@@ -4,8 +4,9 @@ import sqlite3
 from collections.abc import Container
 from random import Random
 
+from tests.harness.engines import POSTGRES
+
 from ..cases import Change
-from ..engines import POSTGRES
 from ..ordered.scans import LARGE_BYTES
 from .schema import CONTENT, SQLITE, TESTED, Schema, in_dialect
 

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NoReturn, TypeVar
 
-from tests.convergence.json_http import HttpError
-from tests.convergence.waiting import wait_until
+from .json_http import HttpError
+from .waiting import wait_until
 
 T = TypeVar("T")
 DEADLINE = 120
