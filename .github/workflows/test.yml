@@ -28,7 +28,7 @@ jobs:
           path: |
             ~/.cache/towpath
             /var/cache/towpath
-          key: servers-${{ github.event_name }}-${{ hashFiles('tests/servers/**', 'tests/versions/**') }}
+          key: servers-${{ github.event_name }}-${{ hashFiles('tests/servers/**', 'tests/suites/versions/**') }}
       - name: Prepare
         run: |
           rustup component add clippy rustfmt

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# MediaWiki, for tests/applications. No server: nothing is started.
+# MediaWiki, for tests/suites/applications. No server: nothing is started.
 
 about="MediaWiki; fetched, not started"
 

@@ -25,7 +25,7 @@ else
     mysql_options+=(--innodb-redo-log-capacity=16M --innodb-log-writer-threads=OFF --mysqlx=OFF)
     # The default of Oracle's builds, but not of this one.
     mysql_options+=(--collation-server=utf8mb4_0900_ai_ci)
-    # MySQL 9.6 would log cascaded changes, which leaves the code for all older servers untested. tests/versions has its default.
+    # MySQL 9.6 would log cascaded changes, which leaves the code for all older servers untested. tests/suites/versions has its default.
     mysql_options+=(--loose-innodb-native-foreign-keys=ON)
 fi
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Roundcube, a webmail client, for tests/applications. No server: nothing is started.
+# Roundcube, a webmail client, for tests/suites/applications. No server: nothing is started.
 
 about="Roundcube; fetched, not started"
 

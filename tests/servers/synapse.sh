@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Synapse, a Matrix server, which tests/applications starts and stops itself.
+# Synapse, a Matrix server, which tests/suites/applications starts and stops itself.
 
 about="two releases of Synapse; fetched, not started"
 application=synapse

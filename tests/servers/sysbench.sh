@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# sysbench and pt-online-schema-change, for tests/applications. No server: nothing is started.
+# sysbench and pt-online-schema-change, for tests/suites/applications. No server: nothing is started.
 
 about="sysbench and Percona Toolkit; fetched, not started"
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The database migrations of Unleash, a feature flag service, for tests/applications. No server: nothing is started.
+# The database migrations of Unleash, a feature flag service, for tests/suites/applications. No server: nothing is started.
 
 about="Unleash's migrations; fetched, not started"
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Wagtail, a content management system, for tests/applications. No server: nothing is started.
+# Wagtail, a content management system, for tests/suites/applications. No server: nothing is started.
 
 about="two releases of Wagtail; fetched, not started"
 application=wagtail

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# WordPress, for tests/applications. No server: nothing is started.
+# WordPress, for tests/suites/applications. No server: nothing is started.
 
 about="WordPress; fetched, not started"
 

@@ -183,7 +183,7 @@ fn groups(dialect: Dialect, seed: u64, count: usize) -> Outcome<Vec<Group>> {
 
 fn read_table<T: DeserializeOwned>(name: &str) -> Outcome<Vec<T>> {
     table(&std::fs::read_to_string(
-        repository_root().join("tests/oracle/cases").join(name),
+        repository_root().join("tests/suites/oracle/cases").join(name),
     )?)
 }
 

@@ -7,7 +7,8 @@ from .listed import find_mismatches, read_rounds
 
 # This check must work without the client libraries that the rounds import.
 if sys.argv[1:] == ["--check-docs"]:
-    sys.exit("\n".join(f"error: {each} (see tests/versions/versions.txt)" for each in find_mismatches()) or 0)
+    errors = [f"error: {each} (see tests/suites/versions/versions.txt)" for each in find_mismatches()]
+    sys.exit("\n".join(errors) or 0)
 
 from tests.harness.checks import run_test
 
@@ -24,7 +25,7 @@ def known_name(text: str) -> str:
 
 
 parser = argparse.ArgumentParser(
-    description="Runs the connectors and ordered copies on the servers of tests/versions/versions.txt.",
+    description="Runs connectors and ordered copies on the servers of tests/suites/versions/versions.txt.",
     epilog="With only --check-docs, it compares that list with the manual and the servers' defaults.",
 )
 parser.add_argument(

@@ -3,13 +3,13 @@
 from collections.abc import Callable
 from random import Random
 
-from tests.convergence.observer.application import Activity, Observer
-from tests.convergence.observer.record import summarize
-from tests.convergence.observer.rounds import Fault, Participant, Round
-from tests.convergence.observer.sources import Sources
-from tests.convergence.observer.workload import Workload
 from tests.harness.checks import expect
 from tests.harness.pipeline import SOURCE
+from tests.suites.convergence.observer.application import Activity, Observer
+from tests.suites.convergence.observer.record import summarize
+from tests.suites.convergence.observer.rounds import Fault, Participant, Round
+from tests.suites.convergence.observer.sources import Sources
+from tests.suites.convergence.observer.workload import Workload
 
 from .copies import Copy, say
 from .faults import await_current

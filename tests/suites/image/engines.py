@@ -16,7 +16,7 @@ from tests.harness.checks import DEADLINE, eventually, expect, run_program
 
 from .debian import CACHE, base_archive
 
-CHECKOUT = Path(__file__).resolve().parents[2]
+CHECKOUT = Path(__file__).resolve().parents[3]
 DOCKERFILE = CHECKOUT / "deploy/docker/Dockerfile"
 VOLUME = "/var/lib/towpath"
 BASE_PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"

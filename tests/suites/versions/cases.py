@@ -3,17 +3,17 @@
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.applications.copies import Copy, Ends
-from tests.behavior.case_files import load
-from tests.behavior.recordings import Recordings, difference, read_recordings
-from tests.behavior.trial import INPUTS, Trial
 from tests.harness.checks import CheckError, expect
 from tests.harness.cluster import Cluster
 from tests.harness.engines import MARIADB, MYSQL, POSTGRES, TARGETS, family
 from tests.harness.ordered.targets import PostgresTarget
 from tests.harness.servers import Servers
+from tests.suites.applications.copies import Copy, Ends
+from tests.suites.behavior.case_files import load
+from tests.suites.behavior.recordings import Recordings, difference, read_recordings
+from tests.suites.behavior.trial import INPUTS, Trial
 
-# Cases of tests/behavior. For a database: the JDBC source, the JDBC sink and CDC.
+# Cases of tests/suites/behavior. For a database: the JDBC source, the JDBC sink and CDC.
 CONNECTORS = {
     POSTGRES: ("poll_postgres", "poll_timestamps", "insert_postgres", "postgres", "postgres_exact"),
     MYSQL: ("poll_mysql", "insert_mysql", "mysql", "mysql_exact"),

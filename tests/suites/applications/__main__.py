@@ -9,11 +9,11 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.convergence.observer.sources import Sources
 from tests.harness.checks import CheckError, run_test
 from tests.harness.cluster import Cluster
 from tests.harness.engines import CLICKHOUSE, MARIADB, MYSQL, POSTGRES
 from tests.harness.servers import SERVICES, Servers
+from tests.suites.convergence.observer.sources import Sources
 
 from . import (
     faults,

@@ -3,11 +3,11 @@
 import time
 from functools import partial
 
-from tests.convergence.shaped.documents import compare_documents
 from tests.harness.checks import eventually_equal, expect, run_program
 from tests.harness.meanings import parse_json
 from tests.harness.ordered.status import ReloadWatch, read_status
 from tests.harness.servers import SERVICES
+from tests.suites.convergence.shaped.documents import compare_documents
 
 from .copies import Copy, say
 

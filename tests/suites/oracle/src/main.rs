@@ -64,7 +64,7 @@ struct Args {
     /// The folder of `tests/services` that the broker was started in
     #[arg(long, env = "TOWPATH_SERVICES_DIR", default_value = "")]
     services: PathBuf,
-    /// Run only the record cases in this file, which has the format of tests/oracle/cases/records.jsonl
+    /// Run only the record cases in this file, which has the format of tests/suites/oracle/cases/records.jsonl
     #[arg(long)]
     table: Option<PathBuf>,
     /// Keep logs and files here

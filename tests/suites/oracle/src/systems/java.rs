@@ -104,10 +104,10 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
     let (plugins, properties) = (place.own_plugins(), place.folder.join("java.properties"));
     let folder = plugins.join("oracle");
     std::fs::create_dir_all(&folder)?;
-    let sources = repository_root().join("tests/oracle/java");
+    let sources = repository_root().join("tests/suites/oracle/java");
     jvm.compile(&sources, &folder, &folder.join("connectors.jar"))?;
     if place.scripted.is_some() {
-        let sources = repository_root().join("tests/oracle/scripted");
+        let sources = repository_root().join("tests/suites/oracle/scripted");
         jvm.compile(&sources, &folder, &folder.join("scripted.jar"))?;
     }
     if place.registry.is_some() || place.debezium.is_some() {

@@ -8,8 +8,6 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.convergence.observer.sources import Sources
-from tests.convergence.ordered.originals import Original
 from tests.harness.checks import CheckError, eventually_equal, expect, run_program
 from tests.harness.cluster import Cluster
 from tests.harness.comparison import connect_sql
@@ -20,6 +18,8 @@ from tests.harness.ordered.targets import ClickHouseTarget, SearchTarget, SqlTar
 from tests.harness.pipeline import Pipeline, sink_name
 from tests.harness.servers import Servers
 from tests.harness.verification import EQUAL, verify_once
+from tests.suites.convergence.observer.sources import Sources
+from tests.suites.convergence.ordered.originals import Original
 
 OWNER = "app"
 

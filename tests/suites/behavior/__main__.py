@@ -32,7 +32,7 @@ def behavior(arguments: argparse.Namespace, folder: Path) -> None:
         if found := difference(recordings.get(name), output):
             failures.setdefault(name, found)
     failures |= dict.fromkeys(recordings.keys() - {case.name for case in cases}, "its case is gone")
-    failures |= dict.fromkeys(uncovered(cases, plugins), "add a case for it in tests/behavior/cases")
+    failures |= dict.fromkeys(uncovered(cases, plugins), "add a case for it in tests/suites/behavior/cases")
     for name, failure in failures.items():
         print(f"\n{name}: {failure}")
     if failures:

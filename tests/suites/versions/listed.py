@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 FOLDER = Path(__file__).resolve().parent
-ROOT = FOLDER.parent.parent
+ROOT = FOLDER.parents[2]
 PAGE = "docs/start/compatibility.md"
 KAFKA = "kafka"
 # The version of each server in a round.
