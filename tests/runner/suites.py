@@ -6,11 +6,6 @@ crate, and `default` adds `unit` to its section.
 
 from __future__ import annotations
 
-import argparse
-import json
-import shlex
-import subprocess
-import sys
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from configparser import ConfigParser
@@ -18,60 +13,23 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-E2E = "towpath-e2e"
+from .selection import Selection
+from .workspace import E2E, FEATURE_CRATES, ROOT, Target
+
 E2E_SOURCES = "tests/e2e/tests/e2e/"
 # How much more a changed file counts for the first of its suites than for the others.
 OWN_SUITE_WEIGHT = 10
 
 
-@dataclass(frozen=True, order=True)
-class Target:
-    """A target of cargo."""
+@dataclass(frozen=True)
+class Plan:
+    """What some suites build and run."""
 
-    crate: str
-    folder: str
-    kind: str
-    name: str
-    has_unit_tests: bool
-
-    @property
-    def needs_servers(self) -> bool:
-        return self.kind == "test" and not self.has_unit_tests
-
-    @property
-    def option(self) -> str:
-        # `--bin=kcctl` would also name the optional copy in the crate towpath, and fail. `--tests`
-        # would make Cargo ignore every `--test=NAME`.
-        return {"lib": "--lib", "bin": "--bins"}.get(self.kind, f"--{self.kind}={self.name}")
-
-    @property
-    def binary_id(self) -> str:
-        """nextest's name for the test executable."""
-        return self.crate + {"lib": "", "test": f"::{self.name}"}.get(self.kind, f"::{self.kind}/{self.name}")
-
-    def is_in(self, area: str) -> bool:
-        return f"/{area}/" in f"/{self.folder}/"
-
-
-def read_targets() -> list[Target]:
-    metadata = subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=ROOT)
-    targets = []
-    for package in json.loads(metadata)["packages"]:
-        folder = str(Path(package["manifest_path"]).resolve().parent.relative_to(ROOT))
-        for target in package["targets"]:
-            kind = target["kind"][0]
-            targets.append(Target(package["name"], folder, kind, target["name"], target["test"]))
-    return targets
-
-
-def hidden_tests(targets: Iterable[Target]) -> Iterable[str]:
-    """Finds tests that were added to a library after it got `test = false`."""
-    for target in targets:
-        if target.kind == "lib" and not target.has_unit_tests:
-            sources = (ROOT / target.folder / "src").rglob("*.rs")
-            if any("#[cfg(test)]" in source.read_text() for source in sources):
-                yield f"{target.crate} has unit tests that never run: remove `test = false` from its [lib]"
+    selection: Selection
+    # nextest's filterset. It is empty if the suites have only `runs`.
+    filterset: str
+    downloads: list[str]
+    runs: list[str]
 
 
 def e2e_module(path: Path) -> str:
@@ -84,9 +42,20 @@ def e2e_importers(module: str) -> set[str]:
 
 
 class Table(ConfigParser):
+    def __init__(self, text: str) -> None:
+        super().__init__(interpolation=None)
+        self.read_string(text)
+
+    def suite_names(self) -> list[str]:
+        return [name for name in self.sections() if name not in ("paths", "default")]
+
     def optionxform(self, optionstr: str) -> str:
         """Keeps the case of paths."""
         return optionstr
+
+
+def read_table() -> Table:
+    return Table((ROOT / "tests/suites.ini").read_text())
 
 
 def unique(items: Iterable[str]) -> list[str]:
@@ -98,11 +67,10 @@ def starts_with(prefixes: Iterable[str]) -> str:
 
 
 class Suites:
-    def __init__(self, text: str, targets: Sequence[Target]) -> None:
-        self.table = Table(interpolation=None)
-        self.table.read_string(text)
+    def __init__(self, table: Table, targets: Sequence[Target]) -> None:
+        self.table = table
         self.targets = targets
-        self.named = [name for name in self.table.sections() if name not in ("paths", "default")]
+        self.named = table.suite_names()
 
     def lines(self, suites: Sequence[str], key: str) -> list[str]:
         texts = (self.table.get(suite, key, fallback="") for suite in suites)
@@ -122,22 +90,23 @@ class Suites:
                 selected.add(target)
         return selected
 
-    def plan(self, suites: Sequence[str], done: Sequence[str]) -> dict[str, list[str]]:
+    def plan(self, suites: Sequence[str], done: Sequence[str]) -> Plan:
         """What the suites build and run, apart from what the suites in `done` have run."""
         executables = sorted(self.executables(suites) - self.executables(done))
         filters = [f"binary_id(={target.binary_id})" for target in executables]
+
         passed = tuple(self.words(done, "e2e"))
         if prefixes := [prefix for prefix in self.words(suites, "e2e") if not prefix.startswith(passed)]:
             without_passed = f" - {starts_with(passed)}" if passed else ""
             filters.append(f"(package(={E2E}) & {starts_with(prefixes)}{without_passed})")
             executables += [target for target in self.targets if target.crate == E2E]
-        return {
-            "folders": unique(target.folder for target in executables),
-            "targets": cargo_options(executables),
-            "filter": [" | ".join(filters)],
-            "downloads": self.words(suites, "fetch"),
-            "runs": [line for line in self.lines(suites, "runs") if line not in self.lines(done, "runs")],
-        }
+
+        return Plan(
+            selection=Selection(unique(target.folder for target in executables), cargo_options(executables)),
+            filterset=" | ".join(filters),
+            downloads=self.words(suites, "fetch"),
+            runs=[line for line in self.lines(suites, "runs") if line not in self.lines(done, "runs")],
+        )
 
     def with_module(self, module: str) -> list[str]:
         return [
@@ -176,16 +145,19 @@ class Suites:
         for target in self.targets:
             if target.needs_servers and target.crate != E2E and target not in covered:
                 yield f"{target.binary_id} belongs to no suite: add {target.folder} to a suite's `crates`"
+
         prefixes = tuple(self.words(self.named, "e2e"))
         for test in e2e_tests:
             if not test.startswith(prefixes):
                 yield f"{test} belongs to no named suite: add its module to a suite's `e2e`"
+
         for name in ["default", *self.named]:
             for key in set(self.table[name]) - {"crates", "e2e", "runs", "fetch"}:
                 yield f"[{name}] has the unknown key `{key}`: use crates, e2e, runs or fetch"
             for prefix in self.words([name], "e2e"):
                 if not any(test.startswith(prefix) for test in e2e_tests):
                     yield f"[{name}] lists {prefix}, which matches no test: correct or remove it"
+
         for patterns, names in self.table["paths"].items():
             for name in set(names.split()) - set(self.named):
                 yield f"[paths] names the unknown suite {name}: correct or remove it"
@@ -195,40 +167,5 @@ class Suites:
 
 
 def cargo_options(targets: Sequence[Target]) -> list[str]:
-    # For the first two crates, see `choose_targets` in areas.sh.
-    crates = ["towpath", E2E, *(target.crate for target in targets)] if targets else []
+    crates = [*FEATURE_CRATES, *(target.crate for target in targets)] if targets else []
     return unique(f"--package={crate}" for crate in crates) + unique(target.option for target in targets)
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    commands = parser.add_subparsers(dest="command", required=True)
-    commands.add_parser("changed", help="prints the suites for the paths on standard input")
-    commands.add_parser("check", help="checks the table against the end-to-end tests' list on standard input")
-    plan = commands.add_parser("plan", help="prints what suites build and run, as arrays for Bash")
-    plan.add_argument("suites", nargs="*")
-    plan.add_argument("--done", nargs="*", default=[])
-    arguments = parser.parse_args()
-    suites = Suites((ROOT / "tests/suites.ini").read_text(), read_targets())
-    if arguments.command == "changed":
-        print(*suites.for_change(sys.stdin.read().splitlines()))
-    elif arguments.command == "check":
-        tests = [
-            line.removesuffix(": test") for line in sys.stdin.read().splitlines() if line.endswith(": test")
-        ]
-        # A source archive has no list of files.
-        listing = ["git", "ls-files", "--cached", "--others", "--exclude-standard"]
-        files = subprocess.run(
-            listing, cwd=ROOT, capture_output=True, text=True, check=False
-        ).stdout.splitlines()
-        problems = [f"error: tests/suites.ini: {problem}" for problem in suites.problems(tests, files)]
-        problems += [f"error: {problem}" for problem in hidden_tests(suites.targets)]
-        if problems:
-            sys.exit("\n".join(problems))
-    else:
-        for name, values in suites.plan(arguments.suites, arguments.done).items():
-            print(f"{name}=({shlex.join(values)})")
-
-
-if __name__ == "__main__":
-    main()

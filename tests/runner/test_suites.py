@@ -2,7 +2,9 @@
 
 import unittest
 
-from suites import Suites, Target
+from .check import unknown_programs
+from .suites import Suites, Table
+from .workspace import Target
 
 TABLE = """
 [paths]
@@ -34,26 +36,26 @@ FILES = ["README.md", "db/wire/a.rs"]
 
 class SuitesTest(unittest.TestCase):
     def test_change_selects_its_crates_and_then_the_most_affected_suites(self) -> None:
-        select = Suites(TABLE, TARGETS).for_change
+        select = Suites(Table(TABLE), TARGETS).for_change
         self.assertEqual(select(["README.md"]), [])
         self.assertEqual(select(["db/a.rs", "db/wire/a.rs"]), ["unit:db", "unit:wire", "db", "ui"])
         self.assertEqual(select(["tests/e2e/tests/e2e/page/form.rs"]), ["unit:towpath-e2e", "ui"])
 
     def test_unknown_file_or_shared_fixture_selects_every_suite(self) -> None:
         for path in ["Cargo.lock", "tests/e2e/tests/e2e/cluster.rs"]:
-            self.assertEqual(Suites(TABLE, TARGETS).for_file(path), ["db", "ui", "other"])
+            self.assertEqual(Suites(Table(TABLE), TARGETS).for_file(path), ["db", "ui", "other"])
 
     def test_default_builds_no_server_tests_of_crates_and_a_later_suite_runs_only_the_rest(self) -> None:
-        suites = Suites(TABLE, TARGETS)
-        self.assertEqual(suites.plan(["default"], [])["folders"], ["db", "tests/e2e"])
-        self.assertEqual(suites.plan(["default"], [])["targets"][-2:], ["--lib", "--test=e2e"])
+        suites = Suites(Table(TABLE), TARGETS)
+        self.assertEqual(suites.plan(["default"], []).selection.folders, ["db", "tests/e2e"])
+        self.assertEqual(suites.plan(["default"], []).selection.cargo_options[-2:], ["--lib", "--test=e2e"])
         rest = suites.plan(["db"], ["default"])
-        self.assertEqual(rest["folders"], ["db/wire", "tests/e2e"])
-        self.assertEqual(rest["runs"], ["oracle --seed 1"])
-        self.assertEqual(suites.plan(["db"], ["db"])["targets"], [])
+        self.assertEqual(rest.selection.folders, ["db/wire", "tests/e2e"])
+        self.assertEqual(rest.runs, ["oracle --seed 1"])
+        self.assertEqual(suites.plan(["db"], ["db"]).selection.cargo_options, [])
 
     def test_check_names_tests_without_a_suite_and_stale_entries(self) -> None:
-        self.assertEqual(list(Suites(TABLE, TARGETS).problems(TESTS, FILES)), [])
+        self.assertEqual(list(Suites(Table(TABLE), TARGETS).problems(TESTS, FILES)), [])
         new_crate = Target("new", "new", "test", "servers", has_unit_tests=False)
         for table, targets, tests, files, named in [
             (TABLE, [*TARGETS, new_crate], TESTS, FILES, "new::servers"),
@@ -63,5 +65,10 @@ class SuitesTest(unittest.TestCase):
             (TABLE + "run = behavior", TARGETS, TESTS, FILES, "`run`"),
             (TABLE.replace("ui db", "gui db"), TARGETS, TESTS, FILES, "gui"),
         ]:
-            [problem] = Suites(table, targets).problems(tests, files)
+            [problem] = Suites(Table(table), targets).problems(tests, files)
             self.assertIn(named, problem)
+
+    def test_check_names_a_run_without_a_program(self) -> None:
+        self.assertEqual(list(unknown_programs(Suites(Table(TABLE), TARGETS))), [])
+        [problem] = unknown_programs(Suites(Table(TABLE + "runs = orakel --seed 1"), TARGETS))
+        self.assertIn("orakel", problem)
