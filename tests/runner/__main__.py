@@ -55,4 +55,8 @@ def main() -> int:
         return 1
 
 
-sys.exit(main())
+try:
+    sys.exit(main())
+except BrokenPipeError:
+    # The reader of the output has ended, as `head` does. The servers are already stopped.
+    sys.exit(128 + signal.SIGPIPE)
