@@ -10,11 +10,14 @@ use towpath_copy::sink::{Deletion, RowSet};
 use towpath_sql_target::faults::{ActionError, During, Result, Step, TableError};
 use towpath_sql_target::names::joined;
 
-use crate::Session;
+use crate::cache::ColumnCache;
 use crate::columns::ActualColumn;
+use crate::database::Database;
 use crate::dialect::{digest_of, has_digest_key};
+use crate::load;
 use crate::pipeline::{Pipeline, SCAN_BYTES, STATEMENT_BYTES, Statement};
 use crate::publish::row_text;
+use crate::schema::OwnSchema;
 use crate::sql::quoted;
 
 /// Common key types that are neither arrays nor domains, and so allow a faster lookup.
@@ -82,9 +85,9 @@ struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    fn new(session: &'a Session, set: &'a RowSet) -> Result<Self> {
+    fn new(own: &OwnSchema, cache: &'a ColumnCache, set: &'a RowSet) -> Result<Self> {
         let definition = &set.place.definition;
-        let columns = session.cached_columns(&set.place);
+        let columns = cache.get(&set.place);
         let key = definition.key.iter().map(|id| {
             let at = definition.streamed_columns().position(|column| column.id == *id);
             at.filter(|at| !columns[*at].equals.is_empty() || has_digest_key(definition))
@@ -94,7 +97,7 @@ impl<'a> Plan<'a> {
             .ok_or_else(|| TableError::diverged("its key has no index in the target"))?;
         Ok(Self {
             set,
-            table: session.table(&set.place),
+            table: own.table(&set.place),
             columns,
             key,
             statements: Vec::new(),
@@ -280,45 +283,46 @@ impl<'a> Plan<'a> {
     }
 }
 
-impl Session {
-    pub(super) async fn write(&mut self, sets: &[RowSet]) -> Result<(), ActionError> {
-        let Some(first) = sets.first() else {
-            return Ok(());
-        };
-        let places = Vec::from_iter(sets.iter().map(|set| &set.place));
-        self.cache_columns(places).await?;
-        for set in sets {
-            let moved = set.moves.iter().map(|change| &change.row);
-            let rows = Vec::from_iter(
-                set.inserts
-                    .iter()
-                    .chain(&set.updates)
-                    .chain(moved)
-                    .map(|row| &row[..]),
-            );
-            self.allow_nulls(&set.place, &rows)
-                .await
-                .during(Step::Write, &set.place)?;
-        }
-        let total_bytes: usize = sets.iter().flat_map(|set| &set.inserts).map(Bytes::len).sum();
-        let mut pipeline = Pipeline::new(&self.link, Step::Write);
-        pipeline
-            .run(&first.place, "SET LOCAL enable_seqscan = off")
-            .await?;
-        for set in sets {
-            let mut plan = Plan::new(self, set).during(Step::Write, &set.place)?;
-            plan.delete();
-            plan.update();
-            plan.send(&mut pipeline).await?;
-            let inserts = Vec::from_iter(set.inserts.iter().map(|row| &row[..]));
-            self.append(&mut pipeline, &set.place, &inserts, total_bytes)
-                .await?;
-            plan.change_keys();
-            plan.send(&mut pipeline).await?;
-        }
-        pipeline
-            .run(&first.place, "SET LOCAL enable_seqscan = on")
-            .await?;
-        pipeline.finish().await
+pub(super) async fn write(
+    db: &Database,
+    cache: &mut ColumnCache,
+    sets: &[RowSet],
+) -> Result<(), ActionError> {
+    let Some(first) = sets.first() else {
+        return Ok(());
+    };
+    let places = Vec::from_iter(sets.iter().map(|set| &set.place));
+    cache.fill(db, places).await?;
+    for set in sets {
+        let moved = set.moves.iter().map(|change| &change.row);
+        let rows = Vec::from_iter(
+            set.inserts
+                .iter()
+                .chain(&set.updates)
+                .chain(moved)
+                .map(|row| &row[..]),
+        );
+        load::allow_nulls(db, cache, &set.place, &rows)
+            .await
+            .during(Step::Write, &set.place)?;
     }
+    let total_bytes: usize = sets.iter().flat_map(|set| &set.inserts).map(Bytes::len).sum();
+    let mut pipeline = Pipeline::new(db.link(), Step::Write);
+    pipeline
+        .run(&first.place, "SET LOCAL enable_seqscan = off")
+        .await?;
+    for set in sets {
+        let mut plan = Plan::new(db.own(), cache, set).during(Step::Write, &set.place)?;
+        plan.delete();
+        plan.update();
+        plan.send(&mut pipeline).await?;
+        let inserts = Vec::from_iter(set.inserts.iter().map(|row| &row[..]));
+        load::append(db, cache, &mut pipeline, &set.place, &inserts, total_bytes).await?;
+        plan.change_keys();
+        plan.send(&mut pipeline).await?;
+    }
+    pipeline
+        .run(&first.place, "SET LOCAL enable_seqscan = on")
+        .await?;
+    pipeline.finish().await
 }

@@ -3,24 +3,21 @@
 //! A definition can arrive before or after the rows that it describes. So `NOT NULL` is set only when no row has a
 //! null, and is dropped before a null is written.
 
-use std::collections::HashMap;
-
 use tokio::time::Instant;
 use tokio_postgres::error::SqlState;
-use towpath_copy::messages::{Column, Name, Problem, Table};
-use towpath_copy::sink::{FaultKind, Place, Role};
+use towpath_copy::messages::{Column, Problem, Table};
+use towpath_copy::sink::{FaultKind, Place};
 use towpath_sql_client::error::DbError;
-use towpath_sql_target::faults::{ActionError, During, Result, Step, TableError, VANISHED, malformed};
+use towpath_sql_target::faults::{Result, TableError, malformed};
 use towpath_sql_target::names::{PREFIX, joined};
 
-use crate::Session;
+use crate::builds::Builds;
+use crate::database::Database;
 use crate::errors::{is_permanent, sqlstate};
-use crate::indexes::Scope;
+use crate::indexes::{self, Scope};
 use crate::sql::{self, literal, quoted};
-use crate::tables::{FULL_IDENTITY, registration};
+use crate::tables::FULL_IDENTITY;
 
-/// Limits the size of an answer when the columns of many tables are read.
-const TABLES_PER_QUERY: usize = 250;
 /// A subquery for a generated column's expression. It needs a lock on the table, so it can block.
 const EXPRESSION: &str = "(SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef \
     WHERE adrelid = a.attrelid AND adnum = a.attnum AND a.attgenerated <> '')";
@@ -43,7 +40,7 @@ pub(super) struct ActualColumn {
 }
 
 impl ActualColumn {
-    fn from_row([name, declared, cast, expression, is_required, equals]: [String; 6]) -> Self {
+    pub(super) fn from_row([name, declared, cast, expression, is_required, equals]: [String; 6]) -> Self {
         Self {
             name,
             declared,
@@ -65,7 +62,7 @@ pub(super) enum Rows {
 }
 
 /// The query for the columns of the table with this OID.
-fn columns_query(oid: &str, expression: &str) -> String {
+pub(super) fn columns_query(oid: &str, expression: &str) -> String {
     format!(
         "SELECT a.attname, concat(format_type(a.atttypid, a.atttypmod), ' COLLATE ' || NULLIF(a.attcollation, 0)::regcollation), \
          (SELECT CASE WHEN typoutput = 'regclassout'::regproc THEN 'bpchar::' || format_type(oid, -1) \
@@ -87,24 +84,11 @@ pub(super) fn find<'a>(columns: &'a [ActualColumn], name: &str) -> Option<&'a Ac
     columns.iter().find(|column| column.name == name)
 }
 
-fn changed(column: &str) -> TableError {
+pub(super) fn changed(column: &str) -> TableError {
     TableError::diverged(format!("its column \"{column}\" was changed in the target"))
 }
 
-/// Returns the target's columns in the order of the stream's cells. Fails if a column is missing.
-fn streamed(table: &Table, actual: Option<&Vec<ActualColumn>>) -> Result<Vec<ActualColumn>> {
-    let actual = actual.ok_or_else(|| TableError::diverged(VANISHED))?;
-    table
-        .streamed_columns()
-        .map(|column| {
-            find(actual, &column.name)
-                .cloned()
-                .ok_or_else(|| changed(&column.name))
-        })
-        .collect()
-}
-
-fn add_column(table: &str, column: &Column, model: &ActualColumn) -> Result<String> {
+fn add_column_sql(table: &str, column: &Column, model: &ActualColumn) -> Result<String> {
     let name = quoted(&column.name);
     let add = format!("ALTER TABLE {table} ADD {name} {}", model.declared);
     if !model.expression.is_empty() {
@@ -125,269 +109,222 @@ fn add_column(table: &str, column: &Column, model: &ActualColumn) -> Result<Stri
     ))
 }
 
-impl Session {
-    /// Reads the table's columns. The result is empty if the table no longer exists.
-    pub(super) async fn actual_columns(&self, place: &Place) -> Result<Vec<ActualColumn>, DbError> {
-        self.read_columns(&columns_query(&self.registered_oid(place), EXPRESSION))
-            .await
-    }
+/// Reads the table's columns. The result is empty if the table no longer exists.
+pub(super) async fn actual_columns(db: &Database, place: &Place) -> Result<Vec<ActualColumn>, DbError> {
+    read_columns(
+        db,
+        &columns_query(&db.own().registered_oid_query(place), EXPRESSION),
+    )
+    .await
+}
 
-    /// Returns the columns that `create` would give the table.
-    pub(super) async fn probe_columns(
-        &self,
-        table: &str,
-        create: &str,
-    ) -> Result<Vec<ActualColumn>, DbError> {
-        let query = columns_query(&format!("{}::regclass", literal(table)), EXPRESSION);
-        self.read_columns(&sql::probe(&format!("{create}; {query}")))
-            .await
-    }
+/// Returns the columns that `create` would give the table.
+pub(super) async fn probe_columns(
+    db: &Database,
+    table: &str,
+    create: &str,
+) -> Result<Vec<ActualColumn>, DbError> {
+    let query = columns_query(&format!("{}::regclass", literal(table)), EXPRESSION);
+    read_columns(db, &sql::probe(&format!("{create}; {query}"))).await
+}
 
-    async fn read_columns(&self, sql: &str) -> Result<Vec<ActualColumn>, DbError> {
-        let rows = self.link.rows(sql).await?.into_iter();
-        Ok(rows.map(ActualColumn::from_row).collect())
-    }
+async fn read_columns(db: &Database, sql: &str) -> Result<Vec<ActualColumn>, DbError> {
+    let rows = db.rows(sql).await?.into_iter();
+    Ok(rows.map(ActualColumn::from_row).collect())
+}
 
-    /// Caches the columns of the tables that are not cached yet. This takes one round trip and no table locks.
-    pub(super) async fn cache_columns(&mut self, mut places: Vec<&Place>) -> Result<(), ActionError> {
-        places.retain(|place| !self.columns.contains_key(&(place.number, place.role)));
-        let mut answers = Vec::new();
-        for places in places.chunks(TABLES_PER_QUERY) {
-            let sql = format!(
-                "SELECT r.number, t.*, a.* FROM {}.relations r, LATERAL (SELECT (SELECT nspname FROM pg_namespace \
-                 WHERE oid = relnamespace), relname FROM pg_class WHERE oid = r.relation OFFSET 0) t \
-                 LEFT JOIN LATERAL ({}) a ON true WHERE {}",
-                self.own,
-                columns_query("r.relation", "NULL"),
-                registration(places)
-            );
-            answers.push((places, self.link.rows::<9>(&sql)));
-        }
-        for (places, answer) in answers {
-            let mut tables = HashMap::<_, Vec<_>>::new();
-            for [number, schema, name, column @ ..] in answer.await.during(Step::Write, places[0])? {
-                let columns = tables.entry((number, Name { schema, name })).or_default();
-                columns.push(ActualColumn::from_row(column));
-            }
-            for place in places {
-                let actual = tables.get(&(place.number.to_string(), self.name_of(place)));
-                let columns = streamed(&place.definition, actual).during(Step::Write, place)?;
-                self.columns.insert((place.number, place.role), columns);
-            }
-        }
-        Ok(())
-    }
+/// Alters a table from the definition `old` to the columns in `model`, and drops outdated indexes. Keeps user-added
+/// columns.
+pub(super) async fn reshape(
+    db: &Database,
+    place: &Place,
+    old: &Table,
+    model: &[ActualColumn],
+    rows: Rows,
+) -> Result<()> {
+    let table = db.table(place);
+    let dropped = rename_columns(db, place, old, rows).await?;
+    let actual = actual_columns(db, place).await?;
+    let is_retyped =
+        |column: &ActualColumn| find(model, &column.name).is_some_and(|new| new.declared != column.declared);
+    // A generated column must be recreated to change its expression, or the type of a column that it reads.
+    let is_outdated = |column: &ActualColumn| {
+        find(model, &column.name).is_some_and(|new| {
+            let is_affected =
+                |other: &ActualColumn| other.name == new.name || new.expression.contains(&other.name);
+            let has_other_types =
+                || rows != Rows::Kept && actual.iter().any(|other| is_affected(other) && is_retyped(other));
+            !new.expression.is_empty() && (new.expression != column.expression || has_other_types())
+        })
+    };
+    let (mut gone, kept): (Vec<_>, Vec<_>) = actual
+        .iter()
+        .cloned()
+        .partition(|column| dropped.contains(&column.name) || is_outdated(column));
+    gone.sort_by_key(|column| column.expression.is_empty());
+    let ordinary = kept
+        .iter()
+        .filter(|column| find(model, &column.name).is_some_and(|new| new.expression != column.expression));
+    let ordinary = ordinary.map(|column| {
+        format!(
+            "ALTER TABLE {table} ALTER {} DROP EXPRESSION;",
+            quoted(&column.name)
+        )
+    });
+    let drops = gone
+        .iter()
+        .map(|column| format!("ALTER TABLE {table} DROP {};", quoted(&column.name)));
+    let drops = joined(ordinary.chain(drops), "");
+    db.run(&drops).await?;
+    indexes::drop_outdated_indexes(db, place, old, rows).await?;
 
-    pub(super) fn cached_columns(&self, place: &Place) -> &[ActualColumn] {
-        &self.columns[&(place.number, place.role)]
-    }
-
-    /// Removes the cached columns of a visible table and its staging table.
-    pub(super) fn forget_columns(&mut self, number: u64) {
-        self.columns.remove(&(number, Role::Visible));
-        self.columns.remove(&(number, Role::Staging));
-    }
-
-    /// Alters a table from the definition `old` to the columns in `model`, and drops outdated indexes. Keeps user-added
-    /// columns.
-    pub(super) async fn reshape(
-        &self,
-        place: &Place,
-        old: &Table,
-        model: &[ActualColumn],
-        rows: Rows,
-    ) -> Result<()> {
-        let table = self.table(place);
-        let dropped = self.rename_columns(place, old, rows).await?;
-        let actual = self.actual_columns(place).await?;
-        let is_retyped = |column: &ActualColumn| {
-            find(model, &column.name).is_some_and(|new| new.declared != column.declared)
+    let mut statements = Vec::new();
+    for column in &place.definition.columns {
+        let new = find(model, &column.name).ok_or_else(|| changed(&column.name))?;
+        let Some(actual) = find(&kept, &column.name) else {
+            statements.push((new, add_column_sql(&table, column, new)?));
+            continue;
         };
-        // A generated column must be recreated to change its expression, or the type of a column that it reads.
-        let is_outdated = |column: &ActualColumn| {
-            find(model, &column.name).is_some_and(|new| {
-                let is_affected =
-                    |other: &ActualColumn| other.name == new.name || new.expression.contains(&other.name);
-                let has_other_types = || {
-                    rows != Rows::Kept && actual.iter().any(|other| is_affected(other) && is_retyped(other))
-                };
-                !new.expression.is_empty() && (new.expression != column.expression || has_other_types())
-            })
-        };
-        let (mut gone, kept): (Vec<_>, Vec<_>) = actual
-            .iter()
-            .cloned()
-            .partition(|column| dropped.contains(&column.name) || is_outdated(column));
-        gone.sort_by_key(|column| column.expression.is_empty());
-        let ordinary = kept.iter().filter(|column| {
-            find(model, &column.name).is_some_and(|new| new.expression != column.expression)
-        });
-        let ordinary = ordinary.map(|column| {
-            format!(
-                "ALTER TABLE {table} ALTER {} DROP EXPRESSION;",
-                quoted(&column.name)
-            )
-        });
-        let drops = gone
-            .iter()
-            .map(|column| format!("ALTER TABLE {table} DROP {};", quoted(&column.name)));
-        let drops = joined(ordinary.chain(drops), "");
-        self.link.run(&drops).await?;
-        self.drop_outdated_indexes(place, old, rows).await?;
-
-        let mut statements = Vec::new();
-        for column in &place.definition.columns {
-            let new = find(model, &column.name).ok_or_else(|| changed(&column.name))?;
-            let Some(actual) = find(&kept, &column.name) else {
-                statements.push((new, add_column(&table, column, new)?));
-                continue;
-            };
-            if rows == Rows::Kept && old.column(column.id).is_none() {
-                return Err(changed(&column.name));
-            }
-            if actual.declared != new.declared {
-                self.retype(place, column, new, rows).await?;
-            }
-            if actual.is_required && !new.is_required && !place.definition.key.contains(&column.id) {
-                statements.push((
-                    new,
-                    format!(
-                        "ALTER TABLE {table} ALTER {} DROP NOT NULL;",
-                        quoted(&column.name)
-                    ),
-                ));
-            }
+        if rows == Rows::Kept && old.column(column.id).is_none() {
+            return Err(changed(&column.name));
         }
-        // Add generated columns last, because they can depend on other new columns.
-        statements.sort_by_key(|(column, _)| !column.expression.is_empty());
-        let statements = joined(statements.into_iter().map(|(_, statement)| statement), "");
-        self.link.run(&statements).await?;
-        Ok(self.keep_identity(&table).await?)
+        if actual.declared != new.declared {
+            retype(db, place, column, new, rows).await?;
+        }
+        if actual.is_required && !new.is_required && !place.definition.key.contains(&column.id) {
+            statements.push((
+                new,
+                format!(
+                    "ALTER TABLE {table} ALTER {} DROP NOT NULL;",
+                    quoted(&column.name)
+                ),
+            ));
+        }
     }
+    // Add generated columns last, because they can depend on other new columns.
+    statements.sort_by_key(|(column, _)| !column.expression.is_empty());
+    let statements = joined(statements.into_iter().map(|(_, statement)| statement), "");
+    db.run(&statements).await?;
+    Ok(keep_identity(db, &table).await?)
+}
 
-    /// Sets `REPLICA IDENTITY FULL` on a table that has lost its primary key.
-    async fn keep_identity(&self, table: &str) -> Result<(), DbError> {
-        let lacks_identity = format!(
-            "SELECT 1 FROM pg_class c WHERE oid = {}::regclass AND relreplident = 'd' \
-             AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)",
-            literal(table)
-        );
-        if self.link.value(&lacks_identity).await?.is_some() {
-            self.link
-                .run(&format!("ALTER TABLE {table} {FULL_IDENTITY}"))
-                .await?;
-        }
-        Ok(())
+/// Sets `REPLICA IDENTITY FULL` on a table that has lost its primary key.
+async fn keep_identity(db: &Database, table: &str) -> Result<(), DbError> {
+    let lacks_identity = format!(
+        "SELECT 1 FROM pg_class c WHERE oid = {}::regclass AND relreplident = 'd' \
+         AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary)",
+        literal(table)
+    );
+    if db.value(&lacks_identity).await?.is_some() {
+        db.run(&format!("ALTER TABLE {table} {FULL_IDENTITY}")).await?;
     }
+    Ok(())
+}
 
-    /// Renames columns through temporary names, because two columns can swap names. Returns the columns to drop.
-    async fn rename_columns(&self, place: &Place, old: &Table, rows: Rows) -> Result<Vec<String>> {
-        let table = self.table(place);
-        let new = &place.definition;
-        let actual = self.actual_columns(place).await?;
-        let rename =
-            |from: &str, to: &str| format!("ALTER TABLE {table} RENAME {} TO {};", quoted(from), quoted(to));
-        let mut first = String::new();
-        let mut second = String::new();
-        let mut dropped = Vec::new();
-        for column in old
-            .columns
-            .iter()
-            .filter(|column| find(&actual, &column.name).is_some())
-        {
-            let namesake = new.columns.iter().find(|other| other.name == column.name);
-            let successor = if rows == Rows::Replaced {
-                namesake
-            } else {
-                new.column(column.id)
-            };
-            let temporary = format!("{PREFIX}{}", column.id);
-            match successor {
-                Some(successor) if successor.name == column.name => {}
-                Some(successor) => {
-                    first += &rename(&column.name, &temporary);
-                    second += &rename(&temporary, &successor.name);
-                }
-                None if rows != Rows::Replaced
-                    && namesake.is_some_and(|other| old.column(other.id).is_some()) =>
-                {
-                    first += &rename(&column.name, &temporary);
-                    dropped.push(temporary);
-                }
-                None => dropped.push(column.name.clone()),
-            }
-        }
-        self.link.run(&(first + &second)).await?;
-        Ok(dropped)
-    }
-
-    /// Changes a column's type. If the values cannot be converted and a reload will replace them, they are set to null.
-    async fn retype(&self, place: &Place, column: &Column, new: &ActualColumn, rows: Rows) -> Result<()> {
-        let name = quoted(&column.name);
-        let alter = format!("ALTER TABLE {} ALTER {name}", self.table(place));
-        let retype = format!("{alter} TYPE {}", new.declared);
-        match self.link.attempt(&retype).await? {
-            Ok(_) => return Ok(()),
-            Err(error)
-                if sqlstate(&error) == Some(SqlState::FEATURE_NOT_SUPPORTED) || !is_permanent(&error) =>
-            {
-                return Err(error.into());
-            }
-            Err(_) if rows == Rows::Kept => {
-                let reason = format!("its column \"{}\" has a new type", column.name);
-                return Err(TableError::Explained(
-                    FaultKind::Diverged,
-                    Problem::new(reason, ""),
-                ));
-            }
-            Err(_) => {}
-        }
-        let kept = if place.definition.key.contains(&column.id) {
-            Scope::None
+/// Renames columns through temporary names, because two columns can swap names. Returns the columns to drop.
+async fn rename_columns(db: &Database, place: &Place, old: &Table, rows: Rows) -> Result<Vec<String>> {
+    let table = db.table(place);
+    let new = &place.definition;
+    let actual = actual_columns(db, place).await?;
+    let rename =
+        |from: &str, to: &str| format!("ALTER TABLE {table} RENAME {} TO {};", quoted(from), quoted(to));
+    let mut first = String::new();
+    let mut second = String::new();
+    let mut dropped = Vec::new();
+    for column in old
+        .columns
+        .iter()
+        .filter(|column| find(&actual, &column.name).is_some())
+    {
+        let namesake = new.columns.iter().find(|other| other.name == column.name);
+        let successor = if rows == Rows::Replaced {
+            namesake
         } else {
-            Scope::Key
+            new.column(column.id)
         };
-        self.drop_indexes(place, kept).await?;
-        if self
-            .link
-            .attempt(&format!("{retype} USING {name}::text::{}", new.cast))
-            .await?
-            .is_err()
-        {
-            self.link
-                .run(&format!("{alter} DROP NOT NULL; {retype} USING NULL"))
-                .await?;
+        let temporary = format!("{PREFIX}{}", column.id);
+        match successor {
+            Some(successor) if successor.name == column.name => {}
+            Some(successor) => {
+                first += &rename(&column.name, &temporary);
+                second += &rename(&temporary, &successor.name);
+            }
+            None if rows != Rows::Replaced
+                && namesake.is_some_and(|other| old.column(other.id).is_some()) =>
+            {
+                first += &rename(&column.name, &temporary);
+                dropped.push(temporary);
+            }
+            None => dropped.push(column.name.clone()),
         }
-        Ok(())
     }
+    db.run(&(first + &second)).await?;
+    Ok(dropped)
+}
 
-    /// Sets `NOT NULL` where the source has it. Skips a column if it contains a null, or if the table is locked.
-    pub(super) async fn set_not_null(&self, place: &Place) -> Result<(), DbError> {
-        let table = self.table(place);
-        let nullable = format!(
-            "SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = {}::regclass AND NOT attnotnull AND attname = ANY({})",
-            literal(&table),
-            sql::text_array(required_columns(&place.definition))
-        );
-        for [name] in self.link.rows(&nullable).await? {
-            let subject = (place.number, name.clone());
-            if !self.is_job && self.failures.recent(&subject).is_some() {
-                continue;
-            }
-            let start = Instant::now();
-            // Unlike a failing `ALTER TABLE`, this scan does not block readers.
-            let nulls = format!("SELECT 1 FROM ONLY {table} WHERE num_nulls({name}) > 0 LIMIT 1");
-            if self.link.value(&nulls).await?.is_some() {
-                self.failures.record(subject, start, "the column has a null");
-            } else {
-                self.link
-                    .attempt(&format!("ALTER TABLE {table} ALTER {name} SET NOT NULL"))
-                    .await?
-                    .ok();
-            }
+/// Changes a column's type. If the values cannot be converted and a reload will replace them, they are set to null.
+async fn retype(db: &Database, place: &Place, column: &Column, new: &ActualColumn, rows: Rows) -> Result<()> {
+    let name = quoted(&column.name);
+    let alter = format!("ALTER TABLE {} ALTER {name}", db.table(place));
+    let retype = format!("{alter} TYPE {}", new.declared);
+    match db.link().attempt(&retype).await? {
+        Ok(_) => return Ok(()),
+        Err(error) if sqlstate(&error) == Some(SqlState::FEATURE_NOT_SUPPORTED) || !is_permanent(&error) => {
+            return Err(error.into());
         }
-        Ok(())
+        Err(_) if rows == Rows::Kept => {
+            let reason = format!("its column \"{}\" has a new type", column.name);
+            return Err(TableError::Explained(
+                FaultKind::Diverged,
+                Problem::new(reason, ""),
+            ));
+        }
+        Err(_) => {}
     }
+    let kept = if place.definition.key.contains(&column.id) {
+        Scope::None
+    } else {
+        Scope::Key
+    };
+    indexes::drop_indexes(db, place, kept).await?;
+    if db
+        .link()
+        .attempt(&format!("{retype} USING {name}::text::{}", new.cast))
+        .await?
+        .is_err()
+    {
+        db.run(&format!("{alter} DROP NOT NULL; {retype} USING NULL"))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Sets `NOT NULL` where the source has it. Skips a column if it contains a null, or if the table is locked.
+pub(super) async fn set_not_null(db: &Database, builds: &Builds, place: &Place) -> Result<(), DbError> {
+    let table = db.table(place);
+    let nullable = format!(
+        "SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = {}::regclass AND NOT attnotnull AND attname = ANY({})",
+        literal(&table),
+        sql::text_array(required_columns(&place.definition))
+    );
+    for [name] in db.rows(&nullable).await? {
+        let subject = (place.number, name.clone());
+        if builds.recent_failure(&subject).is_some() {
+            continue;
+        }
+        let start = Instant::now();
+        // Unlike a failing `ALTER TABLE`, this scan does not block readers.
+        let nulls = format!("SELECT 1 FROM ONLY {table} WHERE num_nulls({name}) > 0 LIMIT 1");
+        if db.value(&nulls).await?.is_some() {
+            builds.record_failure(subject, start, "the column has a null");
+        } else {
+            db.link()
+                .attempt(&format!("ALTER TABLE {table} ALTER {name} SET NOT NULL"))
+                .await?
+                .ok();
+        }
+    }
+    Ok(())
 }
 
 /// Returns the columns that should be `NOT NULL`. Omits generated columns, because the sink cannot predict their nulls.

@@ -3,14 +3,15 @@
 use tokio_postgres::error::{DbError as ServerError, SqlState};
 use towpath_connect::ConnectorError;
 use towpath_copy::messages::Problem;
-use towpath_copy::sink::{FaultKind, Place, TargetError};
+use towpath_copy::sink::{FaultKind, Place};
 use towpath_database::postgres::sqlstate::{is_disconnected, is_transient};
 use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::{ActionError, Step, TableError, divergence};
 use towpath_sql_target::names::{joined, present};
 
+use crate::database::Database;
 use crate::sql::literal;
-use crate::{Session, validation};
+use crate::{integrity, validation};
 
 /// The SQLSTATE classes whose messages contain no row values, and so are safe to show.
 const QUOTABLE_CLASSES: [&str; 5] = [
@@ -132,175 +133,139 @@ pub(super) fn describe(error: &DbError, step: Step) -> String {
     format!("{what} (SQLSTATE {state}; the target's log has the details)")
 }
 
-impl Session {
-    /// Rolls back, and explains the error.
-    pub(super) async fn recover(&mut self, error: ActionError) -> TargetError {
-        let extended_enums = std::mem::take(&mut self.extended_enums);
-        let rollback = self.rollback().await;
-        let (step, place, error) = match error {
-            ActionError::Target(error) => return error,
-            ActionError::Database(error) => return target_error(error).into(),
-            ActionError::Table(step, place, error) => (step, place, *error),
-        };
-        if let Err(lost) = rollback {
-            return target_error(lost).into();
-        }
-        let error = match error {
-            TableError::Database(error)
-                if sqlstate(&error) == Some(SqlState::UNSAFE_NEW_ENUM_VALUE_USAGE) =>
-            {
-                let replay =
-                    TableError::Explained(FaultKind::Replay, Problem::new("an enum has new labels", ""));
-                self.reserve_labels(&extended_enums).await.err().unwrap_or(replay)
-            }
-            error => error,
-        };
-        let explained = match error {
-            TableError::Explained(kind, problem) => Ok((kind, problem)),
-            TableError::Database(error) => self.explain(error, step, &place).await,
-        };
-        match explained {
-            Ok((kind, problem)) => place.fault(kind, problem).into(),
-            Err(error) => target_error(error).into(),
-        }
+/// Classifies a table's error and suggests a fix. Returns `Err` if the error concerns the whole target.
+pub(super) async fn explain(
+    db: &Database,
+    error: DbError,
+    step: Step,
+    place: &Place,
+) -> Result<(FaultKind, Problem), DbError> {
+    if is_conflict(&error) {
+        return Ok((FaultKind::Locked, explain_lock(db, step, place).await?));
     }
-
-    /// Classifies a table's error and suggests a fix. Returns `Err` if the error concerns the whole target.
-    async fn explain(
-        &self,
-        error: DbError,
-        step: Step,
-        place: &Place,
-    ) -> Result<(FaultKind, Problem), DbError> {
-        if is_conflict(&error) {
-            return Ok((FaultKind::Locked, self.explain_lock(step, place).await?));
+    if !is_permanent(&error) {
+        return Err(error);
+    }
+    let mut reason = format!("{}: {}", step.failure(), describe(&error, step));
+    let server = server_error(&error);
+    let fix = match (sqlstate(&error), step) {
+        (
+            Some(SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_SCHEMA | SqlState::UNDEFINED_COLUMN),
+            Step::Write | Step::Index,
+        ) if is_damaged(db, place).await? => {
+            return Ok((
+                FaultKind::Diverged,
+                divergence("it or one of its columns is missing in the target"),
+            ));
         }
-        if !is_permanent(&error) {
-            return Err(error);
+        (Some(SqlState::UNIQUE_VIOLATION), Step::Write | Step::Index) | (_, Step::Prune) => {
+            return Ok((FaultKind::Diverged, divergence(reason)));
         }
-        let mut reason = format!("{}: {}", step.failure(), describe(&error, step));
-        let server = server_error(&error);
-        let fix = match (sqlstate(&error), step) {
-            (
-                Some(SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_SCHEMA | SqlState::UNDEFINED_COLUMN),
-                Step::Write | Step::Index,
-            ) if self.is_damaged(place).await? => {
-                return Ok((
-                    FaultKind::Diverged,
-                    divergence("it or one of its columns is missing in the target"),
-                ));
+        // Another sink may have renamed a shared type. The retry reads the type's new name.
+        (Some(SqlState::UNDEFINED_OBJECT), Step::Write) => {
+            return Ok((FaultKind::Locked, Problem::new(reason, MISSING_OBJECT_FIX)));
+        }
+        // `FEATURE_NOT_SUPPORTED` is reported for a type change of a column that a view uses.
+        (
+            Some(SqlState::DEPENDENT_OBJECTS_STILL_EXIST | SqlState::FEATURE_NOT_SUPPORTED),
+            Step::Alter | Step::Publish | Step::Drop,
+        ) => {
+            let dependents = server.and_then(ServerError::detail).unwrap_or_default();
+            if !dependents.is_empty() {
+                reason = format!("{reason} ({})", joined(dependents.lines().take(3), "; "));
             }
-            (Some(SqlState::UNIQUE_VIOLATION), Step::Write | Step::Index) | (_, Step::Prune) => {
-                return Ok((FaultKind::Diverged, divergence(reason)));
-            }
-            // Another sink may have renamed a shared type. The retry reads the type's new name.
-            (Some(SqlState::UNDEFINED_OBJECT), Step::Write) => {
-                return Ok((FaultKind::Locked, Problem::new(reason, MISSING_OBJECT_FIX)));
-            }
-            // `FEATURE_NOT_SUPPORTED` is reported for a type change of a column that a view uses.
-            (
-                Some(SqlState::DEPENDENT_OBJECTS_STILL_EXIST | SqlState::FEATURE_NOT_SUPPORTED),
-                Step::Alter | Step::Publish | Step::Drop,
-            ) => {
-                let dependents = server.and_then(ServerError::detail).unwrap_or_default();
-                if !dependents.is_empty() {
-                    reason = format!("{reason} ({})", joined(dependents.lines().take(3), "; "));
-                }
-                self.dependents_fix(place, dependents).await?
-            }
-            _ => self.suggest_fix(&error, place).await?,
-        };
-        Ok((FaultKind::Rejected, Problem::new(reason, fix)))
-    }
+            dependents_fix(db, place, dependents).await?
+        }
+        _ => suggest_fix(db, &error, place).await?,
+    };
+    Ok((FaultKind::Rejected, Problem::new(reason, fix)))
+}
 
-    async fn suggest_fix(&self, error: &DbError, place: &Place) -> Result<String, DbError> {
-        let server = server_error(error);
-        Ok(match sqlstate(error) {
-            Some(SqlState::INSUFFICIENT_PRIVILEGE) => {
-                let types = place.definition.types.iter().map(|kind| &kind.name);
-                let names = types.chain([&place.definition.name]);
-                let schemas = Vec::from_iter(names.map(|name| present(name).schema.as_str()));
-                match validation::missing_grants(&self.link, &schemas).await? {
-                    Some(grants) => format!("in the target, run `{grants}`"),
-                    None => {
-                        "in the target, make the sink's user the owner of that object, with all privileges"
-                            .to_owned()
-                    }
-                }
+async fn suggest_fix(db: &Database, error: &DbError, place: &Place) -> Result<String, DbError> {
+    let server = server_error(error);
+    Ok(match sqlstate(error) {
+        Some(SqlState::INSUFFICIENT_PRIVILEGE) => {
+            let types = place.definition.types.iter().map(|kind| &kind.name);
+            let names = types.chain([&place.definition.name]);
+            let schemas = Vec::from_iter(names.map(|name| present(name).schema.as_str()));
+            match validation::missing_grants(db.link(), &schemas).await? {
+                Some(grants) => format!("in the target, run `{grants}`"),
+                None => "in the target, make the sink's user the owner of that object, with all privileges"
+                    .to_owned(),
             }
-            Some(
-                SqlState::UNDEFINED_OBJECT
-                | SqlState::UNDEFINED_FUNCTION
-                | SqlState::UNDEFINED_TABLE
-                | SqlState::UNDEFINED_SCHEMA,
-            ) => MISSING_OBJECT_FIX.to_owned(),
-            Some(SqlState::CONFIGURATION_LIMIT_EXCEEDED) => LIMIT_FIX.to_owned(),
-            _ if server.and_then(ServerError::routine) == Some("CheckCmdReplicaIdentity") => {
-                PUBLICATION_FIX.to_owned()
+        }
+        Some(
+            SqlState::UNDEFINED_OBJECT
+            | SqlState::UNDEFINED_FUNCTION
+            | SqlState::UNDEFINED_TABLE
+            | SqlState::UNDEFINED_SCHEMA,
+        ) => MISSING_OBJECT_FIX.to_owned(),
+        Some(SqlState::CONFIGURATION_LIMIT_EXCEEDED) => LIMIT_FIX.to_owned(),
+        _ if server.and_then(ServerError::routine) == Some("CheckCmdReplicaIdentity") => {
+            PUBLICATION_FIX.to_owned()
+        }
+        Some(SqlState::CHARACTER_NOT_IN_REPERTOIRE | SqlState::UNTRANSLATABLE_CHARACTER) => {
+            "copy into a database with the encoding UTF8".to_owned()
+        }
+        _ => match server.and_then(ServerError::constraint) {
+            Some(name) => format!("drop the constraint or index \"{name}\" in the target"),
+            None => {
+                "remove the cause in the target, such as an added trigger or column, or exclude the table"
+                    .to_owned()
             }
-            Some(SqlState::CHARACTER_NOT_IN_REPERTOIRE | SqlState::UNTRANSLATABLE_CHARACTER) => {
-                "copy into a database with the encoding UTF8".to_owned()
-            }
-            _ => match server.and_then(ServerError::constraint) {
-                Some(name) => format!("drop the constraint or index \"{name}\" in the target"),
-                None => {
-                    "remove the cause in the target, such as an added trigger or column, or exclude the table"
-                        .to_owned()
-                }
-            },
-        })
-    }
+        },
+    })
+}
 
-    async fn is_damaged(&self, place: &Place) -> Result<bool, DbError> {
-        self.link.run(self.link.begin()).await?;
-        let is_damaged = self.require_intact(place).await.is_err();
-        self.link.run("ROLLBACK").await.map(|()| is_damaged)
-    }
+async fn is_damaged(db: &Database, place: &Place) -> Result<bool, DbError> {
+    db.run(db.link().begin()).await?;
+    let is_damaged = integrity::require_intact(db, place).await.is_err();
+    db.run("ROLLBACK").await.map(|()| is_damaged)
+}
 
-    /// Names the oldest transaction with a conflicting lock on the table. Omits the query, which could contain row
-    /// values.
-    async fn explain_lock(&self, step: Step, place: &Place) -> Result<Problem, DbError> {
-        let sql = format!(
-            "{}; SELECT a.pid, a.usename, a.application_name FROM pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid \
-             WHERE l.granted AND a.datname = current_database() AND l.relation = to_regclass({}) \
-             AND (l.mode <> 'AccessShareLock' OR {}) ORDER BY a.xact_start, a.pid LIMIT 1; COMMIT",
-            self.link.begin(),
-            literal(&self.table(place)),
-            step != Step::Write
-        );
-        let failure = step.failure();
-        Ok(match self.link.rows(&sql).await?.pop() {
-            Some([pid, user, application]) => Problem::new(
-                format!(
-                    "{failure}: process {pid} of the target (user \"{user}\", application \"{application}\") has a lock on it"
-                ),
-                format!("end that transaction, or in the target, run `SELECT pg_terminate_backend({pid})`"),
+/// Names the oldest transaction with a conflicting lock on the table. Omits the query, which could contain row
+/// values.
+async fn explain_lock(db: &Database, step: Step, place: &Place) -> Result<Problem, DbError> {
+    let sql = format!(
+        "{}; SELECT a.pid, a.usename, a.application_name FROM pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid \
+         WHERE l.granted AND a.datname = current_database() AND l.relation = to_regclass({}) \
+         AND (l.mode <> 'AccessShareLock' OR {}) ORDER BY a.xact_start, a.pid LIMIT 1; COMMIT",
+        db.link().begin(),
+        literal(&db.table(place)),
+        step != Step::Write
+    );
+    let failure = step.failure();
+    Ok(match db.rows(&sql).await?.pop() {
+        Some([pid, user, application]) => Problem::new(
+            format!(
+                "{failure}: process {pid} of the target (user \"{user}\", application \"{application}\") has a lock on it"
             ),
-            None => Problem::new(
-                format!("{failure}: another transaction in the target has a conflicting lock"),
-                "end the long transactions that the target's `pg_stat_activity` shows",
-            ),
-        })
-    }
+            format!("end that transaction, or in the target, run `SELECT pg_terminate_backend({pid})`"),
+        ),
+        None => Problem::new(
+            format!("{failure}: another transaction in the target has a conflicting lock"),
+            "end the long transactions that the target's `pg_stat_activity` shows",
+        ),
+    })
+}
 
-    /// Advises dropping the views named in the server's `detail`, and the views that depend on them.
-    async fn dependents_fix(&self, place: &Place, detail: &str) -> Result<String, DbError> {
-        let sql = format!(
-            "{}; WITH RECURSIVE views(oid, depth) AS (SELECT to_regclass({})::oid, 0 UNION SELECT r.ev_class, v.depth + 1 FROM views v \
-             JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = v.oid AND d.classid = 'pg_rewrite'::regclass \
-             JOIN pg_rewrite r ON r.oid = d.objid AND r.rulename = '_RETURN' AND r.ev_class <> v.oid \
-             WHERE v.depth BETWEEN 1 AND 32 OR v.depth = 0 AND strpos({}, concat(' ', r.ev_class::regclass, ' ')) > 0) \
-             SELECT format('DROP %sVIEW %s', CASE c.relkind WHEN 'm' THEN 'MATERIALIZED ' END, c.oid::regclass) \
-             FROM views v JOIN pg_class c USING (oid) WHERE v.depth > 0 GROUP BY 1 ORDER BY max(v.depth) DESC, 1; COMMIT",
-            self.link.begin(),
-            literal(&self.table(place)),
-            literal(detail)
-        );
-        Ok(match self.link.read(&sql).await?.concat().join("; ").as_str() {
-            "" => "drop the dependent object in the target".to_owned(),
-            drops => format!(
-                "save the definitions of these views to create them again later, and in the target, run `{drops}`"
-            ),
-        })
-    }
+/// Advises dropping the views named in the server's `detail`, and the views that depend on them.
+async fn dependents_fix(db: &Database, place: &Place, detail: &str) -> Result<String, DbError> {
+    let sql = format!(
+        "{}; WITH RECURSIVE views(oid, depth) AS (SELECT to_regclass({})::oid, 0 UNION SELECT r.ev_class, v.depth + 1 FROM views v \
+         JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = v.oid AND d.classid = 'pg_rewrite'::regclass \
+         JOIN pg_rewrite r ON r.oid = d.objid AND r.rulename = '_RETURN' AND r.ev_class <> v.oid \
+         WHERE v.depth BETWEEN 1 AND 32 OR v.depth = 0 AND strpos({}, concat(' ', r.ev_class::regclass, ' ')) > 0) \
+         SELECT format('DROP %sVIEW %s', CASE c.relkind WHEN 'm' THEN 'MATERIALIZED ' END, c.oid::regclass) \
+         FROM views v JOIN pg_class c USING (oid) WHERE v.depth > 0 GROUP BY 1 ORDER BY max(v.depth) DESC, 1; COMMIT",
+        db.link().begin(),
+        literal(&db.table(place)),
+        literal(detail)
+    );
+    Ok(match db.link().read(&sql).await?.concat().join("; ").as_str() {
+        "" => "drop the dependent object in the target".to_owned(),
+        drops => format!(
+            "save the definitions of these views to create them again later, and in the target, run `{drops}`"
+        ),
+    })
 }

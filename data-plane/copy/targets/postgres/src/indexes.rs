@@ -13,14 +13,18 @@ use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::{ActionError, During, Result, Step, TableError};
 use towpath_sql_target::names::{PREFIX, joined, present, suffixed};
 
-use crate::Session;
-use crate::columns::{Rows, find};
+use crate::builds::Builds;
+use crate::cache::ColumnCache;
+use crate::columns::{self, Rows, find};
+use crate::database::Database;
 use crate::dialect::is_digest;
 use crate::errors::{describe, is_permanent, sqlstate};
+use crate::integrity;
 use crate::pipeline::Pipeline;
 use crate::publish::row_text;
+use crate::schema::{OwnSchema, registration};
 use crate::sql::{self, literal, qualified, quoted};
-use crate::tables::{FULL_IDENTITY, registration};
+use crate::tables::{self, FULL_IDENTITY};
 
 /// Types whose equal values are identical. They sort much faster than their texts.
 const EXACT_TYPES: [&str; 4] = ["smallint", "integer", "bigint", "uuid"];
@@ -124,392 +128,389 @@ fn indexes_query(table: &str) -> String {
     )
 }
 
-impl Session {
-    /// Returns an index's temporary name. The name is deterministic, unique to this table and sink, and needs no
-    /// quotes.
-    pub(super) fn alias(&self, place: &Place, name: &str) -> String {
-        let [sink, name] = [self.own.as_str(), name].map(|text| crc32fast::hash(text.as_bytes()));
-        format!("{PREFIX}{}_{sink:08x}{name:08x}", place.number)
-    }
+fn is_named_for(own: &OwnSchema, place: &Place, actual: &ActualIndex, index: &Index) -> bool {
+    actual.name == index.name || actual.name == own.alias(place, &index.name)
+}
 
-    fn is_named_for(&self, place: &Place, actual: &ActualIndex, index: &Index) -> bool {
-        actual.name == index.name || actual.name == self.alias(place, &index.name)
-    }
+async fn actual_indexes(db: &Database, place: &Place) -> Result<Vec<ActualIndex>, DbError> {
+    let rows = db.rows(&indexes_query(&db.table(place))).await?;
+    Ok(rows
+        .into_iter()
+        .map(|[name, shape, drop]| ActualIndex { name, shape, drop })
+        .collect())
+}
 
-    pub(super) fn rename_index(&self, place: &Place, from: &str, to: &str) -> String {
-        format!(
-            "ALTER INDEX {}.{} RENAME TO {};",
-            quoted(&self.name_of(place).schema),
-            quoted(from),
-            quoted(to)
-        )
-    }
-
-    async fn actual_indexes(&self, place: &Place) -> Result<Vec<ActualIndex>, DbError> {
-        let rows = self.link.rows(&indexes_query(&self.table(place))).await?;
-        Ok(rows
-            .into_iter()
-            .map(|[name, shape, drop]| ActualIndex { name, shape, drop })
-            .collect())
-    }
-
-    /// Returns the wanted indexes that exist.
-    async fn built_indexes(&self, place: &Place) -> Result<Vec<(Index, ActualIndex)>, DbError> {
-        let actual = self.actual_indexes(place).await?;
-        let wanted = wanted(&place.definition);
-        let pairs = actual.into_iter().filter_map(|actual| {
-            let index = wanted
-                .iter()
-                .find(|index| self.is_named_for(place, &actual, index))?;
-            Some((index.clone(), actual))
-        });
-        Ok(pairs.collect())
-    }
-
-    pub(super) async fn has_key_index(&self, place: &Place) -> Result<bool, DbError> {
-        Ok(self
-            .built_indexes(place)
-            .await?
+/// Returns the wanted indexes that exist.
+async fn built_indexes(db: &Database, place: &Place) -> Result<Vec<(Index, ActualIndex)>, DbError> {
+    let actual = actual_indexes(db, place).await?;
+    let wanted = wanted(&place.definition);
+    let pairs = actual.into_iter().filter_map(|actual| {
+        let index = wanted
             .iter()
-            .any(|(index, _)| index.is_unique))
-    }
+            .find(|index| is_named_for(db.own(), place, &actual, index))?;
+        Some((index.clone(), actual))
+    });
+    Ok(pairs.collect())
+}
 
-    pub(super) async fn drop_indexes(&self, place: &Place, kept: Scope) -> Result<(), DbError> {
-        let built = self.built_indexes(place).await?.into_iter();
-        let drops = joined(
-            built
-                .filter(|(index, _)| !kept.includes(index))
-                .map(|(_, actual)| actual.drop),
-            "",
-        );
-        self.link.run(&drops).await
-    }
+pub(super) async fn has_key_index(db: &Database, place: &Place) -> Result<bool, DbError> {
+    Ok(built_indexes(db, place)
+        .await?
+        .iter()
+        .any(|(index, _)| index.is_unique))
+}
 
-    pub(super) async fn release_index_names(&self, place: &Place) -> Result<(), DbError> {
-        for (index, actual) in self.built_indexes(place).await? {
-            if actual.name == index.name {
-                self.link
-                    .run(&self.rename_index(place, &index.name, &self.alias(place, &index.name)))
-                    .await?;
-            }
-        }
-        Ok(())
-    }
+pub(super) async fn drop_indexes(db: &Database, place: &Place, kept: Scope) -> Result<(), DbError> {
+    let built = built_indexes(db, place).await?.into_iter();
+    let drops = joined(
+        built
+            .filter(|(index, _)| !kept.includes(index))
+            .map(|(_, actual)| actual.drop),
+        "",
+    );
+    db.run(&drops).await
+}
 
-    /// Drops the sink's outdated indexes. An index that differs from a wanted one only by name is renamed instead.
-    pub(super) async fn drop_outdated_indexes(&self, place: &Place, old: &Table, rows: Rows) -> Result<()> {
-        let changes = self.compare_indexes(place, old, rows).await?;
-        Ok(self.link.run(&changes.sql).await?)
-    }
-
-    /// Returns the missing secondary indexes, each with a free name to build it under.
-    pub(super) async fn unbuilt_indexes(&self, place: &Place, old: &Table) -> Result<Vec<(String, Index)>> {
-        let before = wanted(old);
-        let missing = self.compare_indexes(place, old, Rows::Kept).await?.missing;
-        let named = missing.into_iter().filter(|index| !index.is_unique).map(|index| {
-            // An outdated index may have a changed index's alias. `Alter` recognizes the new one by its shape.
-            let seed = if before.contains(&index) {
-                index.name.clone()
-            } else {
-                format!("{index:?}")
-            };
-            (self.alias(place, &seed), index)
-        });
-        Ok(named.collect())
-    }
-
-    async fn compare_indexes(&self, place: &Place, old: &Table, rows: Rows) -> Result<IndexChanges> {
-        let before = wanted(old);
-        let mut missing = wanted(&place.definition);
-        let mut spare = self.actual_indexes(place).await?;
-        spare.retain(|actual| {
-            actual.name.starts_with(PREFIX) || before.iter().any(|index| index.name == actual.name)
-        });
-        missing.retain(|index| {
-            let is_unchanged = rows != Rows::Replaced && before.contains(index);
-            let at = spare
-                .iter()
-                .position(|actual| is_unchanged && self.is_named_for(place, actual, index));
-            at.map(|at| spare.swap_remove(at)).is_none()
-        });
-        let mut first = String::new();
-        let mut second = String::new();
-        for index in std::mem::take(&mut missing) {
-            let shape = if spare.is_empty() {
-                None
-            } else {
-                self.wanted_index_shape(place, &index).await?
-            };
-            if let Some(at) = spare
-                .iter()
-                .position(|actual| Some(&actual.shape) == shape.as_ref())
-            {
-                let alias = self.alias(place, &index.name);
-                first += &self.rename_index(place, &spare.swap_remove(at).name, &format!("{alias}_new"));
-                second += &self.rename_index(place, &format!("{alias}_new"), &alias);
-            } else {
-                missing.push(index);
-            }
-        }
-        let drops = joined(spare.into_iter().map(|actual| actual.drop), "");
-        Ok(IndexChanges {
-            sql: drops + &first + &second,
-            missing,
-        })
-    }
-
-    /// Returns the index's definition as the server would print it, or `None` if the index cannot be created yet.
-    async fn wanted_index_shape(&self, place: &Place, index: &Index) -> Result<Option<String>> {
-        let probe = format!("{}.probe", self.own);
-        let create = match self
-            .create_index(&probe, "probe_index", &place.definition, index)
-            .await
-        {
-            Err(TableError::Explained(..)) => return Ok(None),
-            create => create?,
-        };
-        let sql = format!(
-            "CREATE TABLE {probe} (LIKE {}); {create}; {}",
-            self.table(place),
-            indexes_query(&probe)
-        );
-        let rows = self.link.attempt(&sql::probe(&sql)).await?;
-        Ok(rows.unwrap_or_default().concat().into_iter().nth(1))
-    }
-
-    /// Builds a staging table's key index, unless it exists. Repeated keys are searched only after the build has failed.
-    pub(super) async fn index_key(&self, place: &Place, may_repeat_keys: bool) -> Result<()> {
-        self.require_intact(place).await?;
-        let Some(index) = wanted(&place.definition)
-            .into_iter()
-            .find(|index| index.is_unique)
-        else {
-            return Ok(());
-        };
-        if self.has_key_index(place).await? {
-            return Ok(());
-        }
-        let table = self.table(place);
-        let alias = self.alias(place, &index.name);
-        let create = self
-            .create_index(&table, &alias, &place.definition, &index)
+pub(super) async fn release_index_names(db: &Database, place: &Place) -> Result<(), DbError> {
+    for (index, actual) in built_indexes(db, place).await? {
+        if actual.name == index.name {
+            db.run(
+                &db.own()
+                    .rename_index_sql(place, &index.name, &db.own().alias(place, &index.name)),
+            )
             .await?;
-        match self.link.attempt(&create).await? {
-            Err(error) if may_repeat_keys && sqlstate(&error) == Some(SqlState::UNIQUE_VIOLATION) => {}
-            outcome => return Ok(outcome.map(drop)?),
         }
-        let delete = self.delete_repeats_sql(place).await?;
-        let mut sql = format!("ALTER TABLE {table} {FULL_IDENTITY}; {delete}; {create}");
-        if index.is_primary {
-            sql += &format!("; ALTER TABLE {table} REPLICA IDENTITY DEFAULT");
-        }
-        Ok(self.link.run(&sql).await?)
     }
+    Ok(())
+}
 
-    /// Returns a statement that keeps one of the rows with an identical key.
-    async fn delete_repeats_sql(&self, place: &Place) -> Result<String> {
-        let actual = self.actual_columns(place).await?;
-        let definition = &place.definition;
-        let key = definition.key.iter().filter_map(|id| definition.column(*id));
-        let key = key.map(|column| match find(&actual, &column.name) {
-            Some(found) if EXACT_TYPES.contains(&found.cast.as_str()) => quoted(&column.name),
-            Some(_) | None => row_text([quoted(&column.name)]),
-        });
-        let table = self.table(place);
-        Ok(format!(
-            "DELETE FROM {table} WHERE ctid = ANY(ARRAY(SELECT id FROM \
-             (SELECT ctid, row_number() OVER (PARTITION BY {}) FROM {table}) r(id, n) WHERE n > 1))",
-            joined(key, ", ")
-        ))
-    }
+/// Drops the sink's outdated indexes. An index that differs from a wanted one only by name is renamed instead.
+pub(super) async fn drop_outdated_indexes(
+    db: &Database,
+    place: &Place,
+    old: &Table,
+    rows: Rows,
+) -> Result<()> {
+    let changes = compare_indexes(db, place, old, rows).await?;
+    Ok(db.run(&changes.sql).await?)
+}
 
-    /// Builds the indexes of staging tables. Only the key's index must succeed; others are retried when publishing.
-    pub(super) async fn index_loads(&mut self, loads: &[(&Place, Scope)]) -> Result<(), ActionError> {
-        let places = Vec::from_iter(loads.iter().map(|(place, _)| *place));
-        let Some(&first) = places.first() else {
-            return Ok(());
+/// Returns the missing secondary indexes, each with a free name to build it under.
+pub(super) async fn unbuilt_indexes(
+    db: &Database,
+    place: &Place,
+    old: &Table,
+) -> Result<Vec<(String, Index)>> {
+    let before = wanted(old);
+    let missing = compare_indexes(db, place, old, Rows::Kept).await?.missing;
+    let named = missing.into_iter().filter(|index| !index.is_unique).map(|index| {
+        // An outdated index may have a changed index's alias. `Alter` recognizes the new one by its shape.
+        let seed = if before.contains(&index) {
+            index.name.clone()
+        } else {
+            format!("{index:?}")
         };
-        let table_states = self
-            .read_table_states(&registration(&places))
-            .await
-            .during(Step::Index, first)?;
-        let mut missing = Vec::new();
-        for &(place, scope) in loads {
-            self.forget_columns(place.number);
-            let table_state = self.intact(place, &table_states).map_err(TableError::diverged);
-            let built = &table_state.during(Step::Index, place)?.indexes;
-            for index in wanted(&place.definition) {
-                let alias = self.alias(place, &index.name);
-                if scope.includes(&index) && !built.contains(&alias) {
-                    missing.push((place, self.table(place), alias, index));
-                }
-            }
-        }
-        let mut statements = Vec::new();
-        for (place, table, alias, index) in &missing {
-            statements.push(self.create_index(table, alias, &place.definition, index));
-        }
-        // Check for errors before building: a failed query aborts the transaction, and later errors would hide the
-        // cause.
-        let mut builds = Vec::new();
-        for (sql, (place, .., index)) in join_all(statements).await.into_iter().zip(&missing) {
-            if index.is_unique || !matches!(sql, Err(TableError::Explained(..))) {
-                builds.push((*place, index.is_unique, sql.during(Step::Index, place)?));
-            }
-        }
-        let mut pipeline = Pipeline::new(&self.link, Step::Index);
-        for (place, is_essential, sql) in builds {
-            if is_essential {
-                pipeline.run(place, &sql).await?;
-            } else {
-                pipeline.attempt(place, &sql).await?;
-            }
-        }
-        pipeline.finish().await
-    }
+        (db.own().alias(place, &seed), index)
+    });
+    Ok(named.collect())
+}
 
-    /// Builds the missing indexes in `scope`, and gives a visible table's indexes their final names. Fails if the key's
-    /// index cannot be built, and returns the problems with other indexes.
-    pub(super) async fn build_indexes(&self, place: &Place, scope: Scope) -> Result<Vec<Problem>> {
-        let actual = self.actual_indexes(place).await?;
-        let mut problems = Vec::new();
+async fn compare_indexes(db: &Database, place: &Place, old: &Table, rows: Rows) -> Result<IndexChanges> {
+    let before = wanted(old);
+    let mut missing = wanted(&place.definition);
+    let mut spare = actual_indexes(db, place).await?;
+    spare.retain(|actual| {
+        actual.name.starts_with(PREFIX) || before.iter().any(|index| index.name == actual.name)
+    });
+    missing.retain(|index| {
+        let is_unchanged = rows != Rows::Replaced && before.contains(index);
+        let at = spare
+            .iter()
+            .position(|actual| is_unchanged && is_named_for(db.own(), place, actual, index));
+        at.map(|at| spare.swap_remove(at)).is_none()
+    });
+    let mut first = String::new();
+    let mut second = String::new();
+    for index in std::mem::take(&mut missing) {
+        let shape = if spare.is_empty() {
+            None
+        } else {
+            wanted_index_shape(db, place, &index).await?
+        };
+        if let Some(at) = spare
+            .iter()
+            .position(|actual| Some(&actual.shape) == shape.as_ref())
+        {
+            let alias = db.own().alias(place, &index.name);
+            first += &db
+                .own()
+                .rename_index_sql(place, &spare.swap_remove(at).name, &format!("{alias}_new"));
+            second += &db.own().rename_index_sql(place, &format!("{alias}_new"), &alias);
+        } else {
+            missing.push(index);
+        }
+    }
+    let drops = joined(spare.into_iter().map(|actual| actual.drop), "");
+    Ok(IndexChanges {
+        sql: drops + &first + &second,
+        missing,
+    })
+}
+
+/// Returns the index's definition as the server would print it, or `None` if the index cannot be created yet.
+async fn wanted_index_shape(db: &Database, place: &Place, index: &Index) -> Result<Option<String>> {
+    let probe = format!("{}.probe", db.own());
+    let create = match create_index_sql(db, &probe, "probe_index", &place.definition, index).await {
+        Err(TableError::Explained(..)) => return Ok(None),
+        create => create?,
+    };
+    let sql = format!(
+        "CREATE TABLE {probe} (LIKE {}); {create}; {}",
+        db.table(place),
+        indexes_query(&probe)
+    );
+    let rows = db.link().attempt(&sql::probe(&sql)).await?;
+    Ok(rows.unwrap_or_default().concat().into_iter().nth(1))
+}
+
+/// Builds a staging table's key index, unless it exists. Repeated keys are searched only after the build has failed.
+pub(super) async fn index_key(db: &Database, place: &Place, may_repeat_keys: bool) -> Result<()> {
+    integrity::require_intact(db, place).await?;
+    let Some(index) = wanted(&place.definition)
+        .into_iter()
+        .find(|index| index.is_unique)
+    else {
+        return Ok(());
+    };
+    if has_key_index(db, place).await? {
+        return Ok(());
+    }
+    let table = db.table(place);
+    let alias = db.own().alias(place, &index.name);
+    let create = create_index_sql(db, &table, &alias, &place.definition, &index).await?;
+    match db.link().attempt(&create).await? {
+        Err(error) if may_repeat_keys && sqlstate(&error) == Some(SqlState::UNIQUE_VIOLATION) => {}
+        outcome => return Ok(outcome.map(drop)?),
+    }
+    let delete = delete_repeats_sql(db, place).await?;
+    let mut sql = format!("ALTER TABLE {table} {FULL_IDENTITY}; {delete}; {create}");
+    if index.is_primary {
+        sql += &format!("; ALTER TABLE {table} REPLICA IDENTITY DEFAULT");
+    }
+    Ok(db.run(&sql).await?)
+}
+
+/// Returns a statement that keeps one of the rows with an identical key.
+async fn delete_repeats_sql(db: &Database, place: &Place) -> Result<String> {
+    let actual = columns::actual_columns(db, place).await?;
+    let definition = &place.definition;
+    let key = definition.key.iter().filter_map(|id| definition.column(*id));
+    let key = key.map(|column| match find(&actual, &column.name) {
+        Some(found) if EXACT_TYPES.contains(&found.cast.as_str()) => quoted(&column.name),
+        Some(_) | None => row_text([quoted(&column.name)]),
+    });
+    let table = db.table(place);
+    Ok(format!(
+        "DELETE FROM {table} WHERE ctid = ANY(ARRAY(SELECT id FROM \
+         (SELECT ctid, row_number() OVER (PARTITION BY {}) FROM {table}) r(id, n) WHERE n > 1))",
+        joined(key, ", ")
+    ))
+}
+
+/// Builds the indexes of staging tables. Only the key's index must succeed; others are retried when publishing.
+pub(super) async fn index_loads(
+    db: &Database,
+    cache: &mut ColumnCache,
+    loads: &[(&Place, Scope)],
+) -> Result<(), ActionError> {
+    let places = Vec::from_iter(loads.iter().map(|(place, _)| *place));
+    let Some(&first) = places.first() else {
+        return Ok(());
+    };
+    let table_states = integrity::read_table_states(db, &registration(&places))
+        .await
+        .during(Step::Index, first)?;
+    let mut missing = Vec::new();
+    for &(place, scope) in loads {
+        cache.forget(place.number);
+        let table_state = integrity::intact(db.own(), place, &table_states).map_err(TableError::diverged);
+        let built = &table_state.during(Step::Index, place)?.indexes;
         for index in wanted(&place.definition) {
-            let found = actual
-                .iter()
-                .find(|actual| self.is_named_for(place, actual, &index));
-            let mut result = match found {
-                Some(actual) if actual.name == index.name => continue,
-                Some(_) => Ok(()),
-                None if !scope.includes(&index) => continue,
-                None => {
-                    self.build_index(place, &index, &self.alias(place, &index.name))
-                        .await
-                }
-            };
-            let is_essential = index.is_unique && result.is_err();
-            let failure = if result.is_ok() {
-                "has a temporary name"
-            } else {
-                "is missing"
-            };
-            if result.is_ok() && place.role == Role::Visible && !self.is_job {
-                result = self.name_index(place, &index).await;
-            }
-            match result {
-                Err(TableError::Explained(_, Problem { reason, fix })) if !is_essential => {
-                    problems.push(Problem::new(
-                        format!("index \"{}\" {failure}: {reason}", index.name),
-                        fix,
-                    ));
-                }
-                other => other?,
+            let alias = db.own().alias(place, &index.name);
+            if scope.includes(&index) && !built.contains(&alias) {
+                missing.push((place, db.table(place), alias, index));
             }
         }
-        Ok(problems)
     }
+    let mut statements = Vec::new();
+    for (place, table, alias, index) in &missing {
+        statements.push(create_index_sql(db, table, alias, &place.definition, index));
+    }
+    // Check for errors before building: a failed query aborts the transaction, and later errors would hide the
+    // cause.
+    let mut builds = Vec::new();
+    for (sql, (place, .., index)) in join_all(statements).await.into_iter().zip(&missing) {
+        if index.is_unique || !matches!(sql, Err(TableError::Explained(..))) {
+            builds.push((*place, index.is_unique, sql.during(Step::Index, place)?));
+        }
+    }
+    let mut pipeline = Pipeline::new(db.link(), Step::Index);
+    for (place, is_essential, sql) in builds {
+        if is_essential {
+            pipeline.run(place, &sql).await?;
+        } else {
+            pipeline.attempt(place, &sql).await?;
+        }
+    }
+    pipeline.finish().await
+}
 
-    pub(super) async fn build_index(&self, place: &Place, index: &Index, name: &str) -> Result<()> {
-        let create = self
-            .create_index(&self.table(place), name, &place.definition, index)
-            .await?;
-        if index.is_unique {
-            return Ok(self.link.run(&create).await?);
-        }
-        let fix = "if queries need the index, create the extensions and functions that it uses in the target, the latter \
-                   with `SET search_path` if they omit schemas; the sink retries";
-        let subject = (place.number, format!("{index:?}"));
-        if !self.is_job
-            && let Some(reason) = self.failures.recent(&subject)
-        {
-            return Err(TableError::rejected(reason, fix));
-        }
-        let start = Instant::now();
-        let Err(error) = self.link.attempt(&create).await? else {
-            return Ok(());
+/// Builds the missing indexes in `scope`, and gives a visible table's indexes their final names. Fails if the key's
+/// index cannot be built, and returns the problems with other indexes.
+pub(super) async fn build_indexes(
+    db: &Database,
+    builds: &Builds,
+    place: &Place,
+    scope: Scope,
+) -> Result<Vec<Problem>> {
+    let actual = actual_indexes(db, place).await?;
+    let mut problems = Vec::new();
+    for index in wanted(&place.definition) {
+        let found = actual
+            .iter()
+            .find(|actual| is_named_for(db.own(), place, actual, &index));
+        let mut result = match found {
+            Some(actual) if actual.name == index.name => continue,
+            Some(_) => Ok(()),
+            None if !scope.includes(&index) => continue,
+            None => build_index(db, builds, place, &index, &db.own().alias(place, &index.name)).await,
         };
-        let reason = describe(&error, Step::Index);
-        if is_permanent(&error) {
-            self.failures.record(subject, start, &reason);
+        let is_essential = index.is_unique && result.is_err();
+        let failure = if result.is_ok() {
+            "has a temporary name"
+        } else {
+            "is missing"
+        };
+        if result.is_ok() && place.role == Role::Visible && builds.may_rename_indexes() {
+            result = name_index(db, place, &index).await;
         }
-        Err(TableError::rejected(reason, fix))
-    }
-
-    async fn name_index(&self, place: &Place, index: &Index) -> Result<()> {
-        self.free_name(&Name::new(self.name_of(place).schema, &index.name))
-            .await?;
-        Ok(self
-            .link
-            .run(&self.rename_index(place, &self.alias(place, &index.name), &index.name))
-            .await?)
-    }
-
-    async fn create_index(
-        &self,
-        table: &str,
-        name: &str,
-        definition: &Table,
-        index: &Index,
-    ) -> Result<String> {
-        let column = |id: u32| quoted(definition.column(id).map_or("", |column| &column.name));
-        let mut parts = Vec::new();
-        for part in &index.parts {
-            let value = if part.expression.is_empty() {
-                column(part.column)
-            } else {
-                sql::expression(&part.expression)?
-            };
-            let class = match &part.operator_class {
-                Some(class) => self.operator_class(class).await?,
-                None => String::new(),
-            };
-            let order = match (part.is_descending, part.has_nulls_first) {
-                (false, false) => "",
-                (false, true) => "NULLS FIRST",
-                (true, false) => "DESC NULLS LAST",
-                (true, true) => "DESC",
-            };
-            parts.push(format!(
-                "{value}{} {class} {order}",
-                sql::collate(part.collation.as_ref())
-            ));
+        match result {
+            Err(TableError::Explained(_, Problem { reason, fix })) if !is_essential => {
+                problems.push(Problem::new(
+                    format!("index \"{}\" {failure}: {reason}", index.name),
+                    fix,
+                ));
+            }
+            other => other?,
         }
-        let unique = if index.is_unique { "UNIQUE" } else { "" };
-        let mut sql = format!(
-            "CREATE {unique} INDEX {name} ON {table} USING {} ({})",
-            quoted(&index.method),
-            parts.join(", ")
+    }
+    Ok(problems)
+}
+
+pub(super) async fn build_index(
+    db: &Database,
+    builds: &Builds,
+    place: &Place,
+    index: &Index,
+    name: &str,
+) -> Result<()> {
+    let create = create_index_sql(db, &db.table(place), name, &place.definition, index).await?;
+    if index.is_unique {
+        return Ok(db.run(&create).await?);
+    }
+    let fix = "if queries need the index, create the extensions and functions that it uses in the target, the latter \
+               with `SET search_path` if they omit schemas; the sink retries";
+    let subject = (place.number, format!("{index:?}"));
+    if let Some(reason) = builds.recent_failure(&subject) {
+        return Err(TableError::rejected(reason, fix));
+    }
+    let start = Instant::now();
+    let Err(error) = db.link().attempt(&create).await? else {
+        return Ok(());
+    };
+    let reason = describe(&error, Step::Index);
+    if is_permanent(&error) {
+        builds.record_failure(subject, start, &reason);
+    }
+    Err(TableError::rejected(reason, fix))
+}
+
+async fn name_index(db: &Database, place: &Place, index: &Index) -> Result<()> {
+    tables::free_name(db, &Name::new(db.own().name_of(place).schema, &index.name)).await?;
+    Ok(db
+        .run(
+            &db.own()
+                .rename_index_sql(place, &db.own().alias(place, &index.name), &index.name),
+        )
+        .await?)
+}
+
+async fn create_index_sql(
+    db: &Database,
+    table: &str,
+    name: &str,
+    definition: &Table,
+    index: &Index,
+) -> Result<String> {
+    let column = |id: u32| quoted(definition.column(id).map_or("", |column| &column.name));
+    let mut parts = Vec::new();
+    for part in &index.parts {
+        let value = if part.expression.is_empty() {
+            column(part.column)
+        } else {
+            sql::expression(&part.expression)?
+        };
+        let class = match &part.operator_class {
+            Some(class) => operator_class(db, class).await?,
+            None => String::new(),
+        };
+        let order = match (part.is_descending, part.has_nulls_first) {
+            (false, false) => "",
+            (false, true) => "NULLS FIRST",
+            (true, false) => "DESC NULLS LAST",
+            (true, true) => "DESC",
+        };
+        parts.push(format!(
+            "{value}{} {class} {order}",
+            sql::collate(part.collation.as_ref())
+        ));
+    }
+    let unique = if index.is_unique { "UNIQUE" } else { "" };
+    let mut sql = format!(
+        "CREATE {unique} INDEX {name} ON {table} USING {} ({})",
+        quoted(&index.method),
+        parts.join(", ")
+    );
+    if !index.included.is_empty() {
+        sql += &format!(
+            " INCLUDE ({})",
+            joined(index.included.iter().copied().map(column), ", ")
         );
-        if !index.included.is_empty() {
-            sql += &format!(
-                " INCLUDE ({})",
-                joined(index.included.iter().copied().map(column), ", ")
-            );
-        }
-        if !index.options.is_empty() {
-            let options = index.options.iter().map(|option| {
-                let (name, value) = option.split_once('=').unwrap_or_default();
-                Ok(format!("{} = {}", quoted(name), sql::argument(value)?))
-            });
-            sql += &format!(" WITH ({})", options.collect::<Result<Vec<_>>>()?.join(", "));
-        }
-        if !index.predicate.is_empty() {
-            sql += &format!(" WHERE {}", sql::expression(&index.predicate)?);
-        }
-        if index.is_primary {
-            sql += &format!("; ALTER TABLE {table} ADD PRIMARY KEY USING INDEX {name}");
-        }
-        Ok(sql)
     }
+    if !index.options.is_empty() {
+        let options = index.options.iter().map(|option| {
+            let (name, value) = option.split_once('=').unwrap_or_default();
+            Ok(format!("{} = {}", quoted(name), sql::argument(value)?))
+        });
+        sql += &format!(" WITH ({})", options.collect::<Result<Vec<_>>>()?.join(", "));
+    }
+    if !index.predicate.is_empty() {
+        sql += &format!(" WHERE {}", sql::expression(&index.predicate)?);
+    }
+    if index.is_primary {
+        sql += &format!("; ALTER TABLE {table} ADD PRIMARY KEY USING INDEX {name}");
+    }
+    Ok(sql)
+}
 
-    /// Finds an operator class in any schema, because its extension may be installed elsewhere in the target. This is
-    /// safe because only superusers can create operator classes.
-    async fn operator_class(&self, class: &Name) -> Result<String, DbError> {
-        let sql = format!(
-            "SELECT format('%I.%I', nspname, opcname) FROM pg_opclass JOIN pg_namespace n ON n.oid = opcnamespace \
-             WHERE opcname = {} ORDER BY nspname <> {} LIMIT 1",
-            literal(&class.name),
-            literal(&class.schema)
-        );
-        Ok(self.link.value(&sql).await?.unwrap_or_else(|| qualified(class)))
-    }
+/// Finds an operator class in any schema, because its extension may be installed elsewhere in the target. This is
+/// safe because only superusers can create operator classes.
+async fn operator_class(db: &Database, class: &Name) -> Result<String, DbError> {
+    let sql = format!(
+        "SELECT format('%I.%I', nspname, opcname) FROM pg_opclass JOIN pg_namespace n ON n.oid = opcnamespace \
+         WHERE opcname = {} ORDER BY nspname <> {} LIMIT 1",
+        literal(&class.name),
+        literal(&class.schema)
+    );
+    Ok(db.value(&sql).await?.unwrap_or_else(|| qualified(class)))
 }

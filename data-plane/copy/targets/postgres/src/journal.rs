@@ -5,7 +5,7 @@ use tokio_postgres::types::Type;
 use towpath_copy::sink::{Page, Pages};
 use towpath_sql_client::error::DbError;
 
-use crate::Session;
+use crate::database::Database;
 use crate::link::Link;
 use crate::sql::quoted;
 use crate::state::has_table;
@@ -43,39 +43,37 @@ fn selection(Pages { journal, offsets }: &Pages) -> String {
     )
 }
 
-impl Session {
-    pub(super) async fn append_pages(&self, pages: &[Page]) -> Result<(), DbError> {
-        let client = self.link.client();
-        let answers = Vec::from_iter(pages.iter().map(|page| {
-            let sql = format!(
-                "INSERT INTO {}.journal VALUES ({}, {}, $1) ON CONFLICT (number, start) DO UPDATE SET page = excluded.page",
-                self.own, page.journal, page.offset
-            );
-            let bytes: &[u8] = &page.bytes;
-            self.link.send(async move { client.execute_typed(&sql, &[(&bytes, Type::BYTEA)]).await })
-        }));
-        for answer in answers {
-            answer.await?;
-        }
-        Ok(())
-    }
-
-    pub(super) async fn read_pages(&self, pages: &Pages) -> Result<Vec<Page>, DbError> {
-        let link = &self.link;
+pub(super) async fn append_pages(db: &Database, pages: &[Page]) -> Result<(), DbError> {
+    let client = db.link().client();
+    let answers = Vec::from_iter(pages.iter().map(|page| {
         let sql = format!(
-            "SELECT start, page FROM {}.journal WHERE {}",
-            self.own,
-            selection(pages)
+            "INSERT INTO {}.journal VALUES ({}, {}, $1) ON CONFLICT (number, start) DO UPDATE SET page = excluded.page",
+            db.own(), page.journal, page.offset
         );
-        let mut found = Vec::new();
-        for row in link.wait(link.client().query_typed(&sql, &[])).await? {
-            let offset: i64 = row.try_get(0).map_err(|error| link.error(error))?;
-            found.push(Page {
-                journal: pages.journal,
-                offset: offset.cast_unsigned(),
-                bytes: Bytes::copy_from_slice(row.try_get(1).map_err(|error| link.error(error))?),
-            });
-        }
-        Ok(found)
+        let bytes: &[u8] = &page.bytes;
+        db.link().send(async move { client.execute_typed(&sql, &[(&bytes, Type::BYTEA)]).await })
+    }));
+    for answer in answers {
+        answer.await?;
     }
+    Ok(())
+}
+
+pub(super) async fn read_pages(db: &Database, pages: &Pages) -> Result<Vec<Page>, DbError> {
+    let link = db.link();
+    let sql = format!(
+        "SELECT start, page FROM {}.journal WHERE {}",
+        db.own(),
+        selection(pages)
+    );
+    let mut found = Vec::new();
+    for row in link.wait(link.client().query_typed(&sql, &[])).await? {
+        let offset: i64 = row.try_get(0).map_err(|error| link.error(error))?;
+        found.push(Page {
+            journal: pages.journal,
+            offset: offset.cast_unsigned(),
+            bytes: Bytes::copy_from_slice(row.try_get(1).map_err(|error| link.error(error))?),
+        });
+    }
+    Ok(found)
 }

@@ -24,7 +24,7 @@ const SETTINGS: &str = "SET LOCAL search_path = pg_catalog; SET LOCAL DateStyle 
 const IDLE_TIMEOUT: &str = "10min";
 
 /// The response to a request that was already sent. Await or drop responses in the order of their requests.
-type Answer<'a, T> = BoxFuture<'a, Result<T, DbError>>;
+pub(super) type Answer<'a, T> = BoxFuture<'a, Result<T, DbError>>;
 type Texts = Vec<Vec<String>>;
 
 pub(super) struct Link {

@@ -4,15 +4,16 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures::SinkExt;
-use towpath_copy::cells::{self, Cell, Cells};
+use towpath_copy::cells::{self, Cells};
 use towpath_copy::messages::LoadRows;
 use towpath_copy::sink::Place;
 use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::{ActionError, During, Result, Step, TableError, check_count};
 use towpath_sql_target::names::joined;
 
-use crate::Session;
+use crate::cache::ColumnCache;
 use crate::changes::{parameters, value};
+use crate::database::Database;
 use crate::pipeline::{Pipeline, STATEMENT_BYTES, Statement};
 use crate::publish::column_list;
 use crate::sql::quoted;
@@ -76,119 +77,112 @@ pub(super) fn split_rows<'a>(place: &Place, loads: &'a [LoadRows]) -> Result<Vec
     Ok(rows.collect())
 }
 
-impl Session {
-    pub(super) async fn load(&mut self, loads: &[(&Place, &[LoadRows])]) -> Result<(), ActionError> {
-        let places = Vec::from_iter(loads.iter().map(|(place, _)| *place));
-        self.cache_columns(places).await?;
-        let mut tables = Vec::new();
-        let mut total_bytes = 0;
-        for &(place, chunks) in loads {
-            let rows = split_rows(place, chunks).during(Step::Write, place)?;
-            self.allow_nulls(place, &rows).await.during(Step::Write, place)?;
-            total_bytes += chunks.iter().map(|chunk| chunk.rows.len()).sum::<usize>();
-            tables.push((place, rows));
-        }
-        let mut pipeline = Pipeline::new(&self.link, Step::Write);
-        for (place, rows) in tables {
-            self.append(&mut pipeline, place, &rows, total_bytes).await?;
-        }
-        pipeline.finish().await
-    }
-
-    /// Inserts `rows` into one table. `total_bytes` is the size of the batch's inserts across all tables.
-    pub(super) async fn append<'a>(
-        &self,
-        pipeline: &mut Pipeline<'a>,
-        place: &'a Place,
-        rows: &[&'a [u8]],
-        total_bytes: usize,
-    ) -> Result<(), ActionError> {
-        if rows.is_empty() {
-            return Ok(());
-        }
-        let table = self.table(place);
-        let names = column_list(place);
-        let bytes: usize = rows.iter().map(|row| row.len()).sum();
-        if bytes >= COPY_BYTES.max(total_bytes / MAX_COPIES) {
-            pipeline.finish().await?;
-            let sql = format!("COPY {table} {names} FROM STDIN");
-            return self.copy(&sql, rows).await.during(Step::Write, place);
-        }
-        let columns = self.cached_columns(place);
-        let sql = format!(
-            "INSERT INTO {table} {names} SELECT {} FROM {}",
-            joined(
-                columns.iter().enumerate().map(|(at, column)| value(at, column)),
-                ", "
-            ),
-            parameters(columns.len())
-        );
-        let mut rows = Vec::from_iter(rows.iter().map(|&row| (Cells::new(row), 1))).into_iter();
-        while let Some(statement) = Statement::with_rows(&sql, &mut rows, STATEMENT_BYTES) {
-            pipeline.write(place, statement).await?;
-        }
-        Ok(())
-    }
-
-    /// Drops `NOT NULL` from each column in which `rows` have a null. The table's columns must be cached.
-    pub(super) async fn allow_nulls(&mut self, place: &Place, rows: &[&[u8]]) -> Result<(), DbError> {
-        let columns = self
-            .columns
-            .get_mut(&(place.number, place.role))
-            .expect("columns are cached before rows are written");
-        let width = columns
-            .iter()
-            .rposition(|column| column.is_required)
-            .map_or(0, |last| last + 1);
-        let mut clauses = Vec::new();
-        for row in rows {
-            for (column, cell) in columns[..width].iter_mut().zip(Cells::new(row)) {
-                if column.is_required && matches!(cell, Cell::Null) {
-                    column.is_required = false;
-                    clauses.push(format!("ALTER {} DROP NOT NULL", quoted(&column.name)));
-                }
-            }
-        }
-        if clauses.is_empty() {
-            return Ok(());
-        }
-        self.link
-            .run(&format!(
-                "ALTER TABLE {} {}",
-                self.table(place),
-                clauses.join(", ")
-            ))
+pub(super) async fn load(
+    db: &Database,
+    cache: &mut ColumnCache,
+    loads: &[(&Place, &[LoadRows])],
+) -> Result<(), ActionError> {
+    let places = Vec::from_iter(loads.iter().map(|(place, _)| *place));
+    cache.fill(db, places).await?;
+    let mut tables = Vec::new();
+    let mut total_bytes = 0;
+    for &(place, chunks) in loads {
+        let rows = split_rows(place, chunks).during(Step::Write, place)?;
+        allow_nulls(db, cache, place, &rows)
             .await
+            .during(Step::Write, place)?;
+        total_bytes += chunks.iter().map(|chunk| chunk.rows.len()).sum::<usize>();
+        tables.push((place, rows));
+    }
+    let mut pipeline = Pipeline::new(db.link(), Step::Write);
+    for (place, rows) in tables {
+        append(db, cache, &mut pipeline, place, &rows, total_bytes).await?;
+    }
+    pipeline.finish().await
+}
+
+/// Inserts `rows` into one table. `total_bytes` is the size of the batch's inserts across all tables.
+pub(super) async fn append<'a>(
+    db: &Database,
+    cache: &ColumnCache,
+    pipeline: &mut Pipeline<'a>,
+    place: &'a Place,
+    rows: &[&'a [u8]],
+    total_bytes: usize,
+) -> Result<(), ActionError> {
+    if rows.is_empty() {
+        return Ok(());
+    }
+    let table = db.table(place);
+    let names = column_list(place);
+    let bytes: usize = rows.iter().map(|row| row.len()).sum();
+    if bytes >= COPY_BYTES.max(total_bytes / MAX_COPIES) {
+        pipeline.finish().await?;
+        let sql = format!("COPY {table} {names} FROM STDIN");
+        return copy(db, &sql, rows).await.during(Step::Write, place);
+    }
+    let columns = cache.get(place);
+    let sql = format!(
+        "INSERT INTO {table} {names} SELECT {} FROM {}",
+        joined(
+            columns.iter().enumerate().map(|(at, column)| value(at, column)),
+            ", "
+        ),
+        parameters(columns.len())
+    );
+    let mut rows = Vec::from_iter(rows.iter().map(|&row| (Cells::new(row), 1))).into_iter();
+    while let Some(statement) = Statement::with_rows(&sql, &mut rows, STATEMENT_BYTES) {
+        pipeline.write(place, statement).await?;
+    }
+    Ok(())
+}
+
+/// Drops `NOT NULL` from each column in which `rows` have a null. The table's columns must be cached.
+pub(super) async fn allow_nulls(
+    db: &Database,
+    cache: &mut ColumnCache,
+    place: &Place,
+    rows: &[&[u8]],
+) -> Result<(), DbError> {
+    let relaxed = cache.mark_nullable(place, rows);
+    if relaxed.is_empty() {
+        return Ok(());
     }
 
-    async fn copy(&self, sql: &str, rows: &[&[u8]]) -> Result<()> {
-        let started = self.link.wait(self.link.client().copy_in::<_, Bytes>(sql)).await;
-        // If `COPY` fails to start, the client library sends an extra `Sync` and mismatches later responses. So
-        // reconnect.
-        let mut sink = pin!(started.inspect_err(|_| self.link.retire())?);
-        let mut out = Vec::with_capacity(2 * CHUNK_BYTES);
-        for row in rows {
-            for (index, cell) in Cells::new(row).enumerate() {
-                if index > 0 {
-                    out.push(b'\t');
-                }
-                let Some(value) = cell.value() else {
-                    out.extend_from_slice(b"\\N");
-                    continue;
-                };
-                for part in value.chunks(CHUNK_BYTES) {
-                    escape(part, &mut out);
-                    if out.len() >= CHUNK_BYTES {
-                        let full = std::mem::replace(&mut out, Vec::with_capacity(2 * CHUNK_BYTES));
-                        self.link.wait(sink.send(Bytes::from(full))).await?;
-                    }
+    let clauses = relaxed
+        .iter()
+        .map(|name| format!("ALTER {} DROP NOT NULL", quoted(name)));
+    let sql = format!("ALTER TABLE {} {}", db.table(place), joined(clauses, ", "));
+    db.run(&sql).await
+}
+
+async fn copy(db: &Database, sql: &str, rows: &[&[u8]]) -> Result<()> {
+    let started = db.link().wait(db.link().client().copy_in::<_, Bytes>(sql)).await;
+    // If `COPY` fails to start, the client library sends an extra `Sync` and mismatches later responses. So
+    // reconnect.
+    let mut sink = pin!(started.inspect_err(|_| db.link().retire())?);
+    let mut out = Vec::with_capacity(2 * CHUNK_BYTES);
+    for row in rows {
+        for (index, cell) in Cells::new(row).enumerate() {
+            if index > 0 {
+                out.push(b'\t');
+            }
+            let Some(value) = cell.value() else {
+                out.extend_from_slice(b"\\N");
+                continue;
+            };
+            for part in value.chunks(CHUNK_BYTES) {
+                escape(part, &mut out);
+                if out.len() >= CHUNK_BYTES {
+                    let full = std::mem::replace(&mut out, Vec::with_capacity(2 * CHUNK_BYTES));
+                    db.link().wait(sink.send(Bytes::from(full))).await?;
                 }
             }
-            out.push(b'\n');
         }
-        self.link.wait(sink.send(Bytes::from(out))).await?;
-        check_count(rows.len() as u64, self.link.wait(sink.finish()).await?)
+        out.push(b'\n');
     }
+    db.link().wait(sink.send(Bytes::from(out))).await?;
+    check_count(rows.len() as u64, db.link().wait(sink.finish()).await?)
 }
 
 #[cfg(test)]

@@ -1,18 +1,20 @@
-//! The sink's own schema, and the transactions that commit the sink's state together with the rows.
+//! The sink's own schema, whose tables store the sink's state. A checkpoint is committed together with the rows.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use towpath_connect::{ConnectorError, TopicPartition};
-use towpath_copy::sink::{Checkpoint, Stored, TargetError};
+use towpath_copy::sink::{Checkpoint, Stored};
 use towpath_sql_client::database::hex;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::locks::is_timeout;
-use towpath_sql_target::faults::ActionError;
 use towpath_sql_target::names::joined;
 
-use crate::errors::{is_missing, target_error};
+use crate::errors::target_error;
 use crate::link::Link;
+use crate::schema::OwnSchema;
 use crate::sql::{literal, quoted};
-use crate::{OrderedSettings, Session, jobs, journal, validation};
+use crate::{OrderedSettings, journal, validation};
 
 /// The state tables. `relations` and `types` list the objects that the sink may alter and drop, as `regclass` and
 /// `regtype` values, which survive renames and dumps. `stream` has one row, unless a dump was restored on top of the
@@ -30,6 +32,9 @@ const TABLES: [&str; 4] = [
 
 /// The end of the year 9999, in microseconds. The server would refuse much later times.
 const MAX_TIME: i64 = 253_402_300_799_000_000;
+/// A terminated job gets two seconds to exit. Locks that it holds for longer are treated like any other session's.
+const EXIT_POLLS: u32 = 200;
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Creates the schema if necessary, and reads the state.
 pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
@@ -76,7 +81,7 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
             format!("the state in schema {own} {problem}").into(),
         ));
     }
-    jobs::terminate(link, &own).await?;
+    terminate_job(link, &own).await?;
     journal::create(link, schema).await?;
     let stored = read(link, schema).await?;
     // A restored table has a new OID and file. Record both, so that later truncations are detected.
@@ -88,8 +93,22 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
     Ok(stored)
 }
 
+/// Terminates the server process of any job of this sink, and waits for it to release its locks.
+pub(super) async fn terminate_job(link: &Link, own: &str) -> Result<(), DbError> {
+    let jobs = lock_holders(own, "RowShareLock");
+    for _ in 0..EXIT_POLLS {
+        if link.value(&format!("SELECT 1 FROM {jobs}")).await?.is_none() {
+            break;
+        }
+        link.run(&format!("SELECT pg_terminate_backend(a.pid) FROM {jobs}"))
+            .await?;
+        tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
 /// Returns a `FROM` clause for the role's other sessions `a` that have locked the `stream` table in this mode.
-pub(super) fn lock_holders(own: &str, mode: &str) -> String {
+fn lock_holders(own: &str, mode: &str) -> String {
     format!(
         "pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid \
          WHERE l.relation = {}::regclass AND l.mode = '{mode}' AND l.granted \
@@ -187,105 +206,51 @@ fn bytea(bytes: &[u8]) -> String {
     format!("'\\x{}'", hex(bytes))
 }
 
-impl Session {
-    /// Begins a transaction and checks the fencing token. This is not pipelined: if `BEGIN` were cancelled, the
-    /// following statements would autocommit.
-    pub(super) async fn begin(&mut self, expected: i64, token: i64) -> Result<(), ActionError> {
-        if self.link.is_retired() {
-            self.reconnect().await?;
-        }
-        self.token = token;
-        self.extended_enums.clear();
-        self.take_token(self.link.begin(), expected, token).await
+/// Returns the statements that store a checkpoint, each with a semicolon.
+pub(super) fn checkpoint_sql(own: &OwnSchema, checkpoint: &Checkpoint) -> String {
+    let mut sql = format!(
+        "UPDATE {own}.stream SET next_offset = {}, source_position = {}, \
+         source_time = to_timestamp(NULLIF({}, 0) / 1e6), state = {};",
+        checkpoint.offset,
+        checkpoint.position,
+        checkpoint.time.clamp(0, MAX_TIME),
+        bytea(&checkpoint.stream)
+    );
+    let mut numbers = Vec::new();
+    let mut rows = Vec::new();
+    for table in &checkpoint.tables {
+        let texts = [
+            table.name.schema.as_str(),
+            &table.name.name,
+            table.status.as_str(),
+            &table.reason,
+        ];
+        numbers.push(table.number.to_string());
+        rows.push(format!(
+            "({}, {}, {})",
+            table.number,
+            joined(texts.map(|text| literal(&text.replace('\0', "?"))), ", "),
+            bytea(&table.state)
+        ));
     }
-
-    /// Like [`Self::replace_token`], but fails if this task is fenced.
-    pub(super) async fn take_token(&self, begin: &str, expected: i64, token: i64) -> Result<(), ActionError> {
-        match self.replace_token(begin, expected, token).await {
-            Ok(true) => Ok(()),
-            Err(error) if !is_missing(&error) => Err(error.into()),
-            Ok(false) | Err(_) => Err(ActionError::Target(TargetError::Fenced)),
-        }
-    }
-
-    /// Runs `begin`, which is empty in an open transaction, and returns whether the stored token was the expected one.
-    pub(super) async fn replace_token(
-        &self,
-        begin: &str,
-        expected: i64,
-        token: i64,
-    ) -> Result<bool, DbError> {
-        let own = &self.own;
-        let sql = format!(
-            "{begin}; UPDATE {own}.stream SET token = {token} WHERE token = {expected} \
-             AND (SELECT count(*) FROM {own}.stream) = 1 RETURNING 1"
+    if !rows.is_empty() {
+        sql += &format!(
+            "DELETE FROM {own}.tables WHERE number IN ({}); INSERT INTO {own}.tables VALUES {};",
+            numbers.join(", "),
+            rows.join(", ")
         );
-        Ok(self.link.value(&sql).await?.is_some())
     }
-
-    pub(super) async fn commit(&mut self, checkpoint: &Checkpoint) -> Result<(), DbError> {
-        let own = &self.own;
-        let mut sql = format!(
-            "UPDATE {own}.stream SET next_offset = {}, source_position = {}, \
-             source_time = to_timestamp(NULLIF({}, 0) / 1e6), state = {};",
-            checkpoint.offset,
-            checkpoint.position,
-            checkpoint.time.clamp(0, MAX_TIME),
-            bytea(&checkpoint.stream)
+    if let Some(foldings) = &checkpoint.foldings {
+        sql += &format!(
+            "CREATE TABLE IF NOT EXISTS {own}.foldings (id int PRIMARY KEY, state bytea NOT NULL); \
+             DELETE FROM {own}.foldings; INSERT INTO {own}.foldings VALUES (0, {});",
+            bytea(foldings)
         );
-        let mut numbers = Vec::new();
-        let mut rows = Vec::new();
-        for table in &checkpoint.tables {
-            let texts = [
-                table.name.schema.as_str(),
-                &table.name.name,
-                table.status.as_str(),
-                &table.reason,
-            ];
-            numbers.push(table.number.to_string());
-            rows.push(format!(
-                "({}, {}, {})",
-                table.number,
-                joined(texts.map(|text| literal(&text.replace('\0', "?"))), ", "),
-                bytea(&table.state)
-            ));
-        }
-        if !rows.is_empty() {
-            sql += &format!(
-                "DELETE FROM {own}.tables WHERE number IN ({}); INSERT INTO {own}.tables VALUES {};",
-                numbers.join(", "),
-                rows.join(", ")
-            );
-        }
-        if let Some(foldings) = &checkpoint.foldings {
-            sql += &format!(
-                "CREATE TABLE IF NOT EXISTS {own}.foldings (id int PRIMARY KEY, state bytea NOT NULL); \
-                 DELETE FROM {own}.foldings; INSERT INTO {own}.foldings VALUES (0, {});",
-                bytea(foldings)
-            );
-        }
-        for number in &checkpoint.removed {
-            sql += &format!(
-                "DELETE FROM {own}.tables WHERE number = {number}; DELETE FROM {own}.relations WHERE number = {number};"
-            );
-        }
-        self.link.run(&(sql + "COMMIT")).await?;
-        self.committed_token = self.token;
-        Ok(())
     }
-
-    pub(super) async fn rollback(&mut self) -> Result<(), DbError> {
-        self.columns.clear();
-        if self.link.is_retired() {
-            return self.reconnect().await;
-        }
-        self.link.run("ROLLBACK").await
+    for number in &checkpoint.removed {
+        sql += &format!(
+            "DELETE FROM {own}.tables WHERE number = {number}; DELETE FROM {own}.relations WHERE number = {number};"
+        );
     }
-
-    /// Replaces the connection. The next transaction's fencing check detects if the stored state has changed.
-    async fn reconnect(&mut self) -> Result<(), DbError> {
-        let link = Link::open(&self.settings.connection).await?;
-        std::mem::replace(&mut self.link, link).close().await;
-        Ok(())
-    }
+    sql
 }

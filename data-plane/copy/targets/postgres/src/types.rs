@@ -11,8 +11,11 @@ use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::{Result, TableError, malformed};
 use towpath_sql_target::names::{PREFIX, joined, present, suffixed};
 
-use crate::Session;
+use crate::cache::ColumnCache;
+use crate::database::Database;
+use crate::fence::Fence;
 use crate::labels::Labels;
+use crate::schema::OwnSchema;
 use crate::sql::{self, literal, qualified, quoted};
 use crate::state::create_schema;
 
@@ -66,7 +69,7 @@ impl TypeNames {
         ))
     }
 
-    fn create(&self, wanted: &UserType, name: &Name) -> Result<String> {
+    fn create_sql(&self, wanted: &UserType, name: &Name) -> Result<String> {
         let name = qualified(name);
         Ok(match &wanted.kind {
             Some(Kind::Enumeration(_)) | None => {
@@ -142,7 +145,7 @@ fn parts_of(wanted: &UserType) -> &[Column] {
     }
 }
 
-fn alter(name: &Name, clauses: &[String]) -> String {
+fn alter_sql(name: &Name, clauses: &[String]) -> String {
     joined(
         clauses
             .iter()
@@ -151,10 +154,58 @@ fn alter(name: &Name, clauses: &[String]) -> String {
     )
 }
 
-impl Session {
+/// What a connection remembers about the user-defined types that it maintains. The types themselves are always read from
+/// the catalog, because other sinks can change them.
+#[derive(Debug)]
+pub(super) struct UserTypes {
+    /// Identifies the source database. Type IDs are unique only within one origin.
+    origin: String,
+    /// The enums to which the open transaction added labels. PostgreSQL forbids using a new label before the commit.
+    extended_enums: Vec<UserType>,
+    /// `false` only if a cleanup has found nothing to drop since the last DDL.
+    may_have_unused: bool,
+}
+
+impl UserTypes {
+    pub(super) fn new() -> Self {
+        Self {
+            origin: String::new(),
+            extended_enums: Vec::new(),
+            may_have_unused: true,
+        }
+    }
+
+    pub(super) fn set_origin(&mut self, origin: &str) {
+        origin.clone_into(&mut self.origin);
+    }
+
+    /// Returns the enums that have been extended since the last call.
+    pub(super) fn take_extended_enums(&mut self) -> Vec<UserType> {
+        std::mem::take(&mut self.extended_enums)
+    }
+
+    /// Notes DDL that may leave a type unused.
+    pub(super) fn schedule_cleanup(&mut self) {
+        self.may_have_unused = true;
+    }
+
+    /// Drops the unused types, if there can be any.
+    pub(super) async fn clean_up(&mut self, db: &Database) -> Result<(), DbError> {
+        if self.may_have_unused {
+            self.may_have_unused = drop_unused_types(db).await?;
+        }
+        Ok(())
+    }
+
     /// Creates or updates the table's types in the target, and caches them in `names`. Skips types that are already
     /// cached.
-    pub(super) async fn ensure_types(&mut self, table: &Table, names: &mut TypeNames) -> Result<()> {
+    pub(super) async fn ensure(
+        &mut self,
+        db: &Database,
+        cache: &mut ColumnCache,
+        table: &Table,
+        names: &mut TypeNames,
+    ) -> Result<()> {
         let columns = Vec::from_iter(table.columns.iter().chain(table.types.iter().flat_map(parts_of)));
         for column in columns {
             if let Some(kind) = &column.r#type
@@ -164,12 +215,12 @@ impl Session {
                 let name = present(&kind.name);
                 names
                     .sql
-                    .insert(name.clone(), self.extension_type(&kind.extension, name).await?);
+                    .insert(name.clone(), extension_type(db, &kind.extension, name).await?);
             }
         }
         for wanted in &table.types {
             if !names.followed.contains(wanted) {
-                let name = self.ensure_type(wanted, names).await?;
+                let name = self.ensure_one(db, cache, wanted, names).await?;
                 names.sql.insert(present(&wanted.name).clone(), qualified(&name));
                 names.followed.push(wanted.clone());
             }
@@ -177,35 +228,19 @@ impl Session {
         Ok(())
     }
 
-    async fn extension_type(&self, extension: &str, name: &Name) -> Result<String> {
-        let sql = format!(
-            "SELECT (SELECT t.oid::regtype FROM pg_type t JOIN pg_depend d ON d.classid = t.tableoid AND d.objid = t.oid \
-             WHERE d.deptype = 'e' AND d.refobjid = e.oid AND t.typname = {} LIMIT 1) FROM pg_extension e WHERE extname = {}",
-            literal(&name.name),
-            literal(extension)
-        );
-        let fix = match self.link.value(&sql).await? {
-            None => format!("CREATE EXTENSION {} CASCADE", quoted(extension)),
-            Some(found) if found.is_empty() => format!("ALTER EXTENSION {} UPDATE", quoted(extension)),
-            Some(found) => return Ok(found),
-        };
-        let reason = format!(
-            "the target lacks type \"{}\" of extension \"{extension}\"",
-            name.name
-        );
-        Err(TableError::rejected(
-            reason,
-            format!("in the target, run `{fix}`"),
-        ))
-    }
-
     /// Creates or updates one type, and returns its name in the target.
-    async fn ensure_type(&mut self, wanted: &UserType, names: &TypeNames) -> Result<Name> {
+    async fn ensure_one(
+        &mut self,
+        db: &Database,
+        cache: &mut ColumnCache,
+        wanted: &UserType,
+        names: &TypeNames,
+    ) -> Result<Name> {
         let name = present(&wanted.name);
         let labels = labels_of(wanted);
         sql::check_destination(name)?;
-        let shape = self.wanted_shape(wanted, names).await?;
-        if let Some(actual) = self.registered_type(wanted).await?
+        let shape = wanted_shape(db, wanted, names).await?;
+        if let Some(actual) = self.registered_type(db, wanted).await?
             && (actual.shape == shape && actual.source_name == qualified(name))
             && labels
                 .iter()
@@ -215,29 +250,28 @@ impl Session {
             return Ok(actual.name);
         }
         // Other tables' cached columns may refer to a type that is about to be renamed.
-        self.columns.clear();
-        let mut actual = match self.usable_type(wanted, &shape).await? {
+        cache.clear();
+        let mut actual = match self.usable_type(db, wanted, &shape).await? {
             Some(actual) => actual,
             None => {
-                let name = self.claim_type_name(wanted).await?;
-                self.create_type(&names.create(wanted, &name)?, &name).await?
+                let name = claim_type_name(db, wanted).await?;
+                create_type(db, &names.create_sql(wanted, &name)?, &name).await?
             }
         };
         if actual.name != *name && actual.source_name != qualified(name) && actual.is_managed {
             let temporary = Name::new(&actual.name.schema, format!("{PREFIX}{}", actual.oid));
-            self.link
-                .run(&alter(
-                    &actual.name,
-                    &[format!("RENAME TO {}", quoted(&temporary.name))],
-                ))
-                .await?;
-            actual.name = self.claim_type_name(wanted).await?;
-            let moved = alter(&temporary, &[format!("SET SCHEMA {}", quoted(&name.schema))]);
-            let renamed = alter(
+            db.run(&alter_sql(
+                &actual.name,
+                &[format!("RENAME TO {}", quoted(&temporary.name))],
+            ))
+            .await?;
+            actual.name = claim_type_name(db, wanted).await?;
+            let moved = alter_sql(&temporary, &[format!("SET SCHEMA {}", quoted(&name.schema))]);
+            let renamed = alter_sql(
                 &Name::new(&name.schema, temporary.name),
                 &[format!("RENAME TO {}", quoted(&actual.name.name))],
             );
-            self.link.run(&(moved + &renamed)).await?;
+            db.run(&(moved + &renamed)).await?;
         }
         let mut clauses = actual.labels.add(labels);
         if !clauses.is_empty() {
@@ -245,73 +279,58 @@ impl Session {
         }
         clauses.extend(actual.labels.rename(labels));
         actual.source_name = qualified(name);
-        self.link
-            .run(&(alter(&actual.name, &clauses) + &self.register_type(wanted, &actual)))
+        db.run(&(alter_sql(&actual.name, &clauses) + &self.register_sql(db.own(), wanted, &actual)))
             .await?;
         Ok(actual.name)
     }
 
     /// Commits placeholders for the enum labels that a rolled-back transaction added, so that the replay can use the
     /// labels.
-    pub(super) async fn reserve_labels(&self, enums: &[UserType]) -> Result<()> {
-        let reserved = self.add_placeholders(enums).await;
-        self.link
-            .run(if reserved.is_ok() { "COMMIT" } else { "ROLLBACK" })
+    pub(super) async fn reserve_labels(
+        &self,
+        db: &Database,
+        fence: &Fence,
+        enums: &[UserType],
+    ) -> Result<()> {
+        let reserved = self.add_placeholders(db, fence, enums).await;
+        db.run(if reserved.is_ok() { "COMMIT" } else { "ROLLBACK" })
             .await?;
         reserved
     }
 
-    async fn add_placeholders(&self, enums: &[UserType]) -> Result<()> {
+    async fn add_placeholders(&self, db: &Database, fence: &Fence, enums: &[UserType]) -> Result<()> {
         // If this task is fenced, do nothing. The replay's own fencing check reports the error.
-        if !self
-            .replace_token(self.link.begin(), self.committed_token, self.committed_token)
-            .await?
-        {
+        if !fence.begin_unless_fenced(db).await? {
             return Ok(());
         }
         for wanted in enums {
-            let mut actual = match self.usable_type(wanted, ENUM).await? {
+            let mut actual = match self.usable_type(db, wanted, ENUM).await? {
                 Some(actual) => actual,
                 // The rollback also removed the type. Create it in the sink's schema; the replay renames it.
                 None => {
-                    let name = Name::new(&self.settings.schema, format!("enum_{}", wanted.id));
-                    self.create_type(&format!("CREATE TYPE {} AS ENUM ()", qualified(&name)), &name)
-                        .await?
+                    let name = Name::new(db.own().name(), format!("enum_{}", wanted.id));
+                    create_type(db, &format!("CREATE TYPE {} AS ENUM ()", qualified(&name)), &name).await?
                 }
             };
             let clauses = actual.labels.add(labels_of(wanted));
-            self.link
-                .run(&(alter(&actual.name, &clauses) + &self.register_type(wanted, &actual)))
+            db.run(&(alter_sql(&actual.name, &clauses) + &self.register_sql(db.own(), wanted, &actual)))
                 .await?;
         }
         Ok(())
     }
 
-    async fn wanted_shape(&self, wanted: &UserType, names: &TypeNames) -> Result<String> {
-        if matches!(wanted.kind, Some(Kind::Enumeration(_))) {
-            return Ok(ENUM.to_owned());
-        }
-        let name = Name::new(&self.settings.schema, "probe");
-        let sql = format!(
-            "{}; SELECT {SHAPE} FROM pg_type t WHERE oid = {}::regtype",
-            names.create(wanted, &name)?,
-            literal(&qualified(&name))
-        );
-        Ok(self.link.value(&sql::probe(&sql)).await?.unwrap_or_default())
-    }
-
     /// Finds a compatible type by ID, or else by name. Matching by name keeps views working if the source recreates a
     /// type.
-    async fn usable_type(&self, wanted: &UserType, shape: &str) -> Result<Option<ActualType>> {
-        self.link.run(LOCK).await?;
+    async fn usable_type(&self, db: &Database, wanted: &UserType, shape: &str) -> Result<Option<ActualType>> {
+        db.run(LOCK).await?;
         let labels = labels_of(wanted);
-        if let Some(actual) = self.registered_type(wanted).await?
+        if let Some(actual) = self.registered_type(db, wanted).await?
             && actual.shape == shape
             && actual.is_managed
         {
             return Ok(Some(actual));
         }
-        let Some(mut actual) = self.named_type(present(&wanted.name)).await? else {
+        let Some(mut actual) = named_type(db, present(&wanted.name)).await? else {
             return Ok(None);
         };
         actual.labels.known.clear();
@@ -321,59 +340,9 @@ impl Session {
         Ok((fits && actual.shape == shape).then_some(actual))
     }
 
-    /// Frees and returns a name for the type. If a table has the wanted name, the type's ID is appended.
-    async fn claim_type_name(&self, wanted: &UserType) -> Result<Name> {
-        let mut name = present(&wanted.name).clone();
-        create_schema(&self.link, &name.schema).await?;
-        if self
-            .named_type(&name)
-            .await?
-            .is_some_and(|holder| holder.shape.is_empty())
-        {
-            name.name = suffixed(&name.name, &format!("_{}", wanted.id));
-        }
-        self.free_type_name(&name).await?;
-        Ok(name)
-    }
-
-    /// Frees `name` by renaming the sink's type that has it. Fails if the type belongs to someone else.
-    pub(super) async fn free_type_name(&self, name: &Name) -> Result<()> {
-        let Some(holder) = self.named_type(name).await? else {
-            return Ok(());
-        };
-        let aside = quoted(&suffixed(&name.name, &format!("_old_{}", holder.oid)));
-        let rename = format!("ALTER TYPE {} RENAME TO {aside}", qualified(name));
-        if !(holder.is_managed && holder.is_registered) {
-            let reason =
-                format!("the target has a different type \"{name}\", which this copy did not create");
-            return Err(TableError::rejected(
-                reason,
-                format!("in the target, run `{rename}`"),
-            ));
-        }
-        let sql = format!(
-            "{rename}; UPDATE {}.types SET source_name = NULL WHERE type::oid = {}",
-            self.own, holder.oid
-        );
-        Ok(self.link.run(&sql).await?)
-    }
-
-    async fn create_type(&self, create: &str, name: &Name) -> Result<ActualType> {
-        self.link
-            .run(&format!(
-                "{create}; COMMENT ON TYPE {} IS {MARK}",
-                qualified(name)
-            ))
-            .await?;
-        self.named_type(name)
-            .await?
-            .ok_or_else(|| malformed("a type whose name the target changes"))
-    }
-
     /// Returns SQL that records `actual` under the source's type ID. A replaced type gets a negative ID, for later
     /// cleanup.
-    fn register_type(&self, wanted: &UserType, actual: &ActualType) -> String {
-        let own = &self.own;
+    fn register_sql(&self, own: &OwnSchema, wanted: &UserType, actual: &ActualType) -> String {
         let origin = literal(&self.origin);
         let id = wanted.id;
         let oid = &actual.oid;
@@ -390,72 +359,153 @@ impl Session {
         )
     }
 
-    async fn registered_type(&self, wanted: &UserType) -> Result<Option<ActualType>, DbError> {
-        self.find_type(&format!(
-            "r.origin = {} AND r.id = {}",
-            literal(&self.origin),
-            wanted.id
-        ))
+    async fn registered_type(&self, db: &Database, wanted: &UserType) -> Result<Option<ActualType>, DbError> {
+        find_type(
+            db,
+            &format!("r.origin = {} AND r.id = {}", literal(&self.origin), wanted.id),
+        )
         .await
     }
+}
 
-    /// Finds a type by name. Ignores array types, which the server renames automatically on a conflict.
-    async fn named_type(&self, name: &Name) -> Result<Option<ActualType>, DbError> {
-        let schema = literal(&name.schema);
-        let name = literal(&name.name);
-        self.find_type(&format!(
-            "n.nspname = {schema} AND t.typname = {name} AND t.typelem = 0"
-        ))
-        .await
+async fn extension_type(db: &Database, extension: &str, name: &Name) -> Result<String> {
+    let sql = format!(
+        "SELECT (SELECT t.oid::regtype FROM pg_type t JOIN pg_depend d ON d.classid = t.tableoid AND d.objid = t.oid \
+         WHERE d.deptype = 'e' AND d.refobjid = e.oid AND t.typname = {} LIMIT 1) FROM pg_extension e WHERE extname = {}",
+        literal(&name.name),
+        literal(extension)
+    );
+    let fix = match db.value(&sql).await? {
+        None => format!("CREATE EXTENSION {} CASCADE", quoted(extension)),
+        Some(found) if found.is_empty() => format!("ALTER EXTENSION {} UPDATE", quoted(extension)),
+        Some(found) => return Ok(found),
+    };
+    let reason = format!(
+        "the target lacks type \"{}\" of extension \"{extension}\"",
+        name.name
+    );
+    Err(TableError::rejected(
+        reason,
+        format!("in the target, run `{fix}`"),
+    ))
+}
+
+async fn wanted_shape(db: &Database, wanted: &UserType, names: &TypeNames) -> Result<String> {
+    if matches!(wanted.kind, Some(Kind::Enumeration(_))) {
+        return Ok(ENUM.to_owned());
     }
+    let name = Name::new(db.own().name(), "probe");
+    let sql = format!(
+        "{}; SELECT {SHAPE} FROM pg_type t WHERE oid = {}::regtype",
+        names.create_sql(wanted, &name)?,
+        literal(&qualified(&name))
+    );
+    Ok(db.value(&sql::probe(&sql)).await?.unwrap_or_default())
+}
 
-    async fn find_type(&self, condition: &str) -> Result<Option<ActualType>, DbError> {
-        let sql = format!(
-            "SELECT t.oid, n.nspname, t.typname, {SHAPE}, \
-             (SELECT json_agg(enumlabel ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid), \
-             r.labels, r.source_name, r.is_managed OR obj_description(t.oid, 'pg_type') = {MARK} \
-             FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace LEFT JOIN {}.types r ON r.type = t.oid \
-             WHERE {condition}",
-            self.own
-        );
-        let row = self.link.rows(&sql).await?.pop();
-        Ok(row.map(
-            |[oid, schema, name, shape, texts, known, source_name, is_managed]| ActualType {
-                oid,
-                name: Name { schema, name },
-                shape,
-                labels: Labels {
-                    texts: serde_json::from_str(&texts).unwrap_or_default(),
-                    known: serde_json::from_str(&known).unwrap_or_default(),
-                },
-                source_name,
-                is_registered: !known.is_empty(),
-                is_managed: is_managed == "t",
+/// Frees and returns a name for the type. If a table has the wanted name, the type's ID is appended.
+async fn claim_type_name(db: &Database, wanted: &UserType) -> Result<Name> {
+    let mut name = present(&wanted.name).clone();
+    create_schema(db.link(), &name.schema).await?;
+    if named_type(db, &name)
+        .await?
+        .is_some_and(|holder| holder.shape.is_empty())
+    {
+        name.name = suffixed(&name.name, &format!("_{}", wanted.id));
+    }
+    free_type_name(db, &name).await?;
+    Ok(name)
+}
+
+/// Frees `name` by renaming the sink's type that has it. Fails if the type belongs to someone else.
+pub(super) async fn free_type_name(db: &Database, name: &Name) -> Result<()> {
+    let Some(holder) = named_type(db, name).await? else {
+        return Ok(());
+    };
+    let aside = quoted(&suffixed(&name.name, &format!("_old_{}", holder.oid)));
+    let rename = format!("ALTER TYPE {} RENAME TO {aside}", qualified(name));
+    if !(holder.is_managed && holder.is_registered) {
+        let reason = format!("the target has a different type \"{name}\", which this copy did not create");
+        return Err(TableError::rejected(
+            reason,
+            format!("in the target, run `{rename}`"),
+        ));
+    }
+    let sql = format!(
+        "{rename}; UPDATE {}.types SET source_name = NULL WHERE type::oid = {}",
+        db.own(),
+        holder.oid
+    );
+    Ok(db.run(&sql).await?)
+}
+
+async fn create_type(db: &Database, create: &str, name: &Name) -> Result<ActualType> {
+    db.run(&format!(
+        "{create}; COMMENT ON TYPE {} IS {MARK}",
+        qualified(name)
+    ))
+    .await?;
+    named_type(db, name)
+        .await?
+        .ok_or_else(|| malformed("a type whose name the target changes"))
+}
+
+/// Finds a type by name. Ignores array types, which the server renames automatically on a conflict.
+async fn named_type(db: &Database, name: &Name) -> Result<Option<ActualType>, DbError> {
+    let schema = literal(&name.schema);
+    let name = literal(&name.name);
+    find_type(
+        db,
+        &format!("n.nspname = {schema} AND t.typname = {name} AND t.typelem = 0"),
+    )
+    .await
+}
+
+async fn find_type(db: &Database, condition: &str) -> Result<Option<ActualType>, DbError> {
+    let sql = format!(
+        "SELECT t.oid, n.nspname, t.typname, {SHAPE}, \
+         (SELECT json_agg(enumlabel ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid), \
+         r.labels, r.source_name, r.is_managed OR obj_description(t.oid, 'pg_type') = {MARK} \
+         FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace LEFT JOIN {}.types r ON r.type = t.oid \
+         WHERE {condition}",
+        db.own()
+    );
+    let row = db.rows(&sql).await?.pop();
+    Ok(row.map(
+        |[oid, schema, name, shape, texts, known, source_name, is_managed]| ActualType {
+            oid,
+            name: Name { schema, name },
+            shape,
+            labels: Labels {
+                texts: serde_json::from_str(&texts).unwrap_or_default(),
+                known: serde_json::from_str(&known).unwrap_or_default(),
             },
-        ))
-    }
+            source_name,
+            is_registered: !known.is_empty(),
+            is_managed: is_managed == "t",
+        },
+    ))
+}
 
-    /// Drops the sink's unused types. Returns `true` if any were dropped, in which case more may now be unused.
-    pub(super) async fn drop_unused_types(&self) -> Result<bool, DbError> {
-        let own = &self.own;
-        let unused = format!(
-            "SELECT r.type FROM {own}.types r JOIN pg_type t ON t.oid = r.type WHERE r.is_managed AND NOT EXISTS \
-             (SELECT FROM pg_depend WHERE refclassid = t.tableoid AND refobjid IN (t.oid, t.typarray) AND deptype = 'n' \
-             AND classid NOT IN ('pg_proc'::regclass, 'pg_cast'::regclass))"
-        );
-        let mut has_dropped = false;
-        for [name] in self.link.rows(&unused).await? {
-            has_dropped |= self
-                .link
-                .attempt(&format!("{LOCK}; DROP TYPE {name}"))
-                .await?
-                .is_ok();
-        }
-        self.link
-            .run(&format!(
-                "DELETE FROM {own}.types r WHERE NOT EXISTS (SELECT FROM pg_type WHERE oid = r.type)"
-            ))
-            .await?;
-        Ok(has_dropped)
+/// Drops the sink's unused types. Returns `true` if any were dropped, in which case more may now be unused.
+async fn drop_unused_types(db: &Database) -> Result<bool, DbError> {
+    let own = db.own();
+    let unused = format!(
+        "SELECT r.type FROM {own}.types r JOIN pg_type t ON t.oid = r.type WHERE r.is_managed AND NOT EXISTS \
+         (SELECT FROM pg_depend WHERE refclassid = t.tableoid AND refobjid IN (t.oid, t.typarray) AND deptype = 'n' \
+         AND classid NOT IN ('pg_proc'::regclass, 'pg_cast'::regclass))"
+    );
+    let mut has_dropped = false;
+    for [name] in db.rows(&unused).await? {
+        has_dropped |= db
+            .link()
+            .attempt(&format!("{LOCK}; DROP TYPE {name}"))
+            .await?
+            .is_ok();
     }
+    db.run(&format!(
+        "DELETE FROM {own}.types r WHERE NOT EXISTS (SELECT FROM pg_type WHERE oid = r.type)"
+    ))
+    .await?;
+    Ok(has_dropped)
 }

@@ -5,28 +5,25 @@
 //! process even behind a pooler.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use towpath_copy::sink::{Action, Jobs, Place, Target, TargetError};
-use towpath_sql_client::error::DbError;
 use towpath_sql_target::background::Background;
 use towpath_sql_target::faults::{ActionError, During, Result, Step, TableError};
 
-use crate::indexes::Scope;
+use super::Session;
+use crate::builds::Builds;
+use crate::database::Database;
+use crate::indexes::{self, Scope};
 use crate::link::Link;
 use crate::publish::visible_place;
-use crate::state::lock_holders;
-use crate::{PostgresTarget, Session};
+use crate::{PostgresTarget, columns, integrity, state};
 
 /// Makes a busy server notice that the job was dropped. PostgreSQL 13 and servers on Windows reject the setting.
 const CHECK_CLIENT: &str = "SET LOCAL client_connection_check_interval = '250ms'";
-/// A terminated job gets two seconds to exit. Locks that it holds for longer are treated like any other session's.
-const EXIT_POLLS: u32 = 200;
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Yields the job's session, or `None` if the server allowed no second connection.
-pub(super) type Job = Background<Result<Option<Session>, TargetError>>;
+pub(crate) type Job = Background<Result<Option<Session>, TargetError>>;
 
 #[async_trait]
 impl Jobs for PostgresTarget {
@@ -34,9 +31,9 @@ impl Jobs for PostgresTarget {
         let Some(first) = &self.session else {
             return;
         };
-        let settings = first.settings.clone();
+        let settings = self.settings.clone();
         let predecessor = first.predecessor.clone();
-        let failures = Arc::clone(&first.failures);
+        let builds = first.builds.for_job();
         let actions = actions.to_vec();
         self.job = Some(Background::spawn(async move {
             let link = match Link::open(&settings.connection).await {
@@ -46,9 +43,11 @@ impl Jobs for PostgresTarget {
                     return Ok(None);
                 }
             };
-            let mut session = Session::new(settings, link, predecessor, 0);
-            session.failures = failures;
-            session.is_job = true;
+            let db = Database::new(link, &settings);
+            let mut session = Session {
+                builds,
+                ..Session::new(db, predecessor, 0)
+            };
             match session.prepare(&actions).await {
                 Ok(()) => Ok(Some(session)),
                 Err(error) => Err(session.recover(error).await),
@@ -69,18 +68,18 @@ impl Jobs for PostgresTarget {
             return self.execute(actions).await;
         };
         if !is_merge(actions) {
-            second.link.close().await;
+            second.close().await;
             let mut rest = actions.to_vec();
             rest.retain(|action| !matches!(action, Action::Index { .. }));
             return self.execute(&rest).await;
         }
         let first = self.session()?;
-        first.may_have_unused_types = true;
+        first.types.schedule_cleanup();
         if let Err(error) = second.commit_merge(actions).await {
             return Err(second.recover(error).await);
         }
-        first.committed_token = second.committed_token;
-        second.link.close().await;
+        first.fence.follow(&second.fence);
+        second.close().await;
         Ok(())
     }
 
@@ -90,7 +89,9 @@ impl Jobs for PostgresTarget {
         };
         job.abort().await;
         if let Some(session) = &self.session
-            && terminate(&session.link, &session.own).await.is_err()
+            && state::terminate_job(session.db.link(), &session.db.own().to_string())
+                .await
+                .is_err()
         {
             // The error has aborted any open transaction, so the sink must reconnect.
             self.session = None;
@@ -102,24 +103,10 @@ impl PostgresTarget {
     fn take_job(&mut self) -> Option<Job> {
         // Even a failed job may have committed indexes and constraints.
         if let Some(session) = &mut self.session {
-            session.columns.clear();
+            session.cache.clear();
         }
         self.job.take()
     }
-}
-
-/// Terminates the server process of any job of this sink, and waits for it to release its locks.
-pub(super) async fn terminate(link: &Link, own: &str) -> Result<(), DbError> {
-    let jobs = lock_holders(own, "RowShareLock");
-    for _ in 0..EXIT_POLLS {
-        if link.value(&format!("SELECT 1 FROM {jobs}")).await?.is_none() {
-            break;
-        }
-        link.run(&format!("SELECT pg_terminate_backend(a.pid) FROM {jobs}"))
-            .await?;
-        tokio::time::sleep(EXIT_POLL_INTERVAL).await;
-    }
-    Ok(())
 }
 
 fn is_merge(actions: &[Action]) -> bool {
@@ -129,11 +116,11 @@ fn is_merge(actions: &[Action]) -> bool {
 impl Session {
     /// Does the slow part of a job's actions.
     async fn prepare(&mut self, actions: &[Action]) -> Result<(), ActionError> {
-        self.link
-            .extend_begin(&format!("LOCK {}.stream IN ROW SHARE MODE", self.own));
-        self.link.run(self.link.begin()).await?;
-        if self.link.attempt(CHECK_CLIENT).await?.is_ok() {
-            self.link.extend_begin(CHECK_CLIENT);
+        let lock = format!("LOCK {}.stream IN ROW SHARE MODE", self.db.own());
+        self.db.extend_begin(&lock);
+        self.db.run(self.db.link().begin()).await?;
+        if self.db.link().attempt(CHECK_CLIENT).await?.is_ok() {
+            self.db.extend_begin(CHECK_CLIENT);
         }
         for action in actions {
             if let Action::Index {
@@ -142,11 +129,11 @@ impl Session {
                 may_repeat_keys,
             } = action
             {
-                self.index_key(staging, *may_repeat_keys)
+                indexes::index_key(&self.db, staging, *may_repeat_keys)
                     .await
                     .during(Step::Index, staging)?;
                 let scope = Scope::after_load(&staging.definition, *is_reload);
-                self.prebuild(staging, staging, scope)
+                prebuild(&self.db, &self.builds, staging, staging, scope)
                     .await
                     .during(Step::Index, staging)?;
             } else if let Action::Alter(alterations) = action {
@@ -156,7 +143,7 @@ impl Session {
                         definition: Arc::clone(&alteration.definition),
                         ..*old
                     };
-                    self.prebuild(old, &new, Scope::All)
+                    prebuild(&self.db, &self.builds, old, &new, Scope::All)
                         .await
                         .during(Step::Alter, old)?;
                 }
@@ -165,44 +152,19 @@ impl Session {
             }
         }
         if !is_merge(actions) {
-            self.link.run("COMMIT").await?;
+            self.db.run("COMMIT").await?;
         }
         Ok(())
     }
 
-    /// Adds the secondary indexes and `NOT NULL`s of `new`, so that a later `Alter` or `Publish` reads no rows.
-    async fn prebuild(&self, old: &Place, new: &Place, scope: Scope) -> Result<()> {
-        self.require_intact(old).await?;
-        if scope != Scope::All {
-            return Ok(());
-        }
-        // A single request leaves no pause in which a successor could miss the job. The explicit lock makes a lock
-        // timeout fail the job, instead of leaving the index to the first connection.
-        let next = format!(
-            "COMMIT; {}; LOCK ONLY {} IN SHARE MODE",
-            self.link.begin(),
-            self.table(new)
-        );
-        for (name, index) in self.unbuilt_indexes(new, &old.definition).await? {
-            self.link.run(&next).await?;
-            // Inspections report rejected indexes.
-            if let Err(error @ TableError::Database(_)) = self.build_index(new, &index, &name).await {
-                return Err(error);
-            }
-        }
-        self.link.run(&next).await?;
-        Ok(self.set_not_null(new).await?)
-    }
-
     async fn commit_merge(&mut self, actions: &[Action]) -> Result<(), ActionError> {
-        self.is_job = false;
+        self.builds.end_job();
         for action in actions {
             if let Action::Begin { expected, token, .. } = action {
-                self.token = *token;
-                self.take_token("", *expected, *token).await?;
+                self.fence.take_token(&self.db, *expected, *token).await?;
             } else if let Action::Publish(publication) = action {
                 let visible = visible_place(&publication.staging);
-                self.build_indexes(&visible, Scope::None)
+                indexes::build_indexes(&self.db, &self.builds, &visible, Scope::None)
                     .await
                     .during(Step::Publish, &visible)?;
             } else {
@@ -211,4 +173,30 @@ impl Session {
         }
         Ok(())
     }
+}
+
+/// Adds the secondary indexes and `NOT NULL`s of `new`, so that a later `Alter` or `Publish` reads no rows.
+async fn prebuild(db: &Database, builds: &Builds, old: &Place, new: &Place, scope: Scope) -> Result<()> {
+    integrity::require_intact(db, old).await?;
+    if scope != Scope::All {
+        return Ok(());
+    }
+    // A single request leaves no pause in which a successor could miss the job. The explicit lock makes a lock
+    // timeout fail the job, instead of leaving the index to the first connection.
+    let next = format!(
+        "COMMIT; {}; LOCK ONLY {} IN SHARE MODE",
+        db.link().begin(),
+        db.table(new)
+    );
+    for (name, index) in indexes::unbuilt_indexes(db, new, &old.definition).await? {
+        db.run(&next).await?;
+        // Inspections report rejected indexes.
+        if let Err(error @ TableError::Database(_)) =
+            indexes::build_index(db, builds, new, &index, &name).await
+        {
+            return Err(error);
+        }
+    }
+    db.run(&next).await?;
+    Ok(columns::set_not_null(db, builds, new).await?)
 }

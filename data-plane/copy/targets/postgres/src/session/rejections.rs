@@ -6,7 +6,7 @@ use towpath_copy::messages::LoadRows;
 use towpath_copy::sink::{Action, FaultKind, Place, RowSet, TargetError};
 use towpath_sql_target::faults::ActionError;
 
-use crate::Session;
+use super::Session;
 use crate::errors::row_error;
 use crate::load::split_rows;
 
@@ -99,8 +99,8 @@ impl Session {
     }
 
     async fn try_rows(&mut self, place: &Place, rows: &[Row<'_>]) -> Result<(), ActionError> {
-        self.begin(self.committed_token, self.committed_token).await?;
-        self.link.shorten_lock_timeout().await?;
+        self.begin_without_checkpoint().await?;
+        self.db.link().shorten_lock_timeout().await?;
         self.perform(&rewrite(place, rows)).await
     }
 }
