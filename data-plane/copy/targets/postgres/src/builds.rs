@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_sql_target::retries::{RETRY_COST_FACTOR, RetrySchedule};
 
-/// Quicker attempts are simply repeated.
+/// A failure is remembered only if its attempt took this long. Quicker attempts are simply repeated.
 const SLOW_ATTEMPT: Duration = Duration::from_millis(200);
 
 /// A table's number, and a description of its index or constraint.

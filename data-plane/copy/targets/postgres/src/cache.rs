@@ -27,6 +27,7 @@ impl ColumnCache {
     /// Caches the columns of the tables that are not cached yet. This takes one round trip and no table locks.
     pub(super) async fn fill(&mut self, db: &Database, mut places: Vec<&Place>) -> Result<(), ActionError> {
         places.retain(|place| !self.tables.contains_key(&(place.number, place.role)));
+
         let mut answers = Vec::new();
         for places in places.chunks(TABLES_PER_QUERY) {
             let sql = format!(
@@ -39,6 +40,7 @@ impl ColumnCache {
             );
             answers.push((places, db.rows::<9>(&sql)));
         }
+
         for (places, answer) in answers {
             let mut tables = HashMap::<_, Vec<_>>::new();
             for [number, schema, name, column @ ..] in answer.await.during(Step::Write, places[0])? {

@@ -157,6 +157,7 @@ impl<'a> Plan<'a> {
                 value(index, column)
             );
         }
+
         let conditions = positions.zip(&self.key).map(|(index, at)| {
             let column = &self.columns[*at];
             if !has_digest_key(&self.set.place.definition) {
@@ -167,6 +168,7 @@ impl<'a> Plan<'a> {
                 .map(|side| digest_of(&side, &column.cast).unwrap_or(side))
                 .join(" = ")
         });
+
         format!(
             "{}, LATERAL (SELECT k.ctid FROM ONLY {} k WHERE {} LIMIT 1) f WHERE t.ctid = f.ctid",
             parameters(width),
@@ -184,6 +186,7 @@ impl<'a> Plan<'a> {
         if set.deletes.is_empty() {
             return;
         }
+
         let row = |deletion: &'a Deletion| (Cells::new(&deletion.key), deletion.count);
         if !self.key.is_empty() {
             let sql = format!(
@@ -193,6 +196,7 @@ impl<'a> Plan<'a> {
             );
             return self.run_with(&sql, set.deletes.iter().map(row));
         }
+
         self.run("SET LOCAL enable_nestloop = off");
         let columns = self.columns;
         let is_indexed_null =
@@ -218,12 +222,14 @@ impl<'a> Plan<'a> {
             };
             conditions += &format!(" AND {condition}");
         }
+
         let stored = row_text(columns().map(|(_, column)| format!("k.{}", quoted(&column.name))));
         // A decimal from another engine lacks trailing zeros, so cast it to the column's scale before comparing texts.
         let given = row_text(columns().map(|(at, column)| match column.cast.as_str() {
             "numeric" => format!("r.c{at}::{}", column.declared),
             _ => value(at, column),
         }));
+
         let table = &self.table;
         let parameters = parameters(self.columns.len());
         format!(
@@ -291,36 +297,40 @@ pub(super) async fn write(
     let Some(first) = sets.first() else {
         return Ok(());
     };
-    let places = Vec::from_iter(sets.iter().map(|set| &set.place));
+
+    let places: Vec<_> = sets.iter().map(|set| &set.place).collect();
     cache.fill(db, places).await?;
     for set in sets {
         let moved = set.moves.iter().map(|change| &change.row);
-        let rows = Vec::from_iter(
-            set.inserts
-                .iter()
-                .chain(&set.updates)
-                .chain(moved)
-                .map(|row| &row[..]),
-        );
+        let rows: Vec<_> = set
+            .inserts
+            .iter()
+            .chain(&set.updates)
+            .chain(moved)
+            .map(|row| &row[..])
+            .collect();
         load::allow_nulls(db, cache, &set.place, &rows)
             .await
             .during(Step::Write, &set.place)?;
     }
+
     let total_bytes: usize = sets.iter().flat_map(|set| &set.inserts).map(Bytes::len).sum();
     let mut pipeline = Pipeline::new(db.link(), Step::Write);
     pipeline
         .run(&first.place, "SET LOCAL enable_seqscan = off")
         .await?;
+
     for set in sets {
         let mut plan = Plan::new(db.own(), cache, set).during(Step::Write, &set.place)?;
         plan.delete();
         plan.update();
         plan.send(&mut pipeline).await?;
-        let inserts = Vec::from_iter(set.inserts.iter().map(|row| &row[..]));
+        let inserts: Vec<_> = set.inserts.iter().map(|row| &row[..]).collect();
         load::append(db, cache, &mut pipeline, &set.place, &inserts, total_bytes).await?;
         plan.change_keys();
         plan.send(&mut pipeline).await?;
     }
+
     pipeline
         .run(&first.place, "SET LOCAL enable_seqscan = on")
         .await?;

@@ -228,6 +228,7 @@ async fn rename_columns(db: &Database, place: &Place, old: &Table, rows: Rows) -
     let actual = actual_columns(db, place).await?;
     let rename =
         |from: &str, to: &str| format!("ALTER TABLE {table} RENAME {} TO {};", quoted(from), quoted(to));
+
     let mut first = String::new();
     let mut second = String::new();
     let mut dropped = Vec::new();
@@ -258,6 +259,7 @@ async fn rename_columns(db: &Database, place: &Place, old: &Table, rows: Rows) -
             None => dropped.push(column.name.clone()),
         }
     }
+
     db.run(&(first + &second)).await?;
     Ok(dropped)
 }
@@ -281,12 +283,14 @@ async fn retype(db: &Database, place: &Place, column: &Column, new: &ActualColum
         }
         Err(_) => {}
     }
+
     let kept = if place.definition.key.contains(&column.id) {
         Scope::None
     } else {
         Scope::Key
     };
     indexes::drop_indexes(db, place, kept).await?;
+
     if db
         .link()
         .attempt(&format!("{retype} USING {name}::text::{}", new.cast))
@@ -307,11 +311,13 @@ pub(super) async fn set_not_null(db: &Database, builds: &Builds, place: &Place) 
         literal(&table),
         sql::text_array(required_columns(&place.definition))
     );
+
     for [name] in db.rows(&nullable).await? {
         let subject = (place.number, name.clone());
         if builds.recent_failure(&subject).is_some() {
             continue;
         }
+
         let start = Instant::now();
         // Unlike a failing `ALTER TABLE`, this scan does not block readers.
         let nulls = format!("SELECT 1 FROM ONLY {table} WHERE num_nulls({name}) > 0 LIMIT 1");

@@ -11,7 +11,7 @@ use crate::schema::OwnSchema;
 /// A connection, and the sink's schema in its database. It remembers nothing about tables or transactions, so a function
 /// that takes only `&Database` changes nothing but the server.
 ///
-/// A retired link is replaced only between transactions, which is why those methods need `&mut self`.
+/// The link is replaced only between transactions, and only if it was retired.
 pub(super) struct Database {
     link: Link,
     own: OwnSchema,

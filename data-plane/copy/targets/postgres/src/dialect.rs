@@ -92,12 +92,12 @@ fn type_name(kind: TypeKind) -> &'static str {
 
 /// Returns the source's indexes, plus those needed for the key and for foreign key cascades.
 fn indexes(table: &Table) -> Vec<Index> {
-    let mut indexes = Vec::from_iter(
-        table
-            .indexes
-            .iter()
-            .filter_map(|index| fitted(table, index.clone())),
-    );
+    let mut indexes: Vec<_> = table
+        .indexes
+        .iter()
+        .filter_map(|index| fitted(table, index.clone()))
+        .collect();
+
     if !table.key.is_empty() && !indexes.iter().any(|index| is_unique_on(index, &table.key)) {
         let mut key = index_on("key", &table.key);
         key.is_unique = true;
@@ -109,6 +109,7 @@ fn indexes(table: &Table) -> Vec<Index> {
         }
         indexes.push(key);
     }
+
     for reference in &table.references {
         let mut index = index_on(format!("cascade{}", reference.id), &reference.columns);
         for (at, part) in index.parts.iter_mut().enumerate() {
@@ -118,6 +119,7 @@ fn indexes(table: &Table) -> Vec<Index> {
         let index = fitted(table, index).filter(is_new);
         indexes.extend(index);
     }
+
     // In PostgreSQL, the names of indexes must be unique within the schema.
     let owner = &present(&table.name).name;
     for index in &mut indexes {

@@ -109,12 +109,14 @@ pub(super) fn describe(error: &DbError, step: Step) -> String {
     let Some(server) = server_error(error) else {
         return error.to_string();
     };
+
     let state = server.code().code();
     let class = state.get(..2).unwrap_or_default();
     // Some types report a bad value as a syntax error or a missing object, with the value in the message.
     let may_quote_value = step == Step::Write || *server.code() == SqlState::SYNTAX_ERROR;
     let is_quotable =
         QUOTABLE_CLASSES.contains(&class) || STATEMENT_CLASSES.contains(&class) && !may_quote_value;
+
     let what = match *server.code() {
         _ if server.routine() == Some("exec_stmt_raise") => "a trigger or function raises an error",
         _ if is_quotable => return server.message().to_owned(),
@@ -146,6 +148,7 @@ pub(super) async fn explain(
     if !is_permanent(&error) {
         return Err(error);
     }
+
     let mut reason = format!("{}: {}", step.failure(), describe(&error, step));
     let server = server_error(&error);
     let fix = match (sqlstate(&error), step) {
@@ -178,6 +181,7 @@ pub(super) async fn explain(
         }
         _ => suggest_fix(db, &error, place).await?,
     };
+
     Ok((FaultKind::Rejected, Problem::new(reason, fix)))
 }
 
@@ -187,7 +191,7 @@ async fn suggest_fix(db: &Database, error: &DbError, place: &Place) -> Result<St
         Some(SqlState::INSUFFICIENT_PRIVILEGE) => {
             let types = place.definition.types.iter().map(|kind| &kind.name);
             let names = types.chain([&place.definition.name]);
-            let schemas = Vec::from_iter(names.map(|name| present(name).schema.as_str()));
+            let schemas: Vec<_> = names.map(|name| present(name).schema.as_str()).collect();
             match validation::missing_grants(db.link(), &schemas).await? {
                 Some(grants) => format!("in the target, run `{grants}`"),
                 None => "in the target, make the sink's user the owner of that object, with all privileges"

@@ -91,13 +91,20 @@ pub(super) fn wanted(table: &Table) -> Vec<Index> {
         let is_plain = index.method == "btree" && index.predicate.is_empty();
         index.is_unique && is_plain && index.parts.len() == table.key.len() && table.key.iter().all(has)
     };
+
     let candidates = table.indexes.iter().filter(|index| is_of_key(index));
     let key = candidates.min_by_key(|index| !index.is_primary);
-    let mut indexes = Vec::from_iter(table.indexes.iter().map(|index| Index {
-        is_unique: Some(index) == key,
-        is_primary: Some(index) == key && index.is_primary,
-        ..index.clone()
-    }));
+
+    let mut indexes: Vec<_> = table
+        .indexes
+        .iter()
+        .map(|index| Index {
+            is_unique: Some(index) == key,
+            is_primary: Some(index) == key && index.is_primary,
+            ..index.clone()
+        })
+        .collect();
+
     if key.is_none() && !table.key.is_empty() {
         indexes.push(Index {
             name: suffixed(&present(&table.name).name, &format!("_key_{}", table.id)),
@@ -229,6 +236,7 @@ async fn compare_indexes(db: &Database, place: &Place, old: &Table, rows: Rows) 
             .position(|actual| is_unchanged && is_named_for(db.own(), place, actual, index));
         at.map(|at| spare.swap_remove(at)).is_none()
     });
+
     let mut first = String::new();
     let mut second = String::new();
     for index in std::mem::take(&mut missing) {
@@ -250,6 +258,7 @@ async fn compare_indexes(db: &Database, place: &Place, old: &Table, rows: Rows) 
             missing.push(index);
         }
     }
+
     let drops = joined(spare.into_iter().map(|actual| actual.drop), "");
     Ok(IndexChanges {
         sql: drops + &first + &second,
@@ -285,6 +294,7 @@ pub(super) async fn index_key(db: &Database, place: &Place, may_repeat_keys: boo
     if has_key_index(db, place).await? {
         return Ok(());
     }
+
     let table = db.table(place);
     let alias = db.own().alias(place, &index.name);
     let create = create_index_sql(db, &table, &alias, &place.definition, &index).await?;
@@ -292,6 +302,7 @@ pub(super) async fn index_key(db: &Database, place: &Place, may_repeat_keys: boo
         Err(error) if may_repeat_keys && sqlstate(&error) == Some(SqlState::UNIQUE_VIOLATION) => {}
         outcome => return Ok(outcome.map(drop)?),
     }
+
     let delete = delete_repeats_sql(db, place).await?;
     let mut sql = format!("ALTER TABLE {table} {FULL_IDENTITY}; {delete}; {create}");
     if index.is_primary {
@@ -323,13 +334,15 @@ pub(super) async fn index_loads(
     cache: &mut ColumnCache,
     loads: &[(&Place, Scope)],
 ) -> Result<(), ActionError> {
-    let places = Vec::from_iter(loads.iter().map(|(place, _)| *place));
+    let places: Vec<_> = loads.iter().map(|(place, _)| *place).collect();
     let Some(&first) = places.first() else {
         return Ok(());
     };
+
     let table_states = integrity::read_table_states(db, &registration(&places))
         .await
         .during(Step::Index, first)?;
+
     let mut missing = Vec::new();
     for &(place, scope) in loads {
         cache.forget(place.number);
@@ -342,6 +355,7 @@ pub(super) async fn index_loads(
             }
         }
     }
+
     let mut statements = Vec::new();
     for (place, table, alias, index) in &missing {
         statements.push(create_index_sql(db, table, alias, &place.definition, index));
@@ -354,6 +368,7 @@ pub(super) async fn index_loads(
             builds.push((*place, index.is_unique, sql.during(Step::Index, place)?));
         }
     }
+
     let mut pipeline = Pipeline::new(db.link(), Step::Index);
     for (place, is_essential, sql) in builds {
         if is_essential {
@@ -385,6 +400,7 @@ pub(super) async fn build_indexes(
             None if !scope.includes(&index) => continue,
             None => build_index(db, builds, place, &index, &db.own().alias(place, &index.name)).await,
         };
+
         let is_essential = index.is_unique && result.is_err();
         let failure = if result.is_ok() {
             "has a temporary name"
@@ -394,6 +410,7 @@ pub(super) async fn build_indexes(
         if result.is_ok() && place.role == Role::Visible && builds.may_rename_indexes() {
             result = name_index(db, place, &index).await;
         }
+
         match result {
             Err(TableError::Explained(_, Problem { reason, fix })) if !is_essential => {
                 problems.push(Problem::new(
@@ -418,16 +435,19 @@ pub(super) async fn build_index(
     if index.is_unique {
         return Ok(db.run(&create).await?);
     }
+
     let fix = "if queries need the index, create the extensions and functions that it uses in the target, the latter \
                with `SET search_path` if they omit schemas; the sink retries";
     let subject = (place.number, format!("{index:?}"));
     if let Some(reason) = builds.recent_failure(&subject) {
         return Err(TableError::rejected(reason, fix));
     }
+
     let start = Instant::now();
     let Err(error) = db.link().attempt(&create).await? else {
         return Ok(());
     };
+
     let reason = describe(&error, Step::Index);
     if is_permanent(&error) {
         builds.record_failure(subject, start, &reason);
@@ -475,12 +495,14 @@ async fn create_index_sql(
             sql::collate(part.collation.as_ref())
         ));
     }
+
     let unique = if index.is_unique { "UNIQUE" } else { "" };
     let mut sql = format!(
         "CREATE {unique} INDEX {name} ON {table} USING {} ({})",
         quoted(&index.method),
         parts.join(", ")
     );
+
     if !index.included.is_empty() {
         sql += &format!(
             " INCLUDE ({})",

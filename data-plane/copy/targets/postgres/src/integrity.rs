@@ -52,6 +52,7 @@ pub(super) async fn read_table_states(db: &Database, condition: &str) -> Result<
          FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0) a(columns, required) WHERE {condition}",
         db.own()
     );
+
     let rows = db.rows(&sql).await?.into_iter();
     let table_states = rows.filter_map(|[number, is_staging, schema, name, damage, indexes, required]| {
         let role = if is_staging == "t" {

@@ -45,14 +45,15 @@ fn selection(Pages { journal, offsets }: &Pages) -> String {
 
 pub(super) async fn append_pages(db: &Database, pages: &[Page]) -> Result<(), DbError> {
     let client = db.link().client();
-    let answers = Vec::from_iter(pages.iter().map(|page| {
+    let answers: Vec<_> = pages.iter().map(|page| {
         let sql = format!(
             "INSERT INTO {}.journal VALUES ({}, {}, $1) ON CONFLICT (number, start) DO UPDATE SET page = excluded.page",
             db.own(), page.journal, page.offset
         );
         let bytes: &[u8] = &page.bytes;
         db.link().send(async move { client.execute_typed(&sql, &[(&bytes, Type::BYTEA)]).await })
-    }));
+    }).collect();
+
     for answer in answers {
         answer.await?;
     }

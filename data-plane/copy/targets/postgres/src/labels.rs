@@ -45,6 +45,7 @@ impl Labels {
                 .extend(wanted.iter().map(|label| (label.id, label.text.clone())));
         }
         self.known.retain(|_, text| self.texts.contains(text));
+
         let mut clauses = Vec::new();
         let mut next = 0;
         for label in wanted {
@@ -55,6 +56,7 @@ impl Labels {
             } else {
                 placeholder(label)
             };
+
             let text = &*self.known.entry(label.id).or_insert(text);
             if let Some(at) = self.texts.iter().position(|other| other == text) {
                 next = at;
@@ -103,7 +105,7 @@ mod tests {
 
     /// Applies a clause as the server does. An added label takes its ID from its placeholder.
     fn apply(server: &mut Vec<Label>, clause: &str) {
-        let texts = Vec::from_iter(clause.split('\'').skip(1).step_by(2));
+        let texts: Vec<_> = clause.split('\'').skip(1).step_by(2).collect();
         let find = |text: &str| server.iter().position(|label| label.text == text);
         if clause.starts_with("ADD") {
             assert_eq!(find(texts[0]), None, "{clause}");
@@ -140,11 +142,13 @@ mod tests {
                         },
                     );
                 }
+
                 let mut texts = ["a", "b", "c", "d", "e", "f"];
                 texts.shuffle(&mut random);
                 for (label, text) in source.iter_mut().zip(texts) {
                     label.text = text.to_owned();
                 }
+
                 // First one sink adds the placeholders. Then both sinks rename them, in random order.
                 for is_reserving in [true, false] {
                     sinks.shuffle(&mut random);

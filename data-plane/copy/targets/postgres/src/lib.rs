@@ -79,6 +79,7 @@ impl Target for PostgresTarget {
         let link = Link::open(&self.settings.connection)
             .await
             .map_err(errors::target_error)?;
+
         // A restore may be in progress. Copying the tables again now would duplicate the restored rows.
         if self.has_had_state
             && !state::exists(&link, &self.settings.schema)
@@ -91,15 +92,18 @@ impl Target for PostgresTarget {
         self.settings.schema
     )).into());
         }
+
         let stored = state::open(&link, &self.settings.schema)
             .await
             .map_err(errors::target_error)?;
         self.has_had_state = true;
+
         let locks = link.value(SHARED_LOCKS).await.map_err(errors::target_error)?;
         self.max_locks = locks.and_then(|text| text.parse().ok()).unwrap_or(usize::MAX);
         let predecessor = takeover::locate(&link, &self.settings)
             .await
             .map_err(errors::target_error)?;
+
         let db = Database::new(link, &self.settings);
         self.session = Some(Session::new(db, predecessor, stored.token));
         Ok(stored)

@@ -82,8 +82,9 @@ pub(super) async fn load(
     cache: &mut ColumnCache,
     loads: &[(&Place, &[LoadRows])],
 ) -> Result<(), ActionError> {
-    let places = Vec::from_iter(loads.iter().map(|(place, _)| *place));
+    let places: Vec<_> = loads.iter().map(|(place, _)| *place).collect();
     cache.fill(db, places).await?;
+
     let mut tables = Vec::new();
     let mut total_bytes = 0;
     for &(place, chunks) in loads {
@@ -94,6 +95,7 @@ pub(super) async fn load(
         total_bytes += chunks.iter().map(|chunk| chunk.rows.len()).sum::<usize>();
         tables.push((place, rows));
     }
+
     let mut pipeline = Pipeline::new(db.link(), Step::Write);
     for (place, rows) in tables {
         append(db, cache, &mut pipeline, place, &rows, total_bytes).await?;
@@ -113,6 +115,7 @@ pub(super) async fn append<'a>(
     if rows.is_empty() {
         return Ok(());
     }
+
     let table = db.table(place);
     let names = column_list(place);
     let bytes: usize = rows.iter().map(|row| row.len()).sum();
@@ -121,6 +124,7 @@ pub(super) async fn append<'a>(
         let sql = format!("COPY {table} {names} FROM STDIN");
         return copy(db, &sql, rows).await.during(Step::Write, place);
     }
+
     let columns = cache.get(place);
     let sql = format!(
         "INSERT INTO {table} {names} SELECT {} FROM {}",
@@ -130,6 +134,7 @@ pub(super) async fn append<'a>(
         ),
         parameters(columns.len())
     );
+
     let mut rows = Vec::from_iter(rows.iter().map(|&row| (Cells::new(row), 1))).into_iter();
     while let Some(statement) = Statement::with_rows(&sql, &mut rows, STATEMENT_BYTES) {
         pipeline.write(place, statement).await?;
@@ -161,6 +166,7 @@ async fn copy(db: &Database, sql: &str, rows: &[&[u8]]) -> Result<()> {
     // If `COPY` fails to start, the client library sends an extra `Sync` and mismatches later responses. So
     // reconnect.
     let mut sink = pin!(started.inspect_err(|_| db.link().retire())?);
+
     let mut out = Vec::with_capacity(2 * CHUNK_BYTES);
     for row in rows {
         for (index, cell) in Cells::new(row).enumerate() {
@@ -181,6 +187,7 @@ async fn copy(db: &Database, sql: &str, rows: &[&[u8]]) -> Result<()> {
         }
         out.push(b'\n');
     }
+
     db.link().wait(sink.send(Bytes::from(out))).await?;
     check_count(rows.len() as u64, db.link().wait(sink.finish()).await?)
 }
@@ -193,7 +200,7 @@ mod tests {
 
     #[test]
     fn escaping_finds_special_bytes_at_any_position() {
-        let alphabet = Vec::from_iter("\\\t\n\r\0\x0b\x0e[]abcdefghé\u{709}".chars());
+        let alphabet: Vec<_> = "\\\t\n\r\0\x0b\x0e[]abcdefghé\u{709}".chars().collect();
         for seed in 0..2000 {
             let mut random = StdRng::seed_from_u64(seed);
             let text: String = (0..seed % 40)

@@ -39,6 +39,7 @@ fn matches_query(own: &OwnSchema, cache: &ColumnCache, lookup: &Lookup) -> Resul
             .and_then(|column| columns::find(actual, &column.name));
         column.ok_or_else(|| malformed("a foreign key on an unknown column"))
     };
+
     let mut parameters = Vec::new();
     let mut conditions = Vec::new();
     for (at, id) in lookup.reference.columns.iter().enumerate() {
@@ -47,6 +48,7 @@ fn matches_query(own: &OwnSchema, cache: &ColumnCache, lookup: &Lookup) -> Resul
         parameters.push(format!("unnest(${}) AS c{at}", at + 1));
         conditions.push(format!("{stored} = {}", value(at, column)));
     }
+
     let selected = lookup.columns.iter().map(column).collect::<Result<Vec<_>>>()?;
     Ok(format!(
         "SELECT f.* FROM (SELECT {}) r, LATERAL (SELECT {} FROM ONLY {} k WHERE {} OFFSET 0) f",
@@ -69,12 +71,14 @@ async fn read_matches(db: &Database, cache: &ColumnCache, lookup: &Lookup, found
             .buckets
             .iter()
             .map(|tuple| Cells::new(tuple).nth(at)?.value().map(Text));
-        parameters.push((Vec::from_iter(texts), Type::TEXT_ARRAY));
+        parameters.push((texts.collect::<Vec<_>>(), Type::TEXT_ARRAY));
     }
+
     let disabled = link.read("SET LOCAL enable_seqscan = off");
     let rows = link.send(link.client().query_typed_raw(&sql, parameters));
     let enabled = link.read("SET LOCAL enable_seqscan = on");
     disabled.await?;
+
     let mut rows = pin!(rows.await?);
     let mut cells = Vec::new();
     while let Some(row) = link.wait(rows.try_next()).await? {

@@ -139,6 +139,7 @@ impl<'a> Pipeline<'a> {
         if bytes > 2 * SCAN_BYTES {
             self.link.retire();
         }
+
         let expected: i64 = if statement.is_tolerant {
             0
         } else {

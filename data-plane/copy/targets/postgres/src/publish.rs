@@ -88,11 +88,13 @@ pub(super) async fn publish(
             new.push(staging);
         }
     }
+
     let promotions = match new.first() {
         Some(first) => plan_promotions(db, &new).await.during(Step::Publish, first)?,
         None => Vec::new(),
     };
     promote(db, &promotions).await?;
+
     for publication in publications {
         let staging = &publication.staging;
         if promotions
@@ -101,6 +103,7 @@ pub(super) async fn publish(
         {
             continue;
         }
+
         // Publishing can rename a type that other tables use, so clear the whole cache.
         cache.clear();
         integrity::require_intact(db, staging)
@@ -124,6 +127,7 @@ async fn plan_promotions<'a>(db: &Database, places: &[&'a Place]) -> Result<Vec<
         let Ok(table_state) = integrity::intact(db.own(), staging, &table_states) else {
             continue;
         };
+
         let visible = visible_place(staging);
         let to = db.own().name_of(&visible);
         let mut sql = db.own().move_sql(staging, &to);
@@ -135,6 +139,7 @@ async fn plan_promotions<'a>(db: &Database, places: &[&'a Place]) -> Result<Vec<
             sql += &db.own().rename_index_sql(&visible, &alias, &index.name);
             names.push(index.name);
         }
+
         if is_complete
             && names
                 .iter()
@@ -157,6 +162,7 @@ async fn plan_promotions<'a>(db: &Database, places: &[&'a Place]) -> Result<Vec<
     if candidates.is_empty() {
         return Ok(candidates);
     }
+
     let query = format!(
         "SELECT EXISTS (SELECT FROM pg_class WHERE relname = ANY(names) AND relnamespace = space OFFSET 0) \
          OR EXISTS (SELECT FROM pg_type WHERE typname = names[1] AND typnamespace = space OFFSET 0), \
@@ -165,7 +171,7 @@ async fn plan_promotions<'a>(db: &Database, places: &[&'a Place]) -> Result<Vec<
         default_grants_query("id", "space"),
         rows.join(", ")
     );
-    // If the query fails, select nothing. The tables are then published one by one, which identifies the faulty
+    // If the query fails, select nothing. The tables are then published one by one, which identifies the faulty one.
     // one.
     let answers = db.link().attempt(&query).await?.unwrap_or_default();
     let free = candidates
@@ -208,15 +214,11 @@ async fn publish_as(
 ) -> Result<()> {
     let staging = &publication.staging;
     sql::check_names(&visible.definition)?;
+
     if let Some((old, rows)) = find_existing(db, predecessor, publication, visible).await? {
-        columns::reshape(
-            db,
-            visible,
-            &old,
-            &columns::actual_columns(db, staging).await?,
-            rows,
-        )
-        .await?;
+        let model = columns::actual_columns(db, staging).await?;
+        columns::reshape(db, visible, &old, &model, rows).await?;
+
         let merge = if indexes::has_key_index(db, visible).await? {
             merge_by_key_sql(db.own(), staging, visible)
         } else {
@@ -232,6 +234,7 @@ async fn publish_as(
         tables::move_table(db, staging, &db.own().name_of(visible)).await?;
         grant_defaults(db, visible).await?;
     }
+
     db.run(&format!(
         "{}; {}",
         db.own().unregister_sql(&[staging]),
@@ -259,6 +262,7 @@ async fn find_existing(
         };
         return Ok(Some((Table::clone(old), rows)));
     }
+
     let table = literal(&db.table(visible));
     let mark = mark(db.own().name());
     let marked = format!("SELECT 1 WHERE obj_description(to_regclass({table}), 'pg_class') = {mark}");
@@ -273,6 +277,7 @@ async fn find_existing(
         .await?;
         return Ok(old.map(|old| (old, Rows::Replaced)));
     }
+
     db.run(&db.own().register_sql(&[visible])).await?;
     let columns = columns::actual_columns(db, visible).await?.into_iter();
     let columns = columns
@@ -309,8 +314,9 @@ fn merge_by_key_sql(own: &OwnSchema, staging: &Place, visible: &Place) -> String
     let to = own.table(visible);
     let names = column_list(visible);
     let table = &visible.definition;
-    let columns = Vec::from_iter(table.streamed_columns());
-    let key = Vec::from_iter(table.key.iter().filter_map(|id| table.column(*id)));
+    let columns: Vec<_> = table.streamed_columns().collect();
+    let key: Vec<_> = table.key.iter().filter_map(|id| table.column(*id)).collect();
+
     let equal = |columns: &[&Column]| {
         format!(
             "{} = {}",
@@ -321,6 +327,7 @@ fn merge_by_key_sql(own: &OwnSchema, staging: &Place, visible: &Place) -> String
     let same_key = equal(&key);
     let same_row = equal(&columns);
     let new = values("s", &columns).join(", ");
+
     format!(
         "DELETE FROM ONLY {to} t WHERE NOT EXISTS (SELECT FROM {from} s WHERE {same_key}); \
          UPDATE ONLY {to} t SET {names} = ROW({new}) FROM {from} s WHERE {same_key} AND NOT {same_row}; \
@@ -337,12 +344,14 @@ fn merge_by_row_sql(own: &OwnSchema, staging: &Place, visible: &Place) -> String
     let columns = values("s", &Vec::from_iter(visible.definition.streamed_columns()));
     let new = columns.join(", ");
     let text = row_text(columns);
+
     let [old_rows, new_rows] = [&to, &from].map(|table| {
         format!(
             "SELECT id, digest, row_number() OVER (PARTITION BY digest) \
              FROM (SELECT s.ctid, sha256(textsend({text})) FROM ONLY {table} s OFFSET 0) d(id, digest)"
         )
     });
+
     // The `count(*)` forces the deletes to run before the inserts, which could otherwise violate a user's unique
     // index.
     format!(

@@ -83,6 +83,7 @@ impl Session {
         let mut loaded = Vec::new();
         let mut indexed = Vec::new();
         let mut published = Vec::new();
+
         for action in run {
             if matches!(
                 action,
@@ -97,6 +98,7 @@ impl Session {
                 // These actions can rename a type that other tables use, so clear the whole cache.
                 self.cache.clear();
             }
+
             match action {
                 Action::Begin {
                     expected,
@@ -156,6 +158,7 @@ impl Session {
                 Action::Rollback => self.rollback().await?,
             }
         }
+
         tables::create(&self.db, &mut self.cache, &mut self.types, &created).await?;
         load::load(&self.db, &mut self.cache, &loaded).await?;
         indexes::index_loads(&self.db, &mut self.cache, &indexed).await?;
@@ -176,7 +179,7 @@ impl Session {
 
     async fn begin(&mut self, expected: i64, token: i64) -> Result<(), ActionError> {
         self.db.reconnect_if_retired().await?;
-        // Labels that earlier transactions added are no longer new.
+        // Forget the labels that earlier transactions added, which are no longer new.
         self.types.take_extended_enums();
         self.fence.begin(&self.db, expected, token).await
     }
@@ -196,6 +199,7 @@ impl Session {
     async fn recover(&mut self, error: ActionError) -> TargetError {
         let extended_enums = self.types.take_extended_enums();
         let rollback = self.rollback().await;
+
         let (step, place, error) = match error {
             ActionError::Target(error) => return error,
             ActionError::Database(error) => return target_error(error).into(),
@@ -204,6 +208,7 @@ impl Session {
         if let Err(lost) = rollback {
             return target_error(lost).into();
         }
+
         let error = match error {
             TableError::Database(error)
                 if sqlstate(&error) == Some(SqlState::UNSAFE_NEW_ENUM_VALUE_USAGE) =>
@@ -218,6 +223,7 @@ impl Session {
             }
             error => error,
         };
+
         let explained = match error {
             TableError::Explained(kind, problem) => Ok((kind, problem)),
             TableError::Database(error) => errors::explain(&self.db, error, step, &place).await,

@@ -45,6 +45,7 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
                 "the user may not create tables in schema {own}; in the target, run `{grants}`"
             )));
         }
+
         link.run(link.begin()).await?;
         create_schema(link, schema).await?;
         let tables = joined(TABLES.map(|table| format!("CREATE TABLE {own}.{table}")), "; ");
@@ -53,6 +54,7 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
         ))
         .await?;
     }
+
     // A restore adds primary keys last, so the state is complete only if all four keys exist.
     let lock = format!(
         "UPDATE {own}.stream SET token = token WHERE (SELECT count(*) FROM pg_constraint WHERE contype = 'p' \
@@ -70,6 +72,7 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
         .await?;
         locked = link.read(&lock).await;
     }
+
     if let count @ (0 | 2..) = locked?.len() {
         let problem = match count {
             0 => "is incomplete; finish restoring it, or drop the schema",
@@ -81,9 +84,11 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
             format!("the state in schema {own} {problem}").into(),
         ));
     }
+
     terminate_job(link, &own).await?;
     journal::create(link, schema).await?;
     let stored = read(link, schema).await?;
+
     // A restored table has a new OID and file. Record both, so that later truncations are detected.
     link.run(&format!(
         "UPDATE {own}.relations r SET seen_oid = c.oid, seen_file = c.relfilenode FROM pg_class c \
@@ -152,6 +157,7 @@ pub(super) async fn read(link: &Link, schema: &str) -> Result<Stored, DbError> {
     if !exists(link, schema).await? {
         return Ok(stored);
     }
+
     let own = quoted(schema);
     let sql = format!("SELECT token, state FROM {own}.stream UNION ALL SELECT NULL, state FROM {own}.tables");
     for row in link.wait(link.client().query_typed(&sql, &[])).await? {
@@ -164,6 +170,7 @@ pub(super) async fn read(link: &Link, schema: &str) -> Result<Stored, DbError> {
             None => stored.tables.push(state),
         }
     }
+
     if has_table(link, schema, "foldings").await? {
         let sql = format!("SELECT state FROM {own}.foldings");
         for row in link.wait(link.client().query_typed(&sql, &[])).await? {
@@ -181,6 +188,7 @@ pub(crate) async fn reset(
     let link = Link::open(&settings.connection).await.map_err(target_error)?;
     let stored = read(&link, &settings.schema).await.map_err(target_error)?;
     let state = stored.reset_stream(offsets)?;
+
     let mut is_reset = true;
     if !stored.stream.is_empty() {
         let sql = format!(
@@ -198,6 +206,7 @@ pub(crate) async fn reset(
         }
         link.run("COMMIT").await.map_err(target_error)?;
     }
+
     link.close().await;
     Ok(is_reset)
 }
@@ -216,6 +225,7 @@ pub(super) fn checkpoint_sql(own: &OwnSchema, checkpoint: &Checkpoint) -> String
         checkpoint.time.clamp(0, MAX_TIME),
         bytea(&checkpoint.stream)
     );
+
     let mut numbers = Vec::new();
     let mut rows = Vec::new();
     for table in &checkpoint.tables {
@@ -240,6 +250,7 @@ pub(super) fn checkpoint_sql(own: &OwnSchema, checkpoint: &Checkpoint) -> String
             rows.join(", ")
         );
     }
+
     if let Some(foldings) = &checkpoint.foldings {
         sql += &format!(
             "CREATE TABLE IF NOT EXISTS {own}.foldings (id int PRIMARY KEY, state bytea NOT NULL); \

@@ -89,6 +89,7 @@ pub(super) async fn create(
                     .during(Step::Create, place)?,
             );
         }
+
         let (created, rest) = places.split_at(statements.len());
         let mut pipeline = Pipeline::new(db.link(), Step::Create);
         for (place, sql) in created.iter().zip(statements) {
@@ -140,6 +141,7 @@ pub(super) async fn alter(
                 .during(Step::Alter, place)?;
         }
     }
+
     for alteration in alterations {
         alter_table(db, cache, types, builds, alteration)
             .await
@@ -162,11 +164,13 @@ async fn alter_table(
     };
     sql::check_names(&place.definition)?;
     integrity::require_intact(db, place).await?;
+
     let mut names = TypeNames::default();
     types.ensure(db, cache, &place.definition, &mut names).await?;
     let probe = format!("{}.probe", db.own());
     let model =
         columns::probe_columns(db, &probe, &create_table_sql(&probe, &place.definition, &names)?).await?;
+
     // Until its `Index`, a staging table can have repeated keys.
     let unaltered = Place {
         definition: old.clone().into(),
@@ -174,8 +178,10 @@ async fn alter_table(
     };
     let is_loading =
         place.role == Role::Staging && !old.key.is_empty() && !indexes::has_key_index(db, &unaltered).await?;
+
     columns::reshape(db, place, old, &model, Rows::Kept).await?;
     builds.forget_schedule(place.number);
+
     match place.role {
         Role::Visible => publish::complete(db, builds, place).await?,
         Role::Staging if is_loading => Vec::new(),
@@ -188,6 +194,7 @@ async fn alter_table(
 
 pub(super) async fn rename(db: &Database, builds: &Builds, place: &Place, name: &Name) -> Result<()> {
     sql::check_destination(name)?;
+
     let from = db.own().name_of(place);
     if from == *name || !exists(db, place).await? {
         return Ok(());
@@ -195,9 +202,11 @@ pub(super) async fn rename(db: &Database, builds: &Builds, place: &Place, name: 
     if from.schema == name.schema {
         return move_table(db, place, name).await;
     }
+
     // The indexes move too, and their names may be taken in the other schema.
     indexes::release_index_names(db, place).await?;
     move_table(db, place, name).await?;
+
     let definition = Table {
         name: Some(name.clone()),
         ..Table::clone(&place.definition)
@@ -227,6 +236,7 @@ pub(super) async fn free_name(db: &Database, name: &Name) -> Result<()> {
         db.own(),
         literal(&qualified(name))
     );
+
     match db.rows(&sql).await?.pop() {
         None => Ok(()),
         Some([oid, is_own]) if is_own == "t" => Ok(db

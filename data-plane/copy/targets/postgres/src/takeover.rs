@@ -51,6 +51,7 @@ pub(super) async fn take_over(
     let Some(predecessor) = predecessor else {
         return Ok(None);
     };
+
     let table = db.table(visible);
     let sql = format!(
         "SELECT conname, obj_description(c.oid, 'pg_class') FROM pg_class c, LATERAL ({}) k \
@@ -65,6 +66,7 @@ pub(super) async fn take_over(
     if !Topics::from_rows(db.rows(&predecessor.topics_query()).await?).include(source) {
         return Ok(None);
     }
+
     // Give the key's index one of the sink's temporary names, so that the sink may reuse or replace the index.
     let mut sql = format!(
         "{}; {}; COMMENT ON CONSTRAINT {} ON {table} IS NULL; {}",
@@ -78,6 +80,7 @@ pub(super) async fn take_over(
         sql += &format!("COMMENT ON TABLE {table} IS {}", mark(db.own().name()));
     }
     db.run(&sql).await?;
+
     relax_columns(db, staging, visible).await?;
     Ok(Some(Table::clone(&visible.definition)))
 }

@@ -206,7 +206,11 @@ impl UserTypes {
         table: &Table,
         names: &mut TypeNames,
     ) -> Result<()> {
-        let columns = Vec::from_iter(table.columns.iter().chain(table.types.iter().flat_map(parts_of)));
+        let columns: Vec<_> = table
+            .columns
+            .iter()
+            .chain(table.types.iter().flat_map(parts_of))
+            .collect();
         for column in columns {
             if let Some(kind) = &column.r#type
                 && !kind.extension.is_empty()
@@ -218,6 +222,7 @@ impl UserTypes {
                     .insert(name.clone(), extension_type(db, &kind.extension, name).await?);
             }
         }
+
         for wanted in &table.types {
             if !names.followed.contains(wanted) {
                 let name = self.ensure_one(db, cache, wanted, names).await?;
@@ -239,6 +244,7 @@ impl UserTypes {
         let name = present(&wanted.name);
         let labels = labels_of(wanted);
         sql::check_destination(name)?;
+
         let shape = wanted_shape(db, wanted, names).await?;
         if let Some(actual) = self.registered_type(db, wanted).await?
             && (actual.shape == shape && actual.source_name == qualified(name))
@@ -249,6 +255,7 @@ impl UserTypes {
         {
             return Ok(actual.name);
         }
+
         // Other tables' cached columns may refer to a type that is about to be renamed.
         cache.clear();
         let mut actual = match self.usable_type(db, wanted, &shape).await? {
@@ -258,6 +265,7 @@ impl UserTypes {
                 create_type(db, &names.create_sql(wanted, &name)?, &name).await?
             }
         };
+
         if actual.name != *name && actual.source_name != qualified(name) && actual.is_managed {
             let temporary = Name::new(&actual.name.schema, format!("{PREFIX}{}", actual.oid));
             db.run(&alter_sql(
@@ -273,6 +281,7 @@ impl UserTypes {
             );
             db.run(&(moved + &renamed)).await?;
         }
+
         let mut clauses = actual.labels.add(labels);
         if !clauses.is_empty() {
             self.extended_enums.push(wanted.clone());
@@ -470,6 +479,7 @@ async fn find_type(db: &Database, condition: &str) -> Result<Option<ActualType>,
          WHERE {condition}",
         db.own()
     );
+
     let row = db.rows(&sql).await?.pop();
     Ok(row.map(
         |[oid, schema, name, shape, texts, known, source_name, is_managed]| ActualType {

@@ -96,12 +96,14 @@ impl Checker<'_> {
         if read_only == "on" {
             self.checks.note_read_only();
         }
+
         if !["UTF8", "SQL_ASCII"].contains(&encoding.as_str()) {
             let message = format!(
                 "the target's encoding is {encoding}, so a table with other characters is parked; use a database with the encoding UTF8"
             );
             self.checks.warnings.push(ConfigWarning::new(URL, message));
         }
+
         let source = self.checks.parsed.string(CHECK_COLLATION);
         if !source.is_empty() && normalized(source) != normalized(&collation) {
             let message = format!(
@@ -145,12 +147,14 @@ impl Checker<'_> {
             Some(predecessor) => Topics::from_rows(self.read(&predecessor.topics_query()).await?),
             None => Topics::default(),
         };
+
         let mut adopted = BTreeSet::new();
         if let Some(source) = adoption::requested(&self.checks.config) {
             let stored = state::read(&self.link, &settings.schema).await?;
             let later = Box::pin(state::read(&self.link, &settings.schema));
             adopted = adoption::find_own(source, tables, &stored, later, &mut self.checks.warnings).await?;
         }
+
         let mut own = format!("obj_description(c.oid, 'pg_class') = {}", mark(&settings.schema));
         if !adopted.is_empty()
             || (self.checks.is_existing && state::exists(&self.link, &settings.schema).await?)
@@ -160,6 +164,7 @@ impl Checker<'_> {
                 quoted(&settings.schema)
             );
         }
+
         let sql = format!(
             "SELECT c.oid, {own}, EXISTS ({}), pg_has_role(relowner, 'USAGE') FROM unnest({}, {}) WITH ORDINALITY t(s, r, at) \
              LEFT JOIN pg_namespace n ON nspname = s LEFT JOIN pg_class c ON relnamespace = n.oid AND relname = r ORDER BY at",
@@ -172,6 +177,7 @@ impl Checker<'_> {
             text_array(tables.iter().map(|(_, table)| present(&table.name).name.as_str()))
         );
         let holders = self.read(&sql).await?;
+
         let mut replaced = HashMap::new();
         for ((source, table), [oid, is_own, is_marked, is_owner]) in tables.iter().zip(holders) {
             let name = present(&table.name);
@@ -200,12 +206,14 @@ impl Checker<'_> {
         if tables.is_empty() {
             return Ok(());
         }
+
         let sql = format!(
             "SELECT attrelid, attname FROM pg_attribute a WHERE attrelid = ANY({}::oid[]) \
              AND attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum",
             text_array(tables.keys().map(String::as_str))
         );
         let columns = self.read::<2>(&sql).await?;
+
         let mut wanted = Vec::new();
         for columns in columns.chunk_by(|one, next| one[0] == next[0]) {
             let table = tables[&columns[0][0]];
@@ -221,6 +229,7 @@ impl Checker<'_> {
         if wanted.is_empty() {
             return Ok(());
         }
+
         let retyped = format!(
             "SELECT attrelid, attname, ({VIEWS}) FROM (VALUES {}) w(id, name, type, modifiers, collated) \
              JOIN pg_attribute a ON attrelid = w.id::oid AND attname = w.name JOIN pg_type t ON t.oid = atttypid \
@@ -229,6 +238,7 @@ impl Checker<'_> {
              OR attcollation <> COALESCE(to_regcollation(NULLIF(collated, ''))::oid, typcollation) ORDER BY 1, 2",
             wanted.join(", ")
         );
+
         let mut changed = Vec::new();
         for [oid, column, views] in self.read(&retyped).await? {
             let name = present(&tables[&oid].name);
@@ -242,6 +252,7 @@ impl Checker<'_> {
             );
             self.checks.note_parked(name, &problem);
         }
+
         if let Some(first) = changed.chunks(MAX_NAMED_COLUMNS).next() {
             let message = format!(
                 "{} column(s) get another type, including {}; while such a table is replaced, its readers wait, and an \
@@ -259,6 +270,7 @@ impl Checker<'_> {
         let Some(wanted) = self.checks.parsed.optional_string(CHECK_DEPENDENCIES) else {
             return Ok(());
         };
+
         let missing = format!(
             "SELECT 'extension', json_array_elements_text({0}::json -> 'extensions') \
              UNION SELECT 'collation', json_array_elements_text({0}::json -> 'collations') \
@@ -267,6 +279,7 @@ impl Checker<'_> {
              JOIN pg_namespace n ON n.oid = collnamespace ORDER BY 1, 2",
             literal(wanted)
         );
+
         for [kind, name] in self.read(&missing).await? {
             let fix = match kind.as_str() {
                 "collation" => "define it as in the source, with `CREATE COLLATION`".to_owned(),

@@ -73,6 +73,7 @@ impl Reader {
     async fn fetch(&self, limit: usize, consumer: &mut dyn RowConsumer) -> Result<usize, DbError> {
         let link = self.link();
         let sql = format!("FETCH {limit} FROM verified");
+
         let mut count = 0;
         let mut spare = Vec::new();
         let mut messages = pin!(link.wait(link.client().simple_query_raw(&sql)).await?);
@@ -82,6 +83,7 @@ impl Reader {
                 Some(message) => message.map_err(|error| link.error(error))?,
                 None => link.wait(messages.try_next()).await?,
             };
+
             match message {
                 Some(SimpleQueryMessage::Row(row)) => {
                     let mut cells = spare;
@@ -183,6 +185,7 @@ impl TargetReader for Reader {
             let [index, storage, name, column @ ..] = row;
             let table = index.parse().ok().and_then(|index: usize| tables.get(index));
             let table = table.ok_or_else(|| ConnectorError::bug("the target described another table"))?;
+
             let TargetTable { mismatches, .. } = found.entry(table.id).or_insert_with(|| {
                 let missing = table
                     .columns
@@ -193,6 +196,7 @@ impl TargetReader for Reader {
                     mismatches: missing.collect(),
                 }
             });
+
             match FoundColumn::from_row(column)
                 .mismatch(table, &name)
                 .filter(|_| !name.is_empty())
@@ -238,6 +242,7 @@ impl FoundColumn {
     fn difference(&self, table: &Table, wanted: &Column) -> Option<String> {
         let kind = wanted.r#type.as_ref()?;
         let name = present(&kind.name);
+
         // An extension can be installed in any schema.
         let has_name = self.type_name == *name
             || table
@@ -249,6 +254,7 @@ impl FoundColumn {
             .collation
             .as_ref()
             .map_or(self.has_default_collation, |own| *own == self.collation);
+
         if !has_name || self.is_array != kind.is_array || self.modifiers != kind.modifiers.join(",") {
             Some(format!("has the type {} only in the target", self.declared))
         } else if !has_collation {

@@ -20,6 +20,7 @@ impl Session {
         if let Err(error) = self.begin_without_checkpoint().await {
             return Err(self.recover(error).await);
         }
+
         let table_states = match self.clean_up_and_read_states().await {
             Ok(table_states) => table_states,
             Err(error) if is_permanent(&error) && !is_missing(&error) => {
@@ -42,6 +43,7 @@ impl Session {
             }
             Err(error) => return Err(self.recover(error.into()).await),
         };
+
         let mut earlier = self.builds.take_schedules();
         for place in places {
             match integrity::intact(self.db.own(), place, &table_states) {
@@ -55,6 +57,7 @@ impl Session {
                 }
             }
         }
+
         limit_findings(&mut inspection.findings);
         Ok(inspection)
     }
@@ -88,6 +91,7 @@ impl Session {
             };
             schedule.record(start, problems);
         }
+
         inspection
             .findings
             .extend(schedule.findings(&self.db.own().name_of(place)));

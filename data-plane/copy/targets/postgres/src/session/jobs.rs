@@ -35,6 +35,7 @@ impl Jobs for PostgresTarget {
         let predecessor = first.predecessor.clone();
         let builds = first.builds.for_job();
         let actions = actions.to_vec();
+
         self.job = Some(Background::spawn(async move {
             let link = match Link::open(&settings.connection).await {
                 Ok(link) => link,
@@ -43,6 +44,7 @@ impl Jobs for PostgresTarget {
                     return Ok(None);
                 }
             };
+
             let db = Database::new(link, &settings);
             let mut session = Session {
                 builds,
@@ -122,6 +124,7 @@ impl Session {
         if self.db.link().attempt(CHECK_CLIENT).await?.is_ok() {
             self.db.extend_begin(CHECK_CLIENT);
         }
+
         for action in actions {
             if let Action::Index {
                 staging,
@@ -151,6 +154,7 @@ impl Session {
                 self.publish(&[publication]).await?;
             }
         }
+
         if !is_merge(actions) {
             self.db.run("COMMIT").await?;
         }
@@ -181,6 +185,7 @@ async fn prebuild(db: &Database, builds: &Builds, old: &Place, new: &Place, scop
     if scope != Scope::All {
         return Ok(());
     }
+
     // A single request leaves no pause in which a successor could miss the job. The explicit lock makes a lock
     // timeout fail the job, instead of leaving the index to the first connection.
     let next = format!(
@@ -188,6 +193,7 @@ async fn prebuild(db: &Database, builds: &Builds, old: &Place, new: &Place, scop
         db.link().begin(),
         db.table(new)
     );
+
     for (name, index) in indexes::unbuilt_indexes(db, new, &old.definition).await? {
         db.run(&next).await?;
         // Inspections report rejected indexes.
@@ -197,6 +203,7 @@ async fn prebuild(db: &Database, builds: &Builds, old: &Place, new: &Place, scop
             return Err(error);
         }
     }
+
     db.run(&next).await?;
     Ok(columns::set_not_null(db, builds, new).await?)
 }

@@ -44,6 +44,7 @@ fn rewrite(place: &Place, rows: &[Row<'_>]) -> [Action; 2] {
             Row::Inserted(row) => loads.push(*row),
         }
     }
+
     let load = LoadRows {
         count: u32::try_from(loads.len()).unwrap_or_default(),
         rows: loads.concat().into(),
