@@ -46,7 +46,8 @@ pub(crate) use lifecycle::{Change, RestartTasks};
 pub(crate) use loggers::LevelChange;
 pub(crate) use members::{Identity, Member};
 pub(crate) use model::{
-    ConfigInfos, ConnectorInfo, ConnectorStatus, Offset, Offsets, TaskConfig, TaskStatus, UnitStatus,
+    ConfigInfos, ConnectorInfo, ConnectorStatus, ErrorCodes, Offset, Offsets, TaskConfig, TaskStatus,
+    UnitStatus,
 };
 pub(crate) use monitoring::LogQuery;
 pub(crate) use retry_policy::AWAIT_WORKER;

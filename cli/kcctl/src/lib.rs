@@ -9,6 +9,7 @@ mod contexts;
 mod documents;
 mod failure;
 mod files;
+mod legacy_text;
 mod output;
 mod passwords;
 mod printer;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use towpath_types::debezium::causes::{CANNOT_LOCK, NO_RECORD_KEY, NO_TABLE};
 use towpath_types::debezium::topics::{self, CHECK, CHECK_OVERRIDES, CHECK_REFUSED, UNIQUE};
-use towpath_types::{ConnectorConfig, copy};
+use towpath_types::{ConnectorConfig, ErrorCode, copy};
 use towpath_wire::v1::ConfigWarningKind;
 
 use crate::adapt::TLS_MODE;
@@ -26,6 +26,9 @@ const SLOT: &str = "slot.name";
 
 /// PostgreSQL's validation recommends a script for this key if the event trigger that it requires is missing.
 const TRIGGER: &str = "publication.identity.trigger";
+
+/// A source reports a missing or rejected password at this key. A sink reports it at its URL, with a code.
+const SOURCE_PASSWORD: &str = "database.password";
 
 /// Keeps the request small.
 const MAX_CHECKED_TOPICS: usize = 1_000;
@@ -447,7 +450,7 @@ impl<'a> Checker<'a> {
                 Err(error) if error.is_transient() => return Err(error),
                 // The other end is still checked.
                 Err(error) => {
-                    self.report.error(Finding::new(&name, error.message));
+                    self.report.error(Finding::from_refusal(&name, error));
                     return Ok(None);
                 }
             };
@@ -504,7 +507,14 @@ impl<'a> Checker<'a> {
             })
         };
         for (key, message) in infos.errors().filter(|(_, message)| is_shown(message)) {
-            self.report.error(keyed(key, message));
+            let needs_password =
+                key == SOURCE_PASSWORD || infos.cause_of(message) == Some(ErrorCode::NeedsPassword.as_str());
+            let finding = keyed(key, message);
+            self.report.error(if needs_password {
+                finding.with_code(Code::NeedsPassword)
+            } else {
+                finding
+            });
         }
         for warning in infos.warnings.iter().filter(|warning| is_shown(&warning.message)) {
             let (key, message) = (warning.key.as_str(), warning.message.as_str());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use towpath_types::target::TargetDeclaration;
-use towpath_types::{ConnectorConfig, TargetState};
+use towpath_types::{ConnectorConfig, ErrorCode, TargetState};
 use towpath_wire::v1;
 
 /// The connectors that the caller may view, by name.
@@ -54,6 +54,7 @@ pub enum Step {
 pub struct ClusterError {
     /// The HTTP status.
     pub status: u16,
+    pub code: Option<ErrorCode>,
     pub message: String,
 }
 

@@ -52,7 +52,11 @@ pub(crate) async fn run(
         }
         StartError::Cluster(error) if left.is_empty() => Err(ClusterError { message, ..error }),
         // A client that retried would find the stopped connectors, and report them as unchanged.
-        StartError::Cluster(_) => Err(ClusterError { status: 500, message }),
+        StartError::Cluster(_) => Err(ClusterError {
+            status: 500,
+            code: None,
+            message,
+        }),
     }
 }
 

@@ -12,6 +12,7 @@ mod create;
 mod endpoint;
 mod error;
 mod glob;
+mod legacy_text;
 mod parameters;
 mod pipeline;
 mod report;

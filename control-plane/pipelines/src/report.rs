@@ -3,10 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use towpath_types::ErrorCode;
 use towpath_types::secrets::HIDDEN;
 use towpath_wire::v1;
 
 use crate::cluster::ClusterError;
+use crate::legacy_text;
 use crate::pipeline::{Connector, Pipeline};
 use crate::tables::Table;
 use crate::wording::with_globs;
@@ -53,6 +55,8 @@ pub(crate) enum Code {
     ExistingSlot,
     NotRunning,
     Adopted,
+    NeedsKafka,
+    NeedsPassword,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -78,6 +82,8 @@ impl Code {
             Self::ExistingSlot => "existing-slot",
             Self::NotRunning => "not-running",
             Self::Adopted => "adopted",
+            Self::NeedsKafka => ErrorCode::NeedsKafka.as_str(),
+            Self::NeedsPassword => ErrorCode::NeedsPassword.as_str(),
         }
     }
 }
@@ -97,6 +103,19 @@ impl Finding {
     /// A finding about the whole pipeline.
     pub(crate) fn general(message: impl Into<String>) -> Self {
         Self::new("", message)
+    }
+
+    /// The finding for a connector that the cluster refused to validate.
+    pub(crate) fn from_refusal(connector: &str, error: ClusterError) -> Self {
+        let code = match error.code.or_else(|| legacy_text::error_code(&error.message)) {
+            Some(ErrorCode::NeedsKafka) => Code::NeedsKafka,
+            Some(_) | None => Code::Check,
+        };
+        Self::new(connector, error.message).with_code(code)
+    }
+
+    pub(crate) fn code(&self) -> Code {
+        self.code
     }
 
     pub(crate) fn with_code(self, code: Code) -> Self {

@@ -5,7 +5,7 @@ use towpath_types::copy;
 use crate::error::Field;
 use crate::glob::Glob;
 use crate::pipeline::{Connector, Pipeline, TASKS};
-use crate::report::Finding;
+use crate::report::{Code, Finding};
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST};
 use crate::targets::INDEX_PREFIX;
 
@@ -21,8 +21,9 @@ impl Pipeline {
     /// Adds the request's field to a finding, and names options instead of generated keys.
     pub(crate) fn restate(&self, finding: &mut Finding) {
         // Both connectors report this, but the format is the cause.
-        if !self.is_ordered() && finding.message.contains("this connector needs Kafka") {
+        if !self.is_ordered() && finding.code() == Code::NeedsKafka {
             *finding = Finding::general("a topic per table needs Kafka, but this server runs without it")
+                .with_code(Code::NeedsKafka)
                 .with_key("ordered")
                 .with_fix("use `--ordered`, or start the server with Kafka");
             return;

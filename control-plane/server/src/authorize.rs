@@ -16,17 +16,17 @@ use towpath_wire::v1;
 
 use crate::api::{self, NameInBody};
 use crate::guard::Role::{Admin, Viewer};
-use crate::guard::{AuditTrail, Guard, Need, Port, Probe, RequestedAction, Rule, Target};
+use crate::guard::{AuditTrail, Guard, Need, Port, Probe, RequestedAction, Rule, Target, UNKNOWN_ACTION};
 use crate::hop::REST_PREFIX;
 use crate::rest::reply::RestError;
 use crate::{grpc, rest};
 
 const METRICS: Rule = Rule::new("metrics", Need::Probe(Probe::Metrics));
 /// The rule for `OPTIONS` and for requests that end in 404 or 405.
-const NO_OPERATION: Rule = Rule::new("unknown", Need::Anywhere(Viewer));
+const NO_OPERATION: Rule = Rule::new(UNKNOWN_ACTION, Need::Anywhere(Viewer));
 /// The rule for a gRPC method that is not declared. It requires an admin, to fail closed.
-const UNLISTED: Rule = Rule::new("unknown", Need::Cluster(Admin));
-const UNLISTED_OF_PEERS: Rule = Rule::new("unknown", Need::Node);
+const UNLISTED: Rule = Rule::new(UNKNOWN_ACTION, Need::Cluster(Admin));
+const UNLISTED_OF_PEERS: Rule = Rule::new(UNKNOWN_ACTION, Need::Node);
 
 /// Builds a server for these routes, with the guard in front of them.
 pub(crate) fn server(guard: &Arc<Guard>, port: Port, routes: Router, protection: Protection) -> Server {

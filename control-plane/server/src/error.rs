@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use towpath_raft::StoreError;
-use towpath_types::Chain;
+use towpath_types::{Chain, ErrorCode};
 
 /// The `Retry-After` delay of a 503 response.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -100,6 +100,9 @@ pub(crate) enum ApiError {
     /// A rejection with its own status and message, usually from a worker.
     #[error("{message}")]
     Refused { status: StatusCode, message: String },
+    /// An error with a code that its variant does not imply. See [`Self::with_code`].
+    #[error("{error}")]
+    Coded { code: ErrorCode, error: Box<Self> },
     #[error(
         "No worker is connected to handle the request: start a worker whose `control.plane.endpoints` point to this \
          control plane, and try again"
@@ -159,6 +162,29 @@ fn last_known(leader: Option<&str>) -> String {
 }
 
 impl ApiError {
+    /// Gives an error the code that clients act on. Its status and message stay.
+    pub(crate) fn with_code(self, code: impl Into<Option<ErrorCode>>) -> Self {
+        match code.into() {
+            Some(code) => Self::Coded {
+                code,
+                error: Box::new(self),
+            },
+            None => self,
+        }
+    }
+
+    /// The code for [`ErrorCode::HEADER`], if clients need more than the status to act on this error.
+    pub(crate) fn error_code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Coded { code, .. } => Some(*code),
+            Self::AlreadyExists(_) => Some(ErrorCode::AlreadyExists),
+            Self::ConcurrentChange | Self::BackfillInProgress(_) => Some(ErrorCode::ConcurrentChange),
+            Self::NoWorker | Self::WorkerGone => Some(ErrorCode::NoWorker),
+            Self::ClassNotFound { .. } => Some(ErrorCode::UnknownClass),
+            _ => None,
+        }
+    }
+
     pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::ConnectorNotFound(_)
@@ -190,6 +216,7 @@ impl ApiError {
             Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::NotForwardable(_) => StatusCode::URI_TOO_LONG,
             Self::Refused { status, .. } => *status,
+            Self::Coded { error, .. } => error.status(),
             Self::NoWorker
             | Self::StillStopping { .. }
             | Self::WorkerGone
@@ -208,6 +235,7 @@ impl ApiError {
             Self::TimedOut => tonic::Code::DeadlineExceeded,
             Self::ConcurrentChange | Self::BackfillInProgress(_) => tonic::Code::Aborted,
             Self::NotStopped(_) | Self::PipelineNotDeleted { .. } => tonic::Code::FailedPrecondition,
+            Self::Coded { error, .. } => error.code(),
             other => code_of(other.status()),
         }
     }
@@ -229,6 +257,7 @@ impl ApiError {
                 "Connectors must be in the STOPPED state before their offsets can be modified. Stop connector {name} \
                  first, with `Connectors.Stop` or `kcctl stop connector`"
             ),
+            Self::Coded { error, .. } => error.grpc_message(),
             other => other.to_string(),
         }
     }
@@ -302,6 +331,27 @@ mod tests {
             (error.status().as_u16(), error.code()),
             (400, tonic::Code::InvalidArgument)
         );
+    }
+
+    #[test]
+    fn code_is_sent_over_rest_and_grpc_and_changes_nothing_else() {
+        use axum::response::IntoResponse as _;
+
+        let invalid = || ApiError::InvalidConfig {
+            count: 1,
+            lines: vec!["too many".to_owned()],
+        };
+        let coded = || invalid().with_code(ErrorCode::OverQuota);
+        assert_eq!(coded().to_string(), invalid().to_string());
+
+        let response = crate::rest::reply::RestError::from(coded()).into_response();
+        assert_eq!(response.status(), StatusCode::BAD_REQUEST);
+        assert_eq!(response.headers()["towpath-error-code"], "over-quota");
+
+        let status = tonic::Status::from(coded());
+        assert_eq!(status.code(), tonic::Code::InvalidArgument);
+        assert_eq!(status.message(), invalid().grpc_message());
+        assert_eq!(status.metadata().get("towpath-error-code").unwrap(), "over-quota");
     }
 
     #[test]

@@ -9,6 +9,7 @@ use tokio_util::task::TaskTracker;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 use towpath_transport::{Upload, UploadError};
+use towpath_types::ErrorCode;
 
 use crate::app::{App, Node};
 use crate::error::ApiError;
@@ -83,6 +84,9 @@ impl From<ApiError> for Status {
         let metadata = status.metadata_mut();
         if let Ok(id) = request_id.parse() {
             metadata.insert(REQUEST_ID_METADATA, id);
+        }
+        if let Some(code) = error.error_code() {
+            metadata.insert(ErrorCode::HEADER, MetadataValue::from_static(code.as_str()));
         }
         if let Some(pause) = error.retry_after() {
             metadata.insert(RETRY_AFTER_METADATA, pause.as_secs().into());

@@ -32,6 +32,7 @@ use crate::tenants::TenantSource;
 pub(crate) use audit::Entry;
 pub(crate) use browser::BrowserLogin;
 pub(crate) use cookie::NewSession;
+pub(crate) use denial::UNKNOWN_ACTION;
 pub(crate) use oidc::{Authorization, Callback};
 pub(crate) use permit::{AuditTrail, Permit};
 pub(crate) use roles::Role;

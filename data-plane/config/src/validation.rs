@@ -314,17 +314,16 @@ impl Context<'_> {
             worker: self.options.worker,
         };
         validation.warnings = check.warnings_for(self.plugin);
-        validation
-            .warnings
-            .extend(own_warnings.into_iter().map(|warning| check.advisory(warning)));
+        for warning in own_warnings {
+            match warning.error_code() {
+                Some(code) => validation.causes.push((code, check.advisory(warning).message)),
+                None => validation.warnings.push(check.advisory(warning)),
+            }
+        }
         if let ConnectorInstance::Source(source) = &instance {
             let redact = |(code, cause)| (code, check.advisory(cause).message);
-            validation.causes = source
-                .copy()
-                .validation_causes()
-                .into_iter()
-                .map(redact)
-                .collect();
+            let causes = source.copy().validation_causes();
+            validation.causes.extend(causes.into_iter().map(redact));
         }
         warnings::refuse_blocking(
             &mut validation.infos,

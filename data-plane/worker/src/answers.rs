@@ -30,6 +30,7 @@ use towpath_config::validation::WorkerDefaults;
 use towpath_connect::{ConfigMap, TopicPartitionOffsets};
 use towpath_kafka_api::ClientOwner;
 use towpath_runtime::unit::Environment;
+use towpath_types::ErrorCode;
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request as Question;
@@ -302,5 +303,18 @@ fn sink_offsets(offsets: &TopicPartitionOffsets) -> Answer {
 
 fn error(status: u32, message: String) -> Answer {
     let message = masked(&message).into_owned();
-    Answer::Error(v1::AnswerError { status, message })
+    Answer::Error(v1::AnswerError {
+        status,
+        message,
+        code: String::new(),
+    })
+}
+
+/// A rejected request that the control plane or its client acts on.
+fn rejection(code: ErrorCode, message: &str) -> Answer {
+    Answer::Error(v1::AnswerError {
+        status: 400,
+        message: masked(message).into_owned(),
+        code: code.as_str().to_owned(),
+    })
 }

@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
-use crate::args::durations;
+use towpath_types::ErrorCode;
 
-const REBALANCE: &str = "Request cannot be completed because a rebalance is expected";
-const ALREADY_EXISTS: &str = "already exists";
-const RUN_REJECTED: &str = " cannot start a run: ";
-const VERIFICATION_REJECTED: &str = " cannot be verified: ";
-const NO_WORKER: [&str; 2] = ["No worker is connected", "is gone or busy"];
-const UNKNOWN_CLASS: &str = "Failed to find any class that implements Connector";
+use crate::args::durations;
+use crate::legacy_text;
+
 /// Text that appears in rustls' error message when the server's reply is not TLS.
 const NOT_TLS: &str = "InvalidContentType";
 /// The start of a sentence in validation errors that refers to a REST endpoint, which does not help kcctl users.
@@ -22,7 +19,11 @@ pub(crate) enum ApiError {
     #[error("The configured user is unauthorized to run this command.")]
     Unauthorized,
     #[error("{message}")]
-    Refused { status: u16, message: String },
+    Refused {
+        status: u16,
+        code: Option<ErrorCode>,
+        message: String,
+    },
     #[error("{url} did not answer within {}", durations::show(*.after))]
     TimedOut { url: String, after: Duration },
     #[error("the connection to {url} was lost")]
@@ -47,8 +48,13 @@ pub(crate) enum ApiError {
 }
 
 impl ApiError {
-    /// Creates an error from the HTTP status and message of an error response.
+    /// Creates an error from the HTTP status and message of an error response that has no code.
     pub(crate) fn refused(status: u16, message: &str) -> Self {
+        Self::from_response(status, None, message)
+    }
+
+    /// Creates an error from an error response. Its message is interpreted only if it has no code.
+    pub(super) fn from_response(status: u16, code: Option<ErrorCode>, message: &str) -> Self {
         if status == 401 {
             return Self::Unauthorized;
         }
@@ -58,8 +64,13 @@ impl ApiError {
             .collect();
         Self::Refused {
             status,
+            code: code.or_else(|| legacy_text::response_code(status, message)),
             message: lines.join("\n"),
         }
+    }
+
+    pub(crate) fn has_code(&self, wanted: ErrorCode) -> bool {
+        matches!(self, Self::Refused { code: Some(code), .. } if *code == wanted)
     }
 
     pub(crate) fn is_not_found(&self) -> bool {
@@ -71,21 +82,12 @@ impl ApiError {
     }
 
     pub(crate) fn already_exists(&self) -> bool {
-        matches!(self, Self::Refused { status: 409, message } if message.ends_with(ALREADY_EXISTS))
+        self.has_code(ErrorCode::AlreadyExists)
     }
 
-    /// Whether the request was rejected because the cluster is rebalancing. It had no effect and is safe to retry.
+    /// Whether the request was rejected because of a rebalance or a concurrent change. It is safe to retry.
     pub(super) fn is_rebalancing(&self) -> bool {
-        match self {
-            Self::Refused { status, message } => {
-                // A retry of a rejected run or verification would start a second one when the current one ends.
-                let is_final = self.already_exists()
-                    || message.contains(RUN_REJECTED)
-                    || message.contains(VERIFICATION_REJECTED);
-                (*status == 409 && !is_final) || message.contains(REBALANCE)
-            }
-            _ => false,
-        }
+        self.has_code(ErrorCode::ConcurrentChange)
     }
 
     /// Whether the error may be transient, for example during a leader change or a server restart.
@@ -107,11 +109,11 @@ impl ApiError {
 
     /// Whether no worker was available for the request, or its worker was lost.
     pub(crate) fn lacks_worker(&self) -> bool {
-        matches!(self, Self::Refused { status: 503, message } if NO_WORKER.iter().any(|text| message.contains(text)))
+        self.has_code(ErrorCode::NoWorker)
     }
 
     pub(crate) fn is_unknown_class(&self) -> bool {
-        matches!(self, Self::Refused { message, .. } if message.contains(UNKNOWN_CLASS))
+        self.has_code(ErrorCode::UnknownClass)
     }
 
     /// The end of Towpath's unknown-class error: how to install the class, or why it was not loaded.
@@ -186,6 +188,53 @@ pub(super) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const REBALANCE: &str = "Request cannot be completed because a rebalance is expected";
+
+    #[test]
+    fn errors_of_older_releases_are_recognized_by_their_text() {
+        for (status, message, code) in [
+            (409, "Connector a already exists", ErrorCode::AlreadyExists),
+            (
+                409,
+                "Connector a cannot start a run: it is paused",
+                ErrorCode::RunRejected,
+            ),
+            (
+                409,
+                "Connector a cannot be verified: it is paused",
+                ErrorCode::VerificationRejected,
+            ),
+            (
+                503,
+                "The worker that should handle the request is gone or busy: try again",
+                ErrorCode::NoWorker,
+            ),
+            (
+                400,
+                "tenant \"t\" has 2 connectors, and its quota is 2; delete one",
+                ErrorCode::OverQuota,
+            ),
+            (
+                403,
+                "`connector.history` needs the role editor",
+                ErrorCode::MissingRole,
+            ),
+            (403, "`unknown` needs the role admin", ErrorCode::UnknownRoute),
+            (404, "HTTP 404 Not Found", ErrorCode::UnknownRoute),
+        ] {
+            assert!(ApiError::refused(status, message).has_code(code), "{message}");
+        }
+    }
+
+    #[test]
+    fn code_decides_whatever_the_message_says() {
+        let conflict = |code, message| ApiError::from_response(409, ErrorCode::from_name(code), message);
+        assert!(!conflict("run-rejected", "reworded").is_rebalancing());
+        assert!(!conflict("code-of-a-later-release", REBALANCE).is_rebalancing());
+        assert!(conflict("already-exists", "reworded").already_exists());
+        assert!(conflict("concurrent-change", "a change already exists").is_rebalancing());
+    }
 
     #[test]
     fn only_rebalance_errors_are_classified_as_rebalancing() {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request, Response, Status};
 use towpath_transport::Dialer;
+use towpath_types::ErrorCode;
 
 use super::error::root_cause;
 use super::retry_policy::RetryPolicy;
@@ -14,8 +15,6 @@ use crate::target::Target;
 
 /// A response that lists thousands of connectors exceeds gRPC's default message size limit.
 pub(super) const MAX_ANSWER_BYTES: usize = 256 << 20;
-/// Part of the denial with which a server answers a method that it lacks, unless the caller is an admin.
-const UNKNOWN_ACTION: &str = "`unknown` needs the role";
 
 /// The generated client of a gRPC service.
 pub(super) trait Client {
@@ -123,12 +122,8 @@ impl Grpc {
         {
             return ApiError::Unauthorized;
         }
-        let is_unknown = status.code() == Code::PermissionDenied && status.message().contains(UNKNOWN_ACTION);
-        if is_unknown || status.code() == Code::Unimplemented {
-            let what = status.message().to_owned();
-            return ApiError::NoSuchMethod { url, what };
-        }
-        let code = match status.code() {
+
+        let http_status = match status.code() {
             Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => 400,
             Code::Unauthenticated => 401,
             Code::PermissionDenied => 403,
@@ -137,7 +132,18 @@ impl Grpc {
             Code::Unavailable | Code::ResourceExhausted => 503,
             _ => 500,
         };
-        ApiError::refused(code, status.message())
+        let code = status
+            .metadata()
+            .get(ErrorCode::HEADER)
+            .and_then(|name| ErrorCode::from_name(name.to_str().ok()?));
+        let error = ApiError::from_response(http_status, code, status.message());
+
+        // A server answers a method that it lacks with a denial, unless the caller is an admin.
+        if status.code() == Code::Unimplemented || error.has_code(ErrorCode::UnknownRoute) {
+            let what = status.message().to_owned();
+            return ApiError::NoSuchMethod { url, what };
+        }
+        error
     }
 
     pub(super) fn unexpected_response(&self, error: &serde_json::Error) -> ApiError {

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use towpath_types::ConnectorConfig;
+use towpath_types::{ConnectorConfig, ErrorCode};
 
 use super::{ConfigWarning, WarningKind};
+use crate::legacy_text;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ServerInfo {
@@ -93,6 +94,28 @@ pub(crate) struct ConfigInfos {
     /// Warnings about settings. Empty for Kafka Connect and older Towpath versions, which report none.
     #[serde(default)]
     pub(crate) warnings: Vec<ConfigWarning>,
+    #[serde(default)]
+    pub(crate) error_codes: ErrorCodes,
+}
+
+/// The codes of a validation's errors, by message.
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct ErrorCodes(BTreeMap<String, String>);
+
+impl ErrorCodes {
+    /// The code of one of a key's errors.
+    pub(crate) fn get(&self, key: &str, message: &str) -> Option<ErrorCode> {
+        match self.0.get(message) {
+            Some(name) => ErrorCode::from_name(name),
+            None => legacy_text::validation_code(key, message),
+        }
+    }
+}
+
+impl FromIterator<(String, String)> for ErrorCodes {
+    fn from_iter<I: IntoIterator<Item = (String, String)>>(codes: I) -> Self {
+        Self(codes.into_iter().collect())
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -135,12 +158,18 @@ impl ConfigInfos {
     pub(crate) fn assume_stopped(&mut self) {
         for value in self.configs.iter_mut().filter_map(|config| config.value.as_mut()) {
             let Some(errors) = &mut value.errors else { continue };
-            let prefix = format!("`{}` is in use: ", value.name);
-            for error in errors.extract_if(.., |error| error.starts_with(&prefix)) {
+            let is_conflict = |error: &mut String| {
+                self.error_codes.get(&value.name, error) == Some(ErrorCode::ResourceInUse)
+            };
+            for error in errors.extract_if(.., is_conflict) {
+                // The warning names the key itself.
+                let reason = error
+                    .strip_prefix(&format!("`{}` is in use: ", value.name))
+                    .unwrap_or(&error);
                 self.error_count = self.error_count.saturating_sub(1);
                 self.warnings.push(ConfigWarning {
                     key: value.name.clone(),
-                    message: error.replacen(&prefix, "this connector should stay stopped: ", 1),
+                    message: format!("this connector should stay stopped: {reason}"),
                     kind: WarningKind::Advisory,
                 });
             }

@@ -10,6 +10,7 @@ use super::ApiError;
 use super::cluster::Cluster;
 use super::grpc::{Client, MAX_ANSWER_BYTES, TracedChannel, map_unsupported};
 use super::rest::ENCODED;
+use crate::legacy_text;
 use crate::untrusted_text::sanitize_trace;
 
 const WHAT: &str = "a pipeline";
@@ -147,13 +148,19 @@ impl Cluster {
         });
         let lacks_shaping = |message: &str| {
             let mut names = SHAPING_FIELDS.iter();
-            names.any(|name| message.contains(&format!("unknown field `{name}`")))
+            names.any(|name| legacy_text::is_unknown_field(message, name))
         };
         answer.map_err(|error| match error {
-            ApiError::Refused { message, .. } if lacks_shaping(&message) => ApiError::NoShaping,
+            ApiError::Refused {
+                code: None, message, ..
+            } if lacks_shaping(&message) => ApiError::NoShaping,
             ApiError::NeedsTowpath { url, .. } => ApiError::NoPipelines { url },
             // The message may quote a database's names and errors.
-            ApiError::Refused { status, message } => ApiError::refused(status, &sanitize_trace(&message)),
+            ApiError::Refused {
+                status,
+                code,
+                message,
+            } => ApiError::from_response(status, code, &sanitize_trace(&message)),
             other => other,
         })
     }

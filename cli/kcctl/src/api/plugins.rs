@@ -67,6 +67,7 @@ impl Cluster {
                 let mut infos: ConfigInfos = serde_json::from_str(&answer.config_infos_json)
                     .map_err(|error| grpc.unexpected_response(&error))?;
                 infos.warnings = answer.warnings.into_iter().map(Into::into).collect();
+                infos.error_codes = answer.error_codes.into_iter().collect();
                 Ok(infos)
             }
         }

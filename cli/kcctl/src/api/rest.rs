@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use towpath_telemetry::Operation;
+use towpath_types::ErrorCode;
 
 use super::error::root_cause;
 use super::retry_policy::RetryPolicy;
@@ -22,9 +23,6 @@ pub(super) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~');
 
 const REFUSED_PATH: &str = "the server refused the request itself (HTTP 400): plain Kafka Connect takes no `/`, `%` or `\\` in a name";
-
-/// Kafka Connect's error message for an unknown route.
-const NO_SUCH_PATH: &str = "HTTP 404 Not Found";
 
 pub(crate) struct Rest {
     client: Client,
@@ -119,6 +117,10 @@ impl Rest {
         })?;
         let status = response.status();
         operation.answered(status);
+        let code = response
+            .headers()
+            .get(ErrorCode::HEADER)
+            .and_then(|name| ErrorCode::from_name(name.to_str().ok()?));
         let body = response
             .bytes()
             .await
@@ -127,7 +129,7 @@ impl Rest {
         if status.is_success() {
             Ok(Answer { status, body })
         } else {
-            Err(self.refused(status, &body))
+            Err(self.refused(status, code, &body))
         }
     }
 
@@ -144,7 +146,11 @@ impl Rest {
     /// Maps a 404 for an unknown route to `NeedsTowpath`. A 404 for an unknown connector is returned unchanged.
     pub(super) fn map_unsupported(&self, error: ApiError, what: &'static str) -> ApiError {
         match error {
-            ApiError::Refused { status: 404, message } if message == NO_SUCH_PATH => {
+            ApiError::Refused {
+                status: 404,
+                code: Some(ErrorCode::UnknownRoute),
+                ..
+            } => {
                 let url = self.url().to_owned();
                 ApiError::NeedsTowpath { url, what }
             }
@@ -159,10 +165,10 @@ impl Rest {
         })
     }
 
-    fn refused(&self, status: StatusCode, body: &[u8]) -> ApiError {
+    fn refused(&self, status: StatusCode, code: Option<ErrorCode>, body: &[u8]) -> ApiError {
         match serde_json::from_slice(body) {
             Ok(ErrorBody { message }) => {
-                ApiError::refused(status.as_u16(), message.as_deref().unwrap_or("no message"))
+                ApiError::from_response(status.as_u16(), code, message.as_deref().unwrap_or("no message"))
             }
             // Connect's authentication answers in plain text, not JSON.
             Err(_) if status == StatusCode::UNAUTHORIZED => ApiError::Unauthorized,

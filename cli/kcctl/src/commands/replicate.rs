@@ -8,6 +8,7 @@ mod wait;
 use std::collections::BTreeMap;
 
 use clap::Args;
+use towpath_types::ErrorCode;
 use towpath_wire::v1;
 
 use self::strimzi::KafkaConnect;
@@ -16,6 +17,7 @@ use super::copy::{Goal, verify_command};
 use super::pipelines::plan;
 use crate::args::OutputArgs;
 use crate::failure::{Attempt, CommandError, ReplicateError};
+use crate::legacy_text;
 use crate::output::{Format, Outcomes};
 use crate::passwords;
 use crate::printer::Printer;
@@ -176,14 +178,22 @@ fn add_passwords(
     has_added
 }
 
-/// Whether an error may be about the password in this field. Findings have no code for a refused login.
+/// Whether the login of a URL in this field failed for lack of a password.
 fn lacks_password(plan: &v1::PipelinePlan, field: &str) -> bool {
     let is_other_url =
         |name: &String| ["source_url", "target_urls"].contains(&name.as_str()) && name != field;
     plan.findings.iter().any(|finding| {
         let is_about_other = [&finding.field, &finding.key].into_iter().any(is_other_url);
-        finding.severity == "ERROR" && finding.message.contains("password") && !is_about_other
+        finding.severity == "ERROR" && needs_password(finding) && !is_about_other
     })
+}
+
+fn needs_password(finding: &v1::PipelineFinding) -> bool {
+    match finding.code.as_str() {
+        // This code means that a finding has no specific one, as with an older leader or worker.
+        "check" => legacy_text::needs_password(&finding.message),
+        code => code == ErrorCode::NeedsPassword.as_str(),
+    }
 }
 
 /// Fails with `error` after Ctrl-C.

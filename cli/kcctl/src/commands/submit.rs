@@ -100,6 +100,7 @@ fn patched(mut config: ConnectorConfig, patch: &ConnectorConfig) -> ConnectorCon
 fn with_keys(error: ApiError, invalid_keys: &[String]) -> ApiError {
     let ApiError::Refused {
         status: 400,
+        code,
         mut message,
     } = error
     else {
@@ -110,5 +111,9 @@ fn with_keys(error: ApiError, invalid_keys: &[String]) -> ApiError {
     if !unnamed.is_empty() {
         message += &format!("\nCheck {}.", unnamed.join(", "));
     }
-    ApiError::Refused { status: 400, message }
+    ApiError::Refused {
+        status: 400,
+        code,
+        message,
+    }
 }

@@ -66,7 +66,16 @@ fn rebalance_error_is_reported_after_the_timeout() {
 }
 
 #[test]
-fn run_command_is_not_retried_if_a_run_is_in_progress() {
+fn rejected_run_is_not_retried_whatever_its_message() {
+    let server = RestServer::golden(&[]);
+    server.refuse("POST /connectors/src/runs", 409, "run-rejected", "reworded");
+    let output = Kcctl::for_server(&server).run(&["run", "src"]);
+    output.fails(1, "error: reworded\n");
+    assert_eq!(server.changes().len(), 1);
+}
+
+#[test]
+fn run_that_an_older_release_rejects_without_a_code_is_not_retried() {
     let server = RestServer::golden(&[]);
     let conflict = r#"{"error_code":409,"message":"Connector src cannot start a run: run 1 is in progress"}"#;
     server.answer("POST /connectors/src/runs", 409, conflict);

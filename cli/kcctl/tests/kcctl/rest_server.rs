@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 use towpath_testkit::http::{Mock, Options, Request, Response, reply_json};
 
@@ -70,9 +70,22 @@ impl RestServer {
 
     /// Queues another response for `request`.
     pub(crate) fn answer(&self, request: &str, status: u16, body: &str) -> &Self {
+        self.queue(request, reply_json(status, body))
+    }
+
+    /// Queues an error response that has a code.
+    pub(crate) fn refuse(&self, request: &str, status: u16, code: &str, message: &str) -> &Self {
+        let body = json!({"error_code": status, "message": message});
+        self.queue(
+            request,
+            reply_json(status, body).header("towpath-error-code", code),
+        )
+    }
+
+    fn queue(&self, request: &str, response: Response) -> &Self {
         self.state.send_modify(|state| {
             let answers = state.answers.entry(request.to_owned()).or_default();
-            answers.push_back(reply_json(status, body));
+            answers.push_back(response);
         });
         self
     }

@@ -10,7 +10,7 @@ use towpath_java_regex::Pattern;
 use towpath_pipelines::{
     Cluster, ClusterError, DeclaredTarget, PartitionEnd, Step, StoredConnector, StoredConnectors, members,
 };
-use towpath_types::{ConnectorConfig, TargetState};
+use towpath_types::{ConnectorConfig, ErrorCode, TargetState};
 use towpath_wire::v1::{self, PipelinePlan};
 
 pub(crate) const FROM: &str = "postgresql://cdc:hunter%402@db/shop";
@@ -48,6 +48,7 @@ pub(crate) struct Answer {
     /// The defined keys, with their recommended values.
     pub(crate) keys: BTreeMap<&'static str, Vec<String>>,
     errors: Vec<Value>,
+    refusal: Option<ClusterError>,
     wire: v1::ValidationAnswer,
 }
 
@@ -60,6 +61,15 @@ impl Answer {
     pub(crate) fn error(&mut self, key: &str, message: &str) {
         self.errors
             .push(json!({"value": {"name": key, "errors": [message]}}));
+    }
+
+    /// Fails the whole validation.
+    pub(crate) fn refuse(&mut self, code: Option<ErrorCode>, message: &str) {
+        self.refusal = Some(ClusterError {
+            status: 400,
+            code,
+            message: message.to_owned(),
+        });
     }
 
     pub(crate) fn warn(&mut self, key: &str, message: &str) {
@@ -234,6 +244,7 @@ impl Cluster for Memory {
             config: json!(config),
             keys: keys.into(),
             errors: Vec::new(),
+            refusal: None,
             wire: v1::ValidationAnswer::default(),
         };
         answer.keys.insert(TABLES, self.captured(config));
@@ -247,6 +258,9 @@ impl Cluster for Memory {
             .filter(|(name, _)| config.get("name") == Some(name))
         {
             rule(&mut answer);
+        }
+        if let Some(refusal) = answer.refusal {
+            return Err(refusal);
         }
         let info = |(key, values)| json!({"definition": {"name": key}, "value": {"name": key, "recommended_values": values}});
         let configs = Vec::from_iter(answer.keys.into_iter().map(info).chain(answer.errors));
@@ -317,6 +331,7 @@ fn failure(status: u16) -> ClusterError {
     };
     ClusterError {
         status,
+        code: None,
         message: message.to_owned(),
     }
 }

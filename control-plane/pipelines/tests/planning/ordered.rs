@@ -1,6 +1,7 @@
 //! Checks and creation in the ordered format.
 
 use serde_json::json;
+use towpath_types::ErrorCode;
 
 use crate::memory::{Memory, SINK, SOURCE, TO, actions, assert_has, assert_refused, assert_valid};
 
@@ -144,20 +145,46 @@ fn existing_slot_is_reused_only_if_it_is_idle_and_belongs_to_an_adopted_copy() {
 }
 
 #[test]
-fn findings_blame_neither_urls_for_missing_kafka_nor_a_generated_publication() {
-    const REFUSAL: &str = "this connector needs Kafka, but the server runs only ordered copies";
+fn missing_kafka_is_blamed_on_the_format_by_its_code_or_an_older_workers_text() {
+    const OLDER: &str = "this connector needs Kafka, but the server runs only ordered copies";
+    for (code, message, keys) in [
+        (Some(ErrorCode::NeedsKafka), "reworded", &["ordered"][..]),
+        (None, OLDER, &["ordered"][..]),
+        (Some(ErrorCode::Unrecognized), OLDER, &["", ""][..]),
+    ] {
+        let cluster = Memory::new()
+            .on(SOURCE, move |answer| answer.refuse(code, message))
+            .on(SINK, move |answer| answer.refuse(code, message));
+        let findings = cluster.create(json!({})).findings;
+        let found: Vec<_> = findings.iter().map(|finding| finding.key.as_str()).collect();
+        assert_eq!(found, keys, "{findings:?}");
+    }
+}
+
+#[test]
+fn findings_do_not_blame_a_generated_publication() {
+    let cluster = Memory::new().on(SOURCE, |answer| {
+        answer.warn("publication.name", "updates can fail")
+    });
+    let findings = cluster.create(json!({})).findings;
+    assert_eq!(findings[0].message, "updates can fail", "{findings:?}");
+}
+
+#[test]
+fn only_a_failed_login_has_the_code_for_a_password() {
     let cluster = Memory::new()
         .on(SOURCE, |answer| {
-            answer.error("connector.class", REFUSAL);
-            answer.warn("publication.name", "updates can fail");
+            answer.error("database.password", "reworded");
+            answer.error("table.include.list", "cannot read password_resets");
         })
         .on(SINK, |answer| {
-            answer.error("connector.class", REFUSAL);
+            let message = answer.coded("needs-password", "reworded");
+            answer.error("connection.url", message);
         });
     let findings = cluster.create(json!({})).findings;
-    assert_eq!(findings.len(), 2, "{findings:?}");
-    assert_eq!(findings[0].key, "ordered");
-    assert_eq!(findings[1].message, "updates can fail");
+    let logins = findings.iter().filter(|finding| finding.code == "needs-password");
+    let fields: Vec<_> = logins.map(|finding| finding.field.as_str()).collect();
+    assert_eq!(fields, ["source_url", "target_urls"], "{findings:?}");
 }
 
 #[test]

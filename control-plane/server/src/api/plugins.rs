@@ -1,5 +1,7 @@
 //! The workers' plugins, and the validation of configurations. Includes the `towpath.v1.Plugins` service.
 
+use std::collections::BTreeMap;
+
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 use tonic::{Request, Response};
@@ -77,6 +79,10 @@ async fn validate(call: Call) -> Answer {
     if call.query.flag("warnings", false) {
         let mut infos: Map<String, Value> = serde_json::from_str(&answer.config_infos_json)
             .map_err(|error| ApiError::Internal(Box::new(error)))?;
+        let codes: BTreeMap<_, _> = typed_keys::error_codes(&answer).collect();
+        if !codes.is_empty() {
+            infos.insert("error_codes".to_owned(), json!(codes));
+        }
         infos.insert(
             "warnings".to_owned(),
             json!(ConfigWarnings::from(answer.warnings)),

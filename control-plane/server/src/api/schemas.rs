@@ -52,6 +52,9 @@ pub(super) struct ConfigInfos {
     /// Only with `warnings=true`.
     #[schemars(skip_serializing_if = "Option::is_none", with = "ConfigWarnings")]
     warnings: Option<ConfigWarnings>,
+    /// Only with `warnings=true`. The code of each error that has one, by the error's message.
+    #[schemars(skip_serializing_if = "Option::is_none", with = "BTreeMap<String, String>")]
+    error_codes: Option<BTreeMap<String, String>>,
     groups: Vec<String>,
     configs: Vec<ConfigInfo>,
 }

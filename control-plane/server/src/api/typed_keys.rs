@@ -2,6 +2,7 @@
 //! missing or unknown value becomes the field's default, because the worker may run another version.
 
 use serde_json::Value;
+use towpath_types::ErrorCode;
 use towpath_wire::v1;
 
 use crate::error::ApiError;
@@ -15,10 +16,23 @@ pub(super) fn validation(answer: v1::ValidationAnswer) -> Result<v1::ValidateRes
     Ok(v1::ValidateResponse {
         keys: items(&infos["configs"]).map(key_validation).collect(),
         groups: texts(&infos["groups"]),
+        error_codes: error_codes(&answer).collect(),
         config_infos_json: answer.config_infos_json,
         error_count: answer.error_count,
         warnings: answer.warnings,
     })
+}
+
+/// The message and code of each error that clients act on. The other causes are only for the checks of a pipeline.
+pub(super) fn error_codes(answer: &v1::ValidationAnswer) -> impl Iterator<Item = (String, String)> {
+    let is_public = |cause: &&v1::ValidationCause| {
+        ErrorCode::from_name(&cause.code).is_some_and(|code| code != ErrorCode::Unrecognized)
+    };
+    answer
+        .causes
+        .iter()
+        .filter(is_public)
+        .map(|cause| (cause.message.clone(), cause.code.clone()))
 }
 
 fn key_validation(info: &Value) -> v1::KeyValidation {

@@ -7,7 +7,7 @@ use http::StatusCode;
 use tokio::time::Instant;
 use towpath_raft::Reads as _;
 use towpath_state::Worker;
-use towpath_types::{Implementation, Selector};
+use towpath_types::{ErrorCode, Implementation, Selector};
 use towpath_wire::v1::AnswerError;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
@@ -159,7 +159,11 @@ impl App {
 /// Converts a worker's error response, or a response of an unexpected type, to an error.
 pub(super) fn error_from_answer(answer: Answer) -> ApiError {
     match answer {
-        Answer::Error(AnswerError { status, message }) => {
+        Answer::Error(AnswerError {
+            status,
+            message,
+            code,
+        }) => {
             let status = u16::try_from(status)
                 .ok()
                 .and_then(|status| StatusCode::from_u16(status).ok());
@@ -168,6 +172,7 @@ pub(super) fn error_from_answer(answer: Answer) -> ApiError {
                 status: status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
                 message,
             }
+            .with_code(ErrorCode::from_name(&code))
         }
         _ => ApiError::Internal("the worker sent a response of an unexpected type".into()),
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use towpath_raft::Reads as _;
-use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, TargetState};
+use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, ErrorCode, TargetState};
 use towpath_wire::v1::{ConfigWarning, ResourceClaim, ValidationAnswer};
 
 use super::validation::{Validated, add_error};
@@ -77,7 +77,12 @@ impl App {
         let may_view = |other: &str| self.permit.may_view(other);
         for conflict in conflicts {
             if conflict.is_forbidden() {
-                add_error(answer, conflict.key(), &conflict.error(may_view));
+                add_error(
+                    answer,
+                    conflict.key(),
+                    Some(ErrorCode::ResourceInUse),
+                    &conflict.error(may_view),
+                );
             } else {
                 answer.warnings.push(conflict.warning(may_view));
             }

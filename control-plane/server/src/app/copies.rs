@@ -129,7 +129,7 @@ impl App {
             let message = format!(
                 "`{ORDERED}` needs every node of the control plane to be upgraded; finish the upgrade first"
             );
-            add_error(answer, ORDERED, &message);
+            add_error(answer, ORDERED, None, &message);
         }
     }
 }

@@ -3,7 +3,7 @@
 use http::StatusCode;
 use towpath_raft::Reads as _;
 use towpath_state::{ApplyError, ClusterState, Run, RunStep};
-use towpath_types::{ConnectorConfig, TargetState};
+use towpath_types::{ConnectorConfig, ErrorCode, TargetState};
 use towpath_wire::v1;
 
 use super::events::{signed, wire_caller};
@@ -32,7 +32,8 @@ impl App {
             return Err(ApiError::Refused {
                 status: StatusCode::CONFLICT,
                 message: format!("Connector {name} cannot start a run: {reason}"),
-            });
+            }
+            .with_code(ErrorCode::RunRejected));
         }
         let decision = Decision {
             connector,

@@ -60,6 +60,7 @@ impl App {
                 count: 1,
                 lines: vec![error.to_string()],
             }
+            .with_code(error.code)
         })
     }
 
@@ -83,7 +84,7 @@ impl App {
                 .reservations
                 .check(&*self.node.store, tenant, name, config)
         {
-            add_error(answer, error.key, &error.to_string());
+            add_error(answer, error.key, error.code, &error.to_string());
         }
     }
 

@@ -7,11 +7,12 @@ use serde_json::{Value, json};
 use towpath_raft::Reads as _;
 use towpath_state::ClusterState;
 use towpath_types::{
-    BEHAVIOR_VERSION, ConnectorConfig, ConnectorKind, ConnectorName, Implementation, LATEST_BEHAVIOR_VERSION,
+    BEHAVIOR_VERSION, ConnectorConfig, ConnectorKind, ConnectorName, ErrorCode, Implementation,
+    LATEST_BEHAVIOR_VERSION,
 };
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
-use towpath_wire::v1::{ConfigWarningKind, ResourceClaim, ValidateConfig, ValidationAnswer};
+use towpath_wire::v1::{ConfigWarningKind, ResourceClaim, ValidateConfig, ValidationAnswer, ValidationCause};
 
 use super::App;
 use super::asking::error_from_answer;
@@ -183,7 +184,11 @@ impl App {
 }
 
 /// Adds an error that the control plane has found to a worker's result.
-pub(super) fn add_error(answer: &mut ValidationAnswer, key: &str, message: &str) {
+pub(super) fn add_error(answer: &mut ValidationAnswer, key: &str, code: Option<ErrorCode>, message: &str) {
+    answer.causes.extend(code.map(|code| ValidationCause {
+        code: code.as_str().to_owned(),
+        message: message.to_owned(),
+    }));
     answer.error_count += 1;
     answer.errors.push(message.to_owned());
     let Ok(mut infos) = serde_json::from_str::<Value>(&answer.config_infos_json) else {

@@ -9,7 +9,7 @@ use towpath_state::{
     ClusterState, Command, Difference, KeyChange, Origin, Verification, VerificationChange,
     VerificationOutcome, VerificationRequest, VerificationResult, VerificationStep, VerifiedTables,
 };
-use towpath_types::{ConnectorConfig, ConnectorName};
+use towpath_types::{ConnectorConfig, ConnectorName, ErrorCode};
 use towpath_wire::v1;
 
 use super::App;
@@ -240,6 +240,7 @@ fn conflict(name: &str, reason: &str) -> ApiError {
         status: StatusCode::CONFLICT,
         message: format!("Connector {name} cannot be verified: {reason}"),
     }
+    .with_code(ErrorCode::VerificationRejected)
 }
 
 fn audited_start(request: &VerificationRequest) -> Difference {

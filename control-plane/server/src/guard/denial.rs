@@ -5,10 +5,15 @@ use axum::response::{IntoResponse as _, Response};
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use serde_json::json;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 use towpath_transport::BasicLogin;
+use towpath_types::ErrorCode;
 
 use super::roles::Role;
+
+/// The action of a request for a route or method that the server lacks.
+pub(crate) const UNKNOWN_ACTION: &str = "unknown";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Denial {
@@ -68,15 +73,36 @@ impl Denial {
         }
     }
 
+    pub(super) fn error_code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Role {
+                action: UNKNOWN_ACTION,
+                ..
+            } => Some(ErrorCode::UnknownRoute),
+            Self::Role { .. } => Some(ErrorCode::MissingRole),
+            _ => None,
+        }
+    }
+
     pub(super) fn to_grpc(&self) -> Status {
-        Status::new(self.codes().1, self.to_string())
+        let mut status = Status::new(self.codes().1, self.to_string());
+        if let Some(code) = self.error_code() {
+            status
+                .metadata_mut()
+                .insert(ErrorCode::HEADER, MetadataValue::from_static(code.as_str()));
+        }
+        status
     }
 
     pub(super) fn to_rest(&self) -> Response {
         let (status, _) = self.codes();
         let body = json!({"error_code": status.as_u16(), "message": self.to_string()});
         let mut response = (status, Json(body)).into_response();
+
         let headers = response.headers_mut();
+        if let Some(code) = self.error_code() {
+            headers.insert(ErrorCode::HEADER, HeaderValue::from_static(code.as_str()));
+        }
         if status == StatusCode::UNAUTHORIZED {
             // The Basic challenge would make a browser cover the web UI's login form with its own dialog.
             if !matches!(self, Self::SessionEnded) {

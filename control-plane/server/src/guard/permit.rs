@@ -142,6 +142,7 @@ impl Permit {
                 status: denial.codes().0,
                 message: denial.to_string(),
             }
+            .with_code(denial.error_code())
         })
     }
 

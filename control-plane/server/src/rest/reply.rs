@@ -6,7 +6,7 @@ use http::header::{ALLOW, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, StatusCode};
 use schemars::JsonSchema;
 use serde::Serialize;
-use towpath_types::Chain;
+use towpath_types::{Chain, ErrorCode};
 
 use super::body::BodyError;
 use super::media::JSON;
@@ -59,6 +59,14 @@ impl RestError {
         }
     }
 
+    fn error_code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Api(error) => error.error_code(),
+            Self::NoSuchPath => Some(ErrorCode::UnknownRoute),
+            _ => None,
+        }
+    }
+
     /// Logs the error with its causes and converts it to a response. The request ID links the response to the log
     /// entry.
     pub(crate) fn logged(self, request_id: &str) -> Response {
@@ -80,6 +88,14 @@ impl IntoResponse for RestError {
                 message: &message,
             },
         );
+
+        if let Some(code) = self.error_code() {
+            set(
+                &mut response,
+                HeaderName::from_static(ErrorCode::HEADER),
+                code.as_str(),
+            );
+        }
         if let Self::NoSuchMethod(methods) = &self {
             set(&mut response, ALLOW, &methods.join(","));
         }

@@ -112,6 +112,7 @@ mod tests {
         Answer::Error(v1::AnswerError {
             status: 500,
             message: "no".into(),
+            code: String::new(),
         })
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Reads as _};
 use towpath_state::ClusterState;
-use towpath_types::ConnectorConfig;
+use towpath_types::{ConnectorConfig, ErrorCode};
 use towpath_wire::v1;
 
 use super::TenantSet;
@@ -18,11 +18,13 @@ use crate::app::REQUEST_DEADLINE;
 const TASKS_MAX: &str = "tasks.max";
 const ENFORCE: &str = "tasks.max.enforce";
 
-/// A configuration that does not fit its tenant's quotas. kcctl recognizes an exceeded quota by ", and its quota is ".
+/// A configuration that does not fit its tenant's quotas.
 #[derive(Debug, thiserror::Error)]
 #[error("`{key}` is not allowed: {reason}")]
 pub(crate) struct QuotaError {
     pub(crate) key: &'static str,
+    /// `None` if the configuration's tasks cannot be counted, which no other change of the tenant can fix.
+    pub(crate) code: Option<ErrorCode>,
     reason: String,
 }
 
@@ -149,7 +151,11 @@ impl Ledger {
                  `tenants.{name}.quotas.connectors` in the access file",
                 total.connectors
             );
-            return Err(QuotaError { key: "name", reason });
+            return Err(QuotaError {
+                key: "name",
+                code: Some(ErrorCode::OverQuota),
+                reason,
+            });
         }
         let Some(quota) = tenant.quotas.tasks else {
             return Ok(max_tasks(config).unwrap_or(1));
@@ -163,6 +169,7 @@ impl Ledger {
             );
             return Err(QuotaError {
                 key: TASKS_MAX,
+                code: Some(ErrorCode::OverQuota),
                 reason,
             });
         }
@@ -206,6 +213,7 @@ fn max_tasks(config: &ConnectorConfig) -> Option<u64> {
 fn countable_tasks(tenant: &str, config: &ConnectorConfig) -> Result<u64, QuotaError> {
     let error = |key, fix| QuotaError {
         key,
+        code: None,
         reason: format!("tenant \"{tenant}\" has a quota on tasks; {fix}"),
     };
     if config

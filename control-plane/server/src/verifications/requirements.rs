@@ -10,7 +10,7 @@ use towpath_rest::shell_word;
 use towpath_schedule::VERIFY_SINK;
 use towpath_state::{ClusterState, Connector, VerificationRequest};
 use towpath_types::debezium::native_connector;
-use towpath_types::{ConnectorKind, TargetState};
+use towpath_types::{ConnectorKind, ErrorCode, TargetState};
 use towpath_wire::features;
 
 pub(super) use self::aliases::check_aliases;
@@ -85,7 +85,9 @@ pub(crate) fn able_workers(
     check_format(name, source, connectors.get(1).map(|(_, sink)| *sink))
         .map_err(|reason| refuse(StatusCode::BAD_REQUEST, reason))?;
     for (name, connector) in &connectors {
-        check_running(name, connector).map_err(|reason| refuse(StatusCode::CONFLICT, &reason))?;
+        check_running(name, connector).map_err(|reason| {
+            refuse(StatusCode::CONFLICT, &reason).with_code(ErrorCode::VerificationRejected)
+        })?;
     }
     let mut workers = directory.sessions();
     workers.retain(|session| {

@@ -39,11 +39,19 @@ pub(crate) fn read_claims(question: v1::ReadClaims) -> v1::worker_answer::Answer
     let config: ConnectorConfig = question.config.unwrap().into();
     if config.get("slot") == Some("busy") && BUSY_REQUESTS.fetch_add(1, Ordering::Relaxed) < 5 {
         let message = "too many requests".to_owned();
-        return v1::worker_answer::Answer::Error(v1::AnswerError { status: 503, message });
+        return v1::worker_answer::Answer::Error(v1::AnswerError {
+            status: 503,
+            code: String::new(),
+            message,
+        });
     }
     if config.iter().any(|(_, value)| value == Some("${missing}")) {
         let message = "the reference cannot be resolved".to_owned();
-        return v1::worker_answer::Answer::Error(v1::AnswerError { status: 400, message });
+        return v1::worker_answer::Answer::Error(v1::AnswerError {
+            status: 400,
+            code: String::new(),
+            message,
+        });
     }
     v1::worker_answer::Answer::Claims(claims(&config))
 }

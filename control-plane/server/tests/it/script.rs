@@ -227,6 +227,7 @@ pub(crate) fn change_offsets(question: v1::ChangeOffsets) -> v1::worker_answer::
     {
         return Answer::Error(v1::AnswerError {
             status: 500,
+            code: String::new(),
             message: "the connector does not like it".to_owned(),
         });
     }
@@ -235,7 +236,11 @@ pub(crate) fn change_offsets(question: v1::ChangeOffsets) -> v1::worker_answer::
         .any(|change| change.offset_json().contains("unknown_column"))
     {
         let message = "the column does not exist".to_owned();
-        return Answer::Error(v1::AnswerError { status: 400, message });
+        return Answer::Error(v1::AnswerError {
+            status: 400,
+            code: String::new(),
+            message,
+        });
     }
     Answer::OffsetsChanged(v1::OffsetsChanged {
         changes,
@@ -272,6 +277,7 @@ pub(crate) fn set_log_level(
     if changed.loggers.is_empty() {
         return Answer::Error(v1::AnswerError {
             status: 404,
+            code: String::new(),
             message: format!("Logger {} not found.", change.logger),
         });
     }
@@ -308,6 +314,7 @@ pub(crate) fn load(running: &BTreeMap<UnitId, u64>) -> v1::LoadMeasured {
 pub(crate) fn unknown() -> v1::worker_answer::Answer {
     v1::worker_answer::Answer::Error(v1::AnswerError {
         status: 500,
+        code: String::new(),
         message: "the worker does not know this kind of request; is it older than the control plane?"
             .to_owned(),
     })

@@ -97,7 +97,11 @@ pub(crate) fn reports(state: &str) -> Answer {
 
 fn refusal(status: u32) -> Answer {
     let message = "no".to_owned();
-    Answer::Error(v1::AnswerError { status, message })
+    Answer::Error(v1::AnswerError {
+        status,
+        code: String::new(),
+        message,
+    })
 }
 
 async fn configure(cluster: &Cluster, name: &str, config: &Value) {

@@ -1,6 +1,8 @@
 //! Warnings for settings that a plugin accepts but does not honor. The runtime shows them wherever a configuration is
 //! validated.
 
+use towpath_types::ErrorCode;
+
 use crate::config::ConfigMap;
 
 /// A warning about a setting that does not do what the user expects.
@@ -14,6 +16,7 @@ pub struct ConfigWarning {
     /// Whether the setting causes a new connector to be rejected, because ignoring it would change what is written or
     /// where. Existing connectors still start.
     pub is_blocking: bool,
+    error_code: Option<ErrorCode>,
 }
 
 impl ConfigWarning {
@@ -23,6 +26,7 @@ impl ConfigWarning {
             key: key.into(),
             message: message.into(),
             is_blocking: false,
+            error_code: None,
         }
     }
 
@@ -32,6 +36,20 @@ impl ConfigWarning {
             is_blocking: true,
             ..Self::new(key, message)
         }
+    }
+
+    /// Marks the validation error that has this key and message as a login that a password may fix, so that
+    /// `kcctl replicate` retries with a local password. The mark itself is not displayed.
+    pub fn needs_password(key: impl Into<String>, message: impl Into<String>) -> Self {
+        Self {
+            error_code: Some(ErrorCode::NeedsPassword),
+            ..Self::new(key, message)
+        }
+    }
+
+    /// The code that this gives to the error with the same key and message. `None` for a warning that is displayed.
+    pub fn error_code(&self) -> Option<&'static str> {
+        self.error_code.map(ErrorCode::as_str)
     }
 }
 
@@ -103,6 +121,7 @@ impl UnsupportedKey {
             key: key.to_owned(),
             message: format!("this key is not supported: {}", self.advice),
             is_blocking: self.is_blocking,
+            error_code: None,
         })
     }
 }

@@ -38,6 +38,14 @@ pub enum DbError {
         #[source]
         source: BoxError,
     },
+    /// The server asked for a password, or rejected the login.
+    #[error("could not connect to {database}: {advice}")]
+    Login {
+        database: String,
+        advice: String,
+        #[source]
+        source: BoxError,
+    },
     #[error("could not create an IAM token for the database")]
     Token(#[source] TokenError),
     #[error("lost the connection to {database}")]
@@ -150,6 +158,15 @@ impl DbError {
         }
     }
 
+    /// Creates the error for a login that lacked a password, or that the server rejected.
+    pub(crate) fn login(database: &str, advice: String, source: BoxError) -> Self {
+        Self::Login {
+            database: database.to_owned(),
+            advice,
+            source,
+        }
+    }
+
     /// Whether the error counts as transient when a connector or task starts. `NotFound` does not, because an unknown
     /// host may be a typo. It is retried only after a successful connection.
     pub fn is_transient_at_start(&self) -> bool {
@@ -158,6 +175,7 @@ impl DbError {
             Self::Token(error) => error.is_transient,
             Self::NotFound { .. }
             | Self::Refused { .. }
+            | Self::Login { .. }
             | Self::Statement(_)
             | Self::Field { .. }
             | Self::Row(_)
@@ -177,6 +195,7 @@ impl DbError {
             Self::Busy(_) => Remedy::Retry,
             Self::Token(error) if error.is_transient => Remedy::Reconnect,
             Self::Refused { .. }
+            | Self::Login { .. }
             | Self::Token(_)
             | Self::Statement(_)
             | Self::Field { .. }

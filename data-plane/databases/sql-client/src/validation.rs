@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use towpath_connect::config_def::{Default, KeyResult};
-use towpath_connect::{ConfigDef, ConfigMap, ParsedConfig};
+use towpath_connect::error::Chain;
+use towpath_connect::{ConfigDef, ConfigMap, ConfigWarning, ParsedConfig};
 
 use crate::connection::{Connection, Isolation, connection};
 use crate::database::Database;
@@ -40,6 +41,14 @@ pub fn add(results: &mut [KeyResult], key: &str, message: String) {
     if let Some(result) = results.iter_mut().find(|result| result.name == key) {
         result.errors.push(message);
     }
+}
+
+/// Adds the error of a server's checks at the URL. If a password may fix it, returns the mark that says so, which the
+/// caller returns with its warnings.
+pub fn add_server_error(results: &mut [KeyResult], error: &DbError) -> Option<ConfigWarning> {
+    let message = Chain(error).to_string();
+    add(results, keys::URL, message.clone());
+    matches!(error, DbError::Login { .. }).then(|| ConfigWarning::needs_password(keys::URL, message))
 }
 
 /// Parses the configuration without the keys that are individually invalid.

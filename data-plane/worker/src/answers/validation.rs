@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_config::validation::{
-    Options, Request, SettingsCheck, Warning, WarningKind, WorkerContext, validate_with,
+    Options, Request, SettingsCheck, ValidationError, Warning, WarningKind, WorkerContext, validate_with,
 };
-use towpath_connect::PluginKind;
 use towpath_connect::error::Chain;
-use towpath_types::Implementation;
+use towpath_connect::{LookupError, PluginKind};
 use towpath_types::debezium::topics::CHECK;
+use towpath_types::{ErrorCode, Implementation};
 use towpath_wire::v1;
 use towpath_wire::v1::worker_answer::Answer;
 
 use super::records::sample::{SAMPLE_TOPICS, SampleRequest};
-use super::{Answering, error};
+use super::{Answering, error, rejection};
 use crate::session::config_map;
 
 /// Short enough that the response reaches a client with the default timeout of 90 seconds.
@@ -28,8 +28,10 @@ impl Answering {
         let mut raw = config_map(question.config.unwrap_or_default());
         let sample_topics = raw.remove(SAMPLE_TOPICS);
         let new_topics = raw.remove(CHECK);
-        let supported = self.environment.check_transport(&raw);
-        let resolved = match supported.and_then(|()| self.environment.resolved_unchecked(&raw)) {
+        if let Err(cause) = self.environment.check_transport(&raw) {
+            return rejection(ErrorCode::NeedsKafka, &Chain(&cause).to_string());
+        }
+        let resolved = match self.environment.resolved_unchecked(&raw) {
             Ok(resolved) => resolved,
             Err(cause) => return error(400, Chain(&cause).to_string()),
         };
@@ -47,6 +49,9 @@ impl Answering {
         let plugins = self.environment.plugins.set.current();
         let mut validation = match validate_with(options, request, &plugins, &self.defaults).await {
             Ok(validation) => validation,
+            Err(refused @ ValidationError::UnknownClass(LookupError::NotFound { .. })) => {
+                return rejection(ErrorCode::UnknownClass, &refused.to_string());
+            }
             Err(refused) => return error(u32::from(refused.status()), refused.to_string()),
         };
         if let Some(topics) = sample_topics.filter(|_| validation.infos.error_count == 0) {

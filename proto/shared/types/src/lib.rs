@@ -6,6 +6,7 @@ mod config;
 pub mod copy;
 pub mod database_url;
 pub mod debezium;
+mod error_code;
 mod ids;
 mod labels;
 mod log_levels;
@@ -24,6 +25,7 @@ mod versions;
 
 pub use chain::Chain;
 pub use config::{BEHAVIOR_VERSION, ConnectorConfig, LATEST_BEHAVIOR_VERSION};
+pub use error_code::ErrorCode;
 pub use ids::{Epoch, NodeId, ProcessId, Revision, SessionId, TaskNumber, UnitId, WorkerId};
 pub use labels::{LabelError, Labels, Requirement, Selector, SelectorError, parse_labels};
 pub use log_levels::{LogLevels, LogLevelsError};

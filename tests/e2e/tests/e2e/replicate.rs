@@ -4,6 +4,7 @@ mod advice;
 mod changes;
 mod existing_topics;
 mod ordered;
+mod passwords;
 mod rds_iam;
 mod status;
 

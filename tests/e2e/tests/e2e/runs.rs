@@ -15,6 +15,7 @@ use crate::cluster::{Cluster, exactly_once_lines};
 use crate::file_connectors::append;
 use crate::news_database::merge;
 use crate::nodes::{Group, source};
+use crate::programs::program;
 use crate::rest::Rest;
 use crate::sequence_load::{connector, unique_name};
 
@@ -346,8 +347,19 @@ async fn run_survives_a_worker_kill_and_has_an_exit_code_per_outcome() {
         .call(Method::POST, "/connectors/lines/runs", None)
         .await;
     assert_eq!(status, 409, "{body}");
-    // kcctl recognizes this error by its text.
-    assert!(body.to_string().contains(" cannot start a run: "), "{body}");
+    // If kcctl retried the rejection, it would still be waiting at the deadline.
+    for url in [
+        cluster.rest.base.clone(),
+        format!("grpc://127.0.0.1:{}", cluster.grpc_port),
+    ] {
+        let mut command = tokio::process::Command::from(program("kcctl"));
+        command
+            .args(["--cluster", &url, "--timeout", "10m", "run", "lines"])
+            .kill_on_drop(true);
+        let output = tokio::time::timeout(TIMEOUT, command.output()).await;
+        let output = output.expect("kcctl does not retry").unwrap();
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+    }
     cluster
         .rest
         .call(Method::PUT, "/connectors/lines/stop", None)

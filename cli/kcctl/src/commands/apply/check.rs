@@ -2,21 +2,18 @@
 
 use futures::{StreamExt, stream};
 use serde_json::{Map, Value, json};
+use towpath_types::ErrorCode;
 
 use super::plan::Plan;
-use super::quotas::{Forecast, is_about_quota};
-use crate::api::{ApiError, ConfigWarning};
+use super::quotas::Forecast;
+use crate::api::{ApiError, ConfigWarning, ErrorCodes};
 use crate::commands::get::plugin_table;
 use crate::failure::{ApplyError, CommandError};
+use crate::legacy_text;
 use crate::output::{self, Format};
 use crate::printer::Printer;
 use crate::session::{CONCURRENT_REQUESTS, Session};
 use crate::untrusted_text::sanitize_line;
-
-/// The start of Kafka Connect's message for client settings that cannot be parsed.
-const UNREADABLE: &str = "org.apache.kafka.common.config.ConfigException: ";
-/// Part of Towpath's message for a missing role. A proxy may forbid a request for other reasons.
-const NO_EDITOR: &str = "needs the role editor";
 
 /// The errors of a configuration; empty if it is valid.
 #[derive(Debug, Default)]
@@ -24,6 +21,7 @@ struct Findings {
     count: u64,
     /// Error messages grouped by key. The key is `None` for general errors.
     by_key: Vec<(Option<String>, Vec<String>)>,
+    codes: ErrorCodes,
     warnings: Vec<ConfigWarning>,
 }
 
@@ -91,7 +89,8 @@ pub(super) async fn dry_run(
 /// reads the connector's history, which needs the same role over both REST and gRPC.
 async fn missing_role(session: &Session<'_>, name: &str) -> Option<String> {
     let error = session.cluster.history(name).await.err()?;
-    (error.is_forbidden() && error.to_string().contains(NO_EDITOR)).then(|| {
+    // A proxy may forbid a request for other reasons.
+    error.has_code(ErrorCode::MissingRole).then(|| {
         format!(
             "you need the role editor for connector \"{}\"",
             sanitize_line(name)
@@ -139,10 +138,11 @@ async fn config_findings(session: &Session<'_>, plan: &Plan<'_>) -> Result<Findi
                     .errors()
                     .map(|(key, errors)| (Some(key.to_owned()), errors.to_vec()))
                     .collect(),
+                codes: infos.error_codes,
                 warnings: infos.warnings,
             })
         }
-        Err(error) => match error.to_string().strip_prefix(UNREADABLE) {
+        Err(error) => match legacy_text::unreadable_setting(&error.to_string()) {
             Some(message) => Ok(Findings::from_message(message)),
             None => Err(explained(session, error).await),
         },
@@ -154,13 +154,17 @@ impl Findings {
         Self {
             count: 1,
             by_key: vec![(None, vec![message.to_owned()])],
+            codes: ErrorCodes::default(),
             warnings: Vec::new(),
         }
     }
 
     fn replace_quota_errors(&mut self, error: Option<&(&str, String)>) {
-        for (_, messages) in &mut self.by_key {
-            for _ in messages.extract_if(.., |message| is_about_quota(message)) {
+        for (key, messages) in &mut self.by_key {
+            let key = key.as_deref().unwrap_or_default();
+            let is_over_quota =
+                |message: &mut String| self.codes.get(key, message) == Some(ErrorCode::OverQuota);
+            for _ in messages.extract_if(.., is_over_quota) {
                 self.count = self.count.saturating_sub(1);
             }
         }

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 
-use towpath_types::{ConnectorConfig, matches_pattern};
+use towpath_types::{ConnectorConfig, ErrorCode, matches_pattern};
 use towpath_wire::v1;
 
 use super::plan::Plan;
@@ -12,8 +12,6 @@ use crate::failure::CommandError;
 use crate::session::Session;
 
 const TASKS_MAX: &str = "tasks.max";
-/// Part of the server's messages about an exceeded quota.
-const OVER_QUOTA: &str = ", and its quota is ";
 
 /// Which connectors would exceed a quota.
 #[derive(Default)]
@@ -24,13 +22,9 @@ pub(super) struct Forecast {
     exceeded: HashMap<String, (&'static str, String)>,
 }
 
-pub(super) fn is_about_quota(message: &str) -> bool {
-    message.contains(OVER_QUOTA)
-}
-
 /// Whether the server has rejected a configuration for a quota, which it checks only if the configuration is valid.
 pub(super) fn is_over_quota(error: &CommandError) -> bool {
-    matches!(error, CommandError::Api(ApiError::Refused { status: 400, message }) if is_about_quota(message))
+    matches!(error, CommandError::Api(error) if error.has_code(ErrorCode::OverQuota))
 }
 
 impl Forecast {

@@ -50,6 +50,7 @@ pub(super) async fn check(
         Err(ApiError::Refused {
             status: 400 | 500,
             message,
+            ..
         }) => return Ok(refused(message)),
         Err(error) => return Err(error.into()),
     };

@@ -187,20 +187,44 @@ fn interrupted_wait_says_that_the_pipeline_continues() {
     assert_reports(&kcctl.output_of(child), 130, &["continue to run"]);
 }
 
-#[test]
-fn local_password_is_sent_only_for_a_login_that_needs_one() {
+/// Returns the requests that kcctl sends, with a local password, if the first gets this error about the source.
+fn requests_after_source_error(code: &str, message: &str, url: &str) -> Vec<serde_json::Value> {
     let refusal = v1::PipelineFinding {
         field: "source_url".into(),
-        ..super::finding("ERROR", "check", "shop-source", "check the password", "")
+        ..super::finding("ERROR", code, "shop-source", message, "")
     };
     let cluster = Cluster::with(CREATE, 200, &super::invalid(vec![refusal]));
     cluster.answer(CREATE, 200, &plan(["KEEP"; 2]));
-    let url = "postgresql://app@db/shop";
+
     let command = ["replicate", "shop", "--from", url, "--to", url];
     let output = Kcctl::for_server(&cluster.0).run_with(&command, "", &[("PGPASSWORD", "hunter")]);
-    assert_reports(&output, 0, &["PGPASSWORD for `--from`"]);
+
     let bodies = cluster.bodies(CREATE);
-    assert_eq!(bodies[0]["source_url"], url);
-    assert_eq!(bodies[1]["source_url"], format!("{url}?password=hunter"));
-    assert_eq!(bodies[1]["target_urls"], json!([url]));
+    if bodies.len() > 1 {
+        assert_reports(&output, 0, &["PGPASSWORD for `--from`"]);
+    }
+    bodies
+}
+
+#[test]
+fn local_password_is_sent_only_for_a_login_that_needs_one() {
+    const OLDER: &str = "the server asks for a password; set the password in `source_url`";
+    let url = "postgresql://app@db/shop";
+    for (code, message) in [("needs-password", "reworded"), ("check", OLDER)] {
+        let bodies = requests_after_source_error(code, message, url);
+        assert_eq!(bodies[0]["source_url"], url);
+        assert_eq!(bodies[1]["source_url"], format!("{url}?password=hunter"));
+        assert_eq!(bodies[1]["target_urls"], json!([url]));
+    }
+
+    for (code, message) in [
+        ("check", "cannot read public.password_resets"),
+        ("no-table", OLDER),
+    ] {
+        assert_eq!(
+            requests_after_source_error(code, message, url).len(),
+            1,
+            "{message}"
+        );
+    }
 }

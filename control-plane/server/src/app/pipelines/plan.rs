@@ -142,6 +142,7 @@ impl Cluster for AppCluster<'_> {
             Ok(answer) => Ok(Some(answer?)),
             Err(_elapsed) => Err(ClusterError {
                 status: StatusCode::GATEWAY_TIMEOUT.as_u16(),
+                code: None,
                 message: format!(
                     "the checks did not finish within {} s; make sure that the workers reach both ends and Kafka, or \
                      start with fewer tables and targets",
@@ -227,15 +228,22 @@ impl From<ApiError> for ClusterError {
         }
         Self {
             status: error.status().as_u16(),
+            code: error.error_code(),
             message: error.grpc_message(),
         }
     }
 }
 
 impl From<ClusterError> for ApiError {
-    fn from(ClusterError { status, message }: ClusterError) -> Self {
+    fn from(
+        ClusterError {
+            status,
+            code,
+            message,
+        }: ClusterError,
+    ) -> Self {
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        Self::Refused { status, message }
+        Self::Refused { status, message }.with_code(code)
     }
 }
 

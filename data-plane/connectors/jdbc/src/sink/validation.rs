@@ -5,12 +5,11 @@ mod targets;
 use tokio::time::timeout;
 use towpath_connect::ConfigMap;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
-use towpath_connect::error::Chain;
 use towpath_copy::keys::{CHECK_EXISTING, CHECK_TARGETS};
 use towpath_sql_client::connection::{Connection, connection};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
-use towpath_sql_client::validation::{DEADLINE, add, compare};
+use towpath_sql_client::validation::{DEADLINE, add, add_server_error, compare};
 
 use super::debezium;
 use super::settings::{self, SinkClass, SinkSettings};
@@ -53,10 +52,10 @@ pub(crate) async fn validate(
     let tried = tried
         .await
         .unwrap_or_else(|error| Err(DbError::timed_out(&connection.url, error)));
-    let findings = tried.unwrap_or_else(|error| {
-        add(results, keys::URL, Chain(&error).to_string());
-        Findings::default()
-    });
+    let findings = match tried {
+        Ok(findings) => findings,
+        Err(error) => return Vec::from_iter(add_server_error(results, &error)),
+    };
     for error in findings.errors {
         let error = settings
             .as_ref()

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tokio::time::timeout;
 use towpath_connect::config_def::KeyResult;
-use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConfigWarning, ParsedConfig};
 use towpath_copy::keys::{CHECK_DEFINITIONS, CHECK_TABLES, ORDERED, REPLACES};
 use towpath_copy::messages::{Name, Problem, Table};
@@ -13,7 +12,7 @@ use towpath_copy::sink::Settings;
 use towpath_copy::translation::{Dialect, Translator};
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::keys::URL;
-use towpath_sql_client::validation::{DEADLINE, add, compare};
+use towpath_sql_client::validation::{DEADLINE, add, add_server_error, compare};
 
 use crate::names::{joined, present};
 use crate::settings::{self, OrderedSettings};
@@ -54,7 +53,7 @@ pub async fn validate(
     if let Err(error) =
         checked.unwrap_or_else(|error| Err(DbError::timed_out(&settings.connection.url, error)))
     {
-        add(results, URL, Chain(&error).to_string());
+        checks.warnings.extend(add_server_error(results, &error));
     }
     for error in checks.errors {
         add(results, ORDERED, error);

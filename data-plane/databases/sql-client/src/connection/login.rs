@@ -69,7 +69,7 @@ impl Connection {
     {
         retry_rejected(
             self.iam()?,
-            |error: &DbError| matches!(error, DbError::Refused { .. }),
+            |error: &DbError| matches!(error, DbError::Refused { .. } | DbError::Login { .. }),
             open,
         )
         .await

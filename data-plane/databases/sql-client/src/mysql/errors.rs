@@ -11,7 +11,7 @@ pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> 
     let advice = match &error {
         Error::Server(server) => match server.code {
             // Variants of "access denied", and "password required".
-            1044 | 1045 | 1698 | 3118 | 4151 => Some(denied),
+            1044 | 1045 | 1698 | 3118 | 4151 => return DbError::login(database, denied, cause(error)),
             1049 => Some("it has no such database; check `connection.url`".to_owned()),
             1298 => Some(
                 "the server does not know the session time zone; load its time zone tables (`mariadb-tzinfo-to-sql`, \

@@ -1,6 +1,7 @@
 //! Classifies PostgreSQL client and server errors.
 
 use tokio_postgres::Error;
+use towpath_connect::error::Chain;
 use towpath_database::postgres::sqlstate::{is_disconnected, is_transient};
 use towpath_database::tls;
 
@@ -9,7 +10,7 @@ use crate::error::{BoxError, DbError};
 /// Classifies an error that occurred while connecting. `denied` is the advice for a rejected login.
 pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> DbError {
     let advice = match error.code().map(tokio_postgres::error::SqlState::code) {
-        Some(state) if state.starts_with("28") => Some(denied),
+        Some(state) if state.starts_with("28") => return DbError::login(database, denied, error.into()),
         Some(state) if state.starts_with("3D") => {
             Some("it has no such database; check `connection.url`".to_owned())
         }
@@ -26,6 +27,11 @@ pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> 
             "its certificate is not trusted; check `sslmode`, and set `sslrootcert` to the CA that signed it"
                 .to_owned(),
         ),
+        // The driver has no code for this error.
+        None if Chain(&error).to_string().contains("password missing") => {
+            let advice = "it asks for a password; set `connection.password`";
+            return DbError::login(database, advice.to_owned(), error.into());
+        }
         None => advice_on_client(&error),
     };
     let source: BoxError = match std::error::Error::source(&error) {
@@ -47,10 +53,7 @@ fn is_pooler_error(error: &Error) -> bool {
 
 /// Returns advice for client-side errors. They have no error code, so the message is matched.
 fn advice_on_client(error: &Error) -> Option<String> {
-    let words = towpath_connect::error::Chain(error).to_string();
-    if words.contains("password missing") {
-        return Some("it asks for a password; set `connection.password`".to_owned());
-    }
+    let words = Chain(error).to_string();
     if words.contains("unsupported authentication method") {
         return Some(
             "the server requires Kerberos (GSSAPI) or SSPI authentication, which is not supported; configure \

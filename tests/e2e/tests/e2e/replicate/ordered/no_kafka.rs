@@ -102,8 +102,9 @@ async fn copy_survives_a_kill_and_moves_to_kafka_without_a_reload() {
 
     let (mut server, url, _) = start(folder, "--no-kafka --log-limit=64MiB local").await;
     let refusal = kcctl(&url, &replicate, 1).await;
+    // Both connectors are rejected, and the planner replaces that with one finding of its own.
     assert!(
-        refusal.matches("needs Kafka").count() == 1 && refusal.contains("--ordered"),
+        refusal.matches("a topic per table").count() == 1 && refusal.contains("--ordered"),
         "{refusal}"
     );
     kcctl(&url, &format!("{replicate} --ordered"), 0).await;
