@@ -181,7 +181,7 @@ impl Report {
 
     /// Lists a connector, without its passwords and the other values for which `is_hidden` is true.
     pub(crate) fn list(&mut self, connector: &Connector, action: Action, is_hidden: fn(&str, &str) -> bool) {
-        let secrets = BTreeSet::from_iter(connector.secrets().map(|(key, _)| key));
+        let secrets: BTreeSet<_> = connector.secrets().map(|(key, _)| key).collect();
         let setting = |(key, value): (&str, Option<&str>)| {
             let value = Some(value?).filter(|value| !secrets.contains(key) && !is_hidden(key, value));
             Some(v1::PlannedSetting {
@@ -189,6 +189,7 @@ impl Report {
                 value: value.map(str::to_owned),
             })
         };
+
         self.connectors.push(v1::PlannedConnector {
             name: connector.name.clone(),
             action: String::from(match action {
@@ -216,7 +217,8 @@ impl Report {
         }
     }
 
-    /// Fixes and the script have only names. Masking one that equals a password would break them, and reveal it.
+    /// Only messages are masked. Fixes and the script hold only names, and masking a name that equals a password would
+    /// break them and reveal the password.
     fn into_plan(self) -> v1::PipelinePlan {
         let mut findings = Vec::new();
         let mut seen = BTreeSet::new();
@@ -233,6 +235,7 @@ impl Report {
                 )) {
                     continue;
                 }
+
                 findings.push(v1::PipelineFinding {
                     code: finding.code.as_str().to_owned(),
                     severity: severity.to_owned(),
@@ -244,6 +247,7 @@ impl Report {
                 });
             }
         }
+
         v1::PipelinePlan {
             is_valid: self.is_valid(),
             findings,

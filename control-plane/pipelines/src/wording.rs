@@ -28,13 +28,15 @@ impl Pipeline {
                 .with_fix("use `--ordered`, or start the server with Kafka");
             return;
         }
+
         let connector = self.connectors().find(|one| one.name == finding.connector);
         let is_custom = |key: &str| connector.is_some_and(|one| one.custom.contains(key));
         let prefix = format!("`{}`: ", finding.key);
         let origin = origin(&finding.key).filter(|_| !is_custom(&finding.key));
-        // These keys are only where a connector reports on its server and tables.
+        // A connector reports on its server and tables at these keys, so naming the key would not help the user.
         let is_internal = finding.key.starts_with("copy.") || finding.key == "publication.name";
         let is_generic = origin.is_some() || (is_internal && !is_custom(&finding.key));
+
         let rest = finding.message.strip_prefix(&prefix).filter(|_| is_generic);
         let mut message = replace_quoted(rest.unwrap_or(&finding.message), |key| {
             let (field, part) = self::origin(key).filter(|_| !is_custom(key))?;
@@ -46,6 +48,7 @@ impl Pipeline {
             message = format!("`{field}`: {message}");
         }
         finding.message = message;
+
         if let Some(connector) = connector {
             finding.field = self.field_of(connector, &finding.key);
         }
@@ -93,7 +96,7 @@ fn origin(key: &str) -> Option<(Field, &'static str)> {
     Some((Field(field), part))
 }
 
-/// Replaces texts in backticks, together with those. MySQL's names have backticks too, so any two may be a pair.
+/// Replaces quoted texts, including their backticks. MySQL's names have backticks too, so any two may be a pair.
 fn replace_quoted(text: &str, replace: impl Fn(&str) -> Option<String>) -> String {
     let mut replaced = text.to_owned();
     for quoted in text.split('`') {

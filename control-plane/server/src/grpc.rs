@@ -60,7 +60,8 @@ pub(crate) async fn read_body(body: axum::body::Body) -> Result<bytes::Bytes, St
 }
 
 async fn collect(body: axum::body::Body) -> Result<bytes::Bytes, Status> {
-    let (mut chunks, mut upload) = (body.into_data_stream(), Upload::new(MAX_MESSAGE_BYTES));
+    let mut chunks = body.into_data_stream();
+    let mut upload = Upload::new(MAX_MESSAGE_BYTES);
     while let Some(chunk) = chunks.next().await {
         let chunk = chunk.map_err(|error| {
             Status::invalid_argument(format!("the request could not be received: {error}"))

@@ -22,7 +22,7 @@ pub(super) trait Client {
 }
 
 pub(crate) struct Grpc {
-    /// One for each address.
+    /// One channel for each address.
     channels: Vec<TracedChannel>,
     authorization: Option<MetadataValue<Ascii>>,
     retry_policy: RetryPolicy,
@@ -35,6 +35,7 @@ impl Grpc {
             cause,
         };
         let dialer = target.tls.clone().map(Dialer::to_server).unwrap_or_default();
+
         let mut channels = Vec::new();
         for url in target.urls() {
             let endpoint = dialer
@@ -51,6 +52,7 @@ impl Grpc {
                 _ => dialer.connect_lazy(&endpoint),
             }));
         }
+
         Ok(Self {
             channels,
             authorization: target.authorization.as_ref().and_then(authorization),

@@ -110,6 +110,7 @@ impl Rest {
                 .header(CONTENT_TYPE, "application/json")
                 .body(late_body::body(text));
         }
+
         let response = request.send().await.map_err(|error| {
             let broken = self.broken(&error);
             operation.failed("not_answered".to_owned(), broken.to_string());
@@ -121,6 +122,7 @@ impl Rest {
             .headers()
             .get(ErrorCode::HEADER)
             .and_then(|name| ErrorCode::from_name(name.to_str().ok()?));
+
         let body = response
             .bytes()
             .await
@@ -182,7 +184,8 @@ impl Rest {
     }
 
     fn broken(&self, error: &reqwest::Error) -> ApiError {
-        let (url, cause) = (self.retry_policy.url().to_owned(), root_cause(error));
+        let url = self.retry_policy.url().to_owned();
+        let cause = root_cause(error);
         if error.is_connect() {
             ApiError::Connect { url, cause }
         } else {

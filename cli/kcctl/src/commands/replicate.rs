@@ -110,6 +110,7 @@ pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(
         .as_deref()
         .map(|text| KafkaConnect::parse(text, &request.name));
     let strimzi = strimzi.transpose()?;
+
     let is_check = args.pipeline.dry_run || strimzi.is_some();
     let submit = async |request: &v1::CreatePipelineRequest| {
         if is_check {
@@ -118,11 +119,13 @@ pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(
             unless_interrupted(create(session, request), ReplicateError::InterruptedRequest).await
         }
     };
+
     let mut plan = Box::pin(submit(&request)).await?;
     // A cluster must not store a local password that it does not need.
     if add_passwords(printer, &mut request, |field| lacks_password(&plan, field)) {
         plan = Box::pin(submit(&request)).await?;
     }
+
     if strimzi.is_none() && plan::has_changes(&plan) {
         session.warn_of_operator().await;
     }
@@ -215,6 +218,7 @@ fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateEr
     if name.is_empty() || name.len() > MAX_NAME_LENGTH || !name.chars().all(is_valid) {
         return Err(ReplicateError::Name(MAX_NAME_LENGTH));
     }
+
     Ok(v1::CreatePipelineRequest {
         name,
         source_url: args.from.clone().unwrap_or_default(),
@@ -254,8 +258,10 @@ async fn list_and_wait(
     let format = args.output.format();
     let mut outcomes = Outcomes::new(session.printer, format);
     plan::list_connectors(plan, &mut outcomes);
+
     let mut names = plan.connectors.iter().map(|connector| connector.name.clone());
-    let (source, sinks) = (names.next().unwrap_or_default(), Vec::from_iter(names));
+    let source = names.next().unwrap_or_default();
+    let sinks: Vec<_> = names.collect();
     let mut result = Ok(());
     if args.wait && args.pipeline.ordered {
         let goal = Goal {
@@ -277,10 +283,11 @@ async fn list_and_wait(
         .await;
     }
     outcomes.finish();
+
     if result.is_ok() && format == Format::Table {
         let commands = match session.resolve_pipeline(&args.pipeline.name).await {
             Ok(Some(_)) => vec![verify_command(&args.pipeline.name, "")],
-            _ => Vec::from_iter(sinks.iter().map(|sink| verify_command(&source, sink))),
+            _ => sinks.iter().map(|sink| verify_command(&source, sink)).collect(),
         };
         for command in commands {
             let text = format!("To check the copy, run `{command}`");

@@ -85,6 +85,7 @@ impl App {
         loop {
             changes.borrow_and_update();
             self.leader_only()?;
+
             let live = self.node.directory.live_workers();
             let wanted: Vec<bool> = self.node.store.read_local(|state| {
                 let able = state.workers().iter().filter(|(_, worker)| will_do(worker));
@@ -100,6 +101,7 @@ impl App {
             if (wanted.is_empty() && !is_starting) || wanted.contains(&true) || began.elapsed() >= timeout {
                 return Ok(());
             }
+
             tokio::select! {
                 _changed = changes.changed() => {}
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
@@ -198,7 +200,8 @@ fn available(workers: &[Arc<LiveSession>]) -> String {
     let mut described: Vec<String> = connectors
         .map(|plugin| {
             let class = &plugin.class;
-            let (version, kind) = (plugin.version.as_deref().unwrap_or("undefined"), plugin.kind);
+            let version = plugin.version.as_deref().unwrap_or("undefined");
+            let kind = plugin.kind;
             format!(
                 "PluginDesc{{klass=class {class}, name='{class}', version='{version}', encodedVersion={version}, \
                  type={kind}, typeName='{kind}', location='classpath'}}"

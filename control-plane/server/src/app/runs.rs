@@ -28,6 +28,7 @@ impl App {
             Some((connector, change, self.why_no_run(state, name)))
         });
         let (connector, change, refusal) = found.await?.ok_or_else(not_found)?;
+
         if let Some(reason) = refusal {
             return Err(ApiError::Refused {
                 status: StatusCode::CONFLICT,
@@ -35,6 +36,7 @@ impl App {
             }
             .with_code(ErrorCode::RunRejected));
         }
+
         let decision = Decision {
             connector,
             target: Some(change),
@@ -46,6 +48,7 @@ impl App {
             Err(ApplyError::ConnectorNotFound { .. }) => return Err(not_found()),
             Err(other) => return Err(unexpected(other)),
         }
+
         // A local read, because an error about leadership would make the forwarding node repeat the request.
         let listed = self.node.store.read_local(|state| self.listed_runs(state, name));
         listed
@@ -130,6 +133,7 @@ fn wire(run: &Run, progress: &Progress) -> v1::Run {
         (None, Some(_)) => "REQUEST",
         (None, None) => "RESUME",
     };
+
     v1::Run {
         number: run.number,
         state: state.to_owned(),

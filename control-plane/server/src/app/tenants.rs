@@ -48,6 +48,7 @@ impl App {
         let Some(tenant) = current.owner_of(name) else {
             return Ok(None);
         };
+
         // A new leader may not have applied its whole log yet.
         self.read(|_| ()).await?;
         let reserved =
@@ -98,9 +99,11 @@ impl App {
         let current = self.node.directory.tenants.current();
         let mut able: Vec<&LiveSession> = workers.iter().map(Arc::as_ref).collect();
         super::copies::retain_able(&mut able, request)?;
+
         let Some(tenant) = self.tenant_of(request, &current) else {
             return Ok((able, None));
         };
+
         able.retain(|worker| worker.offer.supports(features::TENANTS));
         if able.is_empty() && !workers.is_empty() {
             return Err(ApiError::Refused {
@@ -112,6 +115,7 @@ impl App {
                 ),
             });
         }
+
         Ok((able, tenant.rules()))
     }
 

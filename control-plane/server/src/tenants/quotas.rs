@@ -132,6 +132,7 @@ impl Ledger {
     ) -> Result<u64, QuotaError> {
         let now = Instant::now();
         self.pending.retain(|_, pending| pending.expires > now);
+
         let mut used = store.read_local(|state| tenant.tasks_by_connector(state));
         for pending in self
             .pending
@@ -141,7 +142,10 @@ impl Ledger {
             let tasks = used.entry(pending.connector.clone()).or_default();
             *tasks = pending.tasks.max(*tasks);
         }
-        let (name, before, total) = (&tenant.name, used.get(connector).copied(), usage_of(&used));
+
+        let name = &tenant.name;
+        let before = used.get(connector).copied();
+        let total = usage_of(&used);
         if let Some(quota) = tenant.quotas.connectors
             && before.is_none()
             && total.connectors >= quota
@@ -157,10 +161,12 @@ impl Ledger {
                 reason,
             });
         }
+
         let Some(quota) = tenant.quotas.tasks else {
             return Ok(max_tasks(config).unwrap_or(1));
         };
-        let (tasks, before) = (countable_tasks(name, config)?, before.unwrap_or(0));
+        let tasks = countable_tasks(name, config)?;
+        let before = before.unwrap_or(0);
         let after = total.tasks - before + tasks;
         if after > quota && tasks > before {
             let reason = format!(
@@ -173,6 +179,7 @@ impl Ledger {
                 reason,
             });
         }
+
         Ok(tasks)
     }
 }

@@ -37,6 +37,7 @@ pub(super) async fn dry_run(
         .map(|plan| async move { (plan, findings(session, plan, forecast).await) })
         .buffered(CONCURRENT_REQUESTS);
     let mut checks = std::pin::pin!(checks);
+
     let mut entries = Vec::new();
     let mut invalid = false;
     while let Some((plan, findings)) = checks.next().await {
@@ -47,6 +48,7 @@ pub(super) async fn dry_run(
             }
             findings => findings?,
         };
+
         session.print_warnings(&plan.label, &findings.warnings);
         if format == Format::Table {
             let label = (plans.len() > 1).then_some(plan.label.as_str());
@@ -63,6 +65,7 @@ pub(super) async fn dry_run(
             invalid |= findings.count > 0;
         }
     }
+
     for name in obsolete {
         let denial = missing_role(session, name).await;
         invalid |= denial.is_some();
@@ -75,6 +78,7 @@ pub(super) async fn dry_run(
             (Some(denial), false) => entries.push(Findings::from_message(&denial).document(name)),
         }
     }
+
     if format != Format::Table {
         output::print(session.printer, format, &entries);
     }
@@ -127,6 +131,7 @@ async fn config_findings(session: &Session<'_>, plan: &Plan<'_>) -> Result<Findi
             &ApplyError::Masked(key.to_owned()).to_string(),
         ));
     }
+
     match session.validate(plan.name, class, &plan.config).await {
         Ok(mut infos) => {
             if plan.stops_connector() {
@@ -200,12 +205,14 @@ fn say(printer: &Printer, label: Option<&str>, findings: &Findings) {
         printer.line(&format!("{label}The configuration is valid!"));
         return;
     }
+
     let plural = if findings.count == 1 { "" } else { "s" };
     printer.line(&format!(
         "{label}The configuration is not valid! Found {} error{plural}.",
         findings.count
     ));
     printer.line(&printer.style().heading("Errors"));
+
     for (key, messages) in &findings.by_key {
         let indent = if let Some(key) = key {
             printer.line(&format!("  {key}"));

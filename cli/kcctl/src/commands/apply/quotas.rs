@@ -43,11 +43,13 @@ impl Forecast {
         if changed.is_empty() {
             return Ok(Self::default());
         }
+
         let tenants = match session.cluster.tenants().await {
             Err(error) if error.is_transient() => return Err(error),
             // Kafka Connect and older Towpath versions have no tenants.
             listed => listed.unwrap_or_default(),
         };
+
         // Changes that free tasks make room for the others.
         changed.sort_by_key(|plan| tasks_of(&plan.config) > stored_tasks(plan));
         let mut exceeded = HashMap::new();
@@ -58,6 +60,7 @@ impl Forecast {
                 usage.connectors = usage.connectors.saturating_sub(1);
                 usage.tasks = usage.tasks.saturating_sub(tasks_of(&connector.config));
             }
+
             for plan in changed
                 .iter()
                 .filter(|plan| plan.name.is_some_and(|name| owns(tenant, name)))
@@ -67,6 +70,7 @@ impl Forecast {
                 }
             }
         }
+
         Ok(Self { tenants, exceeded })
     }
 
@@ -90,9 +94,11 @@ fn admit(
     usage: &mut v1::TenantUsage,
     plan: &Plan<'_>,
 ) -> Result<(), (&'static str, String)> {
-    let (name, quotas) = (&tenant.name, tenant.quotas.unwrap_or_default());
+    let name = &tenant.name;
+    let quotas = tenant.quotas.unwrap_or_default();
     let connectors = usage.connectors + u64::from(plan.stored.is_none());
     let tasks = (usage.tasks + tasks_of(&plan.config)).saturating_sub(stored_tasks(plan));
+
     for (key, resource, before, after, quota) in [
         (
             "name",
@@ -111,7 +117,9 @@ fn admit(
             return Err((key, message));
         }
     }
-    (usage.connectors, usage.tasks) = (connectors, tasks);
+
+    usage.connectors = connectors;
+    usage.tasks = tasks;
     Ok(())
 }
 

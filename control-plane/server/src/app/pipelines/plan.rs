@@ -62,7 +62,8 @@ impl App {
             })
             .await?;
         let connectors = listed.into_iter().filter_map(|listed| listed.info).map(|view| {
-            let (config, state) = (view.config, view.target);
+            let config = view.config;
+            let state = view.target;
             (view.name.into(), StoredConnector { config, state })
         });
         Ok(connectors.collect())

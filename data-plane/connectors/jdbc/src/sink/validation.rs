@@ -28,6 +28,7 @@ pub(crate) async fn validate(
     let Some(connection) = check_keys(class, config, results) else {
         return Vec::new();
     };
+
     let topics = config.get(CHECK_TARGETS).or(config.get("topics"));
     let topics = topics.unwrap_or_default().split(',').map(str::trim);
     let topics: Vec<&str> = topics.filter(|topic| !topic.is_empty()).collect();
@@ -38,6 +39,7 @@ pub(crate) async fn validate(
     let settings = SinkSettings::parse(class, config).ok().filter(|settings| {
         settings.events.reloads && !topics.is_empty() && !settings.names.uses_source() && !has_transforms
     });
+
     let tried = timeout(DEADLINE, async {
         let Some(settings) = &settings else {
             session::open(&connection).await?.close().await;
@@ -56,6 +58,7 @@ pub(crate) async fn validate(
         Ok(findings) => findings,
         Err(error) => return Vec::from_iter(add_server_error(results, &error)),
     };
+
     for error in findings.errors {
         let error = settings
             .as_ref()
@@ -63,6 +66,7 @@ pub(crate) async fn validate(
             .unwrap_or(error);
         add(results, sink::RELOAD, error);
     }
+
     // `kcctl replicate` refuses a new pipeline on any warning for `change.events.reload`.
     let occupied = findings
         .occupied
