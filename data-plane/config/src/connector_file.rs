@@ -108,6 +108,7 @@ fn wrapped(path: &str, object: &Object) -> Result<ConnectorFile, ConnectorFileEr
     let mut config = config.ok_or_else(|| ConnectorFileError::OtherJson {
         path: path.to_owned(),
     })?;
+
     let member = |name| object.get(name).and_then(|value| text(value)).flatten();
     let name = member(NAME).ok_or_else(|| ConnectorFileError::NoName {
         path: path.to_owned(),
@@ -121,6 +122,7 @@ fn wrapped(path: &str, object: &Object) -> Result<ConnectorFile, ConnectorFileEr
         Some(_) => {}
         None => config.insert(NAME, name.as_str()),
     }
+
     let initial_state = member("initial_state")
         .map(|word| word.parse::<TargetState>())
         .transpose()

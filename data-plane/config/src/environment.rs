@@ -99,6 +99,7 @@ pub fn merge_with_mounted(file: &ConfigMap, variables: &Variables, mounted: &Con
     let mut usable = variables.clone();
     usable.retain(|name, _| !is_service_link(variables, name) && !is_own(name));
     let image = image_of(&usable, has_defaults)?;
+
     let mut merged = Merged {
         image,
         config: file.clone(),
@@ -110,6 +111,7 @@ pub fn merge_with_mounted(file: &ConfigMap, variables: &Variables, mounted: &Con
         for_jvm: jvm_variables(&usable),
         log_levels: BTreeMap::new(),
     };
+
     let mut settings = merged.read_prefixed(&usable);
     match image {
         Image::Confluent if has_defaults => add_defaults(&mut settings, &CONFLUENT_DEFAULTS),
@@ -119,6 +121,7 @@ pub fn merge_with_mounted(file: &ConfigMap, variables: &Variables, mounted: &Con
             debezium::add_mounted(&mut merged, &mut settings, mounted);
         }
     }
+
     let has_listeners = file.contains_key(LISTENERS) || settings.contains_key(LISTENERS);
     for (key, setting) in settings {
         let is_replaced = has_listeners && [REST_PORT, REST_HOST].contains(&key.as_str());
@@ -147,10 +150,12 @@ pub fn convert_rest_keys(config: &mut ConfigMap) -> Result<(), ConnectorError> {
     if config.contains_key(LISTENERS) {
         return Ok(());
     }
-    let (host, port) = (config.remove(REST_HOST), config.remove(REST_PORT));
+    let host = config.remove(REST_HOST);
+    let port = config.remove(REST_PORT);
     if host.is_none() && port.is_none() {
         return Ok(());
     }
+
     let port = port.as_deref().map(str::trim).filter(|port| !port.is_empty());
     let port = port.unwrap_or(DEFAULT_REST_PORT);
     if port.parse::<u16>().is_err() && !port.contains("${") {
@@ -159,6 +164,7 @@ pub fn convert_rest_keys(config: &mut ConfigMap) -> Result<(), ConnectorError> {
              {DEFAULT_REST_PORT}"
         )));
     }
+
     let host = host.unwrap_or_default();
     config.insert(LISTENERS, format!("http://{}:{port}", host.trim()));
     Ok(())
@@ -295,7 +301,11 @@ fn confluent_key(name: &str) -> String {
     let runs = name.chunk_by(|one, next| (*one == '_') == (*next == '_'));
     runs.map(|run| match run {
         ['_'] => ".".to_owned(),
-        _ => String::from_iter(run).replace("___", "-").replace("__", "_"),
+        _ => run
+            .iter()
+            .collect::<String>()
+            .replace("___", "-")
+            .replace("__", "_"),
     })
     .collect()
 }

@@ -149,12 +149,14 @@ pub fn violations(raw: &ConfigMap, resolved: &ConfigMap, plugin: &InstalledPlugi
     if !resolved.is_ordered_copy() {
         return found;
     }
+
     let mut add = |key: &str, reason: String| {
         found.push(Violation {
             key: key.to_owned(),
             reason,
         });
     };
+
     if plugin.is_hosted() || plugin.config_def().key(ORDERED).is_none() {
         let place = if plugin.is_hosted() {
             " on `plugin.path`"
@@ -169,6 +171,7 @@ pub fn violations(raw: &ConfigMap, resolved: &ConfigMap, plugin: &InstalledPlugi
             ),
         );
     }
+
     for (key, allowed, reason) in RESTRICTED {
         if filled(resolved, key)
             .is_some_and(|value| !allowed.iter().any(|one| one.eq_ignore_ascii_case(value)))
@@ -176,6 +179,7 @@ pub fn violations(raw: &ConfigMap, resolved: &ConfigMap, plugin: &InstalledPlugi
             add(key, format!("with `{ORDERED}`, {reason}; remove the key"));
         }
     }
+
     for key in [ORDERED, SOURCE, TOPICS, TOPIC_PREFIX] {
         if raw.get(key) != resolved.get(key) {
             add(
@@ -186,6 +190,7 @@ pub fn violations(raw: &ConfigMap, resolved: &ConfigMap, plugin: &InstalledPlugi
             );
         }
     }
+
     if plugin.kind() == PluginKind::Sink {
         if filled(resolved, SOURCE).is_none() {
             add(
@@ -200,6 +205,7 @@ pub fn violations(raw: &ConfigMap, resolved: &ConfigMap, plugin: &InstalledPlugi
             );
         }
     }
+
     found
 }
 

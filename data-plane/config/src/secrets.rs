@@ -47,7 +47,9 @@ impl Resolved {
                 asked.insert(reference, reference);
             }
         }
-        let (mut config, mut provided) = (raw.clone(), Provided::new());
+
+        let mut config = raw.clone();
+        let mut provided = Provided::new();
         let mut masking = Masking::default();
         for (key, value) in resolve(&asked)?.iter() {
             let Some(value) = value else { continue };
@@ -58,11 +60,13 @@ impl Resolved {
                 provided.insert(key.to_owned(), value.to_owned());
             }
         }
+
         for password in passwords::find_all(&config, plugins) {
             if !provided.contains_key(password) {
                 masking.add(password, HIDDEN);
             }
         }
+
         Ok(Self {
             config,
             masking,

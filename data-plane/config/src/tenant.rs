@@ -48,7 +48,7 @@ pub enum TopicAccess {
 #[error("`{key}` is not allowed: {reason}")]
 pub struct Violation {
     pub key: String,
-    /// Names the rule and the fix.
+    /// A message that names the rule and the fix.
     pub reason: String,
 }
 
@@ -113,7 +113,9 @@ impl Tenant {
                 .iter()
                 .any(|provider| alias == Some(provider.alias.as_str()))
         };
-        let (mut seen, mut violations) = (Vec::new(), Vec::new());
+
+        let mut seen = Vec::new();
+        let mut violations = Vec::new();
         for (key, value) in raw.iter() {
             for reference in references(value.unwrap_or_default()) {
                 let name = reference

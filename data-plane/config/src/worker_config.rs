@@ -178,6 +178,7 @@ impl WorkerConfig {
                 offset_file: PathBuf::from(parsed.string(keys::OFFSET_FILE)),
             },
         };
+
         Ok(Self {
             defaults: defaults(&parsed, &membership, plugins)?,
             membership,
@@ -236,12 +237,14 @@ impl WorkerConfig {
                 "the worker configuration has keys that are not known; they are ignored"
             );
         }
+
         let mut inapplicable = self.inapplicable_keys();
         inapplicable.retain(|key| !expected.contains(key));
         if !inapplicable.is_empty() {
             let keys = inapplicable.join(", ");
             tracing::warn!(keys, "these keys do not apply to this worker and have no effect");
         }
+
         for (key, reason) in self.keys_without_effect() {
             tracing::warn!(key, reason, "a key of the worker configuration has no effect");
         }
@@ -304,6 +307,7 @@ fn defaults(
             Err(other) => Err(WorkerConfigError::Converter(other.to_string())),
         }
     };
+
     let (mode, exactly_once_source) = match membership {
         Membership::Cluster(cluster) => (
             Mode::Distributed {
@@ -313,6 +317,7 @@ fn defaults(
         ),
         Membership::Standalone { .. } => (Mode::Standalone, false),
     };
+
     Ok(WorkerDefaults {
         mode,
         key_converter: converter(keys::KEY_CONVERTER, PluginKind::Converter)?,

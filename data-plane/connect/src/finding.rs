@@ -177,7 +177,7 @@ impl Finding {
         self
     }
 
-    /// Marks a problem that the task is repairing. The task's trace omits it, because clients take a trace for a stall.
+    /// Marks a problem that the task is repairing. The task's trace omits it, because clients treat a trace as a stall.
     pub fn being_repaired(mut self) -> Self {
         self.is_being_repaired = true;
         self
@@ -196,7 +196,7 @@ impl Finding {
         state: GapState,
         gaps: impl IntoIterator<Item = Gap>,
     ) -> Self {
-        let items = Vec::from_iter(gaps);
+        let items: Vec<_> = gaps.into_iter().collect();
         self.gaps = Some(Gaps { cause, state, items });
         self
     }

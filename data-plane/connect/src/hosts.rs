@@ -70,7 +70,8 @@ impl ForbiddenHost {
 /// If the worker or the connector's tenant has an allowlist, and the address is not on it. The tenant is known only in
 /// a call from the runtime, so check addresses when reading the configuration, not in a spawned task or thread.
 pub fn check(host: Option<&str>, port: Option<u16>) -> Result<(), ForbiddenHost> {
-    let (host, port) = (host.unwrap_or_default(), port.unwrap_or_default());
+    let host = host.unwrap_or_default();
+    let port = port.unwrap_or_default();
     if ALLOWED.get().is_none_or(|allowed| allowed.contains(host, port)) {
         return TENANT_CHECK.get().map_or(Ok(()), |check| check(host, port));
     }
@@ -196,6 +197,7 @@ mod tests {
         ] {
             assert!(list.contains(host, port), "{host}");
         }
+
         for host in [
             "db",
             "example.com",

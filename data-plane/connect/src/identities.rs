@@ -1,4 +1,4 @@
-//! Keeps the worker's cloud identity from the tenants that may not use it. This is not a stable API.
+//! Prevents tenants from using the worker's cloud identity without permission. This is not a stable API.
 
 use std::sync::OnceLock;
 
@@ -13,8 +13,8 @@ pub enum Enforcement {
 
 static TENANT_CHECK: OnceLock<TenantCheck> = OnceLock::new();
 
-/// Checks `aws`, `google`, `azure`, or the ARN of a role that the worker would assume. Like [`crate::hosts::check`], it knows the
-/// tenant only in a call from the runtime.
+/// Checks that the tenant may use an identity: `aws`, `google`, `azure`, or the ARN of a role that the worker would
+/// assume. As with [`crate::hosts::check`], the tenant is known only in a call from the runtime.
 ///
 /// # Errors
 /// If the connector's tenant may not use the identity. The message is meant to be prefixed with the configuration key.

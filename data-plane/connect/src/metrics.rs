@@ -32,7 +32,7 @@ pub trait SourceMetrics: Send + Sync {
 pub struct CaptureStatus {
     /// The task has read all changes that are older than this.
     pub lag: Option<Duration>,
-    /// The position after the last snapshot or backfill. `None` while one is pending, or may be.
+    /// The position after the last snapshot or backfill. `None` while one is pending or may be pending.
     pub loaded_at: Option<u64>,
     /// Whether the changes of a table are withheld.
     pub has_withheld: bool,

@@ -171,6 +171,7 @@ impl<P: NamedPlugin> PluginSet<P> {
                 })
             };
         }
+
         let class = self.class_of(name);
         if let Some(plugin) = newest(self.of_kind(kind), class) {
             return Ok(plugin);
@@ -181,6 +182,7 @@ impl<P: NamedPlugin> PluginSet<P> {
                 wanted: kind,
             });
         }
+
         let variants = self.variants_of(kind, name);
         if !variants.is_empty() {
             return Err(LookupError::Abstract { variants });
@@ -200,6 +202,7 @@ impl<P: NamedPlugin> PluginSet<P> {
         if let Some(plugin) = newest(connectors, self.class_of(name)) {
             return Ok(plugin);
         }
+
         let matches: Vec<&P> = connectors
             .iter()
             .filter(|plugin| {
@@ -213,6 +216,7 @@ impl<P: NamedPlugin> PluginSet<P> {
                 connectors: Some(describe(connectors)),
             });
         };
+
         if matches.iter().all(|plugin| plugin.class() == first.class()) {
             return Ok(newest(matches.iter().copied(), first.class()).unwrap_or(first));
         }
@@ -262,6 +266,7 @@ fn short_names<P: NamedPlugin>(plugins: &[P]) -> HashMap<&'static str, &'static 
             classes.entry(name).or_default().insert(plugin.class());
         }
     }
+
     // An explicit alias takes precedence over a short name derived from a class name.
     let aliases = || {
         plugins
@@ -277,6 +282,7 @@ fn short_names<P: NamedPlugin>(plugins: &[P]) -> HashMap<&'static str, &'static 
     for plugin in plugins {
         classes.insert(plugin.class(), BTreeSet::from([plugin.class()]));
     }
+
     classes
         .into_iter()
         .filter(|(_, classes)| classes.len() == 1)
@@ -316,7 +322,9 @@ struct Description<'a, P>(&'a P);
 
 impl<P: NamedPlugin> fmt::Display for Description<'_, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (class, version, kind) = (self.0.class(), self.0.version(), self.0.kind().name());
+        let class = self.0.class();
+        let version = self.0.version();
+        let kind = self.0.kind().name();
         write!(
             f,
             "PluginDesc{{klass=class {class}, name='{class}', version='{version}', encodedVersion={version}, type={kind}, typeName='{kind}', location='classpath'}}"

@@ -103,7 +103,7 @@ impl Headers {
         self.headers.as_deref().map_or(&[][..], Vec::as_slice).iter()
     }
 
-    /// Whether one is an unchanged clone of the other. Unlike `==`, this does not compare the headers.
+    /// Whether `other` and this collection are unchanged clones. Unlike `==`, this does not compare the headers.
     #[inline]
     pub fn is_shared_with(&self, other: &Self) -> bool {
         self.headers.as_ref().map(Arc::as_ptr) == other.headers.as_ref().map(Arc::as_ptr)

@@ -449,8 +449,9 @@ impl SinkTaskContext {
         notes.all.get(partition).cloned()
     }
 
-    /// Leaves up to 2 kB about an assigned partition's target for later tasks. The control plane stores each change
-    /// shortly after the task's current gaps, so change it rarely, and include no secret. An offset reset deletes it.
+    /// Stores a note of up to 2 kB about an assigned partition's target, for later tasks. The control plane stores each
+    /// change shortly after the task's current gaps, so change it rarely, and include no secret. An offset reset
+    /// deletes it.
     pub fn set_target_note(&self, partition: &TopicPartition, note: String) {
         let mut notes = self.target_notes.lock().unwrap_or_else(PoisonError::into_inner);
         if notes.all.get(partition) != Some(&note) {

@@ -14,7 +14,7 @@ pub struct TopicLogSettings {
     pub topic: String,
     /// The settings of the producer and the admin client under their Java names, including `bootstrap.servers`.
     pub producer: ConfigMap,
-    /// The same for the consumer.
+    /// The settings of the consumer, in the same form.
     pub consumer: ConfigMap,
 }
 

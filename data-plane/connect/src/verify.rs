@@ -1,7 +1,8 @@
 //! What `kcctl verify` needs from connectors: a source's current rows, and what a sink has stored. Both are optional.
 //!
-//! A reader runs beside the connector's tasks, possibly on another worker, with its own connections. It must not write
-//! to the external system or take locks that block writers. Any of its futures may be dropped, and the reader with it.
+//! A reader runs concurrently with the connector's tasks, possibly on another worker, with its own connections. It must
+//! not write to the external system or take locks that block writers. Any of its futures may be dropped, along with
+//! the reader.
 
 use std::sync::Arc;
 
@@ -81,7 +82,8 @@ pub trait RowReader: Send {
         Vec::new()
     }
 
-    /// Whether snapshots and changes spell all text alike. Otherwise the formatting of JSON and timestamps is ignored.
+    /// Whether snapshots and changes format all text identically. Otherwise the formatting of JSON and timestamps is
+    /// ignored.
     fn has_exact_text(&self) -> bool {
         false
     }

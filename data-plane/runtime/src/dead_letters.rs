@@ -73,6 +73,7 @@ impl DeadLetterTopic {
             replication_factor,
             configs: ConfigMap::new(),
         };
+
         let wanted = self.replication_factor.unwrap_or(DEFAULT_REPLICATION);
         let mut created = clients.create_topic(admin, &topic(wanted)).await;
         if let Err(ClientError::Fatal(reason)) = &created
@@ -81,6 +82,7 @@ impl DeadLetterTopic {
             warn!(topic = %self.topic, reason, "the dead letter topic cannot have {DEFAULT_REPLICATION} replicas; creating it with the broker's default");
             created = clients.create_topic(admin, &topic(-1)).await;
         }
+
         match created {
             Ok(true) => info!(topic = %self.topic, "dead letter topic created"),
             Ok(false) => {}
@@ -134,9 +136,11 @@ impl DeadLetterTopic {
             ));
             headers.push(("__connect.errors.source.offset".into(), json(offset.as_ref())));
         }
+
         if self.has_context {
             headers.extend(self.context(failure));
         }
+
         OutgoingRecord {
             topic: Arc::clone(&self.topic),
             partition: None,
@@ -155,6 +159,7 @@ impl DeadLetterTopic {
             let name: Arc<str> = format!("__connect.errors.{name}").into();
             (name, Some(Bytes::from(text)))
         };
+
         let mut headers = match &failure.origin {
             RecordSource::Sink(place) => vec![
                 header("topic", place.topic.to_string()),
@@ -172,6 +177,7 @@ impl DeadLetterTopic {
             header("stage", failure.stage.name().to_owned()),
             header("class.name", failure.class.to_owned()),
         ]);
+
         let error = failure.error;
         let (class, message, trace) = match PluginException::find_in(error) {
             Some(thrown) => (
@@ -185,6 +191,7 @@ impl DeadLetterTopic {
                 crate::errors::trace::from_error(error),
             ),
         };
+
         let message = message.map(|text| Bytes::from(masked(text).into_owned()));
         headers.extend([
             header("exception.class.name", class.to_owned()),

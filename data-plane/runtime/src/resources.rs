@@ -14,7 +14,7 @@ use towpath_plugin_catalog::Constructor;
 
 use crate::unit::Environment;
 
-/// What a source has created with one configuration.
+/// The resources that a source has created with one configuration.
 #[derive(Clone, Debug)]
 pub struct SourceResources {
     /// The configuration that created them, with secrets unresolved.
@@ -23,7 +23,7 @@ pub struct SourceResources {
     pub resources: Vec<CreatedResource>,
 }
 
-/// What this worker's sources have created, including those that were deleted since.
+/// The resources that this worker's sources have created, including sources that were deleted since.
 #[derive(Debug, Default)]
 pub struct ResourceLog(Mutex<Vec<SourceResources>>);
 
@@ -31,9 +31,9 @@ pub struct ResourceLog(Mutex<Vec<SourceResources>>);
 #[derive(Debug)]
 pub enum DropOutcome {
     Dropped,
-    /// It had already been dropped.
+    /// The resource had already been dropped.
     Missing,
-    /// Has the reason, with secrets masked.
+    /// The attempt failed. Contains the reason, with secrets masked.
     Failed(String),
 }
 
@@ -123,8 +123,9 @@ impl SourceResources {
         environment: &Environment,
         deadline: Instant,
     ) -> Vec<(CreatedResource, DropOutcome)> {
-        // A config provider can block.
-        let (resolver, raw) = (environment.clone(), self.config.clone());
+        // Resolve on a blocking thread, because a config provider can block.
+        let resolver = environment.clone();
+        let raw = self.config.clone();
         let resolving = tokio::task::spawn_blocking(move || resolver.resolved_unchecked(&raw));
         let resolved = match timeout_at(deadline, resolving).await {
             Ok(Ok(resolved)) => resolved,
@@ -132,6 +133,7 @@ impl SourceResources {
                 "a config provider did not respond in time",
             )),
         };
+
         let mut outcomes: Vec<(CreatedResource, DropOutcome)> = Vec::new();
         for resource in self.resources.iter().rev() {
             let outcome = match (&resolved, outcomes.last()) {

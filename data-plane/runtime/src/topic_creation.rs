@@ -18,7 +18,7 @@ const DEFAULT_GROUP: &str = "default";
 /// The keys of a topic creation group that Towpath interprets. All others are passed to Kafka as topic settings.
 const OWN_KEYS: [&str; 4] = ["include", "exclude", "partitions", "replication.factor"];
 
-/// The number of separate creations at a time. Each occupies a thread.
+/// The maximum number of concurrent topic creations. Each occupies a thread.
 const CONCURRENT_TOPICS: usize = 32;
 
 /// The topic creation rules of one task.
@@ -305,6 +305,7 @@ mod tests {
         ])
         .unwrap()
         .unwrap();
+
         let compacted = group(&creation, "db-users");
         assert_eq!((compacted.partitions, compacted.replication_factor), (3, 2));
         assert_eq!(compacted.configs.get("cleanup.policy"), Some("compact"));

@@ -93,6 +93,7 @@ impl TopicLogs for TaskTopicLogs {
         if let Some(tenant) = &self.tenant {
             tenant.check_topic(&settings.topic, TopicAccess::Write)?;
         }
+
         let is_isolated = !(settings.producer.is_empty() && settings.consumer.is_empty());
         let (clients, admins, writer, reader) = if is_isolated {
             let clients = self.isolated_clients()?;
@@ -112,6 +113,7 @@ impl TopicLogs for TaskTopicLogs {
                 &self.overrides,
             )
         };
+
         let mut log = KafkaLog {
             clients,
             admins,
@@ -121,6 +123,7 @@ impl TopicLogs for TaskTopicLogs {
             reader: self.owner(reader),
             producer: Mutex::new(None),
         };
+
         // Report invalid consumer settings now. The first read may be at a restart, months later.
         log.with_reader(|_| Ok(())).await?;
         *log.producer.get_mut() = Some(log.new_producer().await?);
@@ -138,7 +141,7 @@ impl TopicLogs for TaskTopicLogs {
 
 struct KafkaLog {
     clients: Arc<dyn KafkaClients>,
-    /// Creates the topic with the writer's settings, and looks for it with the reader's.
+    /// Admin clients that create the topic with the writer's settings, and look it up with the reader's.
     admins: Arc<dyn KafkaClients>,
     topic: Topic,
     /// Whether the settings are the task's, rather than the connector's overrides of the worker's.
@@ -181,7 +184,8 @@ impl KafkaLog {
         &self,
         read: impl FnOnce(&dyn TopicReader) -> Result<(), ClientError> + Send + 'static,
     ) -> Result<()> {
-        let (clients, owner) = (Arc::clone(&self.clients), self.reader.clone());
+        let clients = Arc::clone(&self.clients);
+        let owner = self.reader.clone();
         let login = if self.is_isolated {
             ReadAs::Consumer
         } else {
@@ -270,6 +274,7 @@ fn read_all(
         let found = offsets.get(partition).copied();
         found.ok_or_else(|| retriable("the broker returned no offset"))
     };
+
     let start = offset(Mark::Start)?;
     let mut unread = OffsetRanges::from([(partition.clone(), start..offset(Mark::End)?)]);
     let mut batch = Vec::new();
@@ -286,6 +291,7 @@ fn read_all(
         }
         unread = rest;
     }
+
     // A consumer silently skips the records that are deleted before it reaches them.
     if sender.blocking_send(batch).is_ok() && offset(Mark::Start)? != start {
         return Err(retriable("its oldest records were deleted during the read"));
@@ -294,8 +300,10 @@ fn read_all(
 }
 
 async fn write_all(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]) -> Result<(), ClientError> {
-    let (mut sent, mut acknowledged) = (0, 0);
-    let (mut deliveries, mut deadline) = (Vec::new(), Instant::now() + PROGRESS_TIMEOUT);
+    let mut sent = 0;
+    let mut acknowledged = 0;
+    let mut deliveries = Vec::new();
+    let mut deadline = Instant::now() + PROGRESS_TIMEOUT;
     while acknowledged < records.len() {
         let step = async {
             if sent < records.len() {
@@ -305,6 +313,7 @@ async fn write_all(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]
             producer.delivered().await;
             Ok(0)
         };
+
         let Ok(count) = timeout_at(deadline, step).await else {
             let reason = producer
                 .stall()
@@ -314,6 +323,7 @@ async fn write_all(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]
                 format!("Kafka has acknowledged no record for {seconds} s")
             })));
         };
+
         let count = count?;
         sent += count;
         producer.drain_deliveries(&mut deliveries);

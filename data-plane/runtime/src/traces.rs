@@ -103,6 +103,7 @@ impl TaskTraces {
         if is_disabled(config) {
             return None;
         }
+
         let ratio = text(SAMPLING_RATIO).and_then(|text| text.parse().ok());
         let connector = unit.connector_name();
         let task = unit.task_number().map_or(0, TaskNumber::get);
@@ -110,6 +111,7 @@ impl TaskTraces {
             ("towpath.connector", Attribute::Text(connector.as_str())),
             ("towpath.task", Attribute::Number(task.into())),
         ]);
+
         Some(Self {
             exporter: Arc::clone(exporter),
             connector: connector.clone(),
@@ -208,6 +210,7 @@ impl TaskTraces {
         if message.is_tombstone {
             attributes.push(("messaging.kafka.message.tombstone", Attribute::Flag(true)));
         }
+
         let from = message.since;
         self.spans.push(&Span {
             kind,

@@ -348,7 +348,8 @@ mod tests {
     #[test]
     fn unacknowledged_record_blocks_only_its_own_source_partition() {
         let mut tracker = Tracker::new();
-        let (a, b) = (partition("a"), partition("b"));
+        let a = partition("a");
+        let b = partition("b");
         let _waiting = tracker.submit(Some(&a), offset(1)).unwrap();
         let token = tracker.submit(Some(&b), offset(7)).unwrap();
         tracker.acknowledge(token);

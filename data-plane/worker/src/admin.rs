@@ -139,7 +139,8 @@ mod tests {
 
     #[tokio::test]
     async fn worker_is_unhealthy_while_kafka_is_unavailable() {
-        let (registered, kafka_error) = (watch::Sender::new(true), watch::Sender::new(None));
+        let registered = watch::Sender::new(true);
+        let kafka_error = watch::Sender::new(None);
         let state = Metrics {
             kafka_cluster_id: std::sync::Arc::default(),
             ..crate::metrics::test_metrics(&registered, &kafka_error)
@@ -147,15 +148,18 @@ mod tests {
         let asked = || health(State(state.clone()));
         let (code, answer) = asked().await;
         assert_eq!((code.as_u16(), &answer["status"]), (503, &json!("starting")));
+
         state.kafka_cluster_id.set("kafka".to_owned()).unwrap();
         let (code, answer) = asked().await;
         assert_eq!((code.as_u16(), &answer["status"]), (200, &json!("healthy")));
+
         kafka_error.send_replace(Some("refused".to_owned()));
         let (code, answer) = asked().await;
         assert_eq!(
             (code.as_u16(), &answer["message"]),
             (500, &json!("Kafka cannot be used: refused"))
         );
+
         registered.send_replace(false);
         assert_eq!(asked().await.0.as_u16(), 503);
     }
@@ -165,7 +169,8 @@ mod tests {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         use tokio::net::TcpStream;
 
-        let (registered, kafka_error) = (watch::Sender::new(true), watch::Sender::new(None));
+        let registered = watch::Sender::new(true);
+        let kafka_error = watch::Sender::new(None);
         let routes = router(crate::metrics::test_metrics(&registered, &kafka_error));
         let listener = bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap();

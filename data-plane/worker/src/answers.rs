@@ -98,6 +98,7 @@ impl Answers {
             environment,
             ..self.answering.clone()
         };
+
         let request_id = request.request_id;
         let slot = self.slots.take(request.request.as_ref());
         let answer = async move {
@@ -192,10 +193,8 @@ impl Answering {
     }
 
     fn scale_tasks(&self, question: v1::ScaleTasks) -> Answer {
-        let (epoch, diagnostics) = (
-            towpath_types::Epoch(question.epoch),
-            &self.environment.diagnostics,
-        );
+        let epoch = towpath_types::Epoch(question.epoch);
+        let diagnostics = &self.environment.diagnostics;
         match towpath_types::ConnectorName::new(question.connector) {
             Ok(name) if diagnostics.request_tasks(&name, epoch, question.tasks) => {
                 Answer::ScaleAccepted(v1::ScaleAccepted {})
@@ -230,6 +229,7 @@ impl Answering {
                 format!("Failed to retrieve consumer group offsets for connector {connector}"),
             )
         };
+
         let resolved = match self.environment.resolved(raw) {
             Ok(resolved) => resolved,
             Err(cause) => return failed(&cause),
@@ -243,6 +243,7 @@ impl Answering {
             Ok(subscription) => subscription,
             Err(cause) => return failed(&cause),
         };
+
         match self
             .environment
             .clients

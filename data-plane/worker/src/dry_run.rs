@@ -78,16 +78,19 @@ fn answer(request: Request, plugins: Vec<Plugin>) -> Result<Answer> {
     let installed = plugins.set.current();
     let kind = kind_of(&config, request.kind, &installed)?;
     let warnings = check_keys(&config, &installed)?;
+
     let mut pipeline = match kind {
         Kind::Source => Pipeline::Source(plugins.source_pipeline(&config)?),
         Kind::Sink => Pipeline::Sink(plugins.sink_pipeline(&config)?),
     };
+
     let mut side = ConnectorSide::new(&installed, "in.")?;
     let outcomes = request.records.iter().enumerate().map(|(index, written)| {
         Record::parse(written)
             .and_then(|record| pipeline.process(&record, &mut side))
             .map_err(|cause| ConnectorError::config(format!("case {}", index + 1)).with_source(cause))
     });
+
     Ok(Answer {
         kind,
         warnings,

@@ -66,9 +66,11 @@ pub(crate) fn complete(
             prune_plugin_path(config, merged.from_defaults.iter().any(|key| key == PLUGIN_PATH));
         }
     }
+
     if merged.is_some() || role != Role::Worker {
         convert_rest_keys(config)?;
     }
+
     if !config.contains_key(LISTENERS) {
         match role {
             Role::Worker if merged.as_ref().is_some_and(|merged| merged.has_defaults) => {
@@ -83,6 +85,7 @@ pub(crate) fn complete(
             Role::Worker | Role::Server { .. } => {}
         }
     }
+
     Ok(merged.map(|merged| FromEnvironment {
         log_levels: merged.log_levels,
         file: write_copy(config).map(Arc::new),
@@ -91,14 +94,13 @@ pub(crate) fn complete(
 
 /// Returns the file that Debezium's image would apply the variables to, if it is mounted.
 pub(crate) fn mounted_file() -> Option<&'static Path> {
-    let (image, file) = (
-        merge(&ConfigMap::default(), &variables())?.image,
-        Path::new(DEBEZIUM_FILE),
-    );
+    let image = merge(&ConfigMap::default(), &variables())?.image;
+    let file = Path::new(DEBEZIUM_FILE);
     // A file in an unreadable folder must cause an error, so only a missing file is skipped.
     if image != Image::Debezium || matches!(file.try_exists(), Ok(false)) {
         return None;
     }
+
     info!(
         file = DEBEZIUM_FILE,
         "applying the variables on top of a mounted file"
@@ -141,7 +143,7 @@ pub(crate) fn warn_of_missing_plugins() {
     }
 }
 
-/// Logs names only, because values may be secrets.
+/// Logs what the environment has set. Logs names only, because values may be secrets.
 fn report(merged: &Merged, role: Role) {
     info!(
         image = ?merged.image,
@@ -149,6 +151,7 @@ fn report(merged: &Merged, role: Role) {
         defaults = merged.from_defaults.join(", "),
         "using worker settings from the environment"
     );
+
     // Up to release 688b69c, a worker read only its file, so these variables may be leftovers.
     if role == Role::Worker && !merged.has_defaults && !merged.from_variables.is_empty() {
         warn!(
@@ -157,6 +160,7 @@ fn report(merged: &Merged, role: Role) {
              move these keys into the file, or unset their variables"
         );
     }
+
     let keys = quoted_keys(merged).join(", ");
     if !keys.is_empty() {
         warn!(
@@ -164,6 +168,7 @@ fn report(merged: &Merged, role: Role) {
             "the variables for these keys have quotes as part of their values; remove the quotes unless they are intended"
         );
     }
+
     if !merged.unneeded.is_empty() {
         let variables = merged.unneeded.join(", ");
         info!(
@@ -187,7 +192,7 @@ fn report(merged: &Merged, role: Role) {
     }
 }
 
-/// Compose's list syntax and Docker's `--env-file` keep the quotes around a value.
+/// Returns the keys with quoted values. Compose's list syntax and Docker's `--env-file` keep the quotes around a value.
 fn quoted_keys(merged: &Merged) -> Vec<&str> {
     let is_quoted = |value: &str| matches!(value.as_bytes(), [b'"', .., b'"'] | [b'\'', .., b'\'']);
     let keys = merged.from_variables.iter().map(String::as_str);
@@ -289,13 +294,16 @@ mod tests {
 
     #[test]
     fn system_jar_directory_has_plugins_only_if_a_user_added_to_it() {
-        let (jars, lists) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let jars = tempfile::tempdir().unwrap();
+        let lists = tempfile::tempdir().unwrap();
         let library = jars.path().join("libintl.jar");
         fs::write(&library, "").unwrap();
         assert!(has_unpackaged(jars.path(), lists.path()));
+
         let list = format!("/usr\n{}\n", library.display());
         fs::write(lists.path().join("gettext-base.list"), list).unwrap();
         assert!(!has_unpackaged(jars.path(), lists.path()));
+
         fs::create_dir(jars.path().join("kafka-connect-mongodb")).unwrap();
         assert!(has_unpackaged(jars.path(), lists.path()));
     }

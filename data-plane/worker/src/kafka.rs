@@ -62,6 +62,7 @@ impl KafkaWatch {
                 asked.await
             }
         };
+
         match answer {
             Ok(()) => {
                 if self.error.send_replace(None).is_some() {

@@ -154,6 +154,7 @@ impl LogControl {
         // As in Kafka Connect, include any logger under this prefix whose level was set before.
         let is_selected = |known: &&String| name == ROOT || (*known != ROOT && known.starts_with(name));
         names.extend(loggers.keys().filter(is_selected).cloned());
+
         let new = Logger {
             level,
             last_modified: Some(now),
@@ -164,6 +165,7 @@ impl LogControl {
             .filter(is_changed)
             .map(|name| (name, new))
             .collect();
+
         loggers.extend(changed.clone());
         set_java_log_levels(java_levels(&loggers));
         let filter = self.filter_of(&loggers)?;
@@ -217,6 +219,7 @@ fn meant(name: &str) -> Vec<&'static str> {
     if name == ROOT {
         return std::iter::once(ROOT).chain(MODULES.iter().copied()).collect();
     }
+
     let own: Vec<_> = MODULES
         .iter()
         .copied()
@@ -225,6 +228,7 @@ fn meant(name: &str) -> Vec<&'static str> {
     if !own.is_empty() && !name.is_empty() {
         return own;
     }
+
     let is_below = |package: &str| {
         package
             .strip_prefix(name)

@@ -129,15 +129,20 @@ impl Worker {
     pub fn start(self) -> Result<RunningWorker, WorkerError> {
         let ports = Ports::open(&self.settings)?;
         let thread = SessionThread::start().map_err(WorkerError::Thread)?;
-        let (outbox, departure) = (Arc::new(Outbox::default()), Departure::default());
-        let (settings, runtime) = (&self.settings, &thread.runtime);
+
+        let outbox = Arc::new(Outbox::default());
+        let departure = Departure::default();
+        let settings = &self.settings;
+        let runtime = &thread.runtime;
         let environment = self.environment(&outbox);
         let cluster_id = Arc::new(OnceLock::new());
+
         let (wanted_sender, wanted) = watch::channel(Arc::new(Wanted::default()));
         let (lease_sender, lease) = watch::channel(None);
         let (registered_sender, registered) = watch::channel(false);
         let (kafka_error_sender, kafka_error) = watch::channel(None);
         let (control_plane_sender, control_plane) = watch::channel(None);
+
         let reconciler = Reconciler::new(
             environment.clone(),
             Arc::clone(&outbox),
@@ -148,6 +153,7 @@ impl Worker {
         );
         let membership = reconciler.membership();
         let metrics = self.metrics(&environment, membership, &registered, &cluster_id, &kafka_error);
+
         let session = Session {
             nodes: session::Nodes::new(&settings.security.dialer, &settings.control_plane_endpoints),
             dialer: settings.security.dialer.clone(),
@@ -171,13 +177,18 @@ impl Worker {
                 verdicts: Arc::clone(&metrics.verdicts),
             },
         };
-        let (stop_units, stop_session) = (CancellationToken::new(), CancellationToken::new());
-        let (mut units, mut rest) = (JoinSet::new(), JoinSet::new());
+
+        let stop_units = CancellationToken::new();
+        let stop_session = CancellationToken::new();
+        let mut units = JoinSet::new();
+        let mut rest = JoinSet::new();
         rest.spawn_on(metrics.clone().export(stop_session.clone()), runtime);
         let memory = memory::follow(metrics.limits.clone(), stop_session.clone());
         rest.spawn_on(memory, runtime);
-        let (admin_address, held_ports) = (ports.admin_address(), ports.hold());
+        let admin_address = ports.admin_address();
+        let held_ports = ports.hold();
         ports.serve(metrics, control_plane, &mut rest, runtime, &stop_session);
+
         let kafka = self.kafka_watch(cluster_id, kafka_error_sender);
         rest.spawn(registry::follow(settings.clone(), stop_units.clone()));
         rest.spawn(session.answers.verifications().supervise(stop_units.clone()));
@@ -185,6 +196,7 @@ impl Worker {
         units.spawn_on(reconciler.run(stop_units.clone()), runtime);
         rest.spawn_on(session.run(stop_session.clone()), runtime);
         info!(worker = settings.worker_id, version = VERSION, "worker ready");
+
         Ok(RunningWorker {
             admin_address,
             environment: Box::new(environment),
@@ -257,6 +269,7 @@ impl Worker {
         if settings.local_log.is_none() && settings.config.contains_key(LOG_MAX_BYTES) {
             warn!("`{LOG_MAX_BYTES}` (`--log-limit`) has no effect, because this worker uses Kafka");
         }
+
         Environment {
             plugins: Plugins {
                 set: settings.plugins.clone(),

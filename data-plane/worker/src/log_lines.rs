@@ -238,6 +238,7 @@ impl Kept {
                 chosen.len() < tail && self.units_of(wanted).any(has_lost)
             }
         };
+
         let count = chosen.len();
         let mut bytes = 0;
         let part = chosen.into_iter().take_while(|(_, line)| {
@@ -247,6 +248,7 @@ impl Kept {
             fits
         });
         let lines: Vec<_> = part.filter_map(|(sequence, _)| self.message(sequence)).collect();
+
         let more = lines.len() < count;
         let last = lines.last().map(|line| line.sequence).filter(|_| more);
         v1::LogRead {

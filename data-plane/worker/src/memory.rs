@@ -12,8 +12,8 @@ use tracing::{info, warn};
 use crate::answers::memory_bytes;
 
 const INTERVAL: Duration = Duration::from_millis(200);
-/// Above the budget divided by this, freed memory returns to the system at once. It is low, because many sinks that
-/// resume together can double the resident memory within one interval.
+/// Freed memory is returned to the system at once when the resident memory exceeds the budget divided by this value.
+/// The threshold is low, because many sinks that resume together can double the resident memory within one interval.
 const RELEASE_DIVISOR: u64 = 3;
 /// cgroup v1 shows "no limit" as a number close to 2^63.
 const NO_LIMIT: u64 = 1 << 62;
@@ -35,6 +35,7 @@ fn cgroup_limit(membership: &str, read: impl Fn(&Path) -> Option<String>) -> Opt
         else {
             continue;
         };
+
         let (mount, files): (_, &[&str]) = if controllers.is_empty() {
             ("/sys/fs/cgroup", &["memory.max", "memory.high"])
         } else if controllers.split(',').any(|name| name == "memory") {
@@ -42,12 +43,14 @@ fn cgroup_limit(membership: &str, read: impl Fn(&Path) -> Option<String>) -> Opt
         } else {
             continue;
         };
+
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
             let texts = files
                 .iter()
                 .filter_map(|file| read(&Path::new(mount).join(group).join(file)));
             limits.extend(texts.filter_map(|text| text.trim().parse::<u64>().ok()));
         }
+
         // cgroup v1 also shows the limits of ancestors that a container cannot see, such as an ECS task's.
         let statistics = read(&Path::new(mount).join("memory.stat")).unwrap_or_default();
         limits.extend(statistics.lines().find_map(|line| {
@@ -62,17 +65,17 @@ pub(crate) async fn follow(limits: Arc<Limits>, stop: CancellationToken) {
     let memory = &limits.memory;
     let Some(budget) = memory.bytes() else { return };
     info!(bytes = budget, "tasks share a memory budget");
+
     while stop
         .run_until_cancelled(tokio::time::sleep(INTERVAL))
         .await
         .is_some()
     {
-        let (was_under_pressure, resident) = (
-            memory.is_under_pressure(),
-            memory_bytes(std::process::id()).unwrap_or(0),
-        );
+        let was_under_pressure = memory.is_under_pressure();
+        let resident = memory_bytes(std::process::id()).unwrap_or(0);
         memory.adjust(resident);
         towpath_allocator::release_at_once(resident > budget / RELEASE_DIVISOR);
+
         match (was_under_pressure, memory.is_under_pressure()) {
             (false, true) => warn!(
                 resident,

@@ -56,6 +56,7 @@ impl Metrics {
         units.sort_unstable_by(|one, other| one.unit.cmp(&other.unit));
         self.verdicts.mark_failed(&mut units);
         self.verdicts.write(out);
+
         let tasks = units
             .iter()
             .filter(|unit| unit.unit.task_number().is_some())
@@ -63,6 +64,7 @@ impl Metrics {
         tasks::write_connectors(out, names, &units);
         tasks::write_tasks(out, names, tasks::rows(&units));
         limits::write_limits(out, &self.limits, &units);
+
         let worker = Worker {
             id: &self.worker_id,
             snapshot: self.membership.now(),
@@ -73,8 +75,10 @@ impl Metrics {
             tasks,
         };
         workers::write_worker(out, names, worker, &units);
+
         clients::write_clients(out, names, &self.clients.statistics());
         plugins::write_plugins(out, &towpath_plugin_host::plugin_metrics());
+
         let mut samples = towpath_plugin_host::mbean_samples();
         let native = units.iter().filter_map(|unit| unit.meter.source_metrics());
         samples.extend(
@@ -83,6 +87,7 @@ impl Metrics {
                 .flat_map(mbeans::samples_of),
         );
         mbeans::write_mbeans(out, &samples);
+
         process::write_process(out, names, self);
         self.write_health(out);
     }

@@ -99,6 +99,7 @@ impl Outbox {
         let news = std::mem::take(&mut state.news);
         let mut units: Vec<UnitReport> = state.ended.drain().map(|(_, report)| report).collect();
         units.extend(news.iter().filter_map(|unit| state.units.get(unit).cloned()));
+
         let task_configs = std::mem::take(&mut state.task_config_news);
         let topics = std::mem::take(&mut state.topic_news);
         Outgoing {

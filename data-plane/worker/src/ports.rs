@@ -78,10 +78,12 @@ impl Ports {
         stop: &CancellationToken,
     ) {
         for listener in self.rest {
-            let (metrics, control_plane) = (metrics.clone(), control_plane.clone());
+            let metrics = metrics.clone();
+            let control_plane = control_plane.clone();
             let served = admin::serve(listener, rest::router(control_plane, metrics), stop.clone());
             tasks.spawn_on(served, runtime);
         }
+
         if let Some(listener) = self.admin {
             let served = admin::serve(
                 (listener, Protection::default()),

@@ -59,12 +59,14 @@ pub fn run(plugins: Vec<Plugin>) -> ExitCode {
     if args.dry_run_records {
         return crate::dry_run::run(plugins);
     }
+
     if args.properties.is_none() && !crate::environment::replaces_file() {
         let message = "the following required arguments were not provided:\n  <worker.properties>\n\n\
                        The file is optional if `CONNECT_BOOTSTRAP_SERVERS` or `BOOTSTRAP_SERVERS` is set.";
         let mut command = Args::command();
         command.error(ErrorKind::MissingRequiredArgument, message).exit();
     }
+
     let default_levels = "info".parse().expect("`info` is a level");
     match log_filter(args.log.as_ref().unwrap_or(&default_levels)) {
         Ok(filter) => init_log(filter, args.log_format),
@@ -74,6 +76,7 @@ pub fn run(plugins: Vec<Plugin>) -> ExitCode {
             return BAD_CONFIGURATION.into();
         }
     }
+
     crate::file_limit::raise();
     let settings = WorkerSettings::load(args.properties.as_deref(), Role::Worker, plugins);
     let settings = settings.and_then(|settings| {
@@ -90,12 +93,14 @@ pub fn run(plugins: Vec<Plugin>) -> ExitCode {
             return BAD_CONFIGURATION.into();
         }
     };
+
     // The settings come first, because they determine whether the worker has Java loggers.
     if args.log.is_none() {
         settings.apply_log_levels();
     }
     let log4j = args.log4j_levels.zip(log_control().cloned());
     let log4j = log4j.map(|(file, control)| Log4jFile::open(file, control));
+
     towpath_telemetry::unoptimized::log();
     let traces = Traces::start(&Program {
         name: "towpath-worker",
@@ -109,6 +114,7 @@ pub fn run(plugins: Vec<Plugin>) -> ExitCode {
             return BAD_CONFIGURATION.into();
         }
     };
+
     let outcome = run_until_signal(settings, log4j);
     // Export failures have already been logged.
     traces.end(TRACES_DEADLINE);
@@ -131,10 +137,11 @@ fn run_until_signal(
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let runtime = task_runtime()?;
     let outcome = runtime.block_on(async {
-        let (mut terminate, mut interrupt) =
-            (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
         let clients: Arc<dyn KafkaClients> = Arc::new(RdKafkaClients::new(Arc::clone(&settings.config)));
         let worker = Worker { settings, clients }.start()?;
+
         tokio::select! {
             _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
             _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
@@ -143,6 +150,7 @@ fn run_until_signal(
         worker.stop().await;
         Ok(())
     });
+
     // librdkafka calls that are still waiting for a broker must not delay the exit.
     runtime.shutdown_background();
     outcome

@@ -131,6 +131,7 @@ impl Reconciler {
             if self.deadlines.is_empty() {
                 self.membership.settled();
             }
+
             if is_leaving && self.kinds.is_empty() {
                 let committed = async { while self.late_commits.join_next().await.is_some() {} };
                 if tokio::time::timeout(LAST_COMMITS_TIMEOUT, committed)
@@ -144,6 +145,7 @@ impl Reconciler {
                 // The session's `Goodbye` releases the remaining units.
                 return;
             }
+
             let awaits_note = is_leaving && !self.departure.noted.is_cancelled();
             let next_deadline = self.deadlines.values().min().copied();
             let lease_until = self.lease.borrow().map(|term| term.until);
@@ -177,6 +179,7 @@ impl Reconciler {
                 }
             }
         }
+
         // The session has ended, so there will be no more assignments.
         self.units.stop_all(self.graceful).await;
         for unit in self.kinds.keys() {
@@ -189,6 +192,7 @@ impl Reconciler {
         self.membership.follows(wanted.revision);
         let tasks = wanted.units.keys().filter(|unit| unit.task_number().is_some());
         self.environment.limits.memory.expect_tasks(tasks.count());
+
         let here: Vec<UnitId> = self.units.iter().map(|(unit, _)| unit.clone()).collect();
         for unit in here {
             match wanted.units.get(&unit) {
@@ -200,11 +204,13 @@ impl Reconciler {
                 _ => self.stop(&unit, self.stop_deadline(&unit)),
             }
         }
+
         for (unit, desired) in &wanted.units {
             if !self.retained.contains_key(unit) && !self.is_unfenced(desired.kind, unit) {
                 self.start(desired);
             }
         }
+
         for (unit, epoch) in &wanted.releases {
             if !self.retained.contains_key(unit) {
                 self.outbox.ended(unit, *epoch);
@@ -291,8 +297,10 @@ impl Reconciler {
         let Some((unit, epoch)) = ended else { return };
         self.deadlines.remove(&unit);
         self.kinds.remove(&unit);
-        let (connector, task) = (unit.connector_name(), unit.task_number().map(TaskNumber::get));
+        let connector = unit.connector_name();
+        let task = unit.task_number().map(TaskNumber::get);
         info!(%unit, epoch = epoch.get(), %connector, task, "unit ended");
+
         let Some(retained) = self
             .retained
             .get(&unit)
@@ -321,8 +329,10 @@ impl Reconciler {
             .filter(|(_, at)| **at <= now)
             .map(|(unit, _)| unit.clone())
             .collect();
+
         for unit in overdue {
-            let (connector, task) = (unit.connector_name(), unit.task_number().map(TaskNumber::get));
+            let connector = unit.connector_name();
+            let task = unit.task_number().map(TaskNumber::get);
             warn!(%unit, %connector, task, "the unit did not stop in time and is aborted; a source that cannot replay may lose records. Raise `task.shutdown.graceful.timeout.ms` if it needs longer");
             self.units.abort(&unit);
             self.deadlines.remove(&unit);

@@ -82,6 +82,7 @@ pub(crate) fn bind(
         } else {
             "http"
         };
+
         let host = listener.host.as_str();
         let opened = if host.is_empty() {
             // Listen on IPv4 and IPv6, as Java does. Fall back to IPv4 on hosts without IPv6.
@@ -92,6 +93,7 @@ pub(crate) fn bind(
         } else {
             admin::bind((host, listener.port))
         };
+
         let address = || format!("{scheme}://{host}:{}", listener.port);
         match opened {
             Ok(opened) => {
@@ -130,6 +132,7 @@ async fn forward(
     let (head, body) = request.into_parts();
     let refused = |status, message| refused(&head, status, message);
     let busy = || refused(StatusCode::SERVICE_UNAVAILABLE, "Too many requests; try again");
+
     let body = match timeout(BODY_DEADLINE, receive(body)).await {
         Ok(Some(Ok(body))) => body,
         Ok(Some(Err(UploadError::NoRoom))) => return busy(),
@@ -141,6 +144,7 @@ async fn forward(
     let Ok(_slot) = proxy.slots.try_acquire() else {
         return busy();
     };
+
     let deadline = Instant::now() + CONTROL_PLANE_TIMEOUT;
     let mut control_plane = proxy.control_plane.clone();
     loop {
@@ -151,6 +155,7 @@ async fn forward(
         let Some(request) = for_control_plane(&head, &body, &caller, &proxy.worker_id) else {
             return refused(StatusCode::URI_TOO_LONG, "The path is too long");
         };
+
         let sent = tokio::select! {
             sent = channel.oneshot(request) => sent,
             // The previous leader may be frozen or cut off.
@@ -161,6 +166,7 @@ async fn forward(
             Err(error) => error,
         };
         debug!(error = %Chain(&error), "the control plane connection was lost");
+
         // Only read-only requests are safe to retry.
         if !head.method.is_safe() {
             let what = "The control plane connection was lost; check whether the request was applied, then try again";
@@ -178,7 +184,8 @@ async fn forward(
 
 /// Reads the request body. Returns `None` if the client aborts it.
 async fn receive(body: Body) -> Option<Result<Bytes, UploadError>> {
-    let (mut chunks, mut upload) = (body.into_data_stream(), Upload::new(MAX_BODY_BYTES));
+    let mut chunks = body.into_data_stream();
+    let mut upload = Upload::new(MAX_BODY_BYTES);
     while let Some(chunk) = chunks.next().await {
         if let Err(error) = upload.push(&chunk.ok()?) {
             return Some(Err(error));
@@ -224,6 +231,7 @@ fn for_control_plane(
     let mut request = Request::new(tonic::body::Body::new(Body::from(body.clone())));
     *request.method_mut() = head.method.clone();
     *request.uri_mut() = proxied_path(&head.uri).parse().ok()?;
+
     let headers = request.headers_mut();
     let sent = head.headers.iter().filter(|(name, _)| is_forwarded(name));
     headers.extend(sent.map(|(name, value)| (name.clone(), value.clone())));
@@ -233,6 +241,7 @@ fn for_control_plane(
     {
         headers.insert(HOST, HeaderValue::from_str(authority.as_str()).ok()?);
     }
+
     if caller.is_tls {
         headers.insert(SCHEME, HeaderValue::from_static("https"));
     }
@@ -241,6 +250,7 @@ fn for_control_plane(
     if let Ok(worker) = HeaderValue::from_str(worker_id) {
         headers.insert(WORKER, worker);
     }
+
     Some(request)
 }
 

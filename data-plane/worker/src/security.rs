@@ -58,7 +58,9 @@ impl WorkerSecurity {
                 "is not supported with https: remove it, and use roles to limit who may change log levels",
             ));
         }
-        let (file, headers) = (config.file(), &config.http_headers);
+
+        let file = config.file();
+        let headers = &config.http_headers;
         let java_options = std::env::var_os("KAFKA_OPTS").unwrap_or_default();
         Ok(Self {
             https: has_https(&config.listeners)
@@ -90,6 +92,7 @@ impl WorkerSettings {
         if let Some(unmet) = &self.security.unmet {
             return Err(unmet.clone());
         }
+
         let remedy = if !self.security.dialer.has_tls() {
             "set `control.plane.ssl.keystore.location` and `control.plane.ssl.truststore.location`"
         } else if self
@@ -106,6 +109,7 @@ impl WorkerSettings {
         } else {
             return Ok(());
         };
+
         Err(SettingError::new(
             "--require-tls",
             format!("forbids plain text: {remedy}"),
@@ -116,6 +120,7 @@ impl WorkerSettings {
         if self.security.dialer.has_tls() {
             return;
         }
+
         let is_local = |address: &String| {
             let endpoint = self.security.dialer.endpoint(address).ok();
             let host = endpoint
@@ -133,6 +138,7 @@ impl WorkerSettings {
                 "the control plane is reached in plain text over the network; `control.plane.ssl.*` turns on TLS"
             );
         }
+
         if self.security.https.is_some() || self.security.passwords.is_some() {
             tracing::warn!(
                 "the worker's TLS and authentication settings protect only its `listeners`; the control plane's own ports are open until it has `--tls-cert` and `--access-file`"

@@ -147,6 +147,7 @@ impl WorkerSettings {
         let environment =
             environment::complete(&mut properties, &mounted, role).map_err(WorkerConfigError::Keys)?;
         adjust(&mut properties)?;
+
         if file.is_none() && environment.is_none() && !properties.contains_key("bootstrap.servers") {
             return Err(WorkerConfigError::Keys(ConnectorError::config(
                 "no worker configuration was given: pass a properties file, or set the variables of Confluent's image \
@@ -154,12 +155,14 @@ impl WorkerSettings {
             ))
             .into());
         }
+
         let has_topics = environment.is_some() || role != Role::Worker;
         let environment = environment.unwrap_or_default();
         let copy = environment.file.as_deref().map(|copy| &**copy);
         if let Some(file) = copy.or(file) {
             towpath_plugin_host::set_worker_file(file);
         }
+
         let expected: &[&str] = if has_topics { &CLUSTER_TOPICS } else { &[] };
         let mut settings = Self::with_plugins(properties, WorkerKind::Distributed, plugins, expected)?;
         settings.environment = environment;
@@ -198,6 +201,7 @@ impl WorkerSettings {
         let resolve = providers::resolver(&file, &hosted).map_err(SettingsError::Providers)?;
         let mut plugins = registry::with_hosted(plugins, hosted.plugins);
         plugins.load_failures = hosted.load_failures;
+
         towpath_telemetry::mask_log_with(masked);
         let file = Resolved::new(&file, &*resolve, &plugins).map_err(SettingsError::Providers)?;
         let config = WorkerConfig::parse(file.config, kind, &plugins)?;
@@ -205,6 +209,7 @@ impl WorkerSettings {
         config.warn_of_ignored_keys(&plugins, expected_keys);
         towpath_kafka::prepare_logins(config.file())
             .map_err(|invalid| SettingError::new(invalid.key, invalid.message))?;
+
         let local_host = host_name();
         let worker_id = config.advertised_url(&local_host, None).worker_id(&local_host);
         let mut settings = Self {
@@ -230,6 +235,7 @@ impl WorkerSettings {
             masking: file.masking,
             environment: FromEnvironment::default(),
         };
+
         if let Membership::Cluster(cluster) = &config.membership {
             settings.group_id.clone_from(&cluster.group_id);
             if config.file().get("listeners").is_some() && settings.security.unmet.is_none() {
@@ -246,6 +252,7 @@ impl WorkerSettings {
                 settings.worker_id.clone_from(id);
             }
         }
+
         Ok(settings)
     }
 }

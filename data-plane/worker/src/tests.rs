@@ -37,6 +37,7 @@ impl WorkerSessions for Idle {
         let heartbeats = self.heartbeats.clone();
         let heard = request.into_inner().map(|message| message.ok()?.message);
         let heard = heard.take_while(|heard| ready(!matches!(heard, None | Some(Heard::Goodbye(_)))));
+
         let answers = heard.filter_map(move |heard| {
             let said = match heard {
                 Some(Heard::Register(_)) => Some(Said::Registered(v1::Registered {

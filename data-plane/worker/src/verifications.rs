@@ -26,7 +26,7 @@ use self::host::{Participant, WorkerHost};
 use self::verification::Verification;
 use crate::session::config_map;
 
-/// The most verifications in progress. Each has three busy threads.
+/// The most verifications in progress. Each verification keeps three threads busy.
 const MAX_RUNNING: usize = 2;
 /// The most verifications that are kept, including those in progress.
 const MAX_KEPT: usize = 64;
@@ -82,7 +82,7 @@ pub(crate) struct Verifications {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Oldest first.
+    /// The verifications, oldest first.
     known: Vec<Arc<Verification>>,
     is_stopping: bool,
 }
@@ -108,7 +108,7 @@ impl Verifications {
             id,
             wanted,
         } = question;
-        // Held to the end, so that a repeated `begin` cannot start a second thread.
+        // The lock is held to the end, so that a repeated `begin` cannot start a second thread.
         let mut state = self.lock();
         let known = state
             .known
@@ -163,15 +163,19 @@ impl Verifications {
                 self.environment.for_tenant(tenant),
             )
         };
+
         let source = participant(&connector, begin.source_config, tenants.source.as_ref());
         let sink = participant(&request.sink, begin.sink_config, tenants.sink.as_ref());
         let sink = (!request.sink.is_empty()).then_some(sink);
         let scopes = sink.iter().chain([&source]).map(Participant::scope).collect();
         let verification = Arc::new(Verification::new(connector, id, scopes));
-        let (engine, runtime, own) = (self.engine, self.runtime.clone(), Arc::clone(&verification));
+
+        let engine = self.engine;
+        let runtime = self.runtime.clone();
+        let own = Arc::clone(&verification);
         let work = move || {
             let _runtime = runtime.enter();
-            // Outlives `run`, so that the secrets are still known when the result is masked.
+            // The host outlives `run`, so that the secrets are still known when the result is masked.
             let mut host = None;
             own.run(|| {
                 let host = host.insert(WorkerHost::new(&own, &runtime, source, sink)?);
@@ -179,6 +183,7 @@ impl Verifications {
                 Ok(engine(&*host, &request, &own.progress))
             });
         };
+
         // `Verification::ended` stands in for joining the thread, which could block for as long as a plugin does.
         let thread = std::thread::Builder::new().name("verify".to_owned());
         thread.spawn(work).map_err(VerifyError::Thread)?;

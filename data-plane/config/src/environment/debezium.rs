@@ -63,6 +63,7 @@ pub(super) fn complete(
             add_defaults(&mut named, &[(key, default)]);
         }
     }
+
     let mut overriding: Vec<_> = named.into_iter().collect();
     overriding.extend(value_of(variables, APICURIO).map(apicurio).unwrap_or_default());
     for (key, setting) in overriding {
@@ -70,6 +71,7 @@ pub(super) fn complete(
         let replaced = settings.insert(key, setting).filter(|old| old.value != value);
         merged.overridden.extend(replaced.and_then(|old| old.variable));
     }
+
     if let Some(folder) = value_of(variables, "KAFKA_CONNECT_PLUGINS_DIR") {
         let setting = Setting::from_variable("KAFKA_CONNECT_PLUGINS_DIR", folder);
         settings.entry("plugin.path".to_owned()).or_insert(setting);
@@ -93,7 +95,8 @@ pub(super) fn add_mounted(
     mounted: &ConfigMap,
 ) {
     for (key, value) in mounted.iter() {
-        let (origin, value) = (format!("{key} in {DEBEZIUM_FILE}"), value.unwrap_or_default());
+        let origin = format!("{key} in {DEBEZIUM_FILE}");
+        let value = value.unwrap_or_default();
         let is_named = NAMED.iter().any(|(_, named, _)| *named == key);
         let is_always_replaced = key == "plugin.path" || (is_named && key != "status.storage.topic");
         let current = settings.get(key);

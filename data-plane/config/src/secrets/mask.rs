@@ -120,7 +120,9 @@ pub fn masked(text: &str) -> Cow<'_, str> {
 /// Returns whether the match at `range` is only part of a longer name. Masking such a match, as in `jdbc:[hidden]ql` or
 /// `io.[hidden].connect`, would let the reader guess the password.
 fn is_part_of_name(text: &[u8], range: Range<usize>) -> bool {
-    let (before, secret, after) = (&text[..range.start], &text[range.clone()], &text[range.end..]);
+    let before = &text[..range.start];
+    let secret = &text[range.clone()];
+    let after = &text[range.end..];
     let word_continues = after.first().is_some_and(u8::is_ascii_alphanumeric);
     let is_package = secret.iter().all(u8::is_ascii_lowercase)
         && matches!(before, [.., b'a'..=b'z', b'.'])
@@ -131,7 +133,8 @@ fn is_part_of_name(text: &[u8], range: Range<usize>) -> bool {
 /// Replaces the given ranges. If ranges overlap, the earliest wins, and then the longest.
 pub(super) fn replaced(text: &str, mut found: Vec<(Range<usize>, &str)>) -> String {
     found.sort_by_key(|(range, _)| (range.start, Reverse(range.end)));
-    let (mut out, mut done) = (String::new(), 0);
+    let mut out = String::new();
+    let mut done = 0;
     for (range, shown) in found {
         if let Some(before) = text.get(done..range.start) {
             out.extend([before, shown]);

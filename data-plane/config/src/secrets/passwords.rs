@@ -68,6 +68,7 @@ fn in_options(value: &str) -> impl Iterator<Item = &str> {
         "password = ",
         "Basic ",
     ];
+
     let rests = leads
         .into_iter()
         .flat_map(|lead| value.split(lead).skip(1).map(move |rest| (lead, rest)));
@@ -84,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_password_in_an_odbc_style_connection_string_is_found() {
-        let found = Vec::from_iter(in_options("jdbc:databricks://h;UID=token;PWD=dapi123;SSL=1"));
+        let found: Vec<_> = in_options("jdbc:databricks://h;UID=token;PWD=dapi123;SSL=1").collect();
         assert_eq!(found, ["dapi123"]);
     }
 }

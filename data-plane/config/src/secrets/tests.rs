@@ -51,10 +51,8 @@ fn only_unused_secrets_are_evicted_from_the_mask_list() {
 
 #[test]
 fn a_connectors_secret_is_not_masked_in_the_messages_of_another() {
-    let (orders, billing) = (
-        SecretScope::connector("orders"),
-        SecretScope::connector("billing"),
-    );
+    let orders = SecretScope::connector("orders");
+    let billing = SecretScope::connector("billing");
     let _workers = resolved(&[("password", "wagtail-0")], "");
     let _orders = orders
         .clone()
@@ -62,6 +60,7 @@ fn a_connectors_secret_is_not_masked_in_the_messages_of_another() {
     let _billing = billing
         .clone()
         .enter(|| resolved(&[("db", REFERENCE)], "wagtail-2"));
+
     let text = "wagtail-0 wagtail-1 wagtail-2";
     assert_eq!(orders.enter(|| masked(text)), "[hidden] [hidden] wagtail-2");
     assert_eq!(billing.enter(|| masked(text)), "[hidden] wagtail-1 ${file:/s:p}");

@@ -39,7 +39,8 @@ pub(super) fn named_files(key: &str, value: &str) -> Vec<String> {
     } else if key == target::URL {
         paths.extend(database_url::file_path(value));
     }
-    // No client uses a configuration that this parser rejects.
+
+    // A login that this parser rejects can be ignored, because no client would use it.
     let login = key
         .ends_with("jaas.config")
         .then(|| Login::parse(value).ok())
@@ -47,6 +48,7 @@ pub(super) fn named_files(key: &str, value: &str) -> Vec<String> {
     let options = login.iter().flat_map(|login| login.options_with(""));
     let files = options.filter(|(name, value)| names_file(name, value) || name.ends_with(".location"));
     paths.extend(files.map(|(_, path)| path));
+
     paths.retain(|path| !path.is_empty());
     let without_scheme = |path| {
         let local = strip_scheme(path, "file://").or_else(|| strip_scheme(path, "file:"));

@@ -31,6 +31,7 @@ impl Tenant {
         let mut add = |key: &str, reason: Option<String>| {
             violations.extend(reason.map(|reason| Violation::new(key, reason)));
         };
+
         add(CONNECTOR_CLASS, self.connector_denial(connector, plugins));
         for (key, name) in resolved.iter() {
             let stage = name.and_then(|name| find_stage(key, name, resolved, plugins));
@@ -40,6 +41,7 @@ impl Tenant {
                 .and_then(|class| plugins.find(PluginKind::Converter, class).ok());
             add(key, avro.and_then(|plugin| self.hosted_denial(plugin)));
         }
+
         let name = &self.name;
         let options = resolved.get(JAVA_OPTIONS);
         add(
@@ -50,6 +52,7 @@ impl Tenant {
                 )
             }),
         );
+
         // A task chooses its plugin before references are resolved, so it could run another one than was checked.
         for key in [CONNECTOR_CLASS, CONNECTOR_VERSION, JAVA_HOST] {
             let reason = || {
@@ -73,7 +76,9 @@ impl Tenant {
         if plugin.is_hosted() || (self.allows_hosted(class) && find_hosted(plugins, class).is_ok()) {
             return self.hosted_denial(plugin);
         }
-        let (classes, simple) = (&self.allow.classes, simple_name(class));
+
+        let classes = &self.allow.classes;
+        let simple = simple_name(class);
         if NEED_EXACT_ENTRY.contains(&simple) {
             let action =
                 format!("run `{class}`, which can access the worker's files and so matches no wildcard");

@@ -49,6 +49,7 @@ impl Tenant {
             let reason = format!("your operator must fix the access file first. {problem}");
             violations.push(Violation::new("name", reason));
         }
+
         let signals = config.get(SIGNAL_CHANNELS).unwrap_or_default();
         let uses_default = signals.to_ascii_lowercase().contains("file") && !config.contains_key(SIGNAL_FILE);
         let default = uses_default.then_some((SIGNAL_FILE, Some(DEFAULT_SIGNAL_FILE)));

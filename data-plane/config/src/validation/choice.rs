@@ -47,9 +47,11 @@ async fn choose(context: Context<'_>) -> Result<Validation, ValidationError> {
     {
         return context.validate().await;
     }
+
     let Some(plugin) = java_alternative(&context, kept)? else {
         return context.validate().await;
     };
+
     let java = Context { plugin, ..context };
     match kept {
         Some(Implementation::Java) => java.validate().await,
@@ -85,7 +87,9 @@ fn native_only_keys(context: &Context<'_>) -> Vec<String> {
     let Some(native) = native.filter(|native| is_debezium(native)) else {
         return Vec::new();
     };
-    let (def, defaults) = (native.config_def(), ConfigMap::default());
+
+    let def = native.config_def();
+    let defaults = ConfigMap::default();
     def.keys()
         .iter()
         .filter(|key| key.name == "offsets.table" || key.name.starts_with("change.events."))
@@ -129,13 +133,15 @@ pub(super) fn check_debezium_version(report: &mut Report, context: &Context<'_>)
     let Ok(jar) = find_hosted(context.plugins, context.plugin.class) else {
         return;
     };
+
     if is_forced
         && !context.config.is_ordered_copy()
         && jar.kind() == PluginKind::Source
         && lacks_debezium_version(context)
         && is_other_release(jar)
     {
-        let (version, (major, minor)) = (jar.version, DEFAULT_RELEASE);
+        let version = jar.version;
+        let (major, minor) = DEFAULT_RELEASE;
         let problem = format!(
             "Debezium {version} is installed, but the native connector writes the records of Debezium {major}.{minor} by \
              default; set `{DEBEZIUM_VERSION}` to `{version}` to keep the format, or to `{major}.{minor}` to change it"
@@ -201,7 +207,8 @@ fn java_alternative<'a>(
 
 /// Returns whether the configuration sets a key that only the Java class defines, and the native one would ignore.
 fn sets_java_only_key(native: &Context<'_>, java: &InstalledPlugin) -> bool {
-    let (own, common) = (native.plugin.config_def(), framework::keys(java.kind()));
+    let own = native.plugin.config_def();
+    let common = framework::keys(java.kind());
     // The keys that a native Debezium connector ignores do not affect its records, and it reports those that it refuses.
     let is_listed = |name: &str| is_debezium(native.plugin) && own.knows(name);
     let is_known =
@@ -222,6 +229,7 @@ fn needs_aws_driver(config: &ConfigMap) -> bool {
     let settings: Vec<_> = set
         .map(|(key, value)| format!("{key}={value}").to_ascii_lowercase())
         .collect();
+
     let class = config
         .get("connector.class")
         .unwrap_or_default()
@@ -231,6 +239,7 @@ fn needs_aws_driver(config: &ConfigMap) -> bool {
             .iter()
             .any(|setting| texts.iter().any(|text| setting.contains(text)))
     };
+
     has(&["connection.url=jdbc:aws-wrapper:"])
         || (class.contains("opensearch") && settings.iter().any(|setting| setting.starts_with("aws.region=")))
         || (has(&["credentialtype=aws-iam", ".postgresawsiamconnectionfactory"])

@@ -71,6 +71,7 @@ impl Slot {
                 .default(default_plugin.map_or(name, |plugin| plugin.class))
                 .recommended(offered);
         }
+
         let Named {
             result: mut class,
             mut plugin,
@@ -80,6 +81,7 @@ impl Slot {
         plugin = plugin.map(|found| debezium::preferred_converter(plugins, found, config, &own));
         class.errors.extend(problem);
         class.errors.extend(plugin.and(untrimmed(config.get(self.key))));
+
         if default.is_some() {
             version_key = match (plugin, default_plugin) {
                 (Some(_), _) => plugin_keys::with_version_of(version_key, plugin, plugins),
@@ -90,6 +92,7 @@ impl Slot {
                 (None, _) => version_key,
             };
         }
+
         let mut version = evaluate(&version_key, config);
         // The version key applies only if the connector sets the converter itself.
         if worker.is_some() && config.contains_key(self.key) {
@@ -102,6 +105,7 @@ impl Slot {
                 }
             }
         }
+
         let visible = class.value != ConfigValue::Null;
         Converter {
             slot: self,
@@ -129,17 +133,20 @@ impl Converter<'_> {
         if keys.into_iter().any(|key| report.has_errors(key)) {
             return None;
         }
+
         let prefix = format!("{}.", self.slot.key);
         let mut own = config.with_prefix(&prefix);
         if !own.contains_key(TYPE) {
             own.insert(TYPE, self.slot.role.name());
         }
+
         let def = plugin.config_def();
         let mut part = Part::default();
         let keys: Vec<&ConfigKey> = def.keys().iter().filter(|key| !key.internal).collect();
         for key in in_map_order(keys, buckets_when_grown(def.keys().len()), |key| &key.name) {
             part.put(&prefix, Some(key), evaluate(key, &own));
         }
+
         let results = remote::results(plugin, "", &own, report, self.slot.key).await;
         for result in results.into_iter().flatten() {
             part.revise(&prefix, result);

@@ -182,6 +182,7 @@ impl Alias<'_> {
                 });
                 full.order_in_group = order;
                 full.validator = None;
+
                 let mut result = evaluate(&full, self.config);
                 if let Some(validator) = &key.validator
                     && let Err(message) = validator.check(&key.name, &result.value)

@@ -17,6 +17,7 @@ pub(super) fn check(
     if !worker.is_distributed() {
         return;
     }
+
     if has_value(report, EXACTLY_ONCE, "required") {
         if !worker.exactly_once_source {
             report.add_error(
@@ -41,6 +42,7 @@ pub(super) fn check(
             report.add_error(EXACTLY_ONCE, problem);
         }
     }
+
     if has_value(report, TRANSACTION_BOUNDARY, "connector") {
         let problem = match connector.can_define_transaction_boundaries(config) {
             Ok(true) => return,

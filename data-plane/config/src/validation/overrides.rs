@@ -145,6 +145,7 @@ fn part(client: Client, config: &ConfigMap, policy: &OverridePolicy) -> Result<P
             (None, Some(text)) => ConfigValue::String(text.to_owned()),
             (_, None) => ConfigValue::Null,
         };
+
         let result = KeyResult {
             name: name.to_owned(),
             value,

@@ -32,6 +32,7 @@ pub(super) fn look_up<'p>(
             problem: None,
         };
     };
+
     let (plugin, problem) = match plugins.find(kind, name) {
         Ok(plugin) => {
             result.value = ConfigValue::Class(plugin.class.to_owned());
@@ -55,6 +56,7 @@ pub(super) fn look_up<'p>(
             (None, Some(error.to_string()))
         }
     };
+
     Named {
         result,
         plugin,

@@ -163,12 +163,14 @@ impl Report {
                     .map(|checked| config_info(Some(&checked.key), checked.found.as_ref(), checked.visible)),
             )
             .collect();
+
         let mut infos = ConfigInfos {
             name: name.to_owned(),
             error_count: errors_of(&configs).map(<[String]>::len).sum(),
             groups: self.groups,
             configs,
         };
+
         for part in parts {
             infos.error_count += errors_of(&part.configs)
                 .filter(|errors| !errors.is_empty())

@@ -45,7 +45,8 @@ pub(super) fn hide_resolved(infos: &mut ConfigInfos, request: Request<'_>) {
         for error in &mut value.errors {
             *error = masked(error).into_owned();
         }
-        let (raw, resolved) = (request.raw.get(&value.name), request.resolved.get(&value.name));
+        let raw = request.raw.get(&value.name);
+        let resolved = request.resolved.get(&value.name);
         if let (Some(raw), Some(resolved)) = (raw, resolved)
             && raw != resolved
         {

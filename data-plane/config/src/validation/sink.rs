@@ -16,7 +16,8 @@ pub(super) fn dead_letter_topic(config: &ConfigMap) -> Option<&str> {
 
 /// Checks a sink's configuration, and adds each error to `report` under the key that causes it.
 pub(super) fn check(report: &mut Report, config: &ConfigMap, worker: &WorkerDefaults) {
-    let (topics, regex) = (set(config, TOPICS), set(config, TOPICS_REGEX));
+    let topics = set(config, TOPICS);
+    let regex = set(config, TOPICS_REGEX);
     let problem = match (topics, regex) {
         (Some(_), Some(_)) => {
             Some("topics and topics.regex are mutually exclusive options, but both are set.")
@@ -24,10 +25,12 @@ pub(super) fn check(report: &mut Report, config: &ConfigMap, worker: &WorkerDefa
         (None, None) => Some("Must configure one of topics or topics.regex"),
         (Some(_), None) | (None, Some(_)) => None,
     };
+
     if let Some(problem) = problem {
         report.add_error(TOPICS, problem);
         report.add_error(TOPICS_REGEX, problem);
     }
+
     if let Some(dead_letters) = dead_letter_topic(config) {
         check_dead_letters(report, dead_letters, topics, regex);
     }
@@ -43,6 +46,7 @@ fn check_dead_letters(report: &mut Report, dead_letters: &str, topics: Option<&s
             consumed.push(topic);
         }
     }
+
     if consumed.contains(&dead_letters) {
         let list = consumed.join(", ");
         report.add_error(
@@ -53,6 +57,7 @@ fn check_dead_letters(report: &mut Report, dead_letters: &str, topics: Option<&s
             ),
         );
     }
+
     // An invalid pattern has already been reported.
     let pattern = regex.and_then(|regex| Pattern::compile(regex.trim()).ok());
     if let Some(pattern) = pattern.filter(|pattern| pattern.is_full_match(dead_letters)) {

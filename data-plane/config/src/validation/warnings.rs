@@ -165,6 +165,7 @@ impl SettingsCheck<'_> {
         let (config, Some(worker)) = (self.config(), self.worker.config) else {
             return Vec::new();
         };
+
         let check = |version| -> Vec<Warning> {
             let inherited = CONVERTERS
                 .into_iter()
@@ -174,6 +175,7 @@ impl SettingsCheck<'_> {
                 .collect()
         };
         let of_worker = check(LATEST_BEHAVIOR_VERSION);
+
         let attribute = |mut warning: Warning| {
             if of_worker.contains(&warning) {
                 return warning.inherited();
@@ -251,6 +253,7 @@ pub(super) fn refuse_blocking(infos: &mut ConfigInfos, warnings: &[Warning], acc
     for Warning { key, message, .. } in refused {
         let error = format!("Invalid configuration {key}: {message}");
         infos.error_count += 1;
+
         let mut values = infos
             .configs
             .iter_mut()
@@ -259,6 +262,7 @@ pub(super) fn refuse_blocking(infos: &mut ConfigInfos, warnings: &[Warning], acc
             value.errors.push(error);
             continue;
         }
+
         infos.configs.push(ConfigInfo {
             definition: None,
             value: Some(ConfigValueInfo {

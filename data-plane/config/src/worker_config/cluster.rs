@@ -119,10 +119,12 @@ pub(super) fn settings_from(
     } else {
         ExactlyOnceSource::Disabled
     };
+
     let offsets_topic = offsets_topic(parsed, file);
     if exactly_once_source != ExactlyOnceSource::Disabled && offsets_topic.is_none() {
         return Err(WorkerConfigError::OffsetsTopic);
     }
+
     Ok(ClusterSettings {
         group_id: parsed.string(keys::GROUP_ID).to_owned(),
         exactly_once_source,

@@ -45,6 +45,7 @@ impl WorkerConfig {
                 ))
             })
             .collect();
+
         let providers = providers_of(&self.file).filter(|(_, class, _)| class.is_none());
         found.extend(providers.map(|(alias, ..)| {
             (
@@ -52,6 +53,7 @@ impl WorkerConfig {
                 "it is not set",
             )
         }));
+
         for provider in config_providers(&self.file)
             .iter()
             .filter(|provider| provider.reads_files())

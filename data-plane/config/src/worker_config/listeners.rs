@@ -92,11 +92,13 @@ impl AdvertisedUrl {
             Some(_) => Scheme::Http,
             None => Scheme::Https,
         });
+
         let listener = of_scheme(scheme);
         let listened_host = listener
             .map(|listener| listener.host.as_str())
             .filter(|host| !host.is_empty());
         let listened_port = listener.map(|listener| listener.port).filter(|port| *port != 0);
+
         Self {
             scheme,
             host: advertised

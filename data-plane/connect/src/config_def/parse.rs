@@ -109,6 +109,7 @@ fn read(key: &ConfigKey, config: &ConfigMap, errors: &mut Vec<String>) -> Config
             return ConfigValue::Null;
         }
     };
+
     parse_value(key.kind, text).unwrap_or_else(|problem| {
         let shown = if key.kind == ConfigType::Password {
             "[hidden]"

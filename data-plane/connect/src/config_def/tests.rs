@@ -55,6 +55,7 @@ fn numbers_are_checked_against_their_range() {
     );
     check(tasks_max(), " 5 ", Some("5"), &[]);
     check(tasks_max(), "+5", Some("5"), &[]);
+
     let between = || ConfigKey::long("n").valid(Validator::Between(1, 9));
     check(
         between(),
@@ -69,6 +70,7 @@ fn numbers_are_checked_against_their_range() {
         &["Invalid value 0 for configuration n: Value must be at least 1"],
     );
     check(between(), "9", Some("9"), &[]);
+
     check(
         ConfigKey::long("errors.retry.delay.max.ms"),
         "-1",
@@ -87,6 +89,7 @@ fn text_is_trimmed_and_checked() {
         Some(""),
         &["Invalid value  for configuration name: String may not be empty"],
     );
+
     check(
         name(),
         "a\u{7}b\u{1b}c",
@@ -96,6 +99,7 @@ fn text_is_trimmed_and_checked() {
         ],
     );
     assert_eq!(validate(name(), None), (None, Vec::new()));
+
     let non_empty = || ConfigKey::string("topic").valid(Validator::NonEmptyString);
     check(
         non_empty(),
@@ -104,6 +108,7 @@ fn text_is_trimmed_and_checked() {
         &["Invalid value  for configuration topic: String must be non-empty"],
     );
     assert_eq!(validate(non_empty(), None), (None, Vec::new()));
+
     let non_null = || ConfigKey::string("k").valid(Validator::NonNull);
     let expected = "Invalid value null for configuration k: entry must be non null".to_owned();
     assert_eq!(validate(non_null(), None), (None, vec![expected]));
@@ -121,6 +126,7 @@ fn choice_validator_is_case_sensitive_unless_set_to_ignore_case() {
     check(tolerance(), "all", Some("all"), &[]);
     let expected = "Invalid value null for configuration errors.tolerance: String must be one of: none, all";
     assert_eq!(validate(tolerance(), None), (None, vec![expected.to_owned()]));
+
     let boundary = || {
         let choices = &["INTERVAL", "POLL", "CONNECTOR"];
         ConfigKey::string("transaction.boundary").valid(Validator::OneOfIgnoreCase(choices))
@@ -182,6 +188,7 @@ fn unique_list_validator_reports_only_the_first_error() {
         Some(""),
         &["Configuration 'l' must not be empty. Valid values include: any non-empty value"],
     );
+
     for key in [key, some] {
         check(key(), "a,b", Some("a,b"), &[]);
         check(
@@ -287,6 +294,7 @@ fn numbers_are_read_as_in_java() {
             if columns[1].starts_with(' ') {
                 continue;
             }
+
             let got = parse_value(kind, columns[1]).map(|value| value.to_text().unwrap());
             let bad = format!("Not a number of type {}", kind.name());
             let expected = if *expected == "bad" {

@@ -123,6 +123,7 @@ impl fmt::Display for Decimal {
         let digits = self.unscaled.magnitude().to_string();
         let count = i64::try_from(digits.len()).unwrap_or(i64::MAX);
         let exponent = count - 1 - i64::from(self.scale);
+
         if self.scale == 0 {
             return write!(f, "{sign}{digits}");
         }
@@ -134,6 +135,7 @@ impl fmt::Display for Decimal {
                 None => Err(fmt::Error),
             };
         }
+
         let (first, rest) = digits.split_at(1);
         write!(f, "{sign}{first}")?;
         if !rest.is_empty() {
@@ -164,18 +166,21 @@ impl FromStr for Decimal {
             }
             None => (text, 0),
         };
+
         let unsigned = mantissa.strip_prefix(['+', '-']).unwrap_or(mantissa);
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
         let all_digits = |part: &str| part.bytes().all(|b| b.is_ascii_digit());
         if (whole.is_empty() && fraction.is_empty()) || !all_digits(whole) || !all_digits(fraction) {
             return Err(bad());
         }
+
         let magnitude: BigInt = format!("{whole}{fraction}").parse().map_err(|_| bad())?;
         let unscaled = if mantissa.starts_with('-') {
             -magnitude
         } else {
             magnitude
         };
+
         let scale = i32::try_from(fraction.len())
             .ok()
             .and_then(|f| f.checked_sub(exponent))

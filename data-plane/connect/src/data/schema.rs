@@ -100,7 +100,7 @@ pub struct Schema {
     json_fields: OnceLock<Box<[JsonField]>>,
 }
 
-/// What the JSON writer needs for a field, so that it rarely has to load the field's schema. Only for that writer.
+/// Field metadata cached for the JSON writer, so that it rarely has to load the field's schema. For that writer only.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct JsonField {
@@ -237,6 +237,7 @@ fn plain(kind: Type, optional: bool) -> SchemaRef {
             .map(|&kind| [one(kind, false), one(kind, true)])
             .collect()
     });
+
     match KINDS.iter().position(|&k| k == kind) {
         Some(index) => Arc::clone(&plain[index][usize::from(optional)]),
         None => Arc::new(SchemaBuilder::new(kind).with_optional(optional).into_schema()),

@@ -37,11 +37,13 @@ fn add_checked_rejects_a_header_that_does_not_match_its_schema() {
     let mut headers = Headers::new();
     let string = Schema::required(Type::String);
     let int32 = Schema::required(Type::Int32);
+
     let error = headers.add_checked("a", Some(string), Value::Null).unwrap_err();
     assert_eq!(
         error.message(),
         "A null value requires an optional schema but was Schema{STRING}"
     );
+
     let error = headers
         .add_checked("a", Some(Arc::clone(&int32)), "x".into())
         .unwrap_err();
@@ -50,6 +52,7 @@ fn add_checked_rejects_a_header_that_does_not_match_its_schema() {
         "The value x is not compatible with the schema Schema{INT32}"
     );
     assert!(headers.is_empty());
+
     headers.add_checked("a", Some(int32), Value::Int32(1)).unwrap();
     headers
         .add_checked("a", Some(Schema::optional(Type::String)), Value::Null)
@@ -71,7 +74,8 @@ fn value_only_record_has_no_partition_timestamp_or_headers() {
 fn changing_cloned_headers_leaves_the_original_as_it_was() {
     let mut original = Headers::new();
     original.add("a", None, Value::Null);
-    let (mut longer, mut emptied) = (original.clone(), original.clone());
+    let mut longer = original.clone();
+    let mut emptied = original.clone();
     longer.add("b", None, Value::Null);
     emptied.remove("a");
     assert_eq!([&original, &longer].map(|headers| headers.iter().len()), [1, 2]);

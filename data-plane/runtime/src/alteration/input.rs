@@ -73,12 +73,14 @@ fn topic_partition(value: &Value) -> Result<TopicPartition, AlterOffsetsError> {
             "The partition for a sink connector offset must contain the keys 'kafka_topic' and 'kafka_partition'",
         );
     };
+
     if topic.is_null() {
         return bad("Kafka topic names must be valid strings and may not be null");
     }
     if partition.is_null() {
         return bad("Kafka partitions must be valid numbers and may not be null");
     }
+
     let partition = text(partition);
     match partition.parse() {
         Ok(number) => Ok(TopicPartition {
@@ -101,6 +103,7 @@ fn group_offset(value: &Value) -> Result<Option<i64>, AlterOffsetsError> {
             "The offset for a sink connector should either be null or contain the key 'kafka_offset'";
         return Err(AlterOffsetsError::new(400, message));
     };
+
     let offset = text(offset);
     let wrong = |wanted: &str| {
         Err(AlterOffsetsError::new(
@@ -111,6 +114,7 @@ fn group_offset(value: &Value) -> Result<Option<i64>, AlterOffsetsError> {
             ),
         ))
     };
+
     match offset.parse::<i64>() {
         Ok(number) if number >= 0 => Ok(Some(number)),
         Ok(_) => wrong("non-negative integers"),

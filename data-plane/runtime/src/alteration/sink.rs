@@ -23,6 +23,7 @@ pub(super) async fn alter(
         },
         admin_overrides: config.with_prefix("admin.override."),
     };
+
     let changes = match &request.change {
         Change::Alter(entries) => input::sink_changes(entries)?,
         Change::Reset => all_deletions(environment, &group, config, &request).await?,
@@ -31,15 +32,18 @@ pub(super) async fn alter(
         let checked = environment.check_topic(&partition.topic, TopicAccess::Read);
         checked.map_err(|denied| AlterOffsetsError::new(400, denied.to_string()))?;
     }
+
     let is_complete = await_connector(connector.alter_offsets(config, &changes), "sink", &request).await;
     connector.stop().await;
     let is_complete = is_complete?;
+
     let clients = &environment.clients;
     let done = match request.change {
         Change::Alter(_) => with_deadline(clients.alter_group_offsets(&group, &changes), &request).await,
         Change::Reset => with_deadline(clients.delete_group(&group), &request).await,
     };
     done.map_err(|error| refused(error, &request))?;
+
     Ok(Altered {
         changes: Vec::new(),
         in_kafka: Vec::new(),

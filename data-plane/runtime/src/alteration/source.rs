@@ -27,12 +27,15 @@ pub(super) async fn alter(
         Change::Alter(entries) => Some(input::source_changes(entries)?),
         Change::Reset => None,
     };
+
     let kafka = InKafka::open(environment, config, &request).await?;
     let is_reset = given.is_none();
     let changes = given.unwrap_or_else(|| all_deletions(kafka.as_ref(), &request));
+
     let is_complete = await_connector(connector.alter_offsets(config, &changes), "source", &request).await;
     connector.stop().await;
     let is_complete = is_complete?;
+
     let mut in_kafka = Vec::new();
     if let Some(mut kafka) = kafka {
         let written = tokio::time::timeout_at(request.deadline, kafka.write(&changes)).await;
@@ -50,6 +53,7 @@ pub(super) async fn alter(
             }
         }
     }
+
     Ok(Altered {
         changes: if is_reset { Vec::new() } else { changes },
         in_kafka,
@@ -95,6 +99,7 @@ impl InKafka {
         let Some(settings) = environment.offsets_in_kafka.as_deref() else {
             return Ok(None);
         };
+
         let marks = request.kept.in_kafka.as_ref();
         let has_transactions = marks.is_some_and(|marks| marks.tasks > 0);
         if settings.support == ExactlyOnceSource::Disabled && !has_transactions {
@@ -107,6 +112,7 @@ impl InKafka {
             let opened = with_deadline(SharedOffsets::open(environment, offsets_owner), request).await?;
             return Ok((!opened.topics().is_empty()).then_some(Self::Shared(opened)));
         }
+
         let topics = OffsetsTopics {
             clients: environment.clients.as_ref(),
             fences: &environment.fences,
@@ -115,6 +121,7 @@ impl InKafka {
             task: FIRST_TASK,
             config,
         };
+
         let wanted = topics_of(settings, config, marks);
         let below = request.fence_below;
         let fenced = tokio::time::timeout_at(request.deadline, fence(&topics, &wanted, below)).await;
@@ -123,6 +130,7 @@ impl InKafka {
             Ok(Err(cause)) => return Err(AlterOffsetsError::failed(FENCING_FAILED, cause)),
             Err(elapsed) => return Err(AlterOffsetsError::failed(FENCING_FAILED, elapsed)),
         };
+
         Ok(Some(Self::Fenced(Fenced {
             producer,
             topics: with_deadline(topics.read(&wanted), request).await?,
@@ -157,7 +165,9 @@ impl InKafka {
 impl Fenced {
     /// Writes all changes in one transaction.
     async fn write(&mut self, changes: &[OffsetChange<'_>]) -> Result<(), ClientError> {
-        let (connector, epoch) = (&self.connector, &self.epoch);
+        let connector = &self.connector;
+        let epoch = &self.epoch;
+
         let records: Vec<OutgoingRecord> = changes
             .iter()
             .flat_map(|change| {
@@ -168,6 +178,7 @@ impl Fenced {
         if records.is_empty() {
             return Ok(());
         }
+
         self.producer.begin().await?;
         send_all(&mut *self.producer, &records).await?;
         self.producer.commit().await

@@ -81,7 +81,7 @@ impl Watch {
 enum Stage {
     Active(&'static str),
     Committing,
-    /// Final for this run, so that tasks need not be idle at the same moment.
+    /// The task has caught up. This is final for the run, so that tasks need not be idle at the same moment.
     CaughtUp,
 }
 
@@ -149,13 +149,16 @@ impl CatchUp {
         let Some(watch) = watch.as_mut().filter(|watch| watch.is_current()) else {
             return false;
         };
+
         let run = watch.goal.run;
         if let Some(task) = task.filter(|_| !watch.is_at_end && watch.stage != Stage::CaughtUp)
             && task.activity() == (SourceActivity::CaughtUp { run })
         {
-            (watch.stage, watch.is_at_end) = (Stage::Committing, true);
+            watch.stage = Stage::Committing;
+            watch.is_at_end = true;
             watch.findings = task.findings();
         }
+
         watch.is_at_end
     }
 
@@ -177,6 +180,7 @@ impl CatchUp {
         let Some(watch) = watch.as_mut().filter(|watch| watch.stage != Stage::CaughtUp) else {
             return;
         };
+
         watch.is_at_end = false;
         let idle_since = *watch.idle_since.get_or_insert_with(Instant::now);
         watch.stage = match activity() {
@@ -190,6 +194,7 @@ impl CatchUp {
             _ if idle_since.elapsed() >= watch.goal.idle => Stage::Committing,
             _ => Stage::Active("waiting until it has had no records for `run.idle.ms`"),
         };
+
         let findings = (watch.stage == Stage::Committing).then(findings);
         watch.findings = findings.unwrap_or_default();
     }

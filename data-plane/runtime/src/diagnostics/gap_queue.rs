@@ -21,7 +21,7 @@ pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The gaps that have one cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GapGroup {
-    /// Without its gaps, and with its secrets masked.
+    /// The finding, without its gaps and with its secrets masked.
     pub finding: Finding,
     /// The ID of each gap's occurrence.
     pub gaps: BTreeMap<GapScope, u64>,
@@ -176,13 +176,15 @@ mod tests {
 
     #[test]
     fn changed_report_is_sent_at_once_and_needs_its_own_confirmation() {
-        let (queue, unit) = (GapQueue::default(), UnitId::task(&"c".parse().unwrap(), 0));
+        let queue = GapQueue::default();
+        let unit = UnitId::task(&"c".parse().unwrap(), 0);
         for value in ["1", "2"] {
             queue.update(&unit, |report| {
                 report.notes.extend([("k".to_owned(), value.to_owned())]);
             });
             assert_eq!(queue.take_due()[0].1.notes["k"], value);
         }
+
         for is_waiting in [true, false] {
             queue.mark_handled(&unit, true);
             assert_eq!((queue.is_waiting(&unit), queue.take_due().len()), (is_waiting, 0));

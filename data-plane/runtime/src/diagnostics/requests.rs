@@ -64,6 +64,7 @@ impl Diagnostics {
         if state != UnitState::Running {
             return Err(not_running(state));
         }
+
         let mut pending = history.requests.lock();
         pending.repairs.retain(|(_, answer)| !answer.is_closed());
         if pending.repairs.len() >= MAX_REPAIRS {
@@ -71,6 +72,7 @@ impl Diagnostics {
                 "the source task has not taken its earlier repairs yet; try again later",
             ));
         }
+
         let (answer, outcome) = oneshot::channel();
         pending.repairs.push((repair, answer));
         history.requests.arrived.notify_one();

@@ -49,7 +49,9 @@ impl RecordFailure<'_> {
             ))
             .with_source(Interruption(Chain(self.error).to_string()));
         }
-        let (kind, cause) = (self.error.kind(), self.prefix() + &self.cause());
+
+        let kind = self.error.kind();
+        let cause = self.prefix() + &self.cause();
         let place = format!("{self} ({} in {})", self.stage.name(), self.class);
         let error = match kind {
             // The trace ends with the cause. Verdicts recognize the line before it by its last words, and skip it.
@@ -98,6 +100,7 @@ impl RecordFailure<'_> {
             | Stage::KafkaProduce
             | Stage::KafkaConsume => None,
         };
+
         match (converter, &self.origin) {
             (Some(key), RecordSource::Sink(_)) => format!(
                 ". Change `{key}` or its settings to match the topic's format. Only if the topic's other records are \
@@ -123,7 +126,8 @@ impl RecordFailure<'_> {
 
     /// Returns the reason why the task is waiting, including the record's position.
     pub(crate) fn to_wait_reason(&self) -> ConnectorError {
-        let (prefix, cause) = (self.prefix(), self.cause());
+        let prefix = self.prefix();
+        let cause = self.cause();
         ConnectorError::new(
             self.error.kind(),
             format!("{prefix}{cause}; {self} cannot be processed now; trying again"),
@@ -144,6 +148,7 @@ impl fmt::Display for RecordFailure<'_> {
             | Stage::KafkaProduce
             | Stage::KafkaConsume => "",
         })?;
+
         match &self.origin {
             RecordSource::Sink(place) => write!(
                 f,
@@ -159,7 +164,8 @@ impl fmt::Display for RecordFailure<'_> {
                 if let Some(topic) = topic {
                     write!(f, "for topic \"{topic}\" ")?;
                 }
-                let (offset, partition) = (json(offset.as_ref()), json(partition.as_deref()));
+                let offset = json(offset.as_ref());
+                let partition = json(partition.as_deref());
                 write!(
                     f,
                     "with the source offset {offset} of source partition {partition}"
@@ -209,12 +215,15 @@ impl RecordReporter {
     }
 
     fn log(&self, failure: &RecordFailure<'_>, outcome: RecordOutcome) {
-        let (stage, class, chain) = (failure.stage.name(), failure.class, Chain(failure.error));
+        let stage = failure.stage.name();
+        let class = failure.class;
+        let chain = Chain(failure.error);
         let outcome = match outcome {
             RecordOutcome::DeadLetter => "it goes to the dead letter topic",
             RecordOutcome::Skipped => "it is skipped",
             RecordOutcome::Failed => "the task fails",
         };
+
         match &failure.origin {
             RecordSource::Sink(place) => {
                 let details = self.logs_details.then_some(place.timestamp_type);

@@ -15,6 +15,7 @@ const MAX_CAUSES: usize = 32;
 pub fn from_error(error: &ConnectorError) -> String {
     let mut out = format!("{}: {}", error.kind().java_class(), masked(error.message()));
     let mut next = error.source();
+
     for _ in 0..MAX_CAUSES {
         let Some(cause) = next else { break };
         if cause.is::<PluginException>() {
@@ -33,6 +34,7 @@ pub fn from_error(error: &ConnectorError) -> String {
         );
         next = cause.source();
     }
+
     out.push('\n');
     out
 }

@@ -12,7 +12,7 @@ use towpath_telemetry::metrics::number;
 const MAX_CREDIT: Duration = Duration::from_millis(200);
 /// A share counts as fully used from this fraction on.
 const SATURATED: f64 = 0.95;
-/// A shorter period says too little about the usage.
+/// The shortest period for which usage is reported. A shorter one is too noisy.
 const MIN_PERIOD: Duration = Duration::from_millis(50);
 
 /// This worker's part of one rate limit.
@@ -73,11 +73,13 @@ impl Bucket {
     pub(super) fn set_share(&mut self, share: Option<Share>, now: Instant) -> bool {
         self.refill(now);
         let limit = |share: Option<Share>| share.map(|share| share.limit);
-        let (before, after) = (limit(self.share), limit(share));
+        let before = limit(self.share);
+        let after = limit(share);
         self.share = share;
         if before == after {
             return false;
         }
+
         // Under a lower limit, the debt must take no longer to pay than it would have under the old one.
         let kept = match (before, after) {
             (Some(before), Some(after)) => (number(after) / number(before)).min(1.0),
@@ -167,7 +169,8 @@ mod tests {
     #[test]
     fn idle_time_does_not_accumulate_burst_capacity() {
         let start = Instant::now();
-        let (mut bucket, now) = (bucket(1000, start), start + Duration::from_secs(3600));
+        let mut bucket = bucket(1000, start);
+        let now = start + Duration::from_secs(3600);
         let position = bucket.take(1200.0, now);
         assert_eq!(bucket.wait_for(position, now), Some(1.0));
     }

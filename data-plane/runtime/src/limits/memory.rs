@@ -149,10 +149,15 @@ impl MemoryBudget {
         let Some(budget) = self.bytes.map(size) else {
             return;
         };
-        let (mut state, now, resident) = (self.lock(), Instant::now(), size(resident_bytes));
+
+        let mut state = self.lock();
+        let now = Instant::now();
+        let resident = size(resident_bytes);
         state.tasks.retain(|task| task.memory.strong_count() > 0);
         let equal_share = (state.pool / state.tasks.len().max(1)).max(MIN_SHARE);
-        let (mut tasks, mut buffered) = (Vec::with_capacity(state.tasks.len()), 0);
+
+        let mut tasks = Vec::with_capacity(state.tasks.len());
+        let mut buffered = 0;
         for task in &mut state.tasks {
             let Some(memory) = task.memory.upgrade() else {
                 continue;
@@ -164,6 +169,7 @@ impl MemoryBudget {
             }
             tasks.push((memory, task.busy_until.is_some_and(|until| now < until)));
         }
+
         // Hand out only half of the free memory, because a buffered record costs more than its estimate.
         let affordable = (buffered + budget / 100 * TARGET_PERCENT / 2).saturating_sub(resident / 2);
         state.pool = affordable.min(budget / BUFFERS_DIVISOR);
@@ -174,11 +180,13 @@ impl MemoryBudget {
                 .share
                 .store((state.pool / among).max(MIN_SHARE), Ordering::Relaxed);
         }
+
         if resident >= budget / 100 * PRESSURE_PERCENT.0 {
             state.pressure_until = Some(now + MIN_PRESSURE);
         } else if resident < budget / 100 * PRESSURE_PERCENT.1 {
             state.pressure_until.take_if(|until| now >= *until);
         }
+
         let is_under_pressure = state.pressure_until.is_some();
         if is_under_pressure != self.is_under_pressure() {
             self.pressure.send_replace(MemoryPressure {

@@ -85,7 +85,8 @@ impl RateLimits {
         limited
             .map(|(name, limiter)| {
                 let mut buckets = limiter.buckets();
-                let (records, bytes) = (read(&mut buckets.records), read(&mut buckets.bytes));
+                let records = read(&mut buckets.records);
+                let bytes = read(&mut buckets.bytes);
                 (name.clone(), RecordsAndBytes { records, bytes })
             })
             .collect()
@@ -118,7 +119,8 @@ impl Limiter {
     }
 
     fn set(&self, shares: RecordsAndBytes<Option<Share>>) {
-        let (mut buckets, now) = (self.buckets(), Instant::now());
+        let mut buckets = self.buckets();
+        let now = Instant::now();
         buckets.version += u64::from(buckets.records.set_share(shares.records, now));
         buckets.version += u64::from(buckets.bytes.set_share(shares.bytes, now));
         let is_limited = shares.records.is_some() || shares.bytes.is_some();

@@ -45,7 +45,7 @@ pub(crate) struct Throttle {
 struct Grant {
     limit: BatchLimit,
     at: Instant,
-    /// A batch that was sized for another limit is not charged, because it could take minutes to pay.
+    /// The version of the limits. A batch that was sized for other limits is not charged, because it could take minutes to pay.
     version: u64,
     is_used_up: bool,
 }
@@ -53,12 +53,14 @@ struct Grant {
 impl Throttle {
     pub(crate) fn new(limits: &Limits, connector: &str, meter: Arc<TaskMeter>) -> Self {
         let limiter = limits.rates.limiter(connector);
-        let (mut buckets, now) = (limiter.buckets(), Instant::now());
+        let mut buckets = limiter.buckets();
+        let now = Instant::now();
         let due = RecordsAndBytes {
             records: buckets.records.take(0.0, now),
             bytes: buckets.bytes.take(0.0, now),
         };
         drop(buckets);
+
         Self {
             limiter,
             meter,
@@ -79,13 +81,16 @@ impl Throttle {
         if !self.is_limited() {
             return Some(BatchLimit::UNLIMITED);
         }
+
         // The worker's table holds the one reference that is not a task's.
         let tasks = u32::try_from(Arc::strong_count(&self.limiter) - 1).unwrap_or(u32::MAX);
-        let (mut buckets, now) = (self.limiter.buckets(), Instant::now());
+        let mut buckets = self.limiter.buckets();
+        let now = Instant::now();
         if longest_wait(&mut buckets, self.due, now).is_some() {
             self.slice = self.slice.mul_f64(SHRINK);
             return None;
         }
+
         let is_in_debt = buckets.records.is_in_debt() || buckets.bytes.is_in_debt();
         match last {
             // The task was busy for longer than its batch lasted, so it needs larger batches to reach the limit.
@@ -96,6 +101,7 @@ impl Throttle {
             Some(_) | None => {}
         }
         self.slice = self.slice.max(SLICE / tasks.max(1));
+
         let limit = BatchLimit {
             records: tokens_in(self.slice, buckets.records.share()),
             bytes: tokens_in(self.slice, buckets.bytes.share()),
@@ -150,7 +156,9 @@ impl Throttle {
 
     /// Waits until the last batch is paid. Cancel-safe.
     pub(crate) fn ready(&self) -> impl Future<Output = ()> + use<> {
-        let (limiter, meter, due) = (Arc::clone(&self.limiter), Arc::clone(&self.meter), self.due);
+        let limiter = Arc::clone(&self.limiter);
+        let meter = Arc::clone(&self.meter);
+        let due = self.due;
         async move {
             loop {
                 let began = Instant::now();

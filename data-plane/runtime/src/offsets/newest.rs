@@ -31,11 +31,13 @@ pub(crate) fn newest<'a>(
         offset,
         is_in_kafka: true,
     };
+
     let Some(marks) = &kept.in_kafka else {
         // Towpath never wrote this connector's offsets to Kafka, so any offset there is an older one from Kafka
         // Connect.
         return here().or(in_kafka.map(there));
     };
+
     let newer_here = marks.newer_here.iter().find(|(known, _)| known == partition);
     let is_reset = |(topic, offsets): &(Topic, TopicOffsets)| {
         marks.topics.first().is_some_and(|used| **used == **topic) && offsets.is_deleted(partition)

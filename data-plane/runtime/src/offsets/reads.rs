@@ -40,6 +40,7 @@ impl TopicReads {
         let before = self.begun.load(Ordering::SeqCst);
         let cell = self.last(&topic.name);
         let mut last = cell.lock().await;
+
         let found = match last.take() {
             // Reuse a read that started after this call did, because its result is recent enough.
             Some(read) if read.number > before => read,
@@ -48,6 +49,7 @@ impl TopicReads {
                 found: read(clients, worker, topic).await,
             },
         };
+
         let answer = found.found.clone();
         // The map holds one reference and this call another. Keep the result only if more callers are waiting.
         if Arc::strong_count(&cell) > 2 {

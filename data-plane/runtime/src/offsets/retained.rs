@@ -34,6 +34,7 @@ impl RetainedOffsets {
     /// Commits the offsets, retrying until they are accepted or refused. If the future is dropped, they stay retained.
     pub async fn commit(&self, store: &dyn OffsetStore) {
         let Some(commit) = self.lock().clone() else { return };
+
         let mut backoff = retry_backoff();
         let outcome = loop {
             match store.commit(commit.clone()).await {
@@ -46,6 +47,7 @@ impl RetainedOffsets {
             }
         };
         *self.lock() = None;
+
         let connector = commit.unit.connector_name();
         let task = commit.unit.task_number().map(towpath_types::TaskNumber::get);
         match outcome {

@@ -64,9 +64,11 @@ pub async fn copy(
             .or_default()
             .push((partition.partition, *offset));
     }
+
     if topics.is_empty() {
         return Ok(Vec::new());
     }
+
     let names: Vec<String> = topics.keys().map(ToString::to_string).collect();
     let mut ids = clients.topic_ids(owner, &names).await?;
     let saved = topics.into_iter().filter_map(|(topic, offsets)| {

@@ -80,6 +80,7 @@ impl SharedOffsets {
         let Some(settings) = environment.offsets_in_kafka.as_deref() else {
             return Ok(shared);
         };
+
         for topic in settings.topics(offsets_owner.config) {
             let is_workers = settings.topic.as_ref() == Some(&topic);
             let found = if is_workers {
@@ -194,14 +195,15 @@ async fn open_connector_topic(
     offsets_owner: OffsetsOwner<'_>,
     topic: &NewTopic,
 ) -> Result<Opened, ClientError> {
-    let (clients, what) = (&environment.clients, unusable(topic));
-    let (admin, consumer) = (
-        offsets_owner.owner("admin.override."),
-        offsets_owner.owner("consumer.override."),
-    );
+    let clients = &environment.clients;
+    let what = unusable(topic);
+    let admin = offsets_owner.owner("admin.override.");
+    let consumer = offsets_owner.owner("consumer.override.");
+
     if !retrying(&what, || ensure_exists(&**clients, &admin, topic)).await? {
         return Ok(None);
     }
+
     let keep = |key: &[u8]| topic_form::is_key_of(offsets_owner.connector, key);
     let found = retrying(&what, || clients.read_compacted(&consumer, &topic.name, &keep)).await?;
     let writer = Writer::new(clients, offsets_owner.owner("producer.override."));
@@ -257,7 +259,9 @@ pub(crate) async fn send_all<P: RecordProducer + ?Sized>(
         sent += producer.send(rest).await?;
     }
     producer.flush();
-    let (mut reports, mut delivered) = (Vec::new(), 0);
+
+    let mut reports = Vec::new();
+    let mut delivered = 0;
     while delivered < sent {
         producer.delivered().await;
         producer.drain_deliveries(&mut reports);

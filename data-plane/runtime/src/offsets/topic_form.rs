@@ -40,7 +40,8 @@ impl TopicOffsets {
     /// # Errors
     /// When one of the connector's offsets cannot be parsed. An unreadable offset is never treated as missing.
     pub fn read(connector: &str, topic: &CompactedTopic) -> Result<Self> {
-        let (mut entries, mut deleted) = (HashMap::new(), HashSet::new());
+        let mut entries = HashMap::new();
+        let mut deleted = HashSet::new();
         for (key, record) in topic {
             let Some(partition) = partition_of(connector, key) else {
                 continue;
@@ -54,6 +55,7 @@ impl TopicOffsets {
                 ConnectorError::data(format!("the stored source offset of {key} cannot be read"))
                     .with_source(cause)
             })?;
+
             let entry = Entry {
                 key: key.clone(),
                 partition,

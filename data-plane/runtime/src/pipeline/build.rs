@@ -97,11 +97,13 @@ impl Plugins {
         let task_host = connector.and_then(|plugin| plugin.stage_host);
         let mut stages = self.stages(owner.config, direction)?;
         place(&mut stages, direction, task_host.is_some());
+
         let (transforms, [key, value, header]) = match (direction, &stages[..]) {
             (Direction::Source, [transforms @ .., header, key, value])
             | (Direction::Sink, [key, value, header, transforms @ ..]) => (transforms, [key, value, header]),
             _ => unreachable!("every pipeline has three converters"),
         };
+
         let plan = StagePlan {
             owner,
             direction,
@@ -110,6 +112,7 @@ impl Plugins {
             retries: ErrorPolicy::from_config(owner.config).retries(),
             has_dead_letters: DeadLetterTopic::is_configured(owner.config),
         };
+
         Ok(Parts {
             transforms: TransformChain::new(transforms.iter().map(new_step).collect::<Result<_, _>>()?),
             key: self.worker_converter(key, ConverterRole::Key)?,
@@ -212,7 +215,8 @@ impl Plugins {
     }
 
     fn find_header_converter(&self, config: &ConfigMap) -> Result<StagePlugin, PipelineError> {
-        let (kind, key) = (PluginKind::HeaderConverter, "header.converter");
+        let kind = PluginKind::HeaderConverter;
+        let key = "header.converter";
         self.find_scoped(kind, config, key)
             .unwrap_or_else(|| self.find(kind, key, DEFAULT_HEADER_CONVERTER, ConfigMap::new()))
     }
@@ -256,6 +260,7 @@ impl Plugins {
                 key: key(),
                 source: plugins.explain(&error).into(),
             })?;
+
         let version = own.get(PLUGIN_VERSION);
         let plugin = versions::select(&plugins, newest, version)
             .map_err(|source| PipelineError::Version { key: key(), source })?;
@@ -385,11 +390,13 @@ fn new_step(spec: &StageSpec) -> Result<Step, PipelineError> {
             condition: None,
         });
     }
+
     let condition = spec
         .predicate
         .as_ref()
         .map(|named| new_condition(named, spec.negate));
     let condition = condition.transpose()?;
+
     let made = match &spec.plugin.plugin.constructor {
         Constructor::Transform(make) => Some(make(&spec.plugin.config)),
         _ => None,

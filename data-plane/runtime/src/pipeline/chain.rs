@@ -102,6 +102,7 @@ impl TransformChain {
                 }),
                 ..Failure::new(Stage::Transformation, step.class, error)
             };
+
             if let Some(condition) = &mut step.condition {
                 match condition.predicate.test(record) {
                     Ok(applies) if applies == condition.negate => continue,
@@ -109,6 +110,7 @@ impl TransformChain {
                     Err(error) => return Err(fail(error, Some(record.clone()))),
                 }
             }
+
             let kept = self.keeps_records.then(|| record.clone());
             match step.transform.apply_in_place(record, origin) {
                 Ok(true) => {}

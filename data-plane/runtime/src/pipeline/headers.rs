@@ -67,7 +67,8 @@ impl HeaderStage {
     pub(super) fn serialize(&mut self, topic: &str, headers: &Headers) -> Result<Vec<RawHeader>> {
         let mut converted = Vec::with_capacity(headers.iter().len());
         for header in headers.iter() {
-            let (key, schema) = (&header.key, header.schema.as_ref());
+            let key = &header.key;
+            let schema = header.schema.as_ref();
             let bytes = self
                 .converter
                 .from_connect_header(topic, key, schema, &header.value)?;

@@ -15,6 +15,7 @@ pub(super) fn lookup_for<'a>(
     if failure.error.kind() != ErrorKind::Retriable {
         return None;
     }
+
     let (failed, other) = match failure.stage {
         Stage::KeyConverter => (key, value),
         Stage::ValueConverter => (value, key),
@@ -25,6 +26,7 @@ pub(super) fn lookup_for<'a>(
         | Stage::KafkaProduce
         | Stage::KafkaConsume => return None,
     };
+
     let asked = failed.lookup()?;
     let Some(also) = other.lookup() else {
         return Some(asked);

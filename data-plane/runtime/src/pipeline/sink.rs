@@ -149,8 +149,10 @@ impl SinkPipeline {
         behind: impl Iterator<Item = &'a ConsumedRecord>,
     ) -> Option<Lookup<'_>> {
         drop(lookup_for(failure, &mut *self.key, &mut *self.value)?);
+
         for record in behind {
-            let (topic, headers) = (&record.topic, &record.headers);
+            let topic = &record.topic;
+            let headers = &record.headers;
             // Discard the results: these calls only make the converters queue their lookups.
             let _key = self
                 .key
@@ -175,6 +177,7 @@ impl SinkPipeline {
         if self.transforms.is_empty() {
             return Ok(());
         }
+
         let origin = RecordOrigin::Sink {
             offset: consumed.offset,
         };
@@ -190,6 +193,7 @@ impl SinkPipeline {
     fn convert(&mut self, consumed: &ConsumedRecord) -> Result<ConnectRecord, Failure> {
         let topic = &consumed.topic;
         let classes = &self.classes;
+
         // In Kafka Connect's order: key, value, headers.
         let key = self
             .key
@@ -200,6 +204,7 @@ impl SinkPipeline {
             .to_connect_with_headers(topic, &consumed.headers, consumed.value.as_ref())
             .map_err(|error| Failure::new(Stage::ValueConverter, classes.value, error))?;
         let headers = self.headers(topic, &consumed.headers)?;
+
         Ok(ConnectRecord {
             topic: Arc::clone(topic),
             partition: Some(consumed.partition),
@@ -236,10 +241,12 @@ impl SinkPipeline {
                 return Ok(());
             }
         };
+
         let converted = converter
             .to_connect_with_headers(&record.topic, &headers, serialized::bytes_of(value).as_ref())
             .map_err(|error| Failure::new(stage, class, error))?;
-        (*schema, *value) = (converted.schema, converted.value);
+        *schema = converted.schema;
+        *value = converted.value;
         Ok(())
     }
 

@@ -75,8 +75,8 @@ impl SourcePipeline {
         self.client_stamps = self.transforms.is_empty();
     }
 
-    /// Leaves records for other topics than the tenant's empty, because a converter could register a schema for such a
-    /// topic. The caller must reject those records.
+    /// Leaves a record empty if its topic is not one of the tenant's, because a converter could register a schema for
+    /// that topic. The caller must reject those records.
     pub fn restrict_to(&mut self, tenant: Arc<Tenant>) {
         self.writable = Some(WritableTopics {
             tenant,
@@ -121,10 +121,13 @@ impl SourcePipeline {
         // Send either the whole batch through `staged` or none of it, so that every stage sees the records in order.
         let is_staged =
             staged.has_jvm_stages() || records.iter().any(|source| held_number(&source.record).is_some());
+
         let taken = if is_staged { records } else { &mut [] };
         staged.begin_batch(taken.iter_mut().map(|SourceRecord { record, .. }| {
-            let (key, value) = (content(&mut record.key), content(&mut record.value));
-            let (key_schema, value_schema) = (record.key_schema.clone(), record.value_schema.clone());
+            let key = content(&mut record.key);
+            let value = content(&mut record.value);
+            let key_schema = record.key_schema.clone();
+            let value_schema = record.value_schema.clone();
             unplaced(ConnectRecord {
                 topic: Arc::clone(&record.topic),
                 key_schema,
@@ -158,6 +161,7 @@ impl SourcePipeline {
         let outcome =
             announced.unwrap_or_else(|| staged.run_one(unplaced(record), resumed.unwrap_or(0), self));
         self.staged = Some(staged);
+
         let Some(SinkRecord { record, .. }) = outcome? else {
             return Ok(None);
         };
@@ -254,6 +258,7 @@ impl SourcePipeline {
             Ok(bytes) => bytes,
             Err(failure) => return Err(failure.resuming_at(self.transforms.len(), record)),
         };
+
         // Text and bytes may pass through as slices of the source's buffers. Such a slice is not unique, because the
         // input is still alive.
         let owns_value =
@@ -263,6 +268,7 @@ impl SourcePipeline {
             [record.key, record.value],
             record.headers,
         ));
+
         Ok(OutgoingRecord {
             topic: record.topic,
             partition: record.partition,
@@ -280,8 +286,10 @@ impl SourcePipeline {
         if self.is_denied(&record.topic) {
             return Ok(Converted::default());
         }
+
         // In Kafka Connect's order: headers, key, value.
-        let (classes, topic) = (&self.classes, &record.topic);
+        let classes = &self.classes;
+        let topic = &record.topic;
         self.header
             .begin(topic, &record.headers)
             .map_err(|error| Failure::new(Stage::HeaderConverter, classes.header, error))?;
@@ -294,6 +302,7 @@ impl SourcePipeline {
             .value
             .from_connect_with_headers(topic, headers, record.value_schema.as_ref(), &record.value)
             .map_err(|error| Failure::new(Stage::ValueConverter, classes.value, error))?;
+
         Ok(Converted {
             headers: self.header.finish(),
             key,
@@ -321,6 +330,7 @@ impl SourcePipeline {
             *record = ConnectRecord::of_value(Topic::clone(&record.topic), None, Value::Null);
             return Ok(());
         }
+
         let (converter, stage, class, schema, value) = match converter {
             0 => {
                 let headers = self.header.serialize(&record.topic, &record.headers);
@@ -343,11 +353,13 @@ impl SourcePipeline {
                 &mut record.value,
             ),
         };
+
         let mut headers = serialized::raw_headers(&record.headers);
         let bytes = converter
             .from_connect_with_headers(&record.topic, &mut headers, schema.as_ref(), value)
             .map_err(|error| Failure::new(stage, class, error))?;
-        (*schema, *value) = (None, serialized::value_of(bytes));
+        *schema = None;
+        *value = serialized::value_of(bytes);
         record.headers = serialized::headers_of(headers);
         Ok(())
     }

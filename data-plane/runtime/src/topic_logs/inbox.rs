@@ -16,7 +16,7 @@ use towpath_kafka_api::{
     ClientError, ClientOwner, KafkaClients, Mark, OffsetRanges, ReadAs, SinkGroup, Subscription, TopicReader,
 };
 
-/// The most records of one read.
+/// The maximum number of records in one read.
 const MAX_RECORDS: usize = 64;
 /// How long an idle reader is reused. It is never polled, so its queue of events would otherwise grow without limit.
 const READER_LIFETIME: Duration = Duration::from_secs(300);
@@ -121,7 +121,8 @@ impl KafkaInbox {
 
     /// The offsets that the partition has, or `None` if the topic does not exist.
     async fn range(&self, reader: &ReaderThread) -> Result<Option<Range<i64>>, ClientError> {
-        let (partition, topics) = (self.partition.clone(), self.subscription());
+        let partition = self.partition.clone();
+        let topics = self.subscription();
         let is_known = self.topic_existed == Some(true);
         let look = move |reader: &dyn TopicReader| {
             let offset = |mark| {
@@ -129,6 +130,7 @@ impl KafkaInbox {
                 let found = offsets.get(&partition).copied();
                 found.ok_or_else(|| ClientError::Retriable("the broker returned no offset".to_owned()))
             };
+
             if !is_known {
                 match reader.partitions(&topics)?.len() {
                     0 => return Ok(None),
@@ -142,7 +144,7 @@ impl KafkaInbox {
         reader.run(look).await
     }
 
-    /// Where a task without a position starts.
+    /// Returns the offset at which a task without a stored position starts.
     async fn initial_position(&self, range: &Range<i64>) -> Result<i64, ClientError> {
         let subscription = self.subscription();
         let committed = self.clients.group_offsets(&self.owner, &subscription).await?;
@@ -171,9 +173,11 @@ impl KafkaInbox {
             None => self.new_reader().await?,
         };
         let Some(mut range) = self.range(&reader).await? else {
-            (self.reader, self.topic_existed) = (Some(reader), Some(false));
+            self.reader = Some(reader);
+            self.topic_existed = Some(false);
             return Ok(None);
         };
+
         let topic = Arc::clone(&self.partition.topic);
         let id = reader.run(move |reader| reader.topic_id(&topic)).await?;
         let ids = self.topic_id.as_deref().zip(id.as_deref());
@@ -182,6 +186,7 @@ impl KafkaInbox {
             tracing::warn!(topic = %self.partition.topic, position,
                 "the topic is in another Kafka cluster; continuing at the stored position, as in a mirror");
         }
+
         let is_recreated = change == Some(TopicChange::Recreated);
         if is_recreated {
             tracing::warn!(topic = %self.partition.topic, "the topic was recreated; reading it from its start");
@@ -189,6 +194,7 @@ impl KafkaInbox {
             reader = self.new_reader().await?;
             range = self.range(&reader).await?.unwrap_or(0..0);
         }
+
         let mut next = match position {
             _ if is_recreated => range.start,
             Some(position) => position,
@@ -200,6 +206,7 @@ impl KafkaInbox {
             next = range.start;
         }
         self.topic_existed = Some(true);
+
         let batch = if next == range.end {
             self.reader = Some(reader);
             InboxBatch {
@@ -212,6 +219,7 @@ impl KafkaInbox {
                 .run(move |reader| fetch(reader, &partition, next..range.end))
                 .await?
         };
+
         // Only a successful read gives the caller a position in this topic.
         self.topic_id = id.or(self.topic_id.take());
         Ok(Some(batch))
@@ -237,12 +245,14 @@ fn fetch(
             ControlFlow::Break(())
         }
     })?;
+
     let next = unread.get(partition).map_or(range.end, |rest| rest.start);
     if next == range.start {
         return Err(ClientError::Retriable(
             "the broker sent no record in time".to_owned(),
         ));
     }
+
     Ok(InboxBatch {
         records,
         next,

@@ -12,7 +12,8 @@ pub(super) fn message_attributes(
 ) -> CommonAttributes {
     let servers = masked(&client.bootstrap_servers);
     let (host, port) = first_server(&servers);
-    let (client_id, group_id) = (masked(&client.client_id), masked(&client.group_id));
+    let client_id = masked(&client.client_id);
+    let group_id = masked(&client.group_id);
     let texts = [
         ("messaging.system", "kafka"),
         ("messaging.operation.name", operation),
@@ -21,6 +22,7 @@ pub(super) fn message_attributes(
         ("messaging.consumer.group.name", &group_id),
         ("server.address", host),
     ];
+
     let known = texts.into_iter().filter(|(_, text)| !text.is_empty());
     let mut attributes: Vec<_> = known.map(|(name, text)| (name, Attribute::Text(text))).collect();
     attributes.extend(port.map(|port| ("server.port", Attribute::Number(port.into()))));

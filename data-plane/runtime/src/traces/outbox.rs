@@ -8,9 +8,9 @@ const EVENT_ROUTER: &str = "EventRouter";
 /// Which rows of an outbox table are traced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OutboxRows {
-    /// Only those with a sampled trace context.
+    /// Only rows with a sampled trace context.
     WithContext,
-    /// Those with a sampled trace context, and a sample of those without a context.
+    /// Rows with a sampled trace context, and a sample of the rows without a context.
     All,
 }
 
@@ -33,7 +33,7 @@ impl OutboxRows {
 }
 
 /// Keeps the native transform from reading its default column, unless the connector's records are traced. Debezium does
-/// not read it without OpenTelemetry either, so the records get no header that nobody has asked for.
+/// not read it without OpenTelemetry either, so the records get no unrequested header.
 pub(crate) fn limit_default_column(connector: &mut ConfigMap, exports_traces: bool) {
     if exports_traces && !super::is_disabled(connector) {
         return;

@@ -73,7 +73,8 @@ impl Writes {
 
     /// Starts the spans of records that are about to be passed to `put`.
     pub(crate) fn begin<'a>(&self, records: impl Iterator<Item = &'a Consumed>) {
-        let (mut state, since) = (self.state(), now());
+        let mut state = self.state();
+        let since = now();
         for record in records {
             let key = (
                 Topic::clone(&record.message.topic),
@@ -82,6 +83,7 @@ impl Writes {
             );
             // The sink has sought back to a record that it had not confirmed.
             self.end(&mut state, &key, since, Some(UNCONFIRMED));
+
             if state.open.len() < MAX_OPEN_WRITES {
                 let context = record.message.context.child();
                 state.open.insert(key, Write { context, since });
@@ -104,7 +106,8 @@ impl Writes {
 
     /// Ends the spans of the records before `offsets`, which `pre_commit` has returned.
     pub(crate) fn confirm(&self, offsets: &TopicPartitionOffsets) {
-        let (mut state, to) = (self.state(), now());
+        let mut state = self.state();
+        let to = now();
         for (partition, next) in offsets {
             let key = |offset| (Topic::clone(&partition.topic), partition.partition, offset);
             let confirmed = state.open.range(key(i64::MIN)..key(*next));
@@ -116,7 +119,8 @@ impl Writes {
 
     /// Ends the spans of the selected partitions, whose unwritten records will be redelivered.
     pub(crate) fn abandon(&self, is_selected: impl Fn(&Topic, i32) -> bool, failure: Option<Failure<'_>>) {
-        let (mut state, to) = (self.state(), now());
+        let mut state = self.state();
+        let to = now();
         self.end_written(&mut state);
         let keys = state.open.keys();
         let selected = keys.filter(|(topic, partition, _)| is_selected(topic, *partition));
@@ -163,6 +167,7 @@ impl SinkTracer for Writes {
         if state.open.is_empty() {
             return None;
         }
+
         let mut found = Vec::new();
         // The last record that was looked up, and the offsets from it to the next traced one. Records are usually in
         // order, so this avoids a lookup for most.
@@ -183,6 +188,7 @@ impl SinkTracer for Writes {
                 None => untraced = Some((place, key.2..i64::MAX)),
             }
         }
+
         let mut found = found.into_iter();
         Some(Arc::new(TracedBatch {
             first: found.next()?,
@@ -215,7 +221,8 @@ impl BatchTrace for TracedBatch {
     }
 
     fn mark_written(&self) {
-        let (mut state, at) = (self.writes.state(), now());
+        let mut state = self.writes.state();
+        let at = now();
         let room = MAX_OPEN_WRITES.saturating_sub(state.written.len());
         let records = std::iter::once(&self.first).chain(&self.others).take(room);
         state.written.extend(records.map(|(key, _)| (key.clone(), at)));
@@ -249,8 +256,10 @@ mod tests {
             }),
             ratio: 0.0,
         });
+
         let unit = UnitId::task(&ConnectorName::new("c").unwrap(), 0);
         let writes = Writes::new(&TaskTraces::new(Some(&exporter), &unit, &ConfigMap::new()).unwrap());
+
         let record = |offset| Consumed {
             message: Message {
                 context: TraceContext::root(),
@@ -262,6 +271,7 @@ mod tests {
             offset,
         };
         writes.begin(offsets.map(record).collect::<Vec<_>>().iter());
+
         let task = SinkTaskContext::new("c", 0);
         task.set_tracer(Arc::new(writes.clone()));
         (writes, task, exported)

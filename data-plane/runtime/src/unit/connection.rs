@@ -43,7 +43,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Only updates the wait state. A stall comes first, because a stopped broker causes a connection error too.
+    /// Updates the wait state without failing the task. A stall takes precedence, because a stopped broker also causes
+    /// a connection error.
     pub(in crate::unit) fn report(
         &mut self,
         failure: Option<&ConnectionFailure>,

@@ -35,7 +35,8 @@ struct RaisedEvents {
     wake: Notify,
     /// The events that the loop has not handled yet. A std mutex: never held across an await.
     state: Mutex<PendingEvents>,
-    /// Where the instance's findings go. Empty while it is stopped, because its threads may still report.
+    /// The history that receives the instance's findings. Empty while the instance is stopped, because its threads may
+    /// still report.
     history: Mutex<Weak<UnitHistory>>,
 }
 
@@ -102,6 +103,7 @@ pub(super) async fn run(context: UnitContext, plugin: InstalledPlugin) -> Result
         .resolve(&context.environment, &context.spec.connector_config);
     super::warnings::check_connector(&context, config.as_ref().ok());
     let config = config?;
+
     let mut unit = ConnectorUnit {
         instance: ConnectorInstance::new(&plugin)?,
         raised: Arc::default(),
@@ -115,6 +117,7 @@ pub(super) async fn run(context: UnitContext, plugin: InstalledPlugin) -> Result
         backoff: Backoff::new(FIRST_RETRY, MAX_RETRY),
         context,
     };
+
     let outcome = unit.follow().await;
     // Call `stop` even after a failed start, so that nothing stays open.
     unit.stop_instance().await;
@@ -131,6 +134,7 @@ impl ConnectorUnit {
                 None if self.started && self.tasks_due => self.publish_tasks().await?,
                 wait => wait,
             };
+
             let retry_wait = async {
                 match retry {
                     Some(wait) => tokio::time::sleep(wait).await,
@@ -146,6 +150,7 @@ impl ConnectorUnit {
                 Ok(()) = requested_tasks.changed() => self.tasks_due = true,
                 () = retry_wait => {}
             }
+
             let raised = self.raised.take();
             if let Some(error) = raised.error {
                 if !is_interrupted(&error) {
@@ -167,6 +172,7 @@ impl ConnectorUnit {
             TargetState::Paused => UnitState::Paused,
             TargetState::Stopped => UnitState::Stopped,
         };
+
         if target == TargetState::Running && !self.started {
             let wait = self.start_at.duration_since(Instant::now());
             if !wait.is_zero() {
@@ -184,6 +190,7 @@ impl ConnectorUnit {
             self.start_at = Instant::now();
             self.start_retry.reset();
         }
+
         if self.reported.replace(state) != Some(state) {
             self.context.report(state, Some(self.plugin.version));
         }
@@ -199,6 +206,7 @@ impl ConnectorUnit {
             // Validate `topic.creation.*` here, so that an invalid setting fails the connector, not only its tasks.
             TopicCreation::from_config(&self.config)?;
         }
+
         let name = self.context.spec.unit.connector_name().as_str();
         *self.raised.history() = Arc::downgrade(&self.context.history);
         let events: Arc<dyn ConnectorEvents> = Arc::clone(&self.raised) as _;
@@ -211,11 +219,13 @@ impl ConnectorUnit {
                 epoch: self.context.spec.epoch,
             }));
         }
+
         let outcome = tokio::select! {
             outcome = self.instance.start(context, &self.config) => Some(outcome),
             () = self.context.stop.cancelled() => None,
             _changed = self.context.target.changed() => None,
         };
+
         let wait = match outcome {
             Some(Ok(())) => {
                 self.started = true;
@@ -263,6 +273,7 @@ impl ConnectorUnit {
             .unwrap_or(1);
         let autoscaled = (*self.context.history.requested_tasks.borrow()).or(self.context.spec.task_count);
         let wanted = autoscaled.map_or(max, |tasks| max.min(tasks as usize));
+
         let question = self.instance.task_configs(wanted);
         let answer = match &self.context.start_trace {
             Some(trace) => trace.task_configs(question).await,
@@ -279,10 +290,12 @@ impl ConnectorUnit {
                 return Ok(Some(wait));
             }
         };
+
         self.context.history.clear_retried_error();
         self.backoff.reset();
         self.tasks_due = false;
         self.check_count(configs.len(), max)?;
+
         // Replace only passwords with their references. A provided user name may match an unrelated value, such as a
         // schema name, which must not change when the credentials do.
         let plugins = self.context.environment.plugins.set.current();
@@ -291,6 +304,7 @@ impl ConnectorUnit {
             .into_iter()
             .map(|config| self.prepare_for_storage(config, &passwords))
             .collect();
+
         self.context.environment.reports.task_configs(TaskConfigsReport {
             connector: self.context.spec.unit.clone(),
             epoch: self.context.spec.epoch,
@@ -334,6 +348,7 @@ impl ConnectorUnit {
                 config.insert(key, value);
             }
         }
+
         if matches!(self.instance, ConnectorInstance::Sink(_)) {
             for key in ["topics", "topics.regex"] {
                 if let Some(value) = self.config.get(key).filter(|value| !value.trim().is_empty()) {
@@ -341,6 +356,7 @@ impl ConnectorUnit {
                 }
             }
         }
+
         let raw = &self.context.spec.connector_config;
         // Restore config provider references, so that no resolved secret leaves the worker.
         for (key, value) in config.clone().iter() {

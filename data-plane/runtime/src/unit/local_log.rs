@@ -13,7 +13,7 @@ const BROKER_OVERRIDES: [&str; 2] = [
 ];
 
 impl Environment {
-    /// Returns the environment whose `clients` have this connector's records.
+    /// Returns the environment whose `clients` read and write this connector's records.
     #[must_use]
     pub fn for_connector(mut self, config: &ConfigMap) -> Self {
         if self.uses_local_log(config)
@@ -33,7 +33,7 @@ impl Environment {
             && !BROKER_OVERRIDES.iter().any(|key| config.contains_key(key))
     }
 
-    /// Checks that this worker has a place for a connector's records.
+    /// Checks that this worker has a transport for a connector's records.
     ///
     /// # Errors
     /// `Config` if the connector needs Kafka, and the worker has none.

@@ -78,12 +78,14 @@ impl UnitSecrets {
         while self.provided().is_empty() {
             self.has_references.notified().await;
         }
+
         let prefixes = watched_prefixes(&environment.plugins.worker);
         let mut has_warned = false;
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let mut watched = self.provided();
             watched.retain(|reference, _| prefixes.iter().any(|prefix| reference.starts_with(prefix)));
+
             let found = new_values(environment, &watched).await;
             if let Err(error) = &found
                 && !has_warned
@@ -94,6 +96,7 @@ impl UnitSecrets {
             let Ok(Some(new)) = found else {
                 continue;
             };
+
             tokio::time::sleep(DEBOUNCE).await;
             if new_values(environment, &watched)
                 .await

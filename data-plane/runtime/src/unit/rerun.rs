@@ -48,6 +48,7 @@ pub(super) async fn run_with_restarts<'a>(
     let stop = context.stop.clone();
     let mut backoff = Backoff::new(FIRST_RESTART, MAX_RESTART);
     let mut start = StartRetry::new(version);
+
     loop {
         let began = tokio::time::Instant::now();
         let commits = context.history.meter.commits.get();
@@ -76,17 +77,19 @@ pub(super) async fn run_with_restarts<'a>(
             Err(Ended::Failed(error)) => return Err(error),
             Err(Ended::Restart(cause)) => cause,
         };
+
         start.reset();
         if began.elapsed() > MAX_RESTART {
             backoff.reset();
         }
+
         warn!(error = %towpath_connect::error::Chain(&cause), "the task needs a new Kafka client; restarting if it is still assigned to this worker");
         tokio::select! {
             confirmed = confirm_assignment(context, kind, Vec::new()) => confirmed?,
             () = stop.cancelled() => return Ok(()),
         }
         tokio::select! { () = tokio::time::sleep(backoff.next_wait()) => {}, () = stop.cancelled() => return Ok(()) }
-        // The new clients would not clear a wait of the old ones.
+        // Clear the wait state that the old clients set, because the new clients would not.
         context.history.clear_wait();
     }
 }

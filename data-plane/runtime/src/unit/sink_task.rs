@@ -378,7 +378,7 @@ impl SinkLoop {
         let mut skipped_to = offsets.skipped_to;
         skipped_to.retain(|partition, _| !sought.contains_key(partition));
         if !skipped_to.is_empty() {
-            // Otherwise the next task would also skip the records that arrive until it starts.
+            // Commit now, or the next task would also skip the records that arrive before it starts.
             self.try_commit_offsets(skipped_to).await;
         }
 

@@ -155,8 +155,11 @@ impl Units {
         let retained = RetainedOffsets::default();
         let (target, receiver) = watch::channel(spec.target);
         let stop = CancellationToken::new();
-        let (unit, epoch) = (spec.unit.clone(), spec.epoch);
-        let (start_trace, tenant) = (StartTrace::begin(&spec), spec.tenant.clone());
+        let unit = spec.unit.clone();
+        let epoch = spec.epoch;
+        let start_trace = StartTrace::begin(&spec);
+        let tenant = spec.tenant.clone();
+
         let context = UnitContext {
             environment: environment
                 .for_tenant(tenant.as_ref())
@@ -174,6 +177,7 @@ impl Units {
         };
         let loses_unsent_records = Arc::clone(&context.loses_unsent_records);
         context.history.set_spec(&context.spec);
+
         // The span has the ERROR level so that errors still name their unit when lower levels are filtered out.
         let span = tracing::error_span!(
             "unit",
@@ -192,6 +196,7 @@ impl Units {
             Some(trace) => self.set.spawn(trace.around(run)),
             None => self.set.spawn(run),
         };
+
         self.by_task.insert(abort.id(), (unit.clone(), epoch));
         self.running.insert(
             unit,
@@ -306,6 +311,7 @@ async fn supervised(mut context: UnitContext) {
                 return;
             }
         };
+
         let wait = restarts.next_wait(failed.failure_kind, began.elapsed());
         context.history.failed(&failed.trace, wait);
         let report = context.state(UnitState::Failed, failed.version);
@@ -313,6 +319,7 @@ async fn supervised(mut context: UnitContext) {
             trace: Some(failed.trace),
             ..report
         });
+
         if let Some(wait) = wait {
             info!(after_ms = wait.as_millis(), "restarting automatically");
         }
@@ -359,6 +366,7 @@ async fn report_waits(context: &UnitContext) -> Infallible {
         let mut shown: Option<(UnitState, String)> = None;
         loop {
             tokio::time::sleep(SHOWN_AFTER).await;
+
             let reason = context.history.wait_reason();
             // Skip RESTARTING, in which state `StartRetry` already reports the reason.
             if let Some(last_report) = context.last_report()
@@ -432,6 +440,7 @@ async fn wait_for_restart(context: &mut UnitContext, wait: Option<Duration>, ver
         }
     };
     tokio::pin!(waited);
+
     let mut is_stopped = false;
     loop {
         let target = *context.target.borrow_and_update();

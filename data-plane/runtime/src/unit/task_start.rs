@@ -60,7 +60,7 @@ impl TaskStart {
             reject(&ordered_copy::violations(&spec.connector_config, &config, plugin))?;
         }
 
-        // A task outlives the removal of its plugin. The rules for sinks include those for sources.
+        // A task keeps running after its plugin is removed. Assume a sink then, whose rules include those for sources.
         let kind = connector.map_or(PluginKind::Sink, |connector| connector.kind());
         for config in [&config, &task_config] {
             reject(&written_files::violations(config, kind))?;

@@ -14,7 +14,8 @@ impl Environment {
     #[must_use]
     pub fn for_tenant(&self, tenant: Option<&Arc<Tenant>>) -> Self {
         let Some(tenant) = tenant else { return self.clone() };
-        let (rules, worker) = (Arc::clone(tenant), Arc::clone(&self.plugins.worker));
+        let rules = Arc::clone(tenant);
+        let worker = Arc::clone(&self.plugins.worker);
         let resolve = Arc::clone(&self.resolve);
         Self {
             tenant: Some(Arc::clone(tenant)),
@@ -36,7 +37,8 @@ impl Environment {
         self.check_transport(raw)?;
         let resolved = self.resolved_unchecked(raw)?;
         if let Some(tenant) = &self.tenant {
-            let (config, plugins) = (&resolved.config, &self.plugins);
+            let config = &resolved.config;
+            let plugins = &self.plugins;
             let connector = plugins.set.connector(config)?;
             let mut violations = tenant.plugin_violations(raw, config, &connector, &plugins.set.current());
             violations.extend(tenant.setting_violations(config, connector.kind(), &plugins.worker));

@@ -79,6 +79,7 @@ impl Tries {
             )),
             Err(error) => error,
         };
+
         if error.kind() != ErrorKind::Retriable {
             return Err(failure.to_lookup_error(error, ""));
         }
@@ -87,6 +88,7 @@ impl Tries {
                  the service is available";
             return Err(failure.to_lookup_error(error, hint));
         };
+
         if !std::mem::replace(&mut self.is_outage_logged, true) {
             // Log once per outage, not once per attempt.
             warn!(class = failure.class, error = %Chain(&error), "a converter's lookup in an external service failed; retrying");

@@ -89,13 +89,15 @@ impl Answering {
                     .to_owned()
             }
         };
+
         error(
             500,
             format!("Failed to retrieve offsets for source connector {connector}: {cause}"),
         )
     }
 
-    /// The control plane asks this only of the native CDC connectors, whose `alter_offsets` changes nothing.
+    /// Checks a source's offsets. The control plane asks this only of the native CDC connectors, whose `alter_offsets`
+    /// changes nothing.
     async fn check_offsets(&self, raw: &ConfigMap, offsets: v1::OffsetChanges) -> Result<(), ConnectorError> {
         let config = self.environment.resolved(raw)?.config;
         let plugin = self.environment.plugins.set.connector(&config)?;
@@ -104,8 +106,11 @@ impl Answering {
                 "only the offsets of a source can be checked",
             ));
         };
+
         let offsets = kept_offsets(offsets.changes, None)?.offsets.into_iter();
-        let changes = Vec::from_iter(offsets.map(|(partition, offset)| (Some(partition), Some(offset))));
+        let changes: Vec<_> = offsets
+            .map(|(partition, offset)| (Some(partition), Some(offset)))
+            .collect();
         let outcome = source.alter_offsets(&config, &changes).await;
         source.stop().await;
         outcome.map(drop)

@@ -101,7 +101,8 @@ impl Answering {
     }
 }
 
-/// Otherwise the override policy has not checked the admin client, or it may reach another cluster's topics of the same names.
+/// Whether the connector's admin client creates its topics. If not, the override policy has not checked that client, or
+/// it may reach another cluster's topics of the same names.
 fn admin_creates_topics(config: &ConfigMap, worker: &ConfigMap) -> bool {
     let brokers = |client: &str| {
         config

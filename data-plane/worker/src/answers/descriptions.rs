@@ -55,6 +55,7 @@ fn record_error(error: &RecordError) -> v1::RecordError {
         .into(),
         ..v1::RecordError::default()
     };
+
     match &error.origin {
         RecordSource::Sink(place) => v1::RecordError {
             topic: place.topic.to_string(),

@@ -80,19 +80,23 @@ impl GroupLags {
             .into_iter()
             .map(|sink| (sink.unit.connector_name().as_str().to_owned(), sink))
             .collect();
+
         let mut state = lock(&self.state);
         state.lags.retain(|connector, _| sinks.contains_key(connector));
         let is_fresh = state.fresh_until.is_some_and(|until| Instant::now() < until);
         if is_fresh {
             sinks.retain(|connector, _| !state.lags.contains_key(connector));
         }
+
         let mut rounds = lock(&self.rounds);
         while rounds.try_join_next().is_some() {}
         if sinks.is_empty() || !rounds.is_empty() {
             return None;
         }
+
         let (running, ended) = watch::channel(());
-        let (environment, state) = (environment.clone(), Arc::clone(&self.state));
+        let environment = environment.clone();
+        let state = Arc::clone(&self.state);
         rounds.spawn(async move {
             let began = Instant::now();
             for (connector, sink) in sinks {

@@ -20,10 +20,12 @@ impl Answering {
             })
             .filter_map(|unit| unit.spec);
         let group_lags = self.group_lags.get(&self.environment, sinks.collect()).await;
+
         let activities = self.environment.diagnostics.activities();
         // Only tasks have a load, because connector instances process no records.
         let tasks = activities.iter().filter(|unit| unit.unit.task_number().is_some());
         let copies = self.environment.diagnostics.copies();
+
         Answer::LoadMeasured(v1::LoadMeasured {
             process: Some(v1::ProcessLoad {
                 uptime_ms: millis(self.began.elapsed()),

@@ -21,6 +21,7 @@ pub(super) async fn read(question: v1::ReadLog, deadline: Duration) -> Answer {
         Ok(connector) => connector,
         Err(cause) => return error(400, format!("The name of the connector cannot be used: {cause}")),
     };
+
     let begin = if question.log == lines.id() {
         Begin::After(question.after)
     } else {
@@ -34,6 +35,7 @@ pub(super) async fn read(question: v1::ReadLog, deadline: Duration) -> Answer {
                 .map_or(usize::MAX, |tail| usize::try_from(tail).unwrap_or(usize::MAX)),
         }
     };
+
     let wanted = Wanted {
         connector,
         task: question.task.map(TaskNumber),

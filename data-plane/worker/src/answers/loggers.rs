@@ -28,6 +28,7 @@ pub(super) fn set(change: &v1::SetLogLevel) -> Answer {
     let Ok(level) = change.level.parse::<LevelFilter>() else {
         return error(404, format!("invalid log level '{}'.", change.level));
     };
+
     // An empty name, which only gRPC can send, would be a prefix of every logger.
     if change.logger.is_empty() {
         return error(
@@ -35,6 +36,7 @@ pub(super) fn set(change: &v1::SetLogLevel) -> Answer {
             "The logger has no name. Use `root` for all loggers.".to_owned(),
         );
     }
+
     if !has_effect(&change.logger) {
         tracing::warn!(
             logger = change.logger,

@@ -22,16 +22,16 @@ impl Answering {
                 format!("the worker is already handling {MAX_READERS} previews and taps: try again");
             return error(503, message);
         };
+
         let config = config_map(question.config.unwrap_or_default());
-        let (catalog, tenant) = (
-            self.environment.plugins.set.clone(),
-            self.environment.tenant.clone(),
-        );
+        let catalog = self.environment.plugins.set.clone();
+        let tenant = self.environment.tenant.clone();
         let previewed = tokio::task::spawn_blocking(move || {
             let _slot = slot;
             let scope = SecretScope::request().with_tenant(tenant.as_ref());
             scope.enter(|| preview::run(&config, &records, &catalog, tenant.as_deref()))
         });
+
         match previewed.await {
             Ok(Ok(preview)) => Answer::TransformsPreviewed(v1::TransformsPreviewed {
                 preview_json: serde_json::to_string(&preview).expect("a preview has a JSON form"),

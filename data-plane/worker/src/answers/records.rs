@@ -81,6 +81,7 @@ fn answer(environment: &Environment, question: v1::RecordsQuestion) -> Answer {
         Ok(resolved) => resolved,
         Err(cause) => return error(400, Chain(&cause).to_string()),
     };
+
     let subject = Subject {
         environment,
         name: &question.connector,
@@ -95,6 +96,7 @@ fn answer(environment: &Environment, question: v1::RecordsQuestion) -> Answer {
         Some(Wanted::Offsets(request)) => subject.offsets_at(request.time_ms),
         None => refuse("the worker does not know this request; is it older than the control plane?"),
     };
+
     answer.unwrap_or_else(|cause| {
         let status = match cause {
             RecordsError::Refused(_) | RecordsError::Config(_) => 400,

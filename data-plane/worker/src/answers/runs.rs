@@ -76,6 +76,7 @@ impl Answering {
                 .overrides
                 .insert("isolation.level", "read_uncommitted");
         }
+
         let clients = Arc::clone(&self.environment.clients);
         tokio::task::spawn_blocking(move || {
             let reader = || clients.reader(&group.owner, ReadAs::Consumer);
@@ -89,6 +90,7 @@ impl Answering {
                 }
                 return Ok(backlog);
             };
+
             let (mut backlog, stalled) = advance(previous.partitions, &group.committed);
             if !stalled.is_empty() {
                 let known = reader()?.have_records(&stalled)?;
@@ -100,6 +102,7 @@ impl Answering {
                     None => true,
                 });
             }
+
             Ok(v1::SinkBacklog {
                 partitions: backlog,
                 missing_input: previous.missing_input,
@@ -175,7 +178,7 @@ fn initial(reader: &dyn TopicReader, group: &SinkGroup) -> Result<v1::SinkBacklo
     })
 }
 
-/// A sink may not commit the transaction marker that ends a partition.
+/// Skips the transaction markers that end partitions, because a sink may not commit them.
 fn skip_final_markers(
     reader: &dyn TopicReader,
     partitions: &mut [v1::PartitionBacklog],

@@ -16,7 +16,7 @@ use towpath_wire::v1;
 
 use super::load::{cpu_time, memory_bytes};
 
-/// About what a consumer with a backlog prefetches.
+/// The approximate number of bytes that a consumer with a backlog prefetches.
 const MAX_PREFETCH_BYTES: f64 = 32e6;
 /// A task counts as blocked once it has waited this long. Shorter waits are ordinary backpressure.
 const BLOCKED_AFTER: Duration = Duration::from_secs(3);
@@ -40,7 +40,7 @@ struct Counters {
     records: u64,
 }
 
-/// A task's usage before the processes are divided.
+/// A task's usage before the processes' usage is divided among the tasks.
 #[derive(Debug)]
 struct Task {
     connector: String,
@@ -70,6 +70,7 @@ impl UsageMeter {
             cpu: cpu.collect(),
             tasks: runs.collect(),
         };
+
         let mut previous = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut tasks = Vec::new();
         if let Some(before) = previous.as_ref().filter(|before| before.at < now.at) {
@@ -98,6 +99,7 @@ impl UsageMeter {
             divide(&used.collect::<Vec<_>>(), &mut tasks);
         }
         *previous = Some(now);
+
         v1::UsageMeasured {
             tasks: tasks.into_iter().map(|task| task.usage).collect(),
         }
@@ -138,6 +140,7 @@ fn task(activity: &UnitActivity, before: Counters, now: Counters, seconds: f64) 
         None if stats.partitions > 0 => 0.0,
         None => stats.active_now as f64 * record_bytes,
     };
+
     Task {
         connector: activity.unit.connector_name().as_str().to_owned(),
         is_hosted: activity.plugin.as_ref().is_some_and(InstalledPlugin::is_hosted),
@@ -167,6 +170,7 @@ fn divide(processes: &[(&Process, f64)], tasks: &mut [Task]) {
     let is_in_shared_host = |task: &Task| task.is_hosted && !has_own_host(task);
     // Without a Java task, the shared JVM works for the Java transforms and converters of native tasks.
     let has_hosted_tasks = tasks.iter().any(is_in_shared_host);
+
     for (process, cores) in processes {
         let runs_there = |task: &&mut Task| match process {
             Process::Worker => true,
@@ -175,10 +179,9 @@ fn divide(processes: &[(&Process, f64)], tasks: &mut [Task]) {
         };
         let users: Vec<&mut Task> = tasks.iter_mut().filter(runs_there).collect();
         let busy = |task: &Task| task.busy_nanos.max(1) as f64;
-        let (total, count) = (
-            users.iter().map(|task| busy(task)).sum::<f64>(),
-            users.len() as f64,
-        );
+        let total = users.iter().map(|task| busy(task)).sum::<f64>();
+        let count = users.len() as f64;
+
         for task in users {
             task.usage.cpu_cores += cores * busy(task) / total;
             if let Process::OwnHost { memory_bytes, .. } = process {
@@ -210,6 +213,7 @@ mod tests {
             connector: "own".to_owned(),
             memory_bytes: 5e8,
         };
+
         divide(
             &[
                 (&Process::Worker, 10.0),
@@ -218,6 +222,7 @@ mod tests {
             ],
             &mut tasks,
         );
+
         assert_eq!(
             tasks.map(|task| (task.usage.cpu_cores, task.usage.memory_bytes)),
             [(4.0, 0.0), (11.0, 0.0), (33.0, 0.0), (102.0, 5e8)]

@@ -1,4 +1,4 @@
-//! Handles the requests about a verification that runs here, and those that any verification makes of tasks here.
+//! Handles requests about a verification that runs on this worker, and any verification's requests to its tasks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -39,6 +39,7 @@ impl ConnectorSide {
                 "a source's record has no `offset` yet; leave it out",
             ));
         }
+
         let key = self.read_part("key", record.key_schema.as_ref(), &record.key)?;
         let value = self.read_part("value", record.value_schema.as_ref(), &record.value)?;
         let mut headers = Headers::new();
@@ -49,6 +50,7 @@ impl ConnectorSide {
                 self.read_part("headers", None, written)?.value,
             );
         }
+
         Ok(ConnectRecord {
             topic: record.topic.clone(),
             partition: record.partition,

@@ -67,10 +67,13 @@ pub(crate) fn run(
     let aliases: Vec<_> = aliases(config, "transforms").collect();
     check_count("records", records.len(), MAX_RECORDS)?;
     check_count("transforms", aliases.len(), MAX_TRANSFORMS)?;
-    let (connector, installed) = (catalog.connector(config)?, catalog.current());
+
+    let connector = catalog.connector(config)?;
+    let installed = catalog.current();
     if let Some(tenant) = tenant {
         reject(&tenant.plugin_violations(config, config, &connector, &installed))?;
     }
+
     let plugins = native_plugins(config, &installed)?;
     let transforms = aliases
         .into_iter()
@@ -83,6 +86,7 @@ pub(crate) fn run(
         output_bytes: 0,
         deadline: Instant::now() + TIME_LIMIT,
     };
+
     let results = records.iter().zip(1..).map(|(sample, number): (_, u32)| {
         let result = runner.process(sample);
         result.map_err(|cause| ConnectorError::config(format!("record {number}")).with_source(cause))
@@ -163,6 +167,7 @@ impl Runner<'_> {
                     return Ok(result);
                 }
             }
+
             let shown = self.side.show(record.clone())?;
             self.output_bytes += shown.to_string().len();
             check_limits(self.output_bytes, self.deadline)?;
@@ -171,6 +176,7 @@ impl Runner<'_> {
                 record: shown,
             });
         }
+
         if let Some(tenant) = self.tenant.filter(|_| !self.is_sink) {
             let denial = tenant.check_topic(&record.topic, TopicAccess::Write).err();
             result.error = denial.map(|error| Chain(&error).to_string());

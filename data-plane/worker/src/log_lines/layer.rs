@@ -51,6 +51,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for LogLinesLayer {
         if around.is_none() && event.metadata().fields().field(CONNECTOR).is_none() {
             return;
         }
+
         // Format the fields before taking any lock, because formatting a value may itself log.
         let read = || {
             let mut seen = Seen::default();
@@ -60,6 +61,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for LogLinesLayer {
         let Some(unit) = around.or_else(|| read().unit()) else {
             return;
         };
+
         // Enter the connector's secret scope, because its users will read this line, and the logging thread may be
         // outside that scope.
         let seen = SecretScope::connector(unit.connector_name().as_str()).enter(read);

@@ -68,6 +68,7 @@ fn log_line_is_attributed_by_its_span_or_connector_field() {
         tracing::error!(connector = "orders", key = "a.b", "by name");
         tracing::info!(connector = "other", "of another");
     });
+
     let read = lines.look(&all_of("orders"));
     assert_eq!(messages(&read), ["from within", "by name"]);
     let first = &read.lines[0];
@@ -80,6 +81,7 @@ fn log_line_is_attributed_by_its_span_or_connector_field() {
         .collect();
     assert_eq!(fields, [("topic", "t"), ("count", "2")]);
     assert_eq!(read.lines[1].task, None);
+
     let of_task = Wanted {
         task: Some(TaskNumber(3)),
         ..all_of("orders")
@@ -122,16 +124,19 @@ fn long_log_line_is_truncated_at_a_character_boundary() {
 #[test]
 fn task_log_limit_evicts_only_the_oldest_lines_of_that_task() {
     let lines = LogLines::new();
-    let (noisy, quiet) = (UnitId::task(&name("noisy"), 0), UnitId::task(&name("quiet"), 0));
+    let noisy = UnitId::task(&name("noisy"), 0);
+    let quiet = UnitId::task(&name("quiet"), 0);
     lines.add(quiet, line(0, "still there"));
     for n in 0..2 * MAX_UNIT_LINES {
         lines.add(noisy.clone(), line(0, &n.to_string()));
     }
+
     let read = lines.lock().read(&all_of("noisy"));
     let kept = lines.lock().units[&noisy].sequences.len();
     assert!(kept > 250 && kept <= MAX_UNIT_LINES, "{kept}");
     assert_eq!(messages(&read).last(), Some(&"999"));
     assert_eq!(messages(&lines.look(&all_of("quiet"))), ["still there"]);
+
     for _ in 0..100 {
         lines.add(noisy.clone(), line(0, &"x".repeat(MAX_LINE_BYTES)));
     }
@@ -164,6 +169,7 @@ fn log_reader_can_start_at_a_timestamp_and_paginate() {
         let number = u32::try_from(n % 10).unwrap();
         lines.add(unit(number), line(n, &"x".repeat(2_000)));
     }
+
     let newest = Wanted {
         begin: Begin::Newest {
             since_ms: 100,
@@ -171,6 +177,7 @@ fn log_reader_can_start_at_a_timestamp_and_paginate() {
         },
         ..all_of("a")
     };
+
     let mut read = lines.look(&newest);
     let mut times: Vec<i64> = Vec::new();
     loop {
@@ -180,6 +187,7 @@ fn log_reader_can_start_at_a_timestamp_and_paginate() {
         }
         read = lines.look(&after("a", &read));
     }
+
     let expected: Vec<i64> = (100..300).collect();
     assert_eq!(times, expected);
     assert!(lines.look(&after("a", &read)).lines.is_empty());

@@ -55,16 +55,19 @@ struct Totals {
 }
 
 pub(super) fn write_clients(out: &mut dyn Samples, names: Names, clients: &[Arc<ClientStatistics>]) {
-    let (mut producers, mut consumers) = (Vec::new(), Vec::new());
+    let mut producers = Vec::new();
+    let mut consumers = Vec::new();
     for client in clients {
         match &client.role {
             RoleStatistics::Producer(role) => producers.push((&**client, role)),
             RoleStatistics::Consumer(role) => consumers.push((&**client, role)),
         }
     }
+
     let all: Vec<_> = producers.iter().map(|(client, _)| *client).collect();
     write_common(out, names, &PRODUCERS, &all);
     write_producers(out, names, &producers);
+
     let all: Vec<_> = consumers.iter().map(|(client, _)| *client).collect();
     write_common(out, names, &CONSUMERS, &all);
     write_consumers(out, names, &consumers);
@@ -79,6 +82,7 @@ fn write_common(out: &mut dyn Samples, names: Names, groups: &Groups, clients: &
         })
         .collect();
     write(out, names, groups.client, &connections(), &rows);
+
     let nodes = clients.iter().flat_map(|client| {
         client.nodes.iter().map(|node| Row {
             labels: labels(
@@ -106,11 +110,13 @@ fn write_application(
         let version = ("version", Cow::Borrowed(&*row.subject.library));
         out.sample(&with(version, &row.labels), 1.0);
     };
+
     match names {
         Names::Strimzi => {
             let name = format!("kafka_{domain}_version_info");
             out.family(&name, Kind::Untyped, "1 for the version of the client");
             clients.iter().for_each(|row| version(row, out));
+
             let name = format!("kafka_{domain}_start_time_seconds");
             out.family(
                 &name,
@@ -173,6 +179,7 @@ fn write_consumers(
         })
         .collect();
     write(out, names, COORDINATOR, &coordinator(), &members);
+
     let mut fetches = Vec::new();
     for (client, role) in consumers {
         fetches.push(Row {

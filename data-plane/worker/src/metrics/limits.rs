@@ -21,6 +21,7 @@ pub(super) fn write_limits(out: &mut dyn Samples, limits: &Limits, units: &[Unit
             }
         }
     };
+
     write_shares(
         "towpath_connector_rate_limit",
         "A connector's rate limit per second, across all workers",
@@ -31,6 +32,7 @@ pub(super) fn write_limits(out: &mut dyn Samples, limits: &Limits, units: &[Unit
         "This worker's share of a connector's rate limit, per second",
         |share| share.per_second,
     );
+
     out.family(
         "towpath_task_throttled_seconds_total",
         Kind::Counter,
@@ -40,6 +42,7 @@ pub(super) fn write_limits(out: &mut dyn Samples, limits: &Limits, units: &[Unit
         let micros = task.meter.throttled_micros.get();
         (micros > 0).then(|| number(micros) / 1e6)
     });
+
     let Some(budget) = limits.memory.bytes() else {
         return;
     };
@@ -49,12 +52,14 @@ pub(super) fn write_limits(out: &mut dyn Samples, limits: &Limits, units: &[Unit
         "The worker's memory budget",
     );
     out.sample(&[], number(budget));
+
     out.family(
         "towpath_worker_memory_pressure",
         Kind::Gauge,
         "1 while the worker's memory is close to its budget",
     );
     out.sample(&[], f64::from(u8::from(limits.memory.is_under_pressure())));
+
     out.family(
         "towpath_task_buffered_bytes",
         Kind::Gauge,

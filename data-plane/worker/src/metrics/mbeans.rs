@@ -45,6 +45,7 @@ fn series(sample: &MBeanSample) -> (String, Vec<Label<'_>>) {
     } = sample;
     let properties = sample.properties.iter();
     let mut labels: BTreeMap<&str, &str> = properties.map(|(key, value)| (&**key, &**value)).collect();
+
     let is_connector = labels.get("type") == Some(&"connector-metrics");
     let debezium = domain.strip_prefix("debezium.").filter(|_| is_connector);
     if let Some(plugin) = debezium {
@@ -54,15 +55,18 @@ fn series(sample: &MBeanSample) -> (String, Vec<Label<'_>>) {
             labels.insert("name", server);
         }
     }
+
     if let Some(key) = &sample.key {
         let is_table = debezium.is_some() && attribute == "RowsScanned";
         labels.insert(if is_table { "table" } else { "key" }, key);
     }
+
     let name = match debezium {
         Some(_) => format!("debezium_metrics_{attribute}"),
         // Add `mbean_`, so that a plugin's metric cannot collide with one of the worker's.
         None => format!("mbean_{domain}_{attribute}"),
     };
+
     // Deduplicate again, because two keys may map to the same identifier.
     let labels = labels.into_iter();
     let labels: BTreeMap<_, _> = labels

@@ -21,6 +21,7 @@ pub(super) fn write_plugins(out: &mut dyn Samples, metrics: &[PluginMetric]) {
             .or_default()
             .insert(labels.into_iter().collect(), metric);
     }
+
     for (name, series) in &families {
         let kind = if name.ends_with("_total") {
             Kind::Counter

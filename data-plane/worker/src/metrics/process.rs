@@ -39,6 +39,7 @@ fn write_as_java(out: &mut dyn Samples, process: &Process) {
     if let Some(bytes) = process.resident_bytes {
         out.sample(&area("heap"), bytes);
     }
+
     out.family(
         "jvm_threads_current",
         Kind::Gauge,
@@ -47,6 +48,7 @@ fn write_as_java(out: &mut dyn Samples, process: &Process) {
     if let Some(threads) = process.threads {
         out.sample(&[], threads);
     }
+
     out.family(
         "jvm_gc_collection_seconds_sum",
         Kind::Counter,
@@ -65,6 +67,7 @@ fn write_version(out: &mut dyn Samples, names: Names, worker: &str, began: Optio
             (client, Cow::Owned(id.to_string())),
         ]
     };
+
     match names {
         Names::Strimzi => {
             out.family(
@@ -73,6 +76,7 @@ fn write_version(out: &mut dyn Samples, names: Names, worker: &str, began: Optio
                 "1 for the version of the worker",
             );
             ids.iter().for_each(|id| out.sample(&version(id), 1.0));
+
             out.family(
                 "kafka_connect_start_time_seconds",
                 Kind::Gauge,

@@ -87,8 +87,10 @@ pub(super) fn write_tasks(out: &mut dyn Samples, names: Names, tasks: Vec<Row<'_
             out.sample(&labels, 1.0);
         }
     }
+
     write(out, names, ERROR_GROUP, &errors(), &tasks);
     write_outcomes(out, &tasks);
+
     out.family(
         "towpath_task_waiting_seconds",
         Kind::Gauge,
@@ -97,6 +99,7 @@ pub(super) fn write_tasks(out: &mut dyn Samples, names: Names, tasks: Vec<Row<'_
     for row in &tasks {
         out.sample(&row.labels, row.subject.activity.waited.as_secs_f64());
     }
+
     out.family(
         "towpath_task_skipping",
         Kind::Gauge,
@@ -105,16 +108,19 @@ pub(super) fn write_tasks(out: &mut dyn Samples, names: Names, tasks: Vec<Row<'_
     for row in &tasks {
         out.sample(&row.labels, f64::from(u8::from(row.subject.activity.is_skipping)));
     }
+
     let (sources, rest): (Vec<_>, Vec<_>) = tasks
         .into_iter()
         .partition(|row| row.subject.is(PluginKind::Source));
     write(out, names, SOURCE_GROUP, &source(), &sources);
     write_progress(out, &sources);
+
     let sinks: Vec<_> = rest
         .into_iter()
         .filter(|row| row.subject.is(PluginKind::Sink))
         .collect();
     write(out, names, SINK_GROUP, &sink(), &sinks);
+
     out.family(
         "towpath_task_lag_records",
         Kind::Gauge,
@@ -162,6 +168,7 @@ fn write_progress(out: &mut dyn Samples, sources: &[Row<'_, Task<'_>>]) {
             |progress| Some(progress.snapshot?.rows_done),
         ),
     ];
+
     let reported = sources
         .iter()
         .filter_map(|row| Some((row, row.subject.meter().source_progress()?)));
@@ -186,10 +193,12 @@ fn write_outcomes(out: &mut dyn Samples, tasks: &[Row<'_, Task<'_>>]) {
     for row in tasks {
         out.sample(&row.labels, number(row.subject.meter().read.get()));
     }
+
     out.family(RECORDS, Kind::Counter, "Records that tasks have read, by outcome");
     for row in tasks {
         let meter = row.subject.meter();
-        let (skipped, letters) = (meter.skipped.get(), meter.dead_letters.get());
+        let skipped = meter.skipped.get();
+        let letters = meter.dead_letters.get();
         let outcomes = [
             ("delivered", meter.net_delivered()),
             ("filtered", meter.filtered.get()),
@@ -197,6 +206,7 @@ fn write_outcomes(out: &mut dyn Samples, tasks: &[Row<'_, Task<'_>>]) {
             ("dead_letter", letters),
             ("failed", meter.failed.get()),
         ];
+
         let mut labels: Vec<Label<'_>> = row.labels.clone();
         labels.push((OUTCOME, Cow::Borrowed("")));
         for (outcome, records) in outcomes {
@@ -224,6 +234,7 @@ pub(super) fn write_connectors(out: &mut dyn Samples, names: Names, units: &[Uni
         }),
         ("connector_version", |unit| Some(unit.plugin.as_ref()?.version)),
     ];
+
     if names == Names::Confluent {
         out.family(
             "kafka_connect_connector_metrics",
@@ -231,6 +242,7 @@ pub(super) fn write_connectors(out: &mut dyn Samples, names: Names, units: &[Uni
             "Status, class, type and version of a connector",
         );
     }
+
     for (key, value) in facts {
         if names == Names::Strimzi {
             let name = names.name(CONNECTOR_GROUP, key);

@@ -72,13 +72,15 @@ fn metric_names_follow_the_strimzi_or_confluent_rules() {
 
 #[tokio::test]
 async fn idle_worker_exports_metric_families_without_duplicates() {
-    let (registered, kafka_error) = (watch::Sender::new(true), watch::Sender::new(None));
+    let registered = watch::Sender::new(true);
+    let kafka_error = watch::Sender::new(None);
     let metrics = test_metrics(&registered, &kafka_error);
     for names in [Names::Strimzi, Names::Confluent] {
         let mut all = String::new();
         let mut text = prometheus::Text::new(|piece: String| all.push_str(&piece));
         metrics.write(names, &mut text);
         text.finish();
+
         let mut families: Vec<&str> = all.lines().filter(|line| line.starts_with("# TYPE ")).collect();
         let count = families.len();
         assert!(count > 20, "{all}");

@@ -67,6 +67,7 @@ pub(super) fn write_worker(out: &mut dyn Samples, names: Names, worker: Worker<'
         &tasks_of_connector(),
         &by_connector(units),
     );
+
     let rows = [Row {
         labels: Vec::new(),
         subject: &worker,
@@ -75,6 +76,7 @@ pub(super) fn write_worker(out: &mut dyn Samples, names: Names, worker: Worker<'
     if names == Names::Strimzi {
         write_texts(out, &worker);
     }
+
     let rows = [Row {
         labels: vec![(names.client_keys().0, member_id(&worker))],
         subject: &worker,

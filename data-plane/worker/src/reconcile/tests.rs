@@ -172,7 +172,8 @@ struct Running {
 impl Running {
     async fn start() -> Self {
         let outbox = Arc::new(Outbox::default());
-        let (departure, stop) = (Departure::default(), CancellationToken::new());
+        let departure = Departure::default();
+        let stop = CancellationToken::new();
         let wanted = Wanted {
             units: [
                 desired("source", "test.Source", ConnectorKind::Source),
@@ -181,6 +182,7 @@ impl Running {
             .into(),
             ..Wanted::default()
         };
+
         let (wanted, wanted_seen) = watch::channel(Arc::new(wanted));
         let (lease, lease_seen) = watch::channel(None);
         let reconciler = Reconciler::new(
@@ -193,6 +195,7 @@ impl Running {
         );
         let mut reconciling = JoinSet::new();
         reconciling.spawn(reconciler.run(stop.clone()));
+
         let running = Self {
             outbox,
             wanted,

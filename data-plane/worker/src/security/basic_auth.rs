@@ -28,12 +28,14 @@ pub(super) fn passwords(file: &ConfigMap, java_options: &str) -> Result<Option<P
             ),
         ));
     }
+
     if let Some(path) = file.get(PASSWORD_FILE) {
         return PasswordFile::open(PASSWORD_FILE, Path::new(path.trim())).map(Some);
     }
     if classes.is_empty() {
         return Ok(None);
     }
+
     let java_options = JavaOptions::parse(java_options);
     let jaas = java_options.jaas_file().ok_or_else(|| {
         SettingError::new(
@@ -41,6 +43,7 @@ pub(super) fn passwords(file: &ConfigMap, java_options: &str) -> Result<Option<P
             format!("needs a password file: set `{PASSWORD_FILE}`, or `{JAAS_OPTION}FILE` in `KAFKA_OPTS`"),
         )
     })?;
+
     let error = |problem: &str| {
         SettingError::new(
             "KAFKA_OPTS",

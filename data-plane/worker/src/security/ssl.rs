@@ -26,7 +26,8 @@ struct SslKeys {
 
 /// Builds the listeners' TLS settings. As in Kafka Connect, `ssl.*` applies only if no `listeners.https.*` key is set.
 pub(super) fn for_listeners(file: &ConfigMap) -> Result<Tls, SettingError> {
-    let (plain, prefixed) = (SslKeys::under("", file), SslKeys::under(LISTENERS, file));
+    let plain = SslKeys::under("", file);
+    let prefixed = SslKeys::under(LISTENERS, file);
     if prefixed.keys.is_empty() && !plain.keys.is_empty() {
         return plain.load();
     }
@@ -110,6 +111,7 @@ impl SslKeys {
         })?;
         let own = identity(own.as_bytes(), Passwords::default())
             .map_err(|error| self.error(KEYSTORE, error.to_string()))?;
+
         let authorities = trusted_authorities(|key| self.get(key))
             .map_err(named)?
             .unwrap_or_default();
@@ -120,6 +122,7 @@ impl SslKeys {
                 "is needed to check the other side's certificate: name a store with its authority",
             ));
         }
+
         let revocations = self
             .get(CRL)
             .map(|path| PemFile::new(format!("{}{CRL}", self.prefix), path).read_revocations());

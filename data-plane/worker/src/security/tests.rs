@@ -18,6 +18,7 @@ fn unsupported_security_setting_is_named_in_the_error() {
     let https = format!("listeners=https://:1 listeners.https.ssl.keystore.location={store}");
     let tls =
         format!("control.plane.ssl.keystore.location={store} control.plane.ssl.truststore.location={store}");
+
     let read = |lines: &str| {
         let lines = format!(
             "bootstrap.servers=a:1 group.id=g key.converter=JsonConverter value.converter=JsonConverter {lines}"
@@ -27,6 +28,7 @@ fn unsupported_security_setting_is_named_in_the_error() {
             WorkerKind::Distributed,
         )
     };
+
     assert!(
         read(&format!("{https} {tls}"))
             .unwrap()
@@ -34,6 +36,7 @@ fn unsupported_security_setting_is_named_in_the_error() {
             .is_ok()
     );
     assert!(read(&https).unwrap().refuse_plain_text().is_err());
+
     for (base, line) in [
         ("", "rest.extension.classes=com.example.Ldap"),
         ("", "rest.extension.basic.auth.file=/no/such/file"),
@@ -72,6 +75,7 @@ fn the_password_file_is_found_through_the_jaas_file() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().display();
     std::fs::write(format!("{folder}/users"), "\u{feff}# team\r\nann: s3cret\r\n").unwrap();
+
     let read = |module: &str| {
         let jaas = format!(
             "Other {{ a.B required; }};\n/* KafkaConnect {{ }}; */ KafkaConnect {{ // logins\n {module} required file=\"{folder}//users\"; }};"
@@ -85,6 +89,7 @@ fn the_password_file_is_found_through_the_jaas_file() {
             &format!("-Xmx1g -Djava.security.auth.login.config={folder}/jaas"),
         )
     };
+
     let passwords = read("org.apache.kafka.connect.rest.basic.auth.extension.PropertyFileLoginModule")
         .unwrap()
         .unwrap();

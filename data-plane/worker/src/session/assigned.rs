@@ -35,6 +35,7 @@ impl Assigned {
                 .units
                 .insert(desired.spec.unit.clone(), Arc::new(desired));
         }
+
         for gone in change.gone {
             self.wanted.units.remove(&required_unit(Some(gone))?);
         }
@@ -42,6 +43,7 @@ impl Assigned {
         if change.more {
             return Ok(None);
         }
+
         self.wanted.releases.clear();
         for release in change.releases {
             let unit = required_unit(release.unit)?;

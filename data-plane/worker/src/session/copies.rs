@@ -20,9 +20,9 @@ use super::health::safe_text;
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 /// Large reports are sent less often, so that they take at most 250 kB a second.
 const BYTES_PER_MS: u64 = 250;
-/// The most bytes of reasons and fixes in a report. Further tables are sent without theirs.
+/// The maximum total size of the reasons and fixes in a report. Further tables are sent without theirs.
 const MAX_TEXT_BYTES: usize = 512 << 10;
-/// The bytes of load requests after which a report has no further ones.
+/// Once a report has this many bytes of load requests, it takes no further requests.
 const MAX_REQUEST_BYTES: usize = 256 << 10;
 
 type Reports = HashMap<UnitId, (Epoch, CopyReport)>;
@@ -97,6 +97,7 @@ impl CopyRelay {
             progress: None,
             tables: None,
         };
+
         let mut changes = Vec::new();
         for (unit, (epoch, report)) in &self.sent {
             let last = previous
@@ -106,6 +107,7 @@ impl CopyRelay {
             if last.as_ref() == Some(report) {
                 continue;
             }
+
             let has_new_tables = last.is_none_or(|last| !Arc::ptr_eq(&last.tables, &report.tables));
             changes.push(SecretScope::connector(unit.connector_name().as_str()).enter(|| {
                 v1::SinkCopyReport {
@@ -115,6 +117,7 @@ impl CopyRelay {
                 }
             }));
         }
+
         changes.extend(previous.iter().map(|(unit, (epoch, _))| empty(unit, *epoch)));
         changes
     }
@@ -143,6 +146,7 @@ fn encode_tables(tables: &[TableReport]) -> v1::ReportedTables {
             safe_text(text)
         }
     };
+
     let encode = |table: &TableReport| v1::ReportedTable {
         id: table.id,
         name: table.name.clone(),
@@ -165,7 +169,8 @@ fn encode_tables(tables: &[TableReport]) -> v1::ReportedTables {
         refresh: table.refresh,
         changed: table.changed.iter().map(encode_changed).collect(),
     };
-    let mut tables = Vec::from_iter(tables.iter().map(encode));
+
+    let mut tables: Vec<_> = tables.iter().map(encode).collect();
     postpone_excess_requests(&mut tables);
     v1::ReportedTables { tables }
 }
@@ -208,7 +213,7 @@ fn decode_table(table: v1::ReportedTable) -> TableReport {
         load_request: table.load_request,
         is_resumed: table.is_resumed,
         refresh: table.refresh,
-        // A source has no use for them.
+        // A source does not use this field.
         changed: Vec::new(),
     }
 }
@@ -225,7 +230,7 @@ mod tests {
             ..TableReport::default()
         };
         let sent = encode_tables(&[wanted.clone(), wanted.clone()]).tables;
-        let received = Vec::from_iter(sent.into_iter().map(decode_table));
+        let received: Vec<_> = sent.into_iter().map(decode_table).collect();
         assert_eq!(received, [wanted, TableReport::default()]);
     }
 
@@ -249,6 +254,7 @@ mod tests {
                 message.tables.is_some(),
             ))
         };
+
         assert_eq!(sent(relay, Some((1, 5))), Some((Some(5), true)));
         assert_eq!(sent(relay, Some((1, 5))), None);
         assert_eq!(sent(relay, Some((1, 6))), Some((Some(6), false)));

@@ -103,6 +103,7 @@ impl HealthReporter {
         {
             findings.sort_by_key(|finding| Reverse(finding.severity));
             findings.truncate(MAX_FINDINGS);
+
             let reported = match previous.remove(&unit).filter(|last| last.epoch == epoch) {
                 Some(last) if !last.is_outdated(&findings) => last,
                 last => {

@@ -32,12 +32,14 @@ impl LimitReports {
     pub(super) fn apply(&mut self, shares: v1::RateShares) {
         let due = self.usage_due.unwrap_or_else(|| Instant::now() + USAGE_INTERVAL);
         self.usage_due = (!shares.connectors.is_empty()).then_some(due);
+
         let share = |share: v1::RateShare| Share {
             limit: share.limit,
             per_second: share.per_second,
         };
         let connectors = shares.connectors.into_iter().map(|one| {
-            let (records, bytes) = (one.records.map(share), one.bytes.map(share));
+            let records = one.records.map(share);
+            let bytes = one.bytes.map(share);
             (one.connector, RecordsAndBytes { records, bytes })
         });
         self.limits.rates.set(&connectors.collect());

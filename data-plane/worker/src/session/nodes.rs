@@ -27,7 +27,7 @@ pub(crate) struct Nodes {
     addresses: Vec<String>,
 }
 
-/// The questions that nodes have not answered yet. Dropping it closes their connections.
+/// The requests that nodes have not answered yet. Dropping the search closes their connections.
 #[derive(Default)]
 pub(super) struct Search {
     attempts: FuturesUnordered<Attempt>,
@@ -91,7 +91,8 @@ impl Nodes {
     }
 
     /// Once the leader of `term` has left a message unanswered for too long, waits until a node leads in a later term.
-    /// An address would not tell that: a node can have several, and a load balancer's can stand for several nodes.
+    /// An address cannot identify a new leader: a node can have several addresses, and a load balancer's address can
+    /// stand for several nodes.
     ///
     /// Never returns if nothing is unanswered, or the leader has named no term. Cancel safe.
     pub(super) async fn successor(

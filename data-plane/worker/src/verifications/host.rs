@@ -27,7 +27,7 @@ use super::verification::Verification;
 pub(super) struct Participant {
     name: String,
     raw: ConfigMap,
-    /// Restricted to the connector's tenant.
+    /// The environment, restricted to the connector's tenant.
     environment: Environment,
 }
 
@@ -159,15 +159,18 @@ impl WorkerHost {
         if let Some(group) = self.group.get() {
             return Ok(&**group);
         }
+
         let sink = self.sink()?;
         let group = sink.caller.call(|| {
-            let (environment, owner) = (&sink.environment, sink.owner("consumer.override."));
+            let environment = &sink.environment;
+            let owner = sink.owner("consumer.override.");
             let subscription = environment.subscription(&sink.resolved.config)?;
             environment
                 .clients
                 .group_reader(&owner, &subscription)
                 .map_err(from_kafka)
         })?;
+
         Ok(&**self.group.get_or_init(|| group))
     }
 }
@@ -238,7 +241,8 @@ impl Host for WorkerHost {
     }
 
     fn topic_reader(&self) -> Result<Box<dyn TopicReader>> {
-        let (source, environment) = (&self.source, &self.source.environment);
+        let source = &self.source;
+        let environment = &self.source.environment;
         let owner = source.owner("producer.override.");
         let open = || {
             environment
@@ -246,6 +250,7 @@ impl Host for WorkerHost {
                 .reader(&owner, ReadAs::Verifier)
                 .map_err(from_kafka)
         };
+
         Ok(Box::new(SourceTopics {
             reader: source.caller.call(open)?,
             environment: environment.clone(),

@@ -31,7 +31,9 @@ impl SourceEncoder {
     pub(super) fn new(source: &Connector) -> Result<Self> {
         let plugins = native_only(&source.environment.plugins);
         let build = || Ok(plugins.source_pipeline(&source.resolved.config)?);
-        let (mut pipeline, tenant) = (source.caller.call(build)?, source.environment.tenant.clone());
+        let mut pipeline = source.caller.call(build)?;
+        let tenant = source.environment.tenant.clone();
+
         if let Some(tenant) = &tenant {
             pipeline.restrict_to(Arc::clone(tenant));
         }
@@ -45,7 +47,8 @@ impl SourceEncoder {
 
 impl Encoder for SourceEncoder {
     fn encode(&mut self, record: ConnectRecord) -> Result<Option<OutgoingRecord>> {
-        let (pipeline, caller) = (&mut self.pipeline, &self.caller);
+        let pipeline = &mut self.pipeline;
+        let caller = &self.caller;
         let encoded = caller.call(|| {
             let mut outcome = pipeline.process(record);
             loop {
@@ -63,6 +66,7 @@ impl Encoder for SourceEncoder {
                 outcome = pipeline.process_again(*reached);
             }
         })?;
+
         // The pipeline leaves a record empty if the tenant may not write to its topic.
         if let (Some(tenant), Some(record)) = (&self.tenant, &encoded)
             && record.key.is_none()
@@ -105,7 +109,9 @@ impl SinkDecoder {
 
 impl Decoder for SinkDecoder {
     fn decode(&mut self, record: &ConsumedRecord) -> Result<Option<SinkRecord>> {
-        let (pipeline, decoded, caller) = (&mut self.pipeline, &mut self.decoded, &self.caller);
+        let pipeline = &mut self.pipeline;
+        let decoded = &mut self.decoded;
+        let caller = &self.caller;
         caller.call(|| {
             // Only converters have lookups, and they run first, so no transform sees the record twice.
             while let Err(failure) = pipeline.process(record, decoded) {
@@ -163,7 +169,7 @@ fn not_native<T>() -> Result<T> {
 
 fn to_error(failure: Failure) -> ConnectorError {
     let kind = match failure.error.kind() {
-        // `errors.tolerance` skips both.
+        // `errors.tolerance` skips both kinds of error.
         ErrorKind::Data | ErrorKind::External => ErrorKind::Data,
         kind @ (ErrorKind::Retriable | ErrorKind::Config | ErrorKind::Bug) => kind,
     };

@@ -23,6 +23,7 @@ fn environment() -> Environment {
         settings: WorkerSettings::new(file.into_iter().collect(), WorkerKind::Distributed).unwrap(),
         clients: Arc::new(MemoryKafka::new()),
     };
+
     let mut environment = worker.environment(&Arc::default());
     environment.resolve = Arc::new(|config: &ConfigMap| {
         let resolve = |value: &str| {
@@ -181,6 +182,7 @@ async fn repair_is_repeated_until_a_poll_has_its_outcome() {
         };
         ending("FAILED", host.repair(repair).unwrap_err().to_string())
     });
+
     ask(&all, "a1", begin(&[], &[])).unwrap();
     let mut commits = 0;
     let rows = loop {
@@ -192,6 +194,7 @@ async fn repair_is_repeated_until_a_poll_has_its_outcome() {
         sleep(Duration::from_millis(1)).await;
     };
     assert_eq!((commits, rows.table.as_str(), rows.keys.len()), (1, "orders", 1));
+
     let outcome = |sequence| {
         let error = Some("paused".to_owned());
         Wanted::Poll(v1::PollVerification {

@@ -29,7 +29,7 @@ pub(super) struct Verification {
     pub(super) ended: CancellationToken,
     /// The scopes of both connectors.
     scopes: Vec<SecretScope>,
-    /// Why it was first cancelled.
+    /// The reason for the first cancellation.
     cancel_reason: OnceLock<&'static str>,
     /// The final result, with its secrets masked.
     result: OnceLock<v1::VerificationResult>,
@@ -72,6 +72,7 @@ impl Verification {
     pub(super) fn run(&self, verify: impl FnOnce() -> Result<v1::VerificationResult>) {
         let connector = self.connector.as_str();
         info!(connector, "verification started");
+
         let outcome = catch_unwind(AssertUnwindSafe(verify)).unwrap_or_else(|_panic| {
             tracing::error!(connector, "the verification panicked");
             Err(ConnectorError::bug(
@@ -84,13 +85,16 @@ impl Verification {
             counts: self.progress.snapshot().counts,
             ..v1::VerificationResult::default()
         });
+
         // A call that a cancellation interrupts returns an error.
         if let Some(reason) = self.cancel_reason.get()
             && [FAILED, CANCELLED].contains(&result.state.as_str())
         {
-            (result.state, result.reason) = (CANCELLED.to_owned(), Some((*reason).to_owned()));
+            result.state = CANCELLED.to_owned();
+            result.reason = Some((*reason).to_owned());
         }
         self.mask(&mut result);
+
         info!(connector, state = result.state.as_str(), "verification ended");
         self.result.get_or_init(|| result);
         self.ended.cancel();
@@ -138,9 +142,11 @@ impl Verification {
                 let _timed_out = answer.send(outcome.error);
             }
         }
+
         if poll.wants_details {
             return self.answer(v1::VerificationResult::clone);
         }
+
         let summary = self.summary();
         let mut requests = self.lock();
         requests.polled_at = Instant::now();
@@ -207,6 +213,7 @@ impl Verification {
             texts.extend([&mut difference.table, &mut difference.key]);
             texts.extend(&mut difference.columns);
         }
+
         for scope in &self.scopes {
             scope
                 .clone()

@@ -20,10 +20,12 @@ pub(super) fn check(config: &ConfigMap, kind: PluginKind, worker: WorkerContext<
     let Some(clients) = worker.clients else {
         return warnings;
     };
+
     for client in CLIENTS {
         if client == Client::Consumer && !has_consumer {
             continue;
         }
+
         let carries_records = match client {
             Client::Producer => is_source || sink::dead_letter_topic(config).is_some(),
             Client::Consumer => !is_source,
@@ -33,6 +35,7 @@ pub(super) fn check(config: &ConfigMap, kind: PluginKind, worker: WorkerContext<
         if !carries_records && overrides.is_empty() {
             continue;
         }
+
         let found = clients.setting_warnings(ClientSettings {
             client,
             overrides: &overrides,
@@ -67,7 +70,8 @@ fn unused_consumer_overrides(config: &ConfigMap) -> Vec<Warning> {
 }
 
 fn with_suggestion(warning: Warning, client: Client) -> Warning {
-    let (prefix, known) = (client.override_prefix(), client.keys());
+    let prefix = client.override_prefix();
+    let known = client.keys();
     let name = warning.key.strip_prefix(prefix).unwrap_or_default();
     if CLIENTS.iter().any(|any| any.keys().knows(name)) {
         return warning;

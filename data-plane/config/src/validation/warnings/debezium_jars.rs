@@ -16,18 +16,19 @@ pub(super) fn check(
     if config.get(DEBEZIUM_VERSION).is_some() || debezium::jar_version(connector).is_some() {
         return Vec::new();
     }
+
     let check = |alias: &str| {
-        let (key, version_key) = (
-            format!("{TRANSFORMS}.{alias}.type"),
-            format!("{TRANSFORMS}.{alias}.{PLUGIN_VERSION}"),
-        );
+        let key = format!("{TRANSFORMS}.{alias}.type");
+        let version_key = format!("{TRANSFORMS}.{alias}.{PLUGIN_VERSION}");
         let native = plugins
             .find(PluginKind::Transformation, config.get(&key)?.trim())
             .ok()?;
         if !debezium::follows_jar(native) || config.get(&version_key).is_some() {
             return None;
         }
-        let ((major, minor), version) = (DEFAULT_RELEASE, debezium::replaced_jar(plugins, native)?);
+
+        let (major, minor) = DEFAULT_RELEASE;
+        let version = debezium::replaced_jar(plugins, native)?;
         (release_of(version)? < DEFAULT_RELEASE).then(|| {
             let message = format!(
                 "the native transform behaves as the installed Debezium {version}, but as {major}.{minor} on a worker \
@@ -36,5 +37,6 @@ pub(super) fn check(
             Warning::new(key, message, WarningKind::Advisory)
         })
     };
+
     keys::aliases(config, TRANSFORMS).filter_map(check).collect()
 }

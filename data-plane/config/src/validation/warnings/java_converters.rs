@@ -18,6 +18,7 @@ pub(super) fn suggest(warnings: &mut [Warning], check: &SettingsCheck<'_>) {
         let Some(native) = native.filter(|native| !native.class.starts_with(KAFKA_PACKAGE)) else {
             continue;
         };
+
         let jar = check.plugins.list(false).iter().rfind(|plugin| {
             plugin.class == native.class && plugin.implementation == Some(Implementation::Java)
         });
@@ -32,6 +33,7 @@ pub(super) fn suggest(warnings: &mut [Warning], check: &SettingsCheck<'_>) {
             Some(_) => String::new(),
             None => format!("copy the `{key}` keys into the connector, then "),
         };
+
         let prefix = format!("{key}.");
         for warning in warnings.iter_mut() {
             if warning.kind == WarningKind::Blocking && warning.key.starts_with(&prefix) {

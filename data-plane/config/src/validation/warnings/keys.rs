@@ -74,11 +74,13 @@ impl Scope {
             PluginKind::Predicate => (format!("{prefix}type"), &["type"]),
             _ => (prefix.trim_end_matches('.').to_owned(), &["converter.type"]),
         };
+
         let newest = plugins.find(kind, config.get(&class_key)?.trim()).ok()?;
         let asked = config.get(&format!("{prefix}{PLUGIN_VERSION}"));
         let own = config.with_prefix(&prefix);
         let selected = versions::select(plugins, newest, asked).unwrap_or(newest);
         let plugin = debezium::preferred_converter(plugins, selected, config, &own);
+
         let mut keys = [extra, &[PLUGIN_VERSION]].concat();
         if plugin.class.starts_with(REPLACE_FIELD) {
             // The native `ReplaceField` still accepts these old key names, unless the new name is set too.
@@ -86,6 +88,7 @@ impl Scope {
             let honored = renamed.filter(|(_, new)| !config.contains_key(&format!("{prefix}{new}")));
             keys.extend(honored.map(|(old, _)| old));
         }
+
         let mut scope = Self::new(prefix, plugin, keys.into_iter().map(str::to_owned).collect());
         if let Some(version) = debezium::replaced_jar(plugins, plugin) {
             let message = format!(
@@ -96,6 +99,7 @@ impl Scope {
             );
             scope.replaced_jar = Some(Warning::new(class_key, message, WarningKind::Advisory));
         }
+
         if kind == PluginKind::Converter && !plugin.is_hosted() && scope.def.knows(DELEGATE) {
             scope.delegate = Self::for_delegate(config, format!("{}{DELEGATE}", scope.prefix), plugins);
         }
@@ -139,10 +143,12 @@ impl Scope {
         let mut own = config.with_prefix(&self.prefix);
         own.insert(BEHAVIOR_VERSION, behavior_version.to_string());
         debezium::inherit_version(&self.plugin, config, &mut own);
+
         let declared = self.def.warnings(&own).into_iter();
         let mut warnings: Vec<_> = declared
             .map(|warning| Warning::from_plugin(&self.prefix, warning))
             .collect();
+
         if self.plugin.class == FILTER && own.get("predicate").is_none_or(|alias| alias.trim().is_empty()) {
             let prefix = &self.prefix;
             let message = format!("Filter without a predicate drops every record; set `{prefix}predicate`");
@@ -153,6 +159,7 @@ impl Scope {
             ));
         }
         warnings.extend(self.replaced_jar.clone().filter(|_| behavior_version < 2));
+
         match &self.delegate {
             // No upgrade has changed a native delegate: in release 688b69c, delegates ran in Java.
             Some(Ok(delegate)) => {
@@ -179,10 +186,13 @@ impl Scope {
         {
             return delegate.unknown(key, config);
         }
-        let (prefix, name) = (&self.prefix, key.strip_prefix(&self.prefix)?);
+
+        let prefix = &self.prefix;
+        let name = key.strip_prefix(&self.prefix)?;
         if self.def.knows(name) || self.framework_keys.iter().any(|known| known == name) {
             return None;
         }
+
         let declared = self.def.keys().iter().filter(|key| !key.internal);
         let candidates = declared
             .map(|key| key.name.as_str())
@@ -191,6 +201,7 @@ impl Scope {
         let meant = meant.map(|meant| format!("{prefix}{meant}"));
         let class = self.plugin.class;
         let plugin = class.rsplit('.').next().unwrap_or(class);
+
         if self.reads_undeclared_keys || self.def.passes_through(name) {
             // Do not warn if the suggested key is set too, because then this key is not a typo.
             let meant = meant.filter(|meant| !config.contains_key(meant))?;
@@ -279,11 +290,10 @@ pub(super) fn check_connector(
     plugins: &InstalledPlugins,
     worker: Option<&ConfigMap>,
 ) -> Vec<Warning> {
-    let (connector, pipeline) = (
-        Scope::for_connector(plugin),
-        Pipeline::new(config, plugins, worker),
-    );
+    let connector = Scope::for_connector(plugin);
+    let pipeline = Pipeline::new(config, plugins, worker);
     let is_source = plugin.kind() == PluginKind::Source;
+
     let mut warnings = unknown_keys(config, |key| {
         let is_for_clients = CLIENTS
             .iter()
@@ -300,6 +310,7 @@ pub(super) fn check_connector(
             _ => connector.unknown(key, config),
         }
     });
+
     warnings.extend(connector.declared_warnings(config, config.behavior_version()));
     warnings.extend(unused_java_options(config));
     warnings.extend(unused_poll_ahead(config, plugin));

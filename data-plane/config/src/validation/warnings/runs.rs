@@ -22,6 +22,7 @@ pub(super) fn check(
     let Some(run) = settings.ok().filter(|run| run.schedule.is_some()) else {
         return Vec::new();
     };
+
     let mut warnings = Vec::new();
     let mut warn = |key, message: String| warnings.push(Warning::new(key, message, WarningKind::Advisory));
     let is = |key, wanted| {
@@ -29,6 +30,7 @@ pub(super) fn check(
             .get(key)
             .is_some_and(|value| value.trim().eq_ignore_ascii_case(wanted))
     };
+
     if kind == PluginKind::Sink {
         if is(OFFSET_RESET, "latest") {
             let message = "a run skips every partition that has no committed offset; remove the key, or set the offsets";
@@ -36,6 +38,7 @@ pub(super) fn check(
         }
         return warnings;
     }
+
     let duration = |key| Some(Duration::from_millis(config.get(key)?.trim().parse().ok()?));
     let idle = run.idle.as_millis();
     if run.idle >= run.timeout {
@@ -45,6 +48,7 @@ pub(super) fn check(
     if implementation == Some(Implementation::Native) {
         return warnings;
     }
+
     if duration(HEARTBEAT).is_some_and(|interval| !interval.is_zero() && interval <= run.idle) {
         let fix = format!("set it to 0, or above `{IDLE}` ({idle})");
         warn(
@@ -84,13 +88,14 @@ mod tests {
             (PluginKind::Sink, &[(TIMEOUT, "10000")], &[]),
             (PluginKind::Sink, &[(OFFSET_RESET, "latest")], &[OFFSET_RESET]),
         ] {
-            let unscheduled = ConfigMap::from_iter(settings.iter().copied());
+            let unscheduled: ConfigMap = settings.iter().copied().collect();
             assert_eq!(check(&unscheduled, kind, None), []);
             let scheduled = settings.iter().copied().chain([("run.schedule", "@daily")]);
-            let warnings = check(&ConfigMap::from_iter(scheduled), kind, None);
+            let warnings = check(&scheduled.collect::<ConfigMap>(), kind, None);
             let keys: Vec<_> = warnings.iter().map(|warning| warning.key.as_str()).collect();
             assert_eq!(keys, expected, "{settings:?}");
         }
+
         let bulk = ConfigMap::from_iter([("mode", "bulk"), (HEARTBEAT, "1"), ("run.schedule", "@daily")]);
         assert_eq!(check(&bulk, PluginKind::Source, Some(Implementation::Native)), []);
     }

@@ -20,7 +20,8 @@ pub(super) fn closest<'c>(key: &str, candidates: impl IntoIterator<Item = &'c st
 /// Returns whether at most `edits` insertions, deletions, substitutions or adjacent swaps turn one text into the other.
 fn is_within(one: &[u8], other: &[u8], edits: usize) -> bool {
     let common = one.iter().zip(other).take_while(|(a, b)| a == b).count();
-    let (one, other) = (&one[common..], &other[common..]);
+    let one = &one[common..];
+    let other = &other[common..];
     if one.is_empty() || other.is_empty() {
         return one.len().max(other.len()) <= edits;
     }

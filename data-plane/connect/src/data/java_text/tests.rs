@@ -55,6 +55,7 @@ fn values_are_written_as_in_java() {
     ]
     .into_iter()
     .collect();
+
     for (value, expected) in [
         (Value::Null, "null"),
         (Value::Int8(-1), "-1"),

@@ -61,6 +61,7 @@ fn logical_type_errors_match_kafka_connect() {
         message(decimal_to_bytes(&decimal_schema(3), &value)),
         "Decimal value has mismatching scale for given Decimal schema. Schema has scale 3, value has scale 1."
     );
+
     let bytes = || SchemaBuilder::new(Type::Bytes).name(DECIMAL);
     assert_eq!(
         message(decimal_scale(&bytes().build().unwrap())),
@@ -70,6 +71,7 @@ fn logical_type_errors_match_kafka_connect() {
         message(decimal_scale(&bytes().parameter(SCALE, "x").build().unwrap())),
         "Invalid scale parameter found in Decimal schema: "
     );
+
     assert_eq!(
         message(date_to_days(1)),
         "Kafka Connect Date type should not have any time fields set to non-zero values."
@@ -80,6 +82,7 @@ fn logical_type_errors_match_kafka_connect() {
             "Kafka Connect Time type should not have any date fields set to non-zero values."
         );
     }
+
     for millis in [-1, 86_400_001] {
         assert_eq!(
             message(millis_to_time(millis)),

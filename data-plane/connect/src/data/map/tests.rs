@@ -37,6 +37,7 @@ fn large_map_deduplicates_keys_of_every_type() {
         },
         |n| Value::from(n.to_string().as_str()),
     ];
+
     for kind in kinds {
         let map: Map = (0..200_000)
             .map(|n| (kind(n % 100_000), Value::Int32(n)))
@@ -49,6 +50,7 @@ fn large_map_deduplicates_keys_of_every_type() {
             assert_eq!(entry.1, Value::Int32(n + 100_000));
         }
     }
+
     let zeros = [0.0, -0.0, f64::NAN, f64::NAN].map(|n| (Value::Float64(n), Value::Null));
     assert_eq!(zeros.into_iter().collect::<Map>().len(), 2);
 }
@@ -74,7 +76,8 @@ proptest! {
     fn the_order_of_a_map_does_not_matter_for_equality(mut keys in prop::collection::hash_set(any::<i32>(), 0..40)) {
         let forward: Vec<i32> = keys.drain().collect();
         let map = |keys: &mut dyn Iterator<Item = &i32>| keys.map(|k| (Value::Int32(*k), Value::Null)).collect::<Map>();
-        let (a, b) = (map(&mut forward.iter()), map(&mut forward.iter().rev()));
+        let a = map(&mut forward.iter());
+        let b = map(&mut forward.iter().rev());
         prop_assert_eq!(&a, &b);
         if let Some(key) = forward.first() {
             let mut other = a.clone();

@@ -51,6 +51,7 @@ fn validation_errors_match_kafka_connect() {
         .field("m", SchemaRef::clone(&map))
         .build()
         .unwrap();
+
     let put = |field: &str, value| {
         let mut row = Struct::new(SchemaRef::clone(&row)).unwrap();
         row.put(field, value)
@@ -58,6 +59,7 @@ fn validation_errors_match_kafka_connect() {
             .map_err(|error| error.message().to_owned())
     };
     let entry = |key: Value, value: Value| Value::Map([(key, value)].into_iter().collect::<Map>());
+
     for (result, expected) in [
         (
             put("a", Value::Null),
@@ -107,16 +109,19 @@ fn nested_struct_with_a_different_schema_is_rejected() {
         .build()
         .unwrap();
     let mut row = Struct::new(outer).unwrap();
+
     let other = Value::Struct(Struct::of(inner("b"), vec![Value::Int32(1)]).unwrap());
     assert_eq!(
         row.put("s", other).unwrap_err().message(),
         "Struct schemas do not match."
     );
+
     let equal = Value::Struct(Struct::of(inner("a"), vec![Value::Int32(1)]).unwrap());
     assert!(
         row.put("s", equal).is_ok(),
         "an equal schema at another address is the same"
     );
+
     let incomplete = Value::Struct(Struct::new(inner("a")).unwrap());
     assert_eq!(
         row.put("s", incomplete).unwrap_err().message(),

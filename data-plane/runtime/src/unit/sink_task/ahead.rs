@@ -1,5 +1,5 @@
 //! Converts the next batch while the sink's `put` waits for its system. The results are only a cache: the consumer
-//! decides what the next batch really is, and a record that fails here is converted again in its turn.
+//! decides what the next batch really is, and a record that fails here is converted again with its batch.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -55,7 +55,7 @@ impl Assignment {
     }
 
     pub(super) fn topics(&self) -> Vec<Topic> {
-        let mut topics = Vec::from_iter(self.0.keys().map(|partition| partition.topic.clone()));
+        let mut topics: Vec<_> = self.0.keys().map(|partition| partition.topic.clone()).collect();
         topics.dedup();
         topics
     }

@@ -157,6 +157,7 @@ impl SinkLoop {
         if offsets.is_empty() {
             return Ok(());
         }
+
         // After a crash, a loss is found again only if no later offset has been committed.
         self.collect_gaps();
         if !self.context.history.await_gaps_stored().await {
@@ -164,6 +165,7 @@ impl SinkLoop {
                 "the control plane has not stored a detected loss yet",
             ));
         }
+
         // The sink has written records, even if it reads none while it drains its queue.
         self.health.restart_idle_period();
         let timeout = self.context.environment.settings.offset_flush_timeout;
@@ -174,6 +176,7 @@ impl SinkLoop {
             .meter
             .committed(began.elapsed(), committed.is_ok());
         committed?;
+
         self.forget_passed_positions(&offsets);
         if let Some(traces) = &mut self.traces {
             traces.committed(now() - began.elapsed());

@@ -217,7 +217,7 @@ impl Consumer {
         let omitted = self
             .assignment
             .delivered(|partition| !written.contains_key(partition));
-        let omitted = Vec::from_iter(omitted.into_keys());
+        let omitted: Vec<_> = omitted.into_keys().collect();
         let Some(group) = self.group().filter(|_| !omitted.is_empty() && !self.is_blocked()) else {
             return;
         };

@@ -23,7 +23,8 @@ impl SinkLoop {
     /// Converts the consumed records and puts them.
     pub(super) async fn begin_batch(&mut self, processing: &mut Processing) -> Result<()> {
         if self.collect_losses() {
-            // A task that stores its own offsets would hide the loss from its successor. The wait is bounded.
+            // Store the loss first: a task that stores its own offsets would hide it from its successor. The wait is
+            // bounded.
             let _is_stored = self.context.history.await_gaps_stored().await;
         }
         let count = self.batch.begin(&mut self.consumer.assignment);
@@ -68,6 +69,7 @@ impl SinkLoop {
                 self.batch.keep(failed);
                 return self.await_lookup(processing, failure).await;
             }
+
             let wait = failed.tries.next_wait(&self.policy);
             let retries = wait.map_or(Retries::UsedUp, |_| Retries::Left);
             match decide(
@@ -92,6 +94,7 @@ impl SinkLoop {
             }
             next = self.batch.convert_rest(processing, self.traces.as_deref_mut());
         }
+
         self.put(Some(processing)).await
     }
 
@@ -104,12 +107,14 @@ impl SinkLoop {
         else {
             return self.retry_after(Duration::ZERO);
         };
+
         if let Some(failed) = self.batch.failed()
             && failed.tries.is_first_failure()
         {
             let reason = locate(&failed.record, &failure).to_wait_reason();
             self.context.history.set_waiting(&reason);
         }
+
         let stop = self.context.stop.clone();
         let mut answer = None;
         loop {
@@ -130,6 +135,7 @@ impl SinkLoop {
             }
         }
         drop(lookup);
+
         let (Some(answer), Some(failed)) = (answer, self.batch.failed()) else {
             // Continue with the rest of the batch, unless a rewind has ended it.
             if self.batch.is_waiting() {
@@ -137,7 +143,9 @@ impl SinkLoop {
             }
             return Ok(());
         };
-        let (failure, history) = (locate(&failed.record, &failure), &self.context.history);
+
+        let failure = locate(&failed.record, &failure);
+        let history = &self.context.history;
         match failed.tries.after_lookup(answer, failure, &self.policy, history) {
             Ok(wait) => self.retry_after(wait),
             Err(error) => self.fail_at_record(error).await,

@@ -15,12 +15,12 @@ const ASSIGNMENT_WAIT: Duration = Duration::from_secs(15);
 pub(super) struct HealthCheck {
     /// `None` after the first assignment.
     pub(super) awaits_assignment_until: Option<Instant>,
-    /// Whether a copy has had no `put` since its assignment. It checks its target there, so a run must wait.
+    /// Whether a copy has had no `put` since its assignment. A copy checks its target in `put`, so a run must wait.
     pub(super) awaits_put: bool,
     due_at: Instant,
     /// The number of records read at the last check.
     read: u64,
-    /// Since when the task has read nothing, and its lag then.
+    /// When the task stopped reading, and its lag at that time.
     idle: Option<(Instant, u64)>,
 }
 
@@ -40,7 +40,8 @@ impl HealthCheck {
         self.idle = None;
     }
 
-    /// The lag can be minutes old, so it is evidence only if it grows, or if the sink itself has stopped reading.
+    /// Detects a lack of progress. The lag can be minutes old, so it is evidence only if it grows, or if the sink
+    /// itself has stopped reading.
     fn observe(&mut self, read: u64, lag: u64, is_paused_by_sink: bool) -> Option<NoProgress> {
         if std::mem::replace(&mut self.read, read) != read || (lag == 0 && !is_paused_by_sink) {
             self.restart_idle_period();
@@ -80,7 +81,9 @@ impl SinkLoop {
         self.collect_losses();
         self.report_input();
 
-        let (history, consumer, now) = (&self.context.history, &self.consumer, Instant::now());
+        let history = &self.context.history;
+        let consumer = &self.consumer;
+        let now = Instant::now();
         let is_joining = self
             .health
             .awaits_assignment_until
@@ -102,7 +105,8 @@ impl SinkLoop {
         if consumer.is_paused_by_user || consumer.is_blocked() || self.batch.is_waiting() {
             self.health.restart_idle_period();
         }
-        let (read, lag) = (history.meter.read.get(), consumer.lag().unwrap_or(0));
+        let read = history.meter.read.get();
+        let lag = consumer.lag().unwrap_or(0);
         if let Some(kind) = self
             .health
             .observe(read, lag, consumer.assignment.is_paused_by_task())

@@ -1,4 +1,4 @@
-//! Reports the records that Kafka has deleted before the sink had them.
+//! Reports the records that Kafka deleted before the sink read them.
 
 use towpath_connect::{Finding, FindingKind, Gap, GapScope, Severity, TopicPartitionOffsets};
 use towpath_kafka_api::{LossCause, LostRecords};
@@ -55,7 +55,7 @@ impl SinkLoop {
             }
             LossCause::RecordOrMarker => ("record-or-marker", Severity::Notice, RETENTION_FIX),
             LossCause::TopicDeleted => ("topic-deleted", Severity::Degraded, ""),
-            // Only for a copy can a verification decide whether records were lost.
+            // A verification can decide whether records were lost only if the sink keeps a copy.
             LossCause::UnknownTopicEnd if self.task.requests.keeps_copy() => {
                 ("topic-deleted", Severity::Degraded, "")
             }

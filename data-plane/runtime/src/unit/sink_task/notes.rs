@@ -57,7 +57,7 @@ impl Notes {
         }
     }
 
-    /// Another build may hash differently, which then counts as an edit.
+    /// Returns a hash of the subscription. Another build may hash differently, which then counts as an edit.
     fn subscription_digest(&self) -> String {
         BuildHasherDefault::<DefaultHasher>::default()
             .hash_one(&self.subscription)
@@ -85,19 +85,23 @@ impl SinkLoop {
     ) {
         self.notes.unread.extend(partitions.iter().cloned());
         self.notes.has_group_offsets |= committed.values().any(|offset| *offset > 0);
+
         let Some(stored) = self.read_notes().await else {
             return;
         };
+
         for partition in partitions {
             self.task
                 .requests
                 .restore_target_note(partition, stored.get(&target_key(partition)).cloned());
         }
+
         let notes = topic_notes(&stored);
         let is_current = |partition: &TopicPartition, next: i64| {
             committed.get(partition).is_none_or(|offset| *offset == next)
         };
         let mut positions = self.review_topics(partitions, &notes, is_current);
+
         self.notes.is_subscription_noted =
             stored.get(SUBSCRIPTION_KEY) == Some(&self.notes.subscription_digest());
         if self.notes.is_subscription_noted {
@@ -112,6 +116,7 @@ impl SinkLoop {
                     .map(|new| (new.clone(), SinkPosition::default())),
             );
         }
+
         for (partition, position) in &positions {
             self.consumer.restore_position(partition, position);
         }
@@ -126,7 +131,8 @@ impl SinkLoop {
         let Some(stored) = self.read_notes().await else {
             return;
         };
-        let partitions = Vec::from_iter(self.notes.unread.iter().cloned());
+
+        let partitions: Vec<_> = self.notes.unread.iter().cloned().collect();
         let context = &self.task.requests;
         for partition in partitions
             .iter()
@@ -134,6 +140,7 @@ impl SinkLoop {
         {
             context.restore_target_note(partition, stored.get(&target_key(partition)).cloned());
         }
+
         let notes = topic_notes(&stored);
         self.review_topics(&partitions, &notes, |_, _| false);
         self.sweep_notes(&notes).await;
@@ -167,12 +174,14 @@ impl SinkLoop {
         notes: &TopicNotes,
         is_current: impl Fn(&TopicPartition, i64) -> bool,
     ) -> Vec<(TopicPartition, SinkPosition)> {
-        let (mut changes, mut positions) = (BTreeMap::new(), Vec::new());
+        let mut changes = BTreeMap::new();
+        let mut positions = Vec::new();
         for partition in partitions {
             self.notes.unread.remove(partition);
             let Some(topic) = self.consumer.assigned_topic(&partition.topic) else {
                 continue;
             };
+
             let is_lost = |note: &TopicNote| match TopicChange::between(&note.topic_id, &topic.id) {
                 Some(TopicChange::Recreated) => true,
                 Some(TopicChange::OtherCluster) => !self.notes.has_group_offsets,
@@ -192,6 +201,7 @@ impl SinkLoop {
                 self.report_loss(&note.lost_with_topic(lost));
                 changes.insert(TopicNote::key(lost), String::new());
             }
+
             let stored = notes.get(partition);
             let kept = stored.filter(|note| note.topic_id == topic.id);
             let note = TopicNote {
@@ -205,6 +215,7 @@ impl SinkLoop {
                 changes.insert(TopicNote::key(partition), note.to_string());
             }
         }
+
         self.context.history.set_notes(changes);
         self.notes.positions.extend(
             positions
@@ -239,24 +250,29 @@ impl SinkLoop {
     /// Reports the topics of a pattern that no longer exist, and forgets them and the unsubscribed ones. A named topic
     /// is reported as missing instead.
     async fn sweep_notes(&mut self, notes: &TopicNotes) {
-        let mut unknown = Vec::from_iter(notes);
+        let mut unknown: Vec<_> = notes.iter().collect();
         unknown.retain(|(partition, note)| {
             self.consumer.assigned_topic(&partition.topic).is_none() && !note.topic_id.starts_with(DELETED)
         });
+
         self.notes.needs_sweep &= !unknown.is_empty();
         if !self.notes.needs_sweep {
             return;
         }
+
         let Ok(Ok(Some(subscribed))) = timeout(LISTING_TIMEOUT, self.task.requests.subscribed_topics()).await
         else {
             return;
         };
         self.notes.needs_sweep = false;
+
         let pattern = match &self.notes.subscription {
             Subscription::Pattern(text) => Pattern::compile(text).ok(),
             Subscription::Topics(_) => None,
         };
-        let (subscribed, mut changes) = (BTreeSet::from_iter(subscribed), BTreeMap::new());
+
+        let subscribed: BTreeSet<_> = subscribed.into_iter().collect();
+        let mut changes = BTreeMap::new();
         for (partition, note) in unknown
             .into_iter()
             .filter(|(partition, _)| !subscribed.contains(&partition.topic))
@@ -270,10 +286,11 @@ impl SinkLoop {
             changes
                 .extend([TopicNote::key(partition), target_key(partition)].map(|key| (key, String::new())));
         }
+
         self.context.history.set_notes(changes);
     }
 
-    /// Keeps later tasks from reporting a topic's deletion again.
+    /// Updates a partition's note after a loss, so that later tasks do not report the topic's deletion again.
     pub(super) fn update_note_after(&self, lost: &LostRecords) {
         let text = match lost.cause {
             LossCause::Retention | LossCause::RetentionAndReset | LossCause::RecordOrMarker => return,

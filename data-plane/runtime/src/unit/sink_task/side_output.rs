@@ -97,6 +97,7 @@ impl SideOutput {
                 error: &error,
                 origin: RecordSource::Sink(record.place().clone()),
             };
+
             let is_tolerated = left_out || self.tolerance == Tolerance::All;
             self.report(&failure, record.original().map(Arc::as_ref), is_tolerated)
                 .await?;
@@ -106,10 +107,12 @@ impl SideOutput {
                 refused.get_or_insert_with(|| failure.to_task_error());
             }
         }
+
         for record in outgoing.records {
             let written = self.writer.write_own(record).await;
             written.map_err(|error| self.write_error(error))?;
         }
+
         refused.map_or(Ok(()), Err)
     }
 
@@ -127,10 +130,12 @@ impl SideOutput {
             (true, Some(_)) => RecordOutcome::DeadLetter,
             (true, None) => RecordOutcome::Skipped,
         };
+
         self.reporter.report(failure, outcome);
         if is_tolerated {
             self.meter.skipped.add(1);
         }
+
         if let Some(dead_letter) = dead_letter {
             let about = WriteTarget::DeadLetter {
                 topic: Arc::clone(&dead_letter.topic),

@@ -95,6 +95,7 @@ impl TopicWriter {
             {
                 return Err(self.fail(about, ClientError::Config(denied.to_string())).clone());
             }
+
             let topic = NewTopic {
                 name: record.topic.to_string(),
                 partitions: -1,
@@ -106,6 +107,7 @@ impl TopicWriter {
             }
             self.known.insert(Arc::clone(&record.topic));
         }
+
         let record = OutgoingRecord {
             topic: record.topic,
             partition: None,
@@ -145,15 +147,18 @@ impl TopicWriter {
     async fn enqueue(&mut self, mut record: OutgoingRecord) -> Result<u64, ClientError> {
         record.token = self.next_token;
         self.next_token += 1;
+
         let producer = match &mut self.producer {
             Some(producer) => producer,
             none => none.insert(self.clients.producer(&self.owner).await?),
         };
+
         let deadline = Instant::now() + SEND_TIMEOUT;
         let mut gives_up = pin!(async {
             self.stop.cancelled().await;
             tokio::time::sleep(self.stop_grace).await;
         });
+
         loop {
             let taken = tokio::select! {
                 biased;

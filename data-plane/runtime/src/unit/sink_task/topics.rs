@@ -19,12 +19,16 @@ impl ActiveTopics {
         if !environment.settings.topic_tracking {
             return;
         }
+
         let resets = environment.reports.topic_resets();
         if std::mem::replace(&mut self.resets, resets) != resets {
             self.reported.clear();
         }
+
         let topics = offsets.keys().map(|partition| partition.topic.clone());
-        let new = Vec::from_iter(topics.filter(|topic| self.reported.insert(topic.clone())));
+        let new: Vec<_> = topics
+            .filter(|topic| self.reported.insert(topic.clone()))
+            .collect();
         if !new.is_empty() {
             environment.reports.topics(&context.spec.unit, new);
         }

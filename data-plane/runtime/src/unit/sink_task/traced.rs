@@ -25,7 +25,7 @@ const TASK_FAILED: spans::Failure<'static> = spans::Failure {
     message: "the task failed before the record was written; see the task's status",
 };
 
-/// Dropping it ends the spans that are still open, even if the task is aborted.
+/// The tracing state of a sink task. Dropping it ends the spans that are still open, even if the task is aborted.
 pub(super) struct SinkTraces {
     task: TaskTraces,
     writes: Writes,
@@ -95,9 +95,11 @@ impl SinkTraces {
         else {
             return pipeline.process(consumed, records);
         };
+
         let mut stages = StageTimes::default();
         let before = records.len();
         let processed = pipeline.process_timed(consumed, records, &mut stages);
+
         self.waiting.push(TracedRecord {
             is_passed_to_put: records.len() > before,
             is_write_begun: false,
@@ -158,6 +160,7 @@ impl SinkTraces {
         if self.waiting.is_empty() {
             return;
         }
+
         let put = Period::since(began);
         let mut links = Vec::new();
         for record in self.waiting.drain(..) {
@@ -174,6 +177,7 @@ impl SinkTraces {
             add_link(&mut self.uncommitted, context);
             add_link(&mut links, context);
         }
+
         let from = self.polled_at;
         let batch = self.task.batch(Period { from, ..put }, records, &links);
         let parts = [

@@ -53,6 +53,7 @@ impl Acknowledged {
         {
             self.traced_reports.push((number, result.as_ref().ok().copied()));
         }
+
         match result {
             Ok(position) => {
                 self.delivered += usize::from(!is_dead_letter);
@@ -112,6 +113,7 @@ impl Acknowledged {
         let place = self.tracker.place_of(token);
         let tolerance = outcomes.policy.tolerance;
         let disposition = decide(Stage::KafkaProduce, error.kind(), tolerance, Retries::UsedUp);
+
         if !is_of_record || disposition != Disposition::Skip {
             self.needs_restart |= is_lost;
             let cause = if is_of_record {

@@ -37,14 +37,17 @@ impl SourceLoop {
 }
 
 async fn copy(polling: &mut Polling, dispatcher: &mut Dispatcher<'_>, helpers: &mut Helpers) -> Result<()> {
-    let (context, until) = (dispatcher.context, Instant::now() + STRETCH);
+    let context = dispatcher.context;
+    let until = Instant::now() + STRETCH;
     let meter = Arc::clone(&context.history.meter);
     let mut outcome = Ok(());
+
     while Instant::now() < until && !context.stop.is_cancelled() {
         if !helpers.has_room() {
             send_next(dispatcher, helpers).await?;
             continue;
         }
+
         let is_polled = AtomicBool::new(false);
         let poll = async {
             let polled = polling.poll(MAX_POLL_WAIT, &meter, context).await;
@@ -59,6 +62,7 @@ async fn copy(polling: &mut Polling, dispatcher: &mut Dispatcher<'_>, helpers: &
             }
             Ok(())
         };
+
         match try_join(poll, meanwhile).await?.0 {
             Ok(Some(records)) => helpers.push(records, polling.offset.take()),
             ended => {
@@ -67,6 +71,7 @@ async fn copy(polling: &mut Polling, dispatcher: &mut Dispatcher<'_>, helpers: &
             }
         }
     }
+
     while send_next(dispatcher, helpers).await? {}
     outcome
 }

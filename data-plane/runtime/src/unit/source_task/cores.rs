@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Follows the process's CPU affinity and its cgroup's quota.
+/// The number of available cores, which follows the process's CPU affinity and its cgroup's quota.
 static CORES: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZeroUsize::get));
 static OCCUPIED: AtomicUsize = AtomicUsize::new(0);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// The period over which a task is measured.
 const PERIOD: Duration = Duration::from_millis(200);
-/// Helpers are tried if the conversions take at least one part in this many of the time.
+/// Helpers are tried if the conversions take at least `1 / LEAST_PART` of the time.
 const LEAST_PART: u32 = 4;
 const LEAST_SPEEDUP: f64 = 1.1;
 /// The wait after helpers have gained nothing. It doubles each time, until they do.
@@ -80,7 +80,8 @@ mod tests {
     /// Returns in how many of 300 periods the task has helpers.
     fn helped_periods(converting: Duration, alone: usize, helped: usize) -> usize {
         let mut now = Instant::now();
-        let (mut demand, mut is_helped) = (Demand::new(now), false);
+        let mut demand = Demand::new(now);
+        let mut is_helped = false;
         let periods = (0..300).filter(|_| {
             demand.add(if is_helped { helped } else { alone }, converting);
             now += PERIOD;

@@ -48,7 +48,9 @@ impl SourceLoop {
 
     /// Sends a batch, or only part of it if the task is stopping.
     pub(super) async fn dispatch(&mut self, records: Vec<SourceRecord>) -> Result<()> {
-        let (count, mut dispatcher) = (records.len(), self.dispatcher());
+        let count = records.len();
+        let mut dispatcher = self.dispatcher();
+
         let Some(traces) = dispatcher.traces.take() else {
             let converting = dispatcher.dispatch_with_hooks(records, &mut Untraced).await?;
             if let Some(helpers) = &mut self.helpers {
@@ -56,6 +58,7 @@ impl SourceLoop {
             }
             return Ok(());
         };
+
         traces.polled();
         let dispatched = dispatcher.dispatch_with_hooks(records, traces).await;
         traces.sent(count, &*dispatcher.sending.producer);
@@ -73,6 +76,7 @@ impl Dispatcher<'_> {
         let began = Instant::now();
         self.topics.follow_resets(self.context);
         self.processing.begin_batch(&mut records);
+
         let mut outgoing = Vec::with_capacity(records.len());
         let mut records = records.into_iter();
         // Peeking at the record before taking it avoids a copy.
@@ -81,6 +85,7 @@ impl Dispatcher<'_> {
             if let Some(following) = &mut self.acknowledged.following {
                 following.take_next();
             }
+
             let processed = if is_untraced {
                 let Some(record) = records.next() else { break };
                 self.processing.process(record)
@@ -98,6 +103,7 @@ impl Dispatcher<'_> {
                 }
             }
         }
+
         let converting = began.elapsed();
         self.send(&outgoing).await.map(|_is_sent| converting)
     }
@@ -166,6 +172,7 @@ impl Dispatcher<'_> {
             is_dead_letter,
             original,
         } = processed;
+
         record.token = self
             .acknowledged
             .tracker
@@ -176,6 +183,7 @@ impl Dispatcher<'_> {
                      records per poll"
                 ))
             })?;
+
         if let Some(following) = &mut self.acknowledged.following {
             following.mark_sent(record.token, &record.topic);
         }
@@ -187,6 +195,7 @@ impl Dispatcher<'_> {
         } else {
             self.topics.note(&record.topic);
         }
+
         if hooks.is_tracing() {
             hooks.begin_send(
                 self.acknowledged.add_traced(record.token),
@@ -194,6 +203,7 @@ impl Dispatcher<'_> {
                 is_dead_letter,
             );
         }
+
         outgoing.push(record);
         Ok(())
     }
@@ -219,7 +229,9 @@ impl Dispatcher<'_> {
         if outgoing.is_empty() || !self.topics.create(self.context).await? {
             return Ok(outgoing.is_empty());
         }
-        let (acknowledged, outcomes) = (&mut *self.acknowledged, &self.processing.outcomes);
+
+        let acknowledged = &mut *self.acknowledged;
+        let outcomes = &self.processing.outcomes;
         self.throttle.charge_bytes(outgoing.iter().map(size_of_record));
         let sent = self
             .sending
@@ -228,6 +240,7 @@ impl Dispatcher<'_> {
                 acknowledged.has_failed()
             })
             .await;
+
         let sent = sent.map_err(|error| {
             self.acknowledged.needs_restart |= matches!(error, ClientError::RestartTask(_));
             ConnectorError::external("Unrecoverable exception trying to send")
@@ -241,12 +254,15 @@ impl Dispatcher<'_> {
     /// # Errors
     /// When a record was not written and the failure is not tolerated.
     pub(super) fn settle(&mut self) -> Result<()> {
-        let (acknowledged, outcomes) = (&mut *self.acknowledged, &self.processing.outcomes);
+        let acknowledged = &mut *self.acknowledged;
+        let outcomes = &self.processing.outcomes;
         self.sending
             .settle(|delivery| acknowledged.take(delivery, outcomes));
+
         acknowledged.tracker.release_barriers();
         acknowledged.count(&outcomes.meter);
         acknowledged.end_spans(self.traces.as_deref_mut());
+
         if acknowledged.tracker.in_flight() == 0 || self.topics.has_unreported() {
             self.topics.report(self.context, outcomes.meter.delivered.get());
         }

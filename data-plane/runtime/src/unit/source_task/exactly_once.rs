@@ -95,16 +95,19 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
     let Some(mut processing) = prepared else {
         return Ok(());
     };
+
     let topics = TaskTopics::new(context, &start)?;
     let opened = tokio::select! {
         opened = open::open(context, &start, version) => opened?,
         () = context.stop.cancelled() => return Ok(()),
     };
     let Opened { producer, stored } = opened;
+
     let guarded = format_guard::apply(context, &mut start, &mut processing, Arc::clone(&stored) as _);
     let Some(reader) = start_step(guarded, &context.stop).await? else {
         return Ok(());
     };
+
     let boundary = Boundary::from_config(&start.config, context.environment.settings.offset_flush_interval);
     let mut requests = SourceTaskContext::new(Arc::clone(&start.connector), start.number, reader)
         .with_topic_logs(super::topic_logs(context, &start))
@@ -113,6 +116,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
     if let Boundary::Connector(transactions) = &boundary {
         requests = requests.with_transactions(transactions.clone());
     }
+
     let mut task = processing.linked_task().unwrap_or_else(|| new().new_task());
     if start_step(task.start(requests, &start.task_config), &context.stop)
         .await?
@@ -120,9 +124,12 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
     {
         return Ok(());
     }
+
     format_guard::remember(context, &start);
     processing.begin(&*task);
-    let (following, traces) = (Following::for_task(&*task), traced::for_task(context, &start));
+
+    let following = Following::for_task(&*task);
+    let traces = traced::for_task(context, &start);
     let is_observed = following.is_some() || traces.is_some();
     let polling = Polling::new(task, context);
     let stopping = polling.stopping.clone();
@@ -141,6 +148,7 @@ async fn run_once(context: &UnitContext, version: &'static str, new: NewSource) 
         traced_count: 0,
         context: context.with_stop(stopping.deadline.clone()),
     };
+
     let outcome = stopping.run(source.follow()).await;
     source.finish(outcome).await
 }
@@ -261,6 +269,7 @@ impl ExactlyOnceLoop {
     ) -> Result<(), Ended> {
         self.topics.follow_resets(&self.context);
         self.processing.begin_batch(&mut records);
+
         let mut batch = Batch::default();
         for record in records {
             if let Some(following) = &mut self.following {
@@ -281,13 +290,16 @@ impl ExactlyOnceLoop {
                 }
             }
         }
+
         if !self.topics.create(&self.context).await? {
             return Ok(());
         }
+
         self.throttle.charge_bytes(batch.sizes());
         self.transaction
             .send(batch, &self.processing.outcomes.meter, stop)
             .await?;
+
         // A stopping task may have sent only part of the batch.
         if let Some(following) = self.following.as_mut().filter(|_| !stop.is_cancelled()) {
             following.mark_batch_sent();
@@ -366,6 +378,7 @@ impl ExactlyOnceLoop {
                 self.end(end, stop).await?;
             }
         }
+
         self.dispatch_within_limit(part, stop).await?;
         self.transaction.end_batch(offset, stop).await;
         match requests.after_batch()? {
@@ -457,11 +470,13 @@ impl ExactlyOnceLoop {
             }
             Err(ended @ (Ended::Restart(_) | Ended::NotStarted(_))) => Err(ended),
         };
+
         if let Some(traces) = self.traces.take() {
             traces.end();
         }
         self.copies.finish().await;
         self.polling.task.stop().await;
+
         let meter = &self.processing.outcomes.meter;
         info!(
             polled = meter.read.get(),

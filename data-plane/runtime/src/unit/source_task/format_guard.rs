@@ -19,19 +19,20 @@ use crate::debezium::{
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;
 
-/// The note with the release of the connector's last task. It outlasts an offset that is reset or replaced.
+/// The key of the note that stores the release of the connector's last task. The note survives a reset or replacement
+/// of the offset.
 const NOTE: &str = "debezium/version";
 /// The oldest release that the native connectors imitate.
 const OLDEST_RELEASE: (u16, u16) = (2, 7);
-/// Debezium writes some of these fields, and a position that a user has typed needs none.
+/// Debezium's offsets contain some of these fields. A position that a user has entered needs none of them.
 const DEBEZIUM_FIELDS: [&str; 4] = ["ts_usec", "ts_sec", "server_id", "transaction_id"];
 
 /// What a connector's offset and note reveal about its earlier records.
 #[derive(Debug, PartialEq, Eq)]
 enum Origin<'a> {
-    /// Towpath wrote them, or there are none. `None` is the default release.
+    /// Towpath wrote the earlier records, or there are none. `None` is the default release.
     Native(Option<&'a str>),
-    /// Debezium, or a Towpath release that did not mark its offsets.
+    /// Debezium wrote the earlier records, or a Towpath release that did not mark its offsets.
     Debezium,
     /// A user has given a new connector a position.
     Manual,
@@ -85,14 +86,17 @@ pub(super) async fn apply(
     let Some(partition) = format_partition(&context.environment, &start.config) else {
         return Ok(offsets);
     };
+
     let offset = offsets
         .offsets(std::slice::from_ref(&partition))
         .await?
         .pop()
         .flatten();
+
     let version = Box::pin(earlier_version(context, start, offset.as_ref())).await?;
     if let Some(version) = version.filter(|version| !is_default(version)) {
-        let (mut config, mut task_config) = (start.config.clone(), start.task_config.clone());
+        let mut config = start.config.clone();
+        let mut task_config = start.task_config.clone();
         config.insert(DEBEZIUM_VERSION, version.as_str());
         task_config.insert(DEBEZIUM_VERSION, version.as_str());
         *start = Arc::new(TaskStart {
@@ -108,6 +112,7 @@ pub(super) async fn apply(
         );
         report(context, message);
     }
+
     Ok(Arc::new(ExaminedOffset {
         partition,
         offset,
@@ -137,6 +142,7 @@ async fn earlier_version(
         Origin::Debezium => false,
         Origin::Manual => true,
     };
+
     let found = version_in_records(context, start).await?;
     let problem = match found.or(noted).or_else(|| jar_version(context, start)) {
         Some(version) if is_supported(&version) => return Ok(Some(version)),
@@ -150,6 +156,7 @@ async fn earlier_version(
              release could not be detected; set `{DEBEZIUM_VERSION}` to the release that ran last, such as `3.1`"
         ),
     };
+
     let message = format!(
         "{problem}, or set `{DEBEZIUM_VERSION}={}` for the default format",
         default_version()
@@ -166,10 +173,8 @@ async fn earlier_version(
 async fn version_in_records(context: &UnitContext, start: &TaskStart) -> Result<Option<String>> {
     let prefix = sanitize(setting(&start.config, "topic.prefix").unwrap_or_default()).replace('.', r"\.");
     let topics = Subscription::Pattern(format!(r"{prefix}\.[^.]+\.[^.]+"));
-    let (clients, owner) = (
-        Arc::clone(&context.environment.clients),
-        start.owner("producer.override."),
-    );
+    let clients = Arc::clone(&context.environment.clients);
+    let owner = start.owner("producer.override.");
     // With transforms, the records that show a release may predate those that were unwrapped or routed elsewhere.
     let is_reliable = setting(&start.config, "transforms").is_none();
     match version_in_topics(clients, owner, ReadAs::Producer, topics).await {

@@ -97,6 +97,7 @@ impl SourceOffsets {
         if self.environment.offsets_in_kafka.is_none() {
             return Some(Vec::new());
         }
+
         let changes: Vec<Change<'_>> = offsets
             .iter()
             .map(|(partition, offset)| (Some(&**partition), Some(offset)))
@@ -117,6 +118,7 @@ impl SourceOffsets {
             })?;
             Ok::<_, ConnectorError>(topics.names())
         };
+
         // Leave half of the timeout for the commit to the control plane.
         let limit = self.environment.settings.offset_flush_timeout / 2;
         let error = match timeout(limit, write).await {
@@ -126,6 +128,7 @@ impl SourceOffsets {
                 ConnectorError::retriable(format!("Kafka has not answered within {} ms", limit.as_millis()))
             }
         };
+
         warn!(
             error = %Chain(&error),
             "source offsets were not written to the offsets topic: only the control plane has them until the next commit"
@@ -166,6 +169,7 @@ impl SourceOffsets {
             warn!("the connector has offsets in Kafka, which only a distributed worker can read");
             return SharedOffsets::open(&self.environment, self.offsets_owner()).await;
         };
+
         info!("the connector has used exactly-once delivery before; reading its offsets from Kafka");
         let wanted: Vec<_> = marks
             .topics
@@ -177,6 +181,7 @@ impl SourceOffsets {
             // Continue anyway: the read waits for open transactions, and at worst some records are sent again.
             warn!(error = %error, "the producers of earlier tasks could not be fenced");
         }
+
         let found = topics.read(&wanted).await?;
         let environment = &self.environment;
         Ok(SharedOffsets::from_read_topics(
@@ -237,6 +242,7 @@ impl OffsetReader for SourceOffsets {
             let what = format!("could not read the source offsets of connector \"{connector}\"");
             ConnectorError::new(cause.kind(), what).with_source(cause)
         };
+
         let kept = read_from_store(&self.environment, connector)
             .await
             .map_err(unreadable)?;
@@ -244,6 +250,7 @@ impl OffsetReader for SourceOffsets {
         let topics = in_kafka.as_deref().map(SharedOffsets::topics).unwrap_or_default();
         let find = |partition| newest(topics, &kept, partition).map(|found| found.offset.clone());
         let found: Vec<Option<OffsetMap>> = partitions.iter().map(find).collect();
+
         let missing: Vec<Committable> = partitions
             .iter()
             .zip(&found)

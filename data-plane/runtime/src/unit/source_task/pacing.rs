@@ -1,5 +1,5 @@
-//! Sends a polled batch in parts under a rate limit, so that a large batch is no burst. Between the parts, the task
-//! still commits, pauses and stops.
+//! Sends a polled batch in parts under a rate limit, so that a large batch does not cause a burst. Between the parts,
+//! the task still commits, pauses and stops.
 
 use std::collections::HashMap;
 
@@ -137,7 +137,13 @@ mod tests {
     #[test]
     fn shared_offset_is_attached_only_to_its_last_record() {
         let mut parts = parts("a1 b1 a1 b2 a1 a1");
-        let mut have_offsets = || Vec::from_iter(parts.take(2).iter().map(|r| r.source_offset.is_some()));
+        let mut have_offsets = || {
+            parts
+                .take(2)
+                .iter()
+                .map(|r| r.source_offset.is_some())
+                .collect::<Vec<_>>()
+        };
         assert_eq!(have_offsets(), [false, true]);
         assert_eq!(have_offsets(), [false, true]);
         assert_eq!(have_offsets(), [true, true]);
@@ -151,7 +157,8 @@ mod tests {
             ("a1 b1 a1 b1 a2", &[4, 1]),
             ("a- b1 a1 a2 b- a3", &[3, 1, 2]),
         ] {
-            let (mut parts, mut sizes) = (parts(batch), Vec::new());
+            let mut parts = parts(batch);
+            let mut sizes = Vec::new();
             while parts.remaining() > 0 {
                 sizes.push(parts.take_resumable(1).len());
             }

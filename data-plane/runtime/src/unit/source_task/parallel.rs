@@ -37,7 +37,7 @@ pub(super) struct Helpers {
     is_closed: bool,
 }
 
-/// What the task shares with its helpers.
+/// The state that the task shares with its helper threads.
 struct Work {
     queue: Mutex<Queue>,
     keeps_originals: bool,
@@ -59,7 +59,8 @@ struct Job {
 
 struct Converted {
     attempts: Vec<Attempt>,
-    /// A helper leaves these for the task to drop. Both would otherwise change the same reference counts all the time.
+    /// The remains of serialized records, which a helper leaves for the task to drop. Otherwise both threads would
+    /// contend for the same reference counts.
     spent: Vec<Spent>,
     took: Duration,
 }
@@ -67,8 +68,10 @@ struct Converted {
 impl Job {
     /// Returns how long the conversion took.
     fn run(self, convert: impl FnOnce(Vec<SourceRecord>, &mut Vec<Spent>) -> Vec<Attempt>) -> Duration {
-        let (began, mut spent) = (Instant::now(), Vec::new());
-        let (attempts, took) = (convert(self.records, &mut spent), began.elapsed());
+        let began = Instant::now();
+        let mut spent = Vec::new();
+        let attempts = convert(self.records, &mut spent);
+        let took = began.elapsed();
         let _unless_stopped = self.result.send(Converted {
             attempts,
             spent,
@@ -117,13 +120,13 @@ impl Helpers {
         if is_observed || !task.can_poll_ahead() || !processing.is_stateless() {
             return None;
         }
-        let (environment, start) = (context.environment.clone(), Arc::clone(start));
-        let (plugins, stamps_with_now) = (
-            Arc::downgrade(&environment.plugins.set.current()),
-            task.stamps_with_now(),
-        );
+
+        let environment = context.environment.clone();
+        let start = Arc::clone(start);
+        let plugins = Arc::downgrade(&environment.plugins.set.current());
+        let stamps_with_now = task.stamps_with_now();
         let build = move || {
-            // After a change of the installed plugins, the same configuration can name other ones.
+            // If the installed plugins have changed, the same configuration can resolve to different plugins.
             let is_unchanged = plugins.as_ptr() == Arc::as_ptr(&environment.plugins.set.current());
             let mut pipeline = is_unchanged.then(|| new_pipeline(&environment, &start))?.ok()?;
             if stamps_with_now {
@@ -131,6 +134,7 @@ impl Helpers {
             }
             Some(pipeline).filter(SourcePipeline::is_stateless)
         };
+
         Some(Box::new(Self {
             demand: Demand::new(Instant::now()),
             work: Arc::new(Work {
@@ -182,9 +186,11 @@ impl Helpers {
             Some(pipeline)
         };
         let Some(pipeline) = idle.or_else(new) else { return };
+
         // A helper that panics drops the sender of its result, which fails the task.
         while self.threads.try_join_next().is_some() {}
-        let (work, span) = (Arc::clone(&self.work), tracing::Span::current());
+        let work = Arc::clone(&self.work);
+        let span = tracing::Span::current();
         self.threads.spawn_blocking(move || {
             span.in_scope(|| work.help(pipeline));
             drop(core);
@@ -209,6 +215,7 @@ impl Helpers {
             let Some(job) = job else { break };
             job.run(|records, _| processing.attempt_all(records));
         }
+
         let Some((result, _)) = self.pending.front_mut() else {
             return Ok(None);
         };
@@ -220,6 +227,7 @@ impl Helpers {
             took,
         } = converted.map_err(|_| ConnectorError::bug("a transform or a converter panicked"))?;
         drop(spent);
+
         self.demand.add(attempts.len(), took);
         Ok(Some((attempts, offset)))
     }

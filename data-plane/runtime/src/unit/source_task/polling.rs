@@ -31,7 +31,7 @@ pub(super) struct Polling {
     pub(super) stopping: Stopping,
     can_replay: bool,
     is_exactly_once: bool,
-    /// Since when a pause or a transaction has waited for the pending read.
+    /// When a pause or a transaction began to wait for the pending read.
     awaited_since: Option<Instant>,
     /// The result of `SourceTask::take_offset` after the last poll. The loop takes it after every poll.
     pub(super) offset: Option<Committable>,
@@ -132,6 +132,7 @@ impl Polling {
             self.sleep(END_OF_RUN_WAIT).await;
             return Ok(None);
         }
+
         let max_wait = context.history.requests.poll_wait(max_wait);
         let began = Instant::now();
         let polled = tokio::select! {
@@ -139,12 +140,14 @@ impl Polling {
             () = self.stopping.deadline.cancelled() => return Ok(None),
             polled = self.task.poll(max_wait) => polled,
         };
+
         if !self.has_pending_read() {
             self.awaited_since = None;
         }
         self.has_polled = polled.is_ok();
         self.note_activity(polled.as_ref().is_ok_and(Vec::is_empty), meter, context);
         self.update_findings(context);
+
         match polled {
             Ok(records) => {
                 if self.backoff.attempts() > 0 {

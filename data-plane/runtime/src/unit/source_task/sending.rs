@@ -97,7 +97,8 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
 
     /// Stops expecting delivery reports for the records sent so far.
     pub(super) fn forget(&mut self) {
-        (self.in_flight, self.unacknowledged_since) = (0, None);
+        self.in_flight = 0;
+        self.unacknowledged_since = None;
     }
 
     /// Sends the records and returns how many were sent, which is fewer than all only if the task is stopping or
@@ -115,6 +116,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
             if let Some(first) = rest.first().filter(|_| !self.connection.is_blocked()) {
                 self.history.set_waiting_for_producer(&first.topic);
             }
+
             let fitting = rest.get(..self.room(stop)).unwrap_or(rest);
             let taken = tokio::select! {
                 // Prefer sending to stopping: records that fit in the buffer are sent, since not every source can
@@ -126,7 +128,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
             match taken {
                 Ok(0) => self.report_connection(),
                 Ok(taken) => {
-                    // The buffer takes records also while Kafka does not.
+                    // The producer's buffer accepts records even while Kafka is unreachable.
                     if self.connection.is_blocked() {
                         self.report_connection();
                     } else {
@@ -147,6 +149,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
                 }
                 Err(error) => return Err(error),
             }
+
             let mut has_failed = false;
             self.settle(|delivery| has_failed |= delivered(delivery));
             if has_failed {
@@ -250,6 +253,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
     ) -> bool {
         self.producer.flush();
         self.settle(&mut delivered);
+
         while self.in_flight > 0 {
             let recheck = Instant::now() + STATUS_RECHECK;
             let until = deadline.min(recheck);
@@ -264,6 +268,7 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
             }
             self.settle(&mut delivered);
         }
+
         if self.connection.is_blocked() {
             self.report_connection();
         }

@@ -205,6 +205,7 @@ impl SourceTraces {
             let processed = pipeline.process_timed(record, &mut stages);
             processed.inspect_err(|failure| failed = Some(StageFailure::new(failure)))
         });
+
         // A transform may have added a trace context, for example from a column of an outbox table.
         let ready = processed.as_ref().ok().and_then(Option::as_ref);
         let context = match ready.and_then(|ready| headers::from_kafka_headers(&ready.record.headers)) {
@@ -214,6 +215,7 @@ impl SourceTraces {
         let Some(context) = context else {
             return processed;
         };
+
         self.task.poll(&context, self.polled);
         add_link(&mut self.batch, &context);
         self.current = Some(CurrentRecord {

@@ -24,6 +24,7 @@ pub(super) fn by_cause(mut letters: Vec<ConsumedRecord>) -> Vec<v1::DeadLetterCa
         );
         let hash =
             BuildHasherDefault::<DefaultHasher>::new().hash_one((&stage, &class, shape(&message))) >> 24;
+
         let cause = causes.entry(hash).or_insert_with(|| v1::DeadLetterCause {
             id: format!("{hash:010x}"),
             stage,
@@ -33,6 +34,7 @@ pub(super) fn by_cause(mut letters: Vec<ConsumedRecord>) -> Vec<v1::DeadLetterCa
         });
         cause.letters.push(id_of(letter));
     }
+
     let mut causes: Vec<_> = causes.into_values().collect();
     causes.sort_by_key(|cause| Reverse(cause.letters.len()));
     causes

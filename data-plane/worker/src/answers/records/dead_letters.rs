@@ -25,6 +25,7 @@ impl Subject<'_> {
         for range in ranges.values_mut() {
             range.end = request.before.unwrap_or(range.end).clamp(range.start, range.end);
         }
+
         let mut wanted = window::newest(&ranges, limit, limit);
         let shortened = wanted
             .iter()
@@ -34,6 +35,7 @@ impl Subject<'_> {
         for range in wanted.values_mut() {
             range.start = before.unwrap_or(range.start).clamp(range.start, range.end);
         }
+
         let (letters, unread) = window::read(&*reader, wanted, |letter| {
             self.owns(&letter).then_some(ConsumedRecord {
                 key: None,
@@ -41,6 +43,7 @@ impl Subject<'_> {
                 ..letter
             })
         })?;
+
         Ok(v1::DeadLetters {
             topic: self.dlq_topic()?.to_owned(),
             causes: by_cause(letters),
@@ -53,6 +56,7 @@ impl Subject<'_> {
         let mut letter = self.find_dead_letters(&[id])?.remove(0);
         let mut record = shown::raw(&letter, SHOWN_BYTES);
         let original_topic = context(&letter, "topic").map(brief);
+
         let mut decoded_value = None;
         if self.is_sink
             && let Some(topic) = &original_topic
@@ -67,6 +71,7 @@ impl Subject<'_> {
                     .push(shown::unreadable(ConverterRole::Value, &error)),
             }
         }
+
         Ok(v1::DeadLetter {
             record: Some(record),
             original_topic,
@@ -81,6 +86,7 @@ impl Subject<'_> {
                 "`letters` must name from 1 to {MAX_DEAD_LETTERS} dead letters"
             ));
         }
+
         let mut places = ids
             .iter()
             .map(|id| place(id))
@@ -94,6 +100,7 @@ impl Subject<'_> {
                 .zip(offsets.max())
                 .map_or(0..0, |(first, last)| first.1..last.1 + 1);
         }
+
         let (letters, unread) = window::read(&*reader, ranges, |letter| {
             (places.contains(&(letter.partition, letter.offset)) && self.owns(&letter)).then_some(letter)
         })?;
@@ -102,6 +109,7 @@ impl Subject<'_> {
                 "the dead letters could not be read within the limits of one request: name fewer, or lower `--limit`",
             );
         }
+
         for letter in &letters {
             places.remove(&(letter.partition, letter.offset));
         }

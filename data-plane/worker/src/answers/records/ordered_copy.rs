@@ -21,7 +21,9 @@ pub(super) fn tap(
     limit: u32,
 ) -> Result<v1::TappedRecords, ClientError> {
     let mut tapped = v1::TappedRecords::default();
-    let (mut step, mut searched, mut bytes) = (2 * limit, 0, 0);
+    let mut step = 2 * limit;
+    let mut searched = 0;
+    let mut bytes = 0;
     while tapped.records.is_empty()
         && !tapped.is_partial
         && searched < MAX_OFFSETS
@@ -31,6 +33,7 @@ pub(super) fn tap(
         for (range, tail) in rest.values_mut().zip(wanted.values()) {
             range.end = tail.start;
         }
+
         let unread = reader.read(wanted, &mut |record| {
             tapped
                 .records
@@ -41,10 +44,13 @@ pub(super) fn tap(
             }
             ControlFlow::Continue(())
         })?;
+
         tapped.skipped += window::count(&unread);
         tapped.is_partial = !unread.is_empty();
-        (searched, step) = (searched + step, STEP_OFFSETS);
+        searched = searched + step;
+        step = STEP_OFFSETS;
     }
+
     tapped.skipped += window::count(&rest);
     Ok(tapped)
 }

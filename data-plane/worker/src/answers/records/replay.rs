@@ -29,13 +29,12 @@ const PRODUCER: [(&str, &str); 4] = [
 impl Subject<'_> {
     pub(super) fn replay(&self, request: &v1::ReplayRequest) -> Result<v1::Replayed, RecordsError> {
         self.check_replayable()?;
-        let (key, value) = (
-            bytes_of("key", request.key.as_ref())?,
-            bytes_of("value", request.value.as_ref())?,
-        );
+        let key = bytes_of("key", request.key.as_ref())?;
+        let value = bytes_of("value", request.value.as_ref())?;
         if request.letters.len() > 1 && (key.is_some() || value.is_some()) {
             return refuse("a new key or value applies to one dead letter: replay them one at a time");
         }
+
         let mut letters = self.find_dead_letters(&request.letters)?;
         // Remove duplicates: a task that dies before it commits writes a second dead letter for the same record.
         let mut seen = HashSet::new();
@@ -43,6 +42,7 @@ impl Subject<'_> {
             let place = ["topic", "partition", "offset"].map(|name| context(letter, name).map(str::to_owned));
             seen.insert((place, letter.timestamp))
         });
+
         let allowed = self
             .reader(ReadAs::Consumer)?
             .partitions(&self.environment.subscription(self.config)?)?;
@@ -52,11 +52,13 @@ impl Subject<'_> {
         for (token, mut letter) in (0..).zip(letters) {
             let origin = origin(&letter, &allowed)?;
             self.environment.check_topic(&origin.topic, TopicAccess::Write)?;
+
             // Keep the original partition only if the key is unchanged.
             let partition = (key.is_none() || key == letter.key).then_some(origin.partition);
             letter.topic = origin.topic;
             letter.key = key.clone().or(letter.key);
             letter.value = value.clone().or(letter.value);
+
             // The DLQ headers start at the last `__connect.errors.topic`. Earlier ones came with the original record.
             let ours = letter
                 .headers
@@ -67,6 +69,7 @@ impl Subject<'_> {
                 .iter()
                 .take(ours.expect("the origin was read from this header"));
             letter.headers = original.cloned().collect();
+
             for role in [ConverterRole::Key, ConverterRole::Value] {
                 if let Err(error) = decoder.read(&letter, role) {
                     return refuse(format!(
@@ -76,6 +79,7 @@ impl Subject<'_> {
                     ));
                 }
             }
+
             let ConsumedRecord {
                 topic,
                 key,
@@ -128,6 +132,7 @@ impl Subject<'_> {
             Ok(produced) => produced.err(),
             Err(_) => Some(ClientError::Fatal("Kafka did not answer in time".to_owned())),
         };
+
         let mut sent = Vec::new();
         for Delivery { token, result } in deliveries {
             let index = usize::try_from(token).expect("a token is an index");
@@ -141,11 +146,13 @@ impl Subject<'_> {
                 Err(error) => failure = Some(error),
             }
         }
+
         tracing::info!(
             connector = self.name,
             records = sent.len(),
             "dead letters sent again"
         );
+
         let Some(failure) = failure else {
             return Ok(v1::Replayed { sent });
         };
@@ -195,6 +202,7 @@ fn origin(letter: &ConsumedRecord, allowed: &[TopicPartition]) -> Result<TopicPa
              `errors.deadletterqueue.context.headers.enable=true` for future dead letters"
         ));
     };
+
     let origin = TopicPartition {
         topic: topic.into(),
         partition,

@@ -54,6 +54,7 @@ impl Answering {
             };
             subject.check_sample(&request.topics)
         };
+
         let scope = SecretScope::request().with_tenant(self.environment.tenant.as_ref());
         let checked = async {
             let slot = Arc::clone(&self.readers).acquire_owned().await.ok()?;
@@ -63,6 +64,7 @@ impl Answering {
             });
             checked.await.ok()
         };
+
         match tokio::time::timeout(timeout, checked).await {
             Ok(Some(findings)) => findings,
             Ok(None) => vec![not_checked("see the worker's log")],
@@ -83,8 +85,10 @@ impl Subject<'_> {
         if sample.is_empty() {
             return Ok(vec![not_checked("no topic of the connector is known")]);
         }
+
         let mut findings: Vec<Warning> = Vec::new();
-        let (mut empty, mut matching) = (Vec::new(), Vec::new());
+        let mut empty = Vec::new();
+        let mut matching = Vec::new();
         for (topic, records) in &sample {
             let found = [ConverterRole::Key, ConverterRole::Value]
                 .map(|role| self.check_topic(&mut decoder, topic, records, role));
@@ -94,6 +98,7 @@ impl Subject<'_> {
                 found => findings.extend(found.into_iter().flatten()),
             }
         }
+
         findings.sort_by_key(|found| found.key != MISMATCH);
         if findings.len() > MAX_LISTED {
             let more = findings.split_off(MAX_LISTED).len();
@@ -102,6 +107,7 @@ impl Subject<'_> {
                 format!("{more} more findings about formats are not shown"),
             ));
         }
+
         if !empty.is_empty() {
             findings.push(not_checked(&format!(
                 "no records could be read from {}",
@@ -109,10 +115,12 @@ impl Subject<'_> {
             )));
         }
         if !matching.is_empty() {
-            let (records, topics) = (matching.iter().sum::<usize>(), matching.len());
+            let records = matching.iter().sum::<usize>();
+            let topics = matching.len();
             let message = format!("{records} sampled record(s) of {topics} topic(s) match the converters");
             findings.push(finding(CHECKED, message));
         }
+
         Ok(findings)
     }
 
@@ -131,6 +139,7 @@ impl Subject<'_> {
             Subscription::Topics(names) => names.iter().cloned().collect(),
             Subscription::Pattern(_) => BTreeSet::new(),
         };
+
         let reader = self.reader(client)?;
         let mut partitions = reader.partitions(&subscription)?;
         partitions.retain(|partition| {
@@ -139,11 +148,13 @@ impl Subject<'_> {
                 .is_ok()
         });
         names.extend(partitions.iter().map(|partition| partition.topic.to_string()));
+
         // Prefer a few partitions of every topic to all partitions of some.
         partitions.sort_by_key(|partition| partition.partition);
         partitions.truncate(window::MAX_PARTITIONS);
         let available = window::available(&*reader, &partitions)?;
         let wanted = window::newest(&available, OFFSETS_PER_PARTITION, MAX_OFFSETS);
+
         let mut sample: Sample = names.into_iter().map(|name| (name, Vec::new())).collect();
         for record in window::read(&*reader, wanted, Some)?.0 {
             sample.entry(record.topic.to_string()).or_default().push(record);
@@ -164,12 +175,14 @@ impl Subject<'_> {
         let total = present.clone().count();
         let errors = present.filter_map(|record| format::check(self, decoder, record, role).err());
         let (different, failed): (Vec<_>, Vec<_>) = errors.partition(|error| error.kind() == ErrorKind::Data);
+
         let Some(example) = different.last() else {
             let cause = describe(failed.first()?);
             return Some(not_checked(&format!(
                 "the {side}s of topic \"{topic}\" could not be decoded: {cause}"
             )));
         };
+
         let count = different.len();
         let message = format!(
             "{count} of {total} sampled {side}s of topic \"{topic}\" do not match `{side}.converter`: {}",
@@ -182,7 +195,7 @@ impl Subject<'_> {
     }
 }
 
-/// Findings are advisory, because the caller decides whether a mismatch stops it.
+/// Builds a finding. Findings are advisory, because the caller decides whether a mismatch stops it.
 fn finding(key: &str, message: String) -> Warning {
     Warning {
         key: key.to_owned(),

@@ -30,6 +30,7 @@ impl Subject<'_> {
         let Some(after) = cursor::parse(&request.after) else {
             return refuse("`after` must be the cursor from the previous response");
         };
+
         let (reader, topics) = if self.is_sink {
             (
                 self.reader(ReadAs::Consumer)?,
@@ -44,6 +45,7 @@ impl Subject<'_> {
                 "a source's topics are not known: set `topic.tracking.enable=true` on the workers",
             );
         };
+
         let mut partitions = reader.partitions(&topics)?;
         // A source's active topics may date from before its tenant's current allowlists.
         partitions.retain(|partition| {
@@ -60,6 +62,7 @@ impl Subject<'_> {
                 ));
             }
         }
+
         let mut new = window::available(&*reader, &partitions)?;
         for (partition, range) in &mut new {
             // Ignore a cursor beyond the end offset, which means that the topic was recreated.
@@ -71,11 +74,13 @@ impl Subject<'_> {
             .iter()
             .map(|(partition, range)| (partition.clone(), range.end))
             .collect();
+
         let tapped = if self.config.is_ordered_copy() {
             ordered_copy::tap(&*reader, new, limit)?
         } else {
             self.read_newest(&*reader, &new, limit)?
         };
+
         Ok(v1::TappedRecords {
             after: cursor::write(&ends),
             skipped: if after.is_empty() { 0 } else { tapped.skipped },
@@ -83,7 +88,7 @@ impl Subject<'_> {
         })
     }
 
-    /// The result has no cursor.
+    /// Reads the newest records. The result has no cursor.
     fn read_newest(
         &self,
         reader: &dyn TopicReader,
@@ -109,10 +114,12 @@ impl Subject<'_> {
         read: &mut Vec<ConsumedRecord>,
         limit: u32,
     ) -> Result<Vec<v1::ShownRecord>, RecordsError> {
-        let (mut shown, mut bytes) = (Vec::new(), 0);
+        let mut shown = Vec::new();
+        let mut bytes = 0;
         if read.is_empty() {
             return Ok(shown);
         }
+
         sort(read);
         let mut decoder = Decoder::new(self)?;
         while shown.len() < limit as usize
@@ -123,6 +130,7 @@ impl Subject<'_> {
             bytes += record.encoded_len();
             shown.push(record);
         }
+
         shown.reverse();
         Ok(shown)
     }

@@ -52,7 +52,8 @@ pub(super) fn read(
     ranges: OffsetRanges,
     keep: impl Fn(ConsumedRecord) -> Option<ConsumedRecord>,
 ) -> Result<(Vec<ConsumedRecord>, OffsetRanges), RecordsError> {
-    let (mut records, mut bytes) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut bytes = 0;
     let unread = reader.read(ranges, &mut |record| {
         if let Some(record) = keep(record) {
             bytes += size(&record);

@@ -18,7 +18,7 @@ use towpath_runtime::unit::Environment;
 use towpath_types::copy::ORDERED;
 use towpath_types::debezium::topics::{CHECK, CHECK_OVERRIDES, CHECK_REFUSED};
 
-/// A rejected setting concerns every topic.
+/// The most refusals to list. A rejected setting would otherwise be listed for every topic.
 const MAX_REFUSALS: usize = 5;
 const NEEDS_KAFKA: &str = "the built-in broker of `towpath dev` cannot run a topic per table, because it \
     would lose records beyond 5 MB; add `--ordered`, or use Kafka with \
@@ -31,11 +31,10 @@ pub(super) async fn check(
     list: &str,
     timeout: Duration,
 ) -> Vec<Warning> {
-    let (mut warnings, mut refused, mut topics) = (
-        replaced_settings(environment, config),
-        Vec::new(),
-        BTreeMap::new(),
-    );
+    let mut warnings = replaced_settings(environment, config);
+    let mut refused = Vec::new();
+    let mut topics = BTreeMap::new();
+
     for topic in list.split(',').map(str::trim).filter(|topic| !topic.is_empty()) {
         if let Err(error) = environment.check_topic(topic, TopicAccess::Write) {
             refused.push(Chain(&error).to_string());
@@ -50,7 +49,8 @@ pub(super) async fn check(
             ));
         }
     }
-    let topics = Vec::from_iter(topics.into_values());
+
+    let topics: Vec<_> = topics.into_values().collect();
     let unchecked = |cause: &str| {
         warning(
             CHECK,
@@ -72,6 +72,7 @@ pub(super) async fn check(
         // Without topic creation, the broker auto-creates the topics, and small tables can be copied.
         warnings.push(warning(ORDERED, NEEDS_KAFKA));
     }
+
     if refused.len() > MAX_REFUSALS {
         let more = refused.split_off(MAX_REFUSALS).len();
         refused.push(format!("{more} more topic(s) would be refused"));
@@ -93,12 +94,14 @@ async fn check_copy_topic(
         overrides: config.with_prefix("admin.override."),
     };
     let settings = environment.clients.topic_settings(&admin, &topic).await?;
+
     if settings.get("cleanup.policy")?.contains("compact") {
         let message = format!(
             "topic \"{topic}\" is compacted, but the sink needs every record; set its `cleanup.policy` to `delete`"
         );
         return Some(warning(CHECK_REFUSED, &message));
     }
+
     let record_bytes = |config: &ConfigMap| {
         let writer = Settings::from_config(topic.as_str().into(), Arc::default(), config).ok()?;
         Some(writer.max_record_bytes)
@@ -109,6 +112,7 @@ async fn check_copy_topic(
     let limit = settings.get("max.message.bytes")?;
     config.insert("topic.creation.default.max.message.bytes", limit);
     let fitting = record_bytes(&config)?;
+
     let message = format!(
         "topic \"{topic}\" has `max.message.bytes={limit}`, so a record of {largest} bytes can fail the source; raise \
          that limit, or add `--source-config {RECORD_MAX_BYTES}={fitting}`"
@@ -116,7 +120,7 @@ async fn check_copy_topic(
     (fitting < largest).then(|| warning(RECORD_MAX_BYTES, &message))
 }
 
-/// Names only keys, and compares no values, because the worker's may be secret.
+/// Warns of replaced settings. Names only keys and compares no values, because the worker's values may be secret.
 fn replaced_settings(environment: &Environment, config: &ConfigMap) -> Vec<Warning> {
     let replaced = config.iter().filter(|(key, _)| {
         let name = key.strip_prefix("producer.override.");

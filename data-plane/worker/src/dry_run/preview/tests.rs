@@ -65,6 +65,7 @@ fn invalid_or_oversized_preview_input_gets_a_specific_error() {
         "transforms={} transforms.a.type=K.HoistField$Value transforms.a.field=a",
         ["a"; MAX_TRANSFORMS].join(",")
     );
+
     for (keys, records, expected) in [
         ("", vec![record.clone(); 21], "`records` has 21 entries"),
         (

@@ -26,16 +26,21 @@ impl TopicNote {
             topic: topic.into(),
             partition: number.parse().ok()?,
         };
+
         let (offsets, topic_id) = text.split_once('@')?;
-        let position =
-            match Vec::from_iter(offsets.split(',').map_while(|offset| offset.parse::<i64>().ok()))[..] {
-                [records_end, next, log_end, ..] => Some(SinkPosition {
-                    next,
-                    records_end,
-                    log_end,
-                }),
-                _ => None,
-            };
+        let offsets: Vec<_> = offsets
+            .split(',')
+            .map_while(|offset| offset.parse::<i64>().ok())
+            .collect();
+        let position = match offsets[..] {
+            [records_end, next, log_end, ..] => Some(SinkPosition {
+                next,
+                records_end,
+                log_end,
+            }),
+            _ => None,
+        };
+
         Some((
             partition,
             Self {

@@ -18,9 +18,11 @@ use crate::unit::source_task::parallel::Helpers;
 use crate::unit::source_task::processing::Attempt;
 use crate::unit::source_task::traced::Untraced;
 
-/// A smaller batch means that the source has caught up, so an early poll would only make the next one smaller.
+/// The smallest batch after which the task polls ahead. A smaller batch means that the source has caught up, so an
+/// early poll would only make the next batch smaller.
 const LEAST_RECORDS: usize = 100;
-/// Long enough for a source to fill its batch. It is also how late the source may learn of the commit.
+/// How long an early poll waits: long enough for a source to fill its batch. The source may learn of the commit this
+/// much later.
 const POLL_WAIT: Duration = Duration::from_millis(50);
 
 impl ExactlyOnceLoop {
@@ -53,15 +55,15 @@ impl ExactlyOnceLoop {
         (mut attempts, mut offset): (Vec<Attempt>, Option<Committable>),
         stop: &CancellationToken,
     ) -> Result<(), Ended> {
-        let (meter, until) = (
-            Arc::clone(&self.processing.outcomes.meter),
-            Instant::now() + STRETCH,
-        );
+        let meter = Arc::clone(&self.processing.outcomes.meter);
+        let until = Instant::now() + STRETCH;
+
         loop {
             let polls_ahead = attempts.len() >= LEAST_RECORDS && Instant::now() < until;
             let Some(batch) = self.collect(attempts, stop).await? else {
                 return Ok(());
             };
+
             let commit = async {
                 self.transaction.send(batch, &meter, stop).await?;
                 self.transaction.end_batch(offset, stop).await;
@@ -75,11 +77,13 @@ impl ExactlyOnceLoop {
                 }
                 helpers.next(&mut self.processing).await
             };
+
             // A failed poll must not interrupt the commit.
             let (durable, prepared) = try_join(commit, async { Ok(prepare.await) }).await?;
             if !self.transaction.is_abandoned() {
                 self.committed(durable, None).await;
             }
+
             // The offset of an empty poll.
             let alone = self.polling.offset.take();
             match prepared? {

@@ -49,7 +49,7 @@ impl Copies {
             sent: Vec::new(),
         };
 
-        // These include the offsets of other tasks, so a later copy could replace newer ones.
+        // These offsets include those of other tasks, so copying them later could replace newer ones.
         for missing in stored.missing_from_store() {
             copies.pending.put(missing);
         }

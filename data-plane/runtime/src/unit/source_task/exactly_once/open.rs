@@ -17,7 +17,7 @@ use crate::unit::source_task::offsets::read_from_store;
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;
 
-/// A task that has waited this long says so in its status. One request to an unavailable broker can take a minute.
+/// How long a task waits before its status reports the wait. One request to an unavailable broker can take a minute.
 const REPORT_AFTER: Duration = Duration::from_secs(15);
 const WAITING: &str = "the task cannot begin exactly-once delivery yet: it waits for its transaction coordinator, its offsets \
                        topic or the control plane. Check that enough brokers are available, and that no other \
@@ -47,21 +47,25 @@ async fn fence_and_read(context: &UnitContext, start: &TaskStart) -> Result<Open
     })?;
     let wanted = topics.settings.topics(&start.config);
     topics.ensure(&wanted).await.map_err(start_error)?;
+
     if let Some(order) = context.spec.fence {
         topics.fence(order).await.map_err(start_error)?;
     }
     // If this producer is fenced, two runs are starting concurrently. The control plane decides which continues.
     let producer = topics.producer().await.map_err(start_error)?;
+
     // Confirm the assignment, which may be stale if the worker was suspended. This also registers the offsets topics,
     // so that any later run fences this one and reads its offsets from them.
     let names = wanted.iter().map(|topic| topic.name.clone()).collect();
     confirm_assignment(context, SOURCE, names).await?;
+
     let found = topics.read(&wanted).await.map_err(|error| match error {
         TopicsError::Client(error) => start_error(error),
         TopicsError::Offset(error) => error.into(),
     })?;
     // The control plane has the offsets from at-least-once runs, and knows which of them are newer than Kafka's.
     let kept = read_from_store(&context.environment, &start.connector).await?;
+
     let connector = Arc::clone(&start.connector);
     let stored = StoredOffsets::new(connector, found, kept, context.spec.epoch);
     Ok(Opened {

@@ -14,7 +14,7 @@ use crate::unit::source_task::pacing::Parts;
 use crate::unit::source_task::polling::MAX_POLL_WAIT;
 use crate::unit::task_start::Activity;
 
-/// Keeps a task from spinning when its commit interval has ended and it has nothing to commit.
+/// The shortest wait. It keeps a task from spinning when its commit interval has ended and it has nothing to commit.
 const MIN_WAIT: Duration = Duration::from_millis(100);
 
 impl ExactlyOnceLoop {

@@ -174,6 +174,7 @@ impl Transaction {
             )
             .into());
         }
+
         if !self.is_open {
             // A stopping task skips this, and `enqueue` then sends only what it can at once.
             let prepared = stop
@@ -183,10 +184,12 @@ impl Transaction {
                 .transpose()
                 .map_err(|error| Ended::from_client_error(error, SEND_FAILED, &self.task))?;
         }
+
         self.begin().await?;
         let sent = self.enqueue(&batch.records, meter, stop).await?;
         self.sent += sent;
         meter.set_active(self.sending.in_flight());
+
         let filtered = batch.filtered.partition_point(|before| *before <= sent);
         let mut offsets = batch.offsets;
         offsets.truncate(sent + filtered);
@@ -256,7 +259,9 @@ impl Transaction {
         if self.is_abandoned || (!self.is_open && !self.are_offsets_alone_due(stop)) {
             return Ok(Vec::new());
         }
-        let (stop_grace, began) = (self.stop_grace, Instant::now());
+
+        let stop_grace = self.stop_grace;
+        let began = Instant::now();
         let too_late = async {
             stop.cancelled().await;
             tokio::time::sleep(stop_grace).await;
@@ -268,11 +273,13 @@ impl Transaction {
                 return Err(ConnectorError::external(flush_failed).with_source("Kafka has not answered in time").into());
             }
         }
+
         self.is_open = false;
         self.committed_at = Some(Instant::now());
         meter.committed(began.elapsed(), true);
         meter.transaction(std::mem::take(&mut self.sent));
         meter.set_active(0);
+
         let offsets = self.offsets.take().into_iter();
         Ok(offsets
             .filter_map(|(partition, offset)| Some((partition?, offset?)))
@@ -306,7 +313,8 @@ impl Transaction {
     async fn delivered(&mut self, meter: &TaskMeter) -> Result<(), Ended> {
         let began = Instant::now();
         loop {
-            let (recheck, take) = (Instant::now() + RECHECK, |delivery| self.reports.take(delivery));
+            let recheck = Instant::now() + RECHECK;
+            let take = |delivery| self.reports.take(delivery);
             let is_settled = self.sending.settle_all(recheck, take).await;
             self.count(meter);
             self.check()?;

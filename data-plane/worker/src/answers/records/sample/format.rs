@@ -21,6 +21,7 @@ pub(super) fn check(
     role: ConverterRole,
 ) -> Result<()> {
     let read = decoder.read(record, role)?;
+
     let side = role.name();
     // A converter can read formats that it does not write. That matters for the worker's default converter, whose
     // settings may differ from those of the worker that ran the connector before.
@@ -28,10 +29,12 @@ pub(super) fn check(
     let Some(bytes) = serialized(record, role).filter(|_| is_inherited) else {
         return Ok(());
     };
+
     let worker = &subject.environment.plugins.worker;
     let setting = |name: &str| worker.get(&format!("{side}.converter.{name}")).map(str::trim);
     let is_source = !subject.is_sink;
     let (class, converter) = decoder.converter(role);
+
     let difference = match class {
         JSON if setting("schemas.enable").is_some_and(|value| value.eq_ignore_ascii_case("false")) => {
             is_envelope(bytes)
@@ -70,6 +73,7 @@ pub(super) fn check(
         }
         _ => None,
     };
+
     difference.map_or(Ok(()), |difference| Err(ConnectorError::data(difference)))
 }
 
