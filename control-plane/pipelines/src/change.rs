@@ -53,8 +53,10 @@ pub async fn change(
         Ok(parsed) => parsed,
         Err(finding) => return Ok(Report::refusal(finding)),
     };
+
     let mut report = Report::default();
     report.hide_secrets(&pipeline);
+
     let outcome = Box::pin(async {
         if edit.is_some() || !rules.is_empty() {
             let mut checker = Checker::new(cluster, stored, &mut report);
@@ -72,12 +74,14 @@ pub async fn change(
         Ok(())
     })
     .await;
+
     for warning in pipeline.warnings.drain(..) {
         report.warning(warning);
     }
     if !rules.is_empty() || has_table_rules(&pipeline) {
         report.restate(&pipeline);
     }
+
     for connector in pipeline.connectors() {
         let action = if patch(connector, stored).is_empty() {
             Action::Keep
@@ -86,6 +90,7 @@ pub async fn change(
         };
         report.list(connector, action, may_be_secret);
     }
+
     report.finish(outcome)
 }
 
@@ -99,12 +104,14 @@ async fn plan(
     rules: &[RuleEdit],
 ) -> Result<Vec<Table>, ClusterError> {
     let baseline = checker.read_baseline(pipeline).await?;
+
     for rule in rules {
         rule.apply(pipeline, &baseline.tables);
     }
     if let Some(edit) = edit {
         pipeline.select(&edit.selection);
     }
+
     if let Some(edit) = edit.filter(|edit| !edit.added.is_empty()) {
         checker.check_addition(pipeline, &baseline).await?;
         let revisions = cluster.revisions(&pipeline.source.name).await?;
@@ -116,6 +123,7 @@ async fn plan(
     } else {
         checker.check_removal(pipeline).await?;
     }
+
     Ok(baseline.tables)
 }
 
@@ -136,7 +144,9 @@ impl Edit {
         if request.ordered && switch::is_needed(pipeline) {
             return Err(RequestError::TablesWithSwitch.into());
         }
-        let (name, source) = (&pipeline.name, &pipeline.source.name);
+
+        let name = &pipeline.name;
+        let source = &pipeline.source.name;
         if pipeline
             .sinks
             .iter()
@@ -146,6 +156,7 @@ impl Edit {
             let fix = format!("first run `kcctl patch pipeline {name} --ordered`");
             return Err(finding.with_code(Code::OtherFormat).with_fix(fix));
         }
+
         let mut selection = pipeline.selection().ok_or_else(|| {
             let fix =
                 format!("edit `{INCLUDE_LIST}` or `{EXCLUDE_LIST}` with `kcctl patch connector {source}`");
@@ -155,6 +166,7 @@ impl Edit {
             )
             .with_fix(fix)
         })?;
+
         let schema = if pipeline.from.is_mysql() {
             let stored = pipeline.sink().config.get(copy::DEFAULT_SCHEMA);
             stored.map(str::to_owned).or_else(|| selection.only_schema())
@@ -163,16 +175,19 @@ impl Edit {
         };
         let added = glob::parse_lists(&request.add_tables, schema.as_deref(), ADD)?;
         let removed = glob::parse_lists(&request.remove_tables, schema.as_deref(), REMOVE)?;
+
         added.iter().for_each(|glob| selection.add(glob));
         for glob in &removed {
             selection.remove(glob);
             selection.check_size(REMOVE)?;
         }
+
         if selection.is_empty() {
             let finding = Finding::general("no table would remain, but a pipeline needs at least one");
             let fix = format!("to stop copying, run `kcctl delete pipeline {name}`");
             return Err(finding.with_code(Code::NoTable).with_key(REMOVE.0).with_fix(fix));
         }
+
         Ok(Some(Self {
             added,
             removed,
@@ -199,26 +214,30 @@ impl Edit {
 
     /// Whether each table is in one of the source's revisions. Its copy is then this pipeline's own.
     fn were_selected(&self, tables: &[Table], revisions: &[Arc<ConnectorConfig>]) -> bool {
-        let selections = Vec::from_iter(revisions.iter().filter_map(|config| {
-            Selection::from_lists(
-                config.get(INCLUDE_LIST)?,
-                config.get(EXCLUDE_LIST),
-                self.selection.implied,
-            )
-        }));
+        let selections: Vec<_> = revisions
+            .iter()
+            .filter_map(|config| {
+                Selection::from_lists(
+                    config.get(INCLUDE_LIST)?,
+                    config.get(EXCLUDE_LIST),
+                    self.selection.implied,
+                )
+            })
+            .collect();
         let mut tables = tables.iter().map(Glob::from_table);
         tables.all(|table| selections.iter().any(|selection| selection.may_select(&table)))
     }
 
     /// Without their parent, PostgreSQL's partitions are selected by their own names.
     fn report_unrequested(&self, before: &[Table], report: &mut Report) {
-        let before = BTreeSet::from_iter(before);
+        let before: BTreeSet<_> = before.iter().collect();
         let is_requested = |table: &Glob| self.added.iter().any(|glob| glob.covers(table));
         let new = report
             .tables
             .iter()
             .filter(|table| !before.contains(table) && !is_requested(&Glob::from_table(table)));
-        let new = Vec::from_iter(new.map(Table::to_string));
+        let new: Vec<_> = new.map(Table::to_string).collect();
+
         if !new.is_empty() && !self.removed.is_empty() {
             let message = format!("the change would start to copy {}", listed(&new));
             let fix = "remove a partitioned table together with its partitions, as in `events,events_*`";
@@ -228,16 +247,23 @@ impl Edit {
 
     /// A glob may be meant for future tables, and a removal may be repeated, so most of these findings are warnings.
     fn report_unmatched(&self, before: &[Table], report: &mut Report) {
-        let tables = Vec::from_iter(report.tables.iter().chain(before).map(Glob::from_table));
+        let tables: Vec<_> = report.tables.iter().chain(before).map(Glob::from_table).collect();
         let is_unmatched = |glob: &&Glob| !tables.iter().any(|table| glob.covers(table));
-        let added = Vec::from_iter(self.added.iter().filter(is_unmatched).map(Glob::to_string));
+        let added: Vec<_> = self
+            .added
+            .iter()
+            .filter(is_unmatched)
+            .map(Glob::to_string)
+            .collect();
+
         let narrows_added = |glob: &Glob| self.added.iter().any(|added| added.may_overlap(glob));
         let removed = self
             .removed
             .iter()
             .filter(is_unmatched)
             .filter(|glob| !narrows_added(glob));
-        let removed = Vec::from_iter(removed.map(Glob::to_string));
+        let removed: Vec<_> = removed.map(Glob::to_string).collect();
+
         if !added.is_empty() {
             let message = format!(
                 "no table matches {}; check the spelling, the case and the user's privileges",
@@ -250,6 +276,7 @@ impl Edit {
                 report.warning(finding);
             }
         }
+
         if !removed.is_empty() {
             let message = format!("no table of the pipeline matches {}", listed(&removed));
             report.warning(
@@ -287,10 +314,11 @@ async fn store(
         }
         is_partial = true;
     }
+
     Ok(())
 }
 
-/// Only the changed keys are stored, so that a concurrent change of others remains.
+/// Returns only the changed keys, so that storing them keeps a concurrent change of others.
 fn patch(connector: &Connector, stored: &StoredConnectors) -> ConnectorConfig {
     let (before, after) = (&stored[&connector.name].config, &connector.config);
     let changed = before
@@ -302,7 +330,7 @@ fn patch(connector: &Connector, stored: &StoredConnectors) -> ConnectorConfig {
     patch
 }
 
-/// The caller has not sent the stored values, so the widest test applies.
+/// Whether a stored setting may be secret. The caller has not sent the stored values, so the widest test applies.
 fn may_be_secret(key: &str, value: &str) -> bool {
     is_secret(key, value) && !references::is_reference(value) && ![INCLUDE_LIST, EXCLUDE_LIST].contains(&key)
 }

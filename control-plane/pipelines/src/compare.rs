@@ -46,6 +46,7 @@ pub(crate) fn other_format(pipeline: &Pipeline, stored: &StoredConnectors) -> Op
     if existing.all(|connector| connector.config.is_ordered_copy() == pipeline.is_ordered()) {
         return None;
     }
+
     let name = &pipeline.name;
     let (how, fix) = if pipeline.is_ordered() {
         (
@@ -58,6 +59,7 @@ pub(crate) fn other_format(pipeline: &Pipeline, stored: &StoredConnectors) -> Op
             "add `--ordered`".to_owned(),
         )
     };
+
     let message = format!("nothing was changed: pipeline \"{name}\" was created {how}");
     Some(
         Finding::general(message)
@@ -69,12 +71,14 @@ pub(crate) fn other_format(pipeline: &Pipeline, stored: &StoredConnectors) -> Op
 fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
     let keys: BTreeSet<_> = wanted.config.keys().chain(stored.config.keys()).collect();
     let updates = updates(wanted, stored);
+
     let is_optional = |key: &str| wanted.optional.iter().any(|client| client.key == key);
     let is_secret = |key: &str| wanted.secrets().any(|(secret, _)| secret == key);
     let changed_rules = |key: &str| {
         let mut kinds = RuleKind::ALL.into_iter();
         kinds.find(|kind| kind.key() == key && kind.rules(&wanted.config) != kind.rules(&stored.config))
     };
+
     let differs = |key: &&str| match stored.config.get(key) {
         _ if TABLE_RULE_KEYS.contains(key) => changed_rules(key).is_some(),
         _ if ["name", SOURCE_KEY].contains(key) => false,
@@ -85,6 +89,7 @@ fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
         Some(value) if value.starts_with(SECRET_REFERENCE) && is_secret(key) => false,
         value => value != wanted.config.get(key),
     };
+
     let quoted = |key: &str| match (changed_rules(key), stored.config.get(key)) {
         (Some(kind), _) => format!("`{}` (it has {})", kind.field(), kind.options(&stored.config)),
         (None, Some(rules)) if key == CASTS && !rules.is_empty() => {
@@ -114,10 +119,8 @@ pub(crate) fn updates(wanted: &Connector, stored: &StoredConnector) -> Connector
 
 /// Returns the sink's cast rules if they add to the stored ones. A forgotten rule must not retype or park a table.
 fn extended_casts<'a>(sink: &'a Connector, stored: &StoredConnector) -> Option<&'a str> {
-    let (new, old) = (
-        sink.config.get(CASTS)?,
-        stored.config.get(CASTS).unwrap_or_default(),
-    );
+    let new = sink.config.get(CASTS)?;
+    let old = stored.config.get(CASTS).unwrap_or_default();
     let is_kept = |rule: &str| new.split(',').any(|other| other.trim() == rule.trim());
     (new != old && old.split_terminator(',').all(is_kept)).then_some(new)
 }

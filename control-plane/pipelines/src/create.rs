@@ -26,12 +26,14 @@ pub(crate) async fn run(
     let Err(error) = start(cluster, stored, pipeline, &mut created, report).await else {
         return update(cluster, stored, pipeline).await;
     };
+
     let mut left = Vec::new();
     for name in created {
         if cluster.apply(&name, Step::Delete).await.is_err() {
             left.push(name);
         }
     }
+
     let mut message = format!("the pipeline was not created: {error}");
     if !left.is_empty() {
         message += &format!(
@@ -39,6 +41,7 @@ pub(crate) async fn run(
             left.join(" ")
         );
     }
+
     match error {
         StartError::UsedTopics(_) => {
             let fix = "choose another NAME, or delete the topics; the built-in broker of `towpath dev` deletes topics \
@@ -60,7 +63,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Topics and offsets can be read only for a connector that exists, so all are created stopped.
+/// Creates and starts the missing connectors. Topics and offsets can be read only for a connector that exists, so all
+/// are created stopped.
 async fn start(
     cluster: &dyn Cluster,
     stored: &StoredConnectors,
@@ -69,12 +73,12 @@ async fn start(
     report: &mut Report,
 ) -> Result<(), StartError> {
     let source = (!stored.contains_key(&pipeline.source.name)).then_some(&pipeline.source);
-    let sinks = Vec::from_iter(
-        pipeline
-            .sinks
-            .iter()
-            .filter(|sink| !stored.contains_key(&sink.name)),
-    );
+    let sinks: Vec<_> = pipeline
+        .sinks
+        .iter()
+        .filter(|sink| !stored.contains_key(&sink.name))
+        .collect();
+
     for Connector { name, config, .. } in [source.as_slice(), &sinks].concat() {
         let result = cluster.apply(name, Step::CreateStopped(config.clone())).await;
         if result.as_ref().map_or_else(ClusterError::is_transient, |()| true) {
@@ -82,6 +86,7 @@ async fn start(
         }
         result?;
     }
+
     if source.is_some() {
         check_topics(cluster, pipeline).await?;
         clear_source_offset(cluster, pipeline, report).await?;
@@ -89,11 +94,13 @@ async fn start(
     for sink in &sinks {
         clear_sink_offsets(cluster, sink).await?;
     }
+
     for Connector { name, .. } in [&sinks, source.as_slice()].concat() {
         // A connector inherits the known loss of a deleted one, but this pipeline starts with empty topics and targets.
         cluster.apply(name, Step::AcknowledgeLoss).await?;
         cluster.apply(name, Step::Resume).await?;
     }
+
     Ok(())
 }
 
@@ -114,7 +121,8 @@ async fn update(
     Ok(())
 }
 
-/// Empty topics are accepted, because some clusters do not let connectors create them.
+/// Checks that the pipeline's topics are unused. Empty topics are accepted, because some clusters do not let
+/// connectors create them.
 async fn check_topics(cluster: &dyn Cluster, pipeline: &Pipeline) -> Result<(), StartError> {
     let ends = cluster.topic_ends(&pipeline.sink().name).await?.into_iter();
     let used = ends.filter(|end| end.offset > 0 || end.partition > 0);
@@ -127,7 +135,7 @@ async fn check_topics(cluster: &dyn Cluster, pipeline: &Pipeline) -> Result<(), 
     }
 }
 
-/// With an earlier pipeline's offset, the source would skip its snapshot.
+/// Clears an earlier pipeline's offset, with which the source would skip its snapshot.
 async fn clear_source_offset(
     cluster: &dyn Cluster,
     pipeline: &Pipeline,

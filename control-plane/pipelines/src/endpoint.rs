@@ -105,6 +105,7 @@ impl Endpoint {
         let examples = targets.iter().map(|target| target.declaration.example.clone());
         let unknown = || UrlError::Scheme(examples.clone().collect());
         let url = DatabaseUrl::parse(url).ok_or_else(unknown)?;
+
         let driver = url.scheme.strip_prefix("jdbc:");
         let declared = targets
             .iter()
@@ -112,12 +113,14 @@ impl Endpoint {
         let (engine, declaration) = Engine::from_scheme(driver.unwrap_or(url.scheme))
             .or_else(|| Some((Engine::Declared, declared?.declaration.clone())))
             .ok_or_else(unknown)?;
+
         // An unencoded `/` or `?` in a password would otherwise turn its parts into the host and the database.
         // A JDBC URL has its login in the query, where the drivers accept `@`.
         let has_at = |part| split_once(part, '@').is_some();
         if has_at(url.path) || (has_at(url.query) && (driver.is_none() || !url.login.is_empty())) {
             return Err(UrlError::Delimiter);
         }
+
         let (user, password) = split_once(url.login, ':').unwrap_or((url.login, ""));
         let (host, port, path) = if let Some(default_port) = declaration.port_of(url.scheme) {
             let (host, port) = parse_address(url.hosts)?;
@@ -125,6 +128,7 @@ impl Endpoint {
         } else {
             (String::new(), 0, parse_file(&url, &declaration)?)
         };
+
         let mut endpoint = Self {
             engine,
             declared: declared.filter(|_| engine == Engine::Declared).cloned(),
@@ -134,6 +138,7 @@ impl Endpoint {
             path,
             properties: Vec::new(),
         };
+
         for (name, value) in [(parameters::USER, user), (parameters::PASSWORD, password)] {
             if !value.is_empty() {
                 let name = endpoint
@@ -143,9 +148,11 @@ impl Endpoint {
             }
         }
         endpoint.read_query(url.query)?;
+
         if engine == Engine::Declared {
             return Ok(endpoint);
         }
+
         if !engine.is_search() && endpoint.property(parameters::USER).is_none() {
             return Err(UrlError::NoUser);
         }
@@ -249,7 +256,7 @@ fn parse_file(url: &DatabaseUrl<'_>, declaration: &TargetDeclaration) -> Result<
     if !url.rest.starts_with('/') || path.is_empty() || path.contains('?') {
         return Err(UrlError::Form(declaration.example.clone()));
     }
-    let path = PathBuf::from_iter(Path::new("/").join(path).components());
+    let path: PathBuf = Path::new("/").join(path).components().collect();
     Ok(path.display().to_string())
 }
 

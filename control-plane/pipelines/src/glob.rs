@@ -92,7 +92,7 @@ impl fmt::Display for Glob {
             Token::Any => '*',
         };
         let [schema, table] =
-            [&self.schema, &self.table].map(|part| String::from_iter(part.iter().map(character)));
+            [&self.schema, &self.table].map(|part| part.iter().map(character).collect::<String>());
         write!(f, "{schema}.{table}")
     }
 }
@@ -106,7 +106,8 @@ pub(crate) fn parse_lists(
     let mut globs = Vec::new();
     for list in lists {
         let mut characters = trim(list).chars().chain([',']).peekable();
-        let (mut schema, mut part) = (None, Vec::new());
+        let mut schema = None;
+        let mut part = Vec::new();
         while let Some(character) = characters.next() {
             match character {
                 ',' => {
@@ -129,6 +130,7 @@ pub(crate) fn parse_lists(
                 other => part.push(Token::Literal(other)),
             }
         }
+
         // The last backslash has escaped the terminating comma.
         if !part.is_empty() {
             return Err(RequestError::Glob(field));

@@ -42,6 +42,7 @@ pub fn find<'a>(connectors: impl IntoIterator<Item = (&'a str, &'a ConnectorConf
             sinks.entry(source).or_default().push(connector.to_owned());
         }
     }
+
     let pipeline = |(source, config): (&str, &ConnectorConfig)| {
         let name = config.get("topic.prefix")?.trim();
         let sinks = sinks.remove(source).unwrap_or_default();
@@ -54,7 +55,8 @@ pub fn find<'a>(connectors: impl IntoIterator<Item = (&'a str, &'a ConnectorConf
             sinks,
         })
     };
-    let mut pipelines = Vec::from_iter(sources.into_iter().filter_map(pipeline));
+
+    let mut pipelines: Vec<_> = sources.into_iter().filter_map(pipeline).collect();
     pipelines.sort_by(|one, other| one.name.cmp(&other.name));
     pipelines
 }
@@ -86,7 +88,8 @@ mod tests {
 
     fn found(connectors: &[(&str, ConnectorConfig)]) -> Vec<String> {
         let pipelines = find(connectors.iter().map(|(name, config)| (*name, config)));
-        let show = |one: &Members| format!("{}: {}", one.name, Vec::from_iter(one.connectors()).join(" "));
+        let show =
+            |one: &Members| format!("{}: {}", one.name, one.connectors().collect::<Vec<_>>().join(" "));
         pipelines.iter().map(show).collect()
     }
 

@@ -115,7 +115,11 @@ impl Endpoint {
     }
 
     pub(crate) fn unknown_parameter(&self, written: Option<&str>) -> UrlError {
-        let names = Vec::from_iter(self.parameters().iter().map(|(name, _)| format!("`{name}`")));
+        let names: Vec<_> = self
+            .parameters()
+            .iter()
+            .map(|(name, _)| format!("`{name}`"))
+            .collect();
         match &self.declared {
             Some(target) if names.is_empty() => UrlError::Form(target.declaration.example.clone()),
             _ => UrlError::Parameter {
@@ -193,14 +197,17 @@ impl Endpoint {
         if authority.is_some() && !is_https {
             return Err(UrlError::NeedsHttps);
         }
+
         let scheme = if is_https { "https" } else { "http" };
         let url = format!("{scheme}://{}:{}", self.host, self.port);
+
         let is_aiven = self.property(SEARCH_REGION).is_some();
         let truststore = if is_aiven {
             "connection.ssl.truststore.location"
         } else {
             "elastic.https.ssl.truststore.location"
         };
+
         let settings = [
             ("connection.url", Some(url.as_str())),
             ("connection.username", self.property(USER)),

@@ -130,6 +130,7 @@ impl Pipeline {
                 "restore it with the output of `kcctl replicate --dry-run`, or run `kcctl delete pipeline {name}`"
             ))
         };
+
         let connector = |name: &String| {
             let config = ConnectorConfig::clone(&stored.get(name)?.config);
             // A patch has options for the rules, so findings name those instead of the keys.
@@ -141,8 +142,9 @@ impl Pipeline {
                 optional: Vec::new(),
             })
         };
+
         let source = connector(&members.source).ok_or_else(incomplete)?;
-        let sinks = Vec::from_iter(members.sinks.iter().filter_map(connector));
+        let sinks: Vec<_> = members.sinks.iter().filter_map(connector).collect();
         Ok(Self {
             name: members.name.clone(),
             from: Engine::from_source(&source.config).ok_or_else(incomplete)?,
@@ -240,6 +242,7 @@ impl Pipeline {
             None => (None, table.schema.as_str()),
         };
         let topic = self.topic_of(table);
+
         let mut pieces = format.split("${");
         let mut target = pieces.next()?.to_owned();
         for piece in pieces {
@@ -264,6 +267,7 @@ impl Pipeline {
             };
             target += &format!("{quote}{value}{quote}{after}");
         }
+
         Some(if self.to?.is_search() {
             // The sink replaces these characters too.
             target.to_lowercase().replace([' ', ','], "_")
@@ -354,6 +358,7 @@ fn parse_settings(pairs: &BTreeMap<String, String>, field: Field) -> Result<Conn
         if key.is_empty() {
             return Err(RequestError::Setting(field));
         }
+
         if key == copy::ORDERED {
             return Err(RequestError::OrderedSetting(field));
         }
@@ -376,9 +381,11 @@ fn parse_settings(pairs: &BTreeMap<String, String>, field: Field) -> Result<Conn
         {
             return Err(RequestError::Reserved(key.to_owned(), field));
         }
+
         if key.starts_with("topic.creation.") && key.ends_with(".partitions") && value.trim() != "1" {
             return Err(RequestError::Partitions(key.to_owned(), field));
         }
+
         settings.insert(key, value);
     }
     Ok(settings)
@@ -403,10 +410,12 @@ fn source(
     to: &Endpoint,
     tables: &Selection,
 ) -> Result<Connector, RequestError> {
-    let (name, class) = (request.name.as_str(), from.engine.source_class());
+    let name = request.name.as_str();
+    let class = from.engine.source_class();
     let mut source = Connector::new(format!("{name}-source"), class);
     source.add(from.source_settings().map_err(RequestError::From)?);
     source.add([("topic.prefix", name), (INCLUDE_LIST, &tables.include_list())]);
+
     // With the target in the hash, pipelines of one name in different clusters can read the same server.
     let identity = format!("{name}/{}/{}:{}/{}", from.path, to.host, to.port, to.path);
     let hash = crc32fast::hash(identity.as_bytes());
@@ -419,6 +428,7 @@ fn source(
         let slot = format!("{}{hash:08x}", slot_prefix(name));
         source.add([("slot.name", &slot), ("publication.name", &slot)]);
     }
+
     if request.ordered {
         source.add([(copy::ORDERED, "true")]);
     } else if from.engine.is_mysql() {
@@ -448,8 +458,10 @@ fn sink(request: &CreatePipelineRequest, from: &Endpoint, to: &Endpoint) -> Resu
     } else {
         ("io.confluent.connect.jdbc.JdbcSinkConnector", JDBC_SINK)
     };
+
     let mut sink = Connector::new(format!("{}-sink", request.name), class);
     sink.add(to.sink_settings().map_err(RequestError::To)?);
+
     if request.ordered {
         sink.add([
             (copy::ORDERED, "true".to_owned()),
@@ -466,6 +478,7 @@ fn sink(request: &CreatePipelineRequest, from: &Endpoint, to: &Endpoint) -> Resu
         }
         return Ok(sink);
     }
+
     sink.add([
         (TASKS, request.tasks.unwrap_or(1).to_string()),
         ("topics.regex", table_topics(&request.name)),

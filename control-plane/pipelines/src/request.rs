@@ -90,6 +90,7 @@ impl<'a> Planner<'a> {
                 return Ok(());
             }
         }
+
         let stored = switched.as_ref().unwrap_or(self.stored);
         let first_sink = self.pipeline.sink().name.clone();
         self.name_sinks(stored)?;
@@ -97,6 +98,7 @@ impl<'a> Planner<'a> {
             self.require_same_copy(stored, &first_sink);
         }
         self.warn_of_other_tables(stored);
+
         let differences = compare::differences(&self.pipeline, stored);
         let checker = Checker::new(self.cluster, stored, &mut self.report);
         checker.check_request(&mut self.pipeline, if_occupied).await?;
@@ -119,17 +121,20 @@ impl<'a> Planner<'a> {
             .iter()
             .find(|members| members.source == self.pipeline.source.name);
         let existing = found.and_then(|members| Pipeline::from_stored(members, self.stored).ok());
+
         let Some(mut existing) =
             existing.filter(|existing| self.pipeline.is_ordered() && switch::is_needed(existing))
         else {
             self.report.error(refusal);
             return Ok(None);
         };
+
         for sink in &existing.sinks {
             self.cluster.require_editor(&sink.name)?;
         }
         self.report.hide_secrets(&existing);
         switch::plan(self.cluster, self.stored, &mut existing, &mut self.report).await?;
+
         let mut switched = self.stored.clone();
         for connector in existing.connectors() {
             if let Some(stored) = switched.get_mut(&connector.name) {
@@ -156,17 +161,21 @@ impl<'a> Planner<'a> {
     }
 
     async fn create(&mut self) -> Result<(), ClusterError> {
-        let (cluster, stored) = (self.cluster, self.stored);
+        let cluster = self.cluster;
+        let stored = self.stored;
         if let Some(refusal) = compare::other_format(&self.pipeline, stored) {
             self.report.error(refusal);
             return Ok(());
         }
+
         self.name_sinks(stored)?;
         warn_of_idle(cluster, stored, &self.pipeline, &mut self.report).await?;
         self.warn_of_other_tables(stored);
+
         let differences = compare::differences(&self.pipeline, stored);
         if !differences.is_empty() {
-            let (name, differences) = (&self.pipeline.name, differences.join(", and "));
+            let name = &self.pipeline.name;
+            let differences = differences.join(", and ");
             let message = format!("nothing was changed: pipeline \"{name}\" exists, but {differences}");
             let fix = format!(
                 "choose another NAME; to change the tables, `--where`, `--target-schema` or `--embed`, use \
@@ -196,6 +205,7 @@ impl<'a> Planner<'a> {
         else {
             return;
         };
+
         let implied = self.pipeline.implied();
         let globs =
             Selection::from_lists(included, value(EXCLUDE_LIST), implied).and_then(|old| old.to_globs());
@@ -209,9 +219,11 @@ impl<'a> Planner<'a> {
                 ("--source-config", setting.unwrap_or_default())
             }),
         };
+
         let options = options.iter().filter(|(_, value)| !value.is_empty());
-        let options =
-            Vec::from_iter(options.map(|(option, value)| format!("{option} {}", shell_word(value))));
+        let options = options
+            .map(|(option, value)| format!("{option} {}", shell_word(value)))
+            .collect::<Vec<_>>();
         self.report.warning(Finding::general(format!(
             "this selects other tables than the pipeline copies now; to keep its tables, select them with only `{}`",
             options.join(" ")
@@ -258,6 +270,7 @@ pub(crate) async fn warn_of_idle(
         if state == TargetState::Running {
             continue;
         }
+
         let mut message = format!("{name} is not running; `kcctl resume connector {name}` resumes it");
         // A leader change can leave a new connector stopped, and with the offsets of an earlier pipeline.
         if state == TargetState::Stopped && cluster.active_topics(name).await?.is_empty() {
@@ -266,7 +279,7 @@ pub(crate) async fn warn_of_idle(
             let left = left.filter(|other| (is_source || other == name) && stored.contains_key(*other));
             message += &format!(
                 ". If its creation was interrupted, run `kcctl delete connector {}` instead, and create the pipeline again",
-                Vec::from_iter(left).join(" ")
+                left.collect::<Vec<_>>().join(" ")
             );
         }
         report.warning(Finding::general(message).with_code(Code::NotRunning));

@@ -75,7 +75,7 @@ impl RuleKind {
             let value = shell_word(&rule.replace(RENAME_SCHEMA, "="));
             format!("{} {value}", self.field())
         };
-        let options = Vec::from_iter(self.rules(config).into_iter().map(option));
+        let options: Vec<_> = self.rules(config).into_iter().map(option).collect();
         if options.is_empty() {
             return "none".to_owned();
         }
@@ -110,9 +110,15 @@ impl RuleKind {
     /// Returns the parts of a rule's subject. A table gets its schema if only one of `tables` has its name.
     pub(crate) fn subject<'a>(self, rule: &'a str, tables: &'a [Table]) -> Vec<&'a str> {
         let parts = split(split(rule, &[':', '='], &QUOTES)[0], &['.'], &QUOTES);
-        let mut parts = Vec::from_iter(parts.into_iter().map(|part| part.trim_matches(['"', '`'])));
+        let mut parts: Vec<_> = parts
+            .into_iter()
+            .map(|part| part.trim_matches(['"', '`']))
+            .collect();
         if matches!((self, parts.len()), (Self::Condition, 1) | (Self::Embed, 2))
-            && let [table] = Vec::from_iter(tables.iter().filter(|table| table.name == parts[0]))[..]
+            && let [table] = tables
+                .iter()
+                .filter(|table| table.name == parts[0])
+                .collect::<Vec<_>>()[..]
         {
             parts.insert(0, &table.schema);
         }
@@ -177,6 +183,7 @@ impl RuleEdit {
         if added.iter().any(|value| kind.entries(value).is_empty()) {
             return Err(RequestError::RuleForm(kind));
         }
+
         let mut subjects = BTreeSet::new();
         let mut rules = Vec::new();
         for rule in added.iter().flat_map(|value| kind.entries(value)) {
@@ -186,6 +193,7 @@ impl RuleEdit {
                 return Err(RequestError::RepeatedRule(repeated.join("."), kind.field()));
             }
         }
+
         let removed = removed.iter().flat_map(|value| kind.entries(value));
         Ok(Some(Self {
             kind,
@@ -198,29 +206,32 @@ impl RuleEdit {
     pub(crate) fn apply(&self, pipeline: &mut Pipeline, tables: &[Table]) {
         let kind = self.kind;
         let edited = self.added.iter().chain(&self.removed);
-        let subjects = BTreeSet::from_iter(edited.map(|rule| kind.subject(rule, tables)));
-        let mut unmatched = BTreeSet::from_iter(
-            self.removed
-                .iter()
-                .map(|rule| kind.subject(rule, tables).join(".")),
-        );
+        let subjects: BTreeSet<_> = edited.map(|rule| kind.subject(rule, tables)).collect();
+        let mut unmatched: BTreeSet<_> = self
+            .removed
+            .iter()
+            .map(|rule| kind.subject(rule, tables).join("."))
+            .collect();
+
         let connectors = pipeline.sinks.iter_mut().chain([&mut pipeline.source]);
         for connector in connectors.filter(|connector| kind.applies_to(&connector.config)) {
             let mut entries = kind.entries(connector.config.get(kind.key()).unwrap_or_default());
-            let before = BTreeSet::from_iter(entries.clone());
+            let before: BTreeSet<_> = entries.iter().copied().collect();
             let is_edited =
                 |entry: &mut &str| kind.is_rule(entry) && subjects.contains(&kind.subject(entry, tables));
             for rule in entries.extract_if(.., is_edited) {
                 unmatched.remove(&kind.subject(rule, tables).join("."));
             }
+
             entries.extend(self.added.iter().map(String::as_str));
             let setting = entries.join(if kind == RuleKind::TargetSchema { "," } else { "; " });
             if entries.is_empty() {
                 connector.config.remove(kind.key());
-            } else if before != BTreeSet::from_iter(entries) {
+            } else if before != entries.into_iter().collect::<BTreeSet<_>>() {
                 connector.config.insert(kind.key(), setting);
             }
         }
+
         let field = kind.field();
         let warning =
             |subject| Finding::general(format!("there is no `{field}` for \"{subject}\" to remove"));

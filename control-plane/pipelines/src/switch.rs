@@ -36,6 +36,7 @@ pub(crate) async fn plan(
     if !pipeline.is_ordered() {
         check_other_readers(cluster, stored, pipeline, report).await?;
     }
+
     convert_source(pipeline, report);
     let mut converted = BTreeSet::new();
     for sink in pipeline
@@ -48,14 +49,20 @@ pub(crate) async fn plan(
         sink.config.insert("topics", copy::topic(&pipeline.name));
         converted.insert(sink.name.clone());
     }
+
     if !report.is_valid() {
         return Ok(());
     }
+
     let mut checker = Checker::new(cluster, stored, report);
     let preparation = checker.check_ordered_loads(pipeline).await?;
-    let schemas = Vec::from_iter(BTreeSet::from_iter(
-        checker.tables().iter().map(|table| table.schema.clone()),
-    ));
+    let schemas: BTreeSet<_> = checker
+        .tables()
+        .iter()
+        .map(|table| table.schema.clone())
+        .collect();
+    let schemas: Vec<_> = schemas.into_iter().collect();
+
     for sink in &mut pipeline.sinks {
         let keeps_schemas =
             pipeline.from == Engine::Postgres && Engine::from_sink(&sink.config) == Some(Engine::Postgres);
@@ -76,6 +83,7 @@ pub(crate) async fn plan(
         }
         checker.check_ordered_sink(sink, &preparation).await?;
     }
+
     report.warning(Finding::general(format!(
         "after the switch, only the topic \"{}\" gets records; the tables' topics get no more, also for other \
          consumers, and remain until the pipeline is deleted",
@@ -100,6 +108,7 @@ async fn check_other_readers(
         {
             continue;
         }
+
         let mut topics = cluster.active_topics(name).await?;
         topics.retain(|topic| topic.starts_with(&prefix));
         if !topics.is_empty() {
@@ -137,6 +146,7 @@ fn convert_sink(sink: &mut Connector, from: Engine, report: &mut Report) {
         report.error(refusal(sink, "connection.url", reason));
         return;
     };
+
     let (format_key, default) = target_format(from, to, "");
     let prefix = sink
         .config
@@ -147,6 +157,7 @@ fn convert_sink(sink: &mut Connector, from: Engine, report: &mut Report) {
         Some(prefix) if to.is_search() && !prefix.contains("${") => sink.config.insert(INDEX_PREFIX, prefix),
         _ => report.error(refusal(sink, format_key, OTHER_NAMES)),
     }
+
     if from.is_mysql()
         && sink
             .config
@@ -155,6 +166,7 @@ fn convert_sink(sink: &mut Connector, from: Engine, report: &mut Report) {
     {
         report.error(refusal(sink, SCHEMA, OTHER_NAMES));
     }
+
     let reloads = sink.config.get("change.events.reload").unwrap_or_default().trim();
     for (key, hides_owner) in [
         ("change.events.reload", !reloads.eq_ignore_ascii_case("true")),
@@ -172,6 +184,7 @@ fn convert_sink(sink: &mut Connector, from: Engine, report: &mut Report) {
             ));
         }
     }
+
     convert(sink, &[TASKS, "topics.regex", format_key], report);
     sink.config.insert(copy::REPLACES, &sink.name);
 }

@@ -50,7 +50,8 @@ struct Entry {
 pub(crate) enum Implied {
     Nothing,
     SinkTables,
-    /// Except from the globs whose table name starts with `_`. An ordered source recognizes these tables itself.
+    /// Excluded from every glob except those whose table name starts with `_`. An ordered source recognizes these tables
+    /// itself.
     MigrationTables,
 }
 
@@ -94,17 +95,19 @@ impl Implied {
 }
 
 impl Selection {
-    /// `schema` is that of a glob without a dot.
+    /// Parses the globs. `schema` is the default for a glob without a dot.
     pub(crate) fn parse(
         included: &[String],
         excluded: &[String],
         schema: &str,
         implied: Implied,
     ) -> Result<Self, RequestError> {
-        let (all, field) = (["*".to_owned()], Field("exclude_tables"));
+        let all = ["*".to_owned()];
+        let field = Field("exclude_tables");
         let included = if included.is_empty() { &all } else { included };
         let included = glob::parse_lists(included, Some(schema), Field("tables"))?;
         let excluded = glob::parse_lists(excluded, Some(schema), field)?;
+
         let keeps_all = included.len() * excluded.len() <= MAX_UNPRUNED_PAIRS;
         let mut selection = Self {
             entries: Vec::new(),
@@ -120,6 +123,7 @@ impl Selection {
             selection.entries.push(Entry { glob, except });
             selection.check_size(field)?;
         }
+
         Ok(selection)
     }
 
@@ -140,11 +144,13 @@ impl Selection {
             let except = except.map(Glob::from_expression).collect::<Option<_>>()?;
             Some(Entry { glob, except })
         };
+
         let globs = match excluded {
             Some(list) => list.strip_suffix(&offsets)?.strip_suffix(CASE_SENSITIVE)?,
             None => "",
         };
         let glob = |text: &str| Glob::from_expression(text.strip_prefix(CASE_SENSITIVE)?);
+
         let selection = Self {
             entries: included.split(',').map(entry).collect::<Option<_>>()?,
             excluded: globs.split_terminator(',').map(glob).collect::<Option<_>>()?,
@@ -200,7 +206,7 @@ impl Selection {
         Ok(())
     }
 
-    /// An empty [`INCLUDE_LIST`] would select every table.
+    /// Whether nothing is selected. An empty [`INCLUDE_LIST`] would select every table.
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -245,10 +251,11 @@ impl Selection {
         (!self.excluded.is_empty()).then(|| excluded.join(","))
     }
 
-    /// The values of `--tables` and `--exclude-tables` that yield these filters. Not every series of changes has them.
+    /// The values of `--tables` and `--exclude-tables` that yield these filters. Some series of changes produce filters
+    /// that no such values yield.
     pub(crate) fn to_globs(&self) -> Option<[Vec<String>; 2]> {
         let included = self.included();
-        let excluded = Vec::from_iter(self.entries.first()?.except.iter().map(Glob::to_string));
+        let excluded: Vec<_> = self.entries.first()?.except.iter().map(Glob::to_string).collect();
         let parsed = Self::parse(&included, &excluded, "public", self.implied).ok()?;
         let is_same = parsed.include_list() == self.include_list()
             && (self.excluded.is_empty() || parsed.exclude_list() == self.exclude_list());

@@ -33,6 +33,7 @@ pub(crate) fn parse(
     if request.target_urls.len() > 1 && !request.ordered {
         return Err(RequestError::SeveralTargets);
     }
+
     let mut targets: Vec<Endpoint> = Vec::new();
     for url in &request.target_urls {
         let to = Endpoint::parse(url, declared).map_err(RequestError::To)?;
@@ -57,6 +58,7 @@ impl Pipeline {
         if !self.is_ordered() {
             return;
         }
+
         let first = self.sink().name.clone();
         let numbered = (2..=u32::MAX).map(|number| format!("{first}-{number}"));
         let mut free = std::iter::once(first.clone())
@@ -68,6 +70,7 @@ impl Pipeline {
                 .or_else(|| {
                     sinks_of(stored, &self.source.name).find(|(_, config)| is_alias(config, &sink.config))
                 });
+
             // Keep the stored spelling of the host, so that the sink does not differ.
             if let Some((_, config)) = known
                 && let Some(own) = url_of(&sink.config)
@@ -77,6 +80,7 @@ impl Pipeline {
             }
             let name = known.map(|(name, _)| name.to_owned()).or_else(|| free.next());
             sink.name = name.expect("there are more numbers than connectors");
+
             // A switch from the default format has chosen these settings.
             if let Some((_, config)) = known.filter(|(_, config)| config.contains_key(copy::REPLACES)) {
                 for key in [copy::REPLACES, copy::DEFAULT_SCHEMA] {
@@ -109,7 +113,7 @@ fn is_alias(one: &ConnectorConfig, other: &ConnectorConfig) -> bool {
         let [_, prefix] = target(sink);
         // A generated URL always has a port, so no default is needed.
         Some((
-            Vec::from_iter(url.servers(0)),
+            url.servers(0).collect::<Vec<_>>(),
             [url.login, url.path, url.query, prefix],
         ))
     };
@@ -120,7 +124,7 @@ fn url_of(sink: &ConnectorConfig) -> Option<DatabaseUrl<'_>> {
     DatabaseUrl::parse(sink.get("connection.url")?)
 }
 
-/// Omits the scheme, because `mysql` and `mariadb` reach the same server.
+/// Identifies a sink's target. Omits the scheme, because `mysql` and `mariadb` reach the same server.
 fn target(sink: &ConnectorConfig) -> [&str; 2] {
     let url = sink.get("connection.url").unwrap_or_default();
     let address = DatabaseUrl::parse(url).map_or(url, |url| url.rest);

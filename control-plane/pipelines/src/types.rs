@@ -41,6 +41,7 @@ pub(crate) fn warning(from: Engine, to: Engine, tables: &[Table], types: &[Strin
         .filter_map(|entry| entry.rsplit_once('.'))
         .filter_map(|(table, kind)| Some((table, kind.split([' ', '(']).next()?.to_ascii_uppercase())))
         .collect();
+
     let group = |(values, kinds): &(&str, &[&str])| {
         let has_kind = |table: &String| {
             kinds
@@ -50,6 +51,7 @@ pub(crate) fn warning(from: Engine, to: Engine, tables: &[Table], types: &[Strin
         let affected: Vec<_> = tables.iter().map(Table::to_string).filter(has_kind).collect();
         (!affected.is_empty()).then(|| format!("{values} ({})", listed(&affected)))
     };
+
     let groups: Vec<_> = gaps(from, to).iter().filter_map(group).collect();
     (!groups.is_empty()).then(|| {
         format!(

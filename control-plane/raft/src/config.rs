@@ -118,6 +118,7 @@ impl RaftConfig {
             snapshot_part,
             quorum: _,
         } = &self.timing;
+
         let config = openraft::Config {
             cluster_name: "towpath".to_owned(),
             heartbeat_interval: millis(*heartbeat),

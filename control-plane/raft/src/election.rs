@@ -194,6 +194,7 @@ pub(crate) async fn run(
         if metrics.running_state.is_err() {
             return;
         }
+
         let mut pause = CHECK_EVERY;
         if metrics.state == ServerState::Leader {
             // After losing leadership, this node waits a full election timeout like the others.
@@ -264,12 +265,14 @@ async fn wins_pre_vote(peer_disks: &Arc<PeerDisks>, metrics: &Metrics, question:
         let has = |group: &BTreeSet<u64>| group.intersection(supporters).count() * 2 > group.len();
         groups.iter().all(has)
     };
+
     let others = voters(metrics).into_iter().filter(|other| *other != metrics.id);
     let peer = |other| Some(Peer::new(other, membership.get_node(&other)?, peer_disks.clone()));
     let peers = others.filter_map(peer);
     let mut answers: FuturesUnordered<_> = peers
         .map(async |peer| (peer.target(), peer.pre_vote(question, RESPONSE_TIMEOUT).await))
         .collect();
+
     while !is_majority(&supporters) {
         match answers.next().await {
             Some((other, Ok(PreVoteAnswer { granted: true, .. }))) => drop(supporters.insert(other)),

@@ -109,7 +109,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         vote.map_err(|error| storage_error(ErrorSubject::Vote, ErrorVerb::Read, &error))
     }
 
-    /// Not synced: the commit index only lets a restarted node restore its state without waiting for an election.
+    /// Stores the commit index without a sync. The index only lets a restarted node restore its state without waiting
+    /// for an election.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
         let saved = self
             .disk
@@ -175,10 +176,13 @@ mod tests {
         let disk = Arc::new(Disk::with_log(dir.path(), 8));
         let mut machine = Machine::load(&disk).unwrap();
         let mut log = LogStore::new(disk.clone(), machine.watch_snapshot());
+
         let mut purge = std::pin::pin!(log.purge(entry(50).log_id));
         let early = tokio::time::timeout(std::time::Duration::from_secs(1), &mut purge).await;
         assert!(early.is_err(), "the log was purged without a snapshot");
-        let (meta, data) = (snapshot(50).meta, Box::new(Cursor::new(bytes)));
+
+        let meta = snapshot(50).meta;
+        let data = Box::new(Cursor::new(bytes));
         let installed = machine.install_snapshot(&meta, data).await;
         let purged = purge.await;
         assert_eq!(purged, installed);

@@ -119,6 +119,7 @@ impl Machine {
             }
             Ok(state)
         });
+
         let installed = installed
             .await
             .map_err(|error| storage_error(subject.clone(), ErrorVerb::Write, &error))?;
@@ -180,6 +181,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             };
             entries.into_iter().map(apply).collect::<Result<_, _>>()
         });
+
         outcomes.map_err(|(log_id, error): (LogId, DecodeError)| {
             StorageIoError::new(
                 ErrorSubject::Apply(log_id),
@@ -252,7 +254,8 @@ pub(crate) struct Builder {
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
-        let (state, meta) = (std::mem::take(&mut self.state), self.meta.clone());
+        let state = std::mem::take(&mut self.state);
+        let meta = self.meta.clone();
         let written = self.disk.run(move |disk| {
             let stored = StoredSnapshot {
                 meta,
@@ -261,6 +264,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             disk.write_snapshot(&stored)?;
             Ok(stored)
         });
+
         let subject = ErrorSubject::Snapshot(Some(self.meta.signature()));
         let stored = written
             .await

@@ -65,6 +65,7 @@ pub(crate) async fn add(
     } else if let Err(error) = peer_disks.forget(node.get()).await {
         return Err(errors.stopped(&error));
     }
+
     let caught_up = tokio::time::timeout(
         CATCH_UP_TIMEOUT,
         add_learner(raft, errors, node.get(), member.clone()),
@@ -81,6 +82,7 @@ pub(crate) async fn add(
             });
         }
     }
+
     change(raft, errors, ChangeMembers::AddVoterIds([node.get()].into())).await
 }
 
@@ -114,6 +116,7 @@ pub(crate) async fn update_sole_member(
     if peer_address.is_ok_and(|address| address.ip().is_unspecified()) {
         return Ok(());
     }
+
     match list(raft).as_slice() {
         [only] if only.node == node && only.is_leader && only.member != member => {
             tracing::info!(
@@ -142,12 +145,14 @@ pub(crate) async fn remove(
     let Some(leaving) = members.iter().find(|known| known.node == node) else {
         return Ok(());
     };
+
     let voters = members.iter().filter(|member| member.has_vote).count();
     if leaving.has_vote && voters == 1 {
         return Err(StoreError::Membership {
             reason: format!("node {node} is the last voter: add another node first"),
         });
     }
+
     let leads = members
         .iter()
         .any(|known| known.is_leader && known.node.get() == peer_disks.node());
@@ -158,6 +163,7 @@ pub(crate) async fn remove(
             .filter(|known| known.has_vote && known.node != node);
         check_majority(peer_disks, node, &remaining.collect::<Vec<_>>()).await?;
     }
+
     let id = BTreeSet::from([node.get()]);
     if leaving.has_vote {
         change(raft, errors, ChangeMembers::RemoveVoters(id)).await
@@ -220,6 +226,7 @@ async fn check_majority(
         (!is_reachable).then(|| node.to_string())
     }));
     let silent: Vec<String> = silent.await.into_iter().flatten().collect();
+
     if (remaining.len() - silent.len()) * 2 > remaining.len() {
         return Ok(());
     }

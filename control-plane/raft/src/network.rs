@@ -58,6 +58,7 @@ impl RaftNetwork<TypeConfig> for Link {
         let Some(last) = rpc.entries.last().map(|entry| entry.log_id) else {
             return self.peer.append_entries(&rpc, option.hard_ttl()).await;
         };
+
         // The node may have recovered since an earlier failure, so send again instead of backing off.
         self.transfer
             .take_if(|transfer| matches!(transfer.result, Some(Err(_))));
@@ -85,6 +86,7 @@ impl RaftNetwork<TypeConfig> for Link {
                 slot.insert(transfer).take_result().await
             }
         };
+
         self.transfer = None;
         result
     }

@@ -89,7 +89,8 @@ impl RaftStore {
         let log_size = disk.log_size();
         let loaded = disk.run({
             let disk = disk.clone();
-            let (node, dialer) = (config.node.get(), config.dialer.clone());
+            let node = config.node.get();
+            let dialer = config.dialer.clone();
             move |_| Ok((Machine::load(&disk), PeerDisks::load(node, &disk, dialer)?))
         });
         let (machine, peer_disks) = loaded.await?;
@@ -284,12 +285,14 @@ impl RaftStore {
             let node = config.node;
             return Err(OpenError::NotFirst { node, first });
         }
+
         let disk = Arc::new(open_disk(&config.dir).await?);
         let closed = disk.closed();
         let members = numbered(members);
         let begun = disk.run(move |disk| disk.bootstrap(members, &state)).await;
         drop(disk);
         closed.cancelled().await;
+
         if begun? {
             Ok(())
         } else {
@@ -303,9 +306,11 @@ impl RaftStore {
     pub async fn open_single(config: RaftConfig) -> Result<Self, OpenError> {
         let member = config.member.clone();
         let members = BTreeMap::from([(config.node, member.clone())]);
-        let (timeout, began) = (config.timing.quorum, Instant::now());
+        let timeout = config.timing.quorum;
+        let began = Instant::now();
         let store = Self::open(config).await?;
         store.form_group(members).await?;
+
         let mut metrics = store.metrics();
         let is_settled = |metrics: &StoreMetrics| metrics.is_leader() || metrics.failure.is_some();
         // If the group has grown, the election depends on the other nodes, so do not wait for it.
@@ -319,6 +324,7 @@ impl RaftStore {
                 return Err(OpenError::Start("it did not become the leader".to_owned()));
             }
         }
+
         if let Err(error) = members::update_sole_member(&store.raft, &store.errors, store.node, member).await
         {
             tracing::warn!(%error, "this node's new addresses were not recorded; other nodes will use the old ones");

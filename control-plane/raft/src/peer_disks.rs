@@ -216,6 +216,7 @@ impl PeerDisks {
         if changed == self.lock().known {
             return Ok(());
         }
+
         let disk = self.disk.upgrade().ok_or(IdentityError::Stopping { node })?;
         let turn = self.turn.clone().lock_owned().await;
         let peer_disks = self.clone();

@@ -163,6 +163,7 @@ impl Waiting {
             };
             self.admit(proposal);
         }
+
         let (mut items, replies) = self.take_short();
         let part = self.next_part();
         let has_part = part.is_some();
@@ -170,6 +171,7 @@ impl Waiting {
         if items.is_empty() {
             return true;
         }
+
         match raft.client_write(Batch(items)).await {
             Ok(mut response) => {
                 if has_part && let Some(outcome) = response.data.pop() {
@@ -213,7 +215,9 @@ impl Waiting {
 
     /// Takes the queued small commands in order, as many as fit in one entry.
     fn take_short(&mut self) -> (Vec<Item>, Vec<Reply>) {
-        let (mut items, mut replies, mut total) = (Vec::new(), Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut replies = Vec::new();
+        let mut total = 0;
         while items.len() < BATCH_COMMANDS {
             let Some(next) = self.next.take() else {
                 match self.queue.try_recv() {

@@ -53,7 +53,8 @@ mod tests {
         let dir = tempfile::TempDir::new().unwrap();
         let disk = Disk::with_log(dir.path(), 299);
         disk.purge(&entry(149).log_id).unwrap();
-        let (disk, stop) = (Arc::new(disk.reopen().unwrap()), CancellationToken::new());
+        let disk = Arc::new(disk.reopen().unwrap());
+        let stop = CancellationToken::new();
         let steps = async {
             wait_for_first_stored(&disk, 150).await;
             disk.purge(&entry(289).log_id).unwrap();

@@ -40,6 +40,7 @@ impl Reachability {
                 }
                 continue;
             }
+
             if count + 1 == OUTAGE_THRESHOLD {
                 tracing::warn!(
                     node = self.node,

@@ -37,6 +37,7 @@ async fn replay(dir: &Path, disk: Arc<Disk>) -> Result<Option<ClusterState>, Ope
         .await
         .map_err(|error| DiskError::from_join_error(dir, error))?;
     let mut machine = loaded.map_err(OpenError::Load)?;
+
     loop {
         let next = machine.next_index();
         let entries = disk.run(move |disk| disk.limited_entries(next, u64::MAX)).await?;
@@ -46,6 +47,7 @@ async fn replay(dir: &Path, disk: Arc<Disk>) -> Result<Option<ClusterState>, Ope
         let applied = machine.apply(entries).await;
         applied.map_err(|error| OpenError::Replay(Box::new(error)))?;
     }
+
     let mut recovered = None;
     if machine.next_index() > 0 {
         machine.applied().look(|state| recovered = Some(state.clone()));

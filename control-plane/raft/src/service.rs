@@ -82,12 +82,14 @@ impl PeerService {
     fn open<T: DeserializeOwned>(&self, request: &PeerRequest) -> Result<T, Status> {
         check_format(request.format_version)?;
         if request.target != self.node {
-            let (asked, node) = (request.target, self.node);
+            let asked = request.target;
+            let node = self.node;
             return Err(Status::failed_precondition(format!(
                 "this is node {node}, not node {asked}"
             )));
         }
         self.peer_disks.admit(request).map_err(|error| error.status())?;
+
         serde_json::from_slice(&request.body).map_err(|error| {
             Status::invalid_argument(format!("the message of another node could not be read: {error}"))
         })

@@ -32,10 +32,12 @@ pub(crate) async fn publish(
             }
             summary(&metrics, election_timeout, &lead)
         };
+
         if let Some(reason) = &now.failure {
             tracing::error!(node = %now.node, reason, "the node is stopping, because it cannot write its log");
         }
         published.send_if_modified(|known| std::mem::replace(known, now.clone()) != now);
+
         if source.changed().await.is_err() {
             published.send_modify(|metrics| metrics.role = Role::Stopped);
             return;
@@ -63,11 +65,13 @@ pub(crate) fn summary(
         ServerState::Learner => Role::Learner,
         ServerState::Shutdown => Role::Stopped,
     };
+
     let members = metrics.membership_config.membership();
     let is_itself = |leader: &u64| *leader == metrics.id;
     let leader = metrics
         .current_leader
         .filter(|leader| role != Role::Stopped && (role == Role::Leader || !is_itself(leader)));
+
     StoreMetrics {
         node: NodeId(metrics.id),
         role,

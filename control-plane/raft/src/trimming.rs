@@ -19,6 +19,7 @@ pub(crate) async fn run(raft: Raft, size: Arc<LogSize>, limits: LogLimits, stop:
         asked_after: None,
         purged_for: None,
     };
+
     loop {
         let due = trimming.due(&metrics.borrow_and_update());
         let asked = async {

@@ -233,7 +233,10 @@ impl Matched {
         if parts.clone().count() != segments.len() {
             return None;
         }
-        let (mut name, mut task, mut number) = (String::new(), None, None);
+
+        let mut name = String::new();
+        let mut task = None;
+        let mut number = None;
         for (part, segment) in parts.zip(segments) {
             match part {
                 "{name}" if !segment.is_empty() => name.clone_from(segment),
@@ -243,6 +246,7 @@ impl Matched {
                 _ => return None,
             }
         }
+
         Some(Self {
             pattern,
             name,

@@ -331,6 +331,7 @@ impl Settings {
             (None, None, Some(via)) => Group::Join(via),
             (None, None, None) => Group::Alone,
         };
+
         let or = |value: Option<String>, default: &str| value.unwrap_or_else(|| default.to_owned());
         let storage = Storage::Disk {
             data_dir: self.data_dir.unwrap_or_else(|| DEFAULT_DATA_DIR.into()),
@@ -339,6 +340,7 @@ impl Settings {
             advertised_host: self.advertised_host,
             group,
         };
+
         let election_timeout = self
             .election_timeout_ms
             .map_or(DEFAULT_ELECTION_TIMEOUT, Duration::from_millis);
@@ -360,6 +362,7 @@ impl Settings {
             security,
             rest_listeners: Vec::new(),
         };
+
         Ok(ResolvedSettings {
             config,
             requires_tls: self.require_tls == Some(true),

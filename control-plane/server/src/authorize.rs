@@ -56,6 +56,7 @@ async fn handle(State((guard, port)): State<(Arc<Guard>, Port)>, request: Reques
             return refusal;
         }
     };
+
     if guard.needs_targets() {
         let asked = &mut permit.asked;
         if let Some(find) = name_in_body {
@@ -73,6 +74,7 @@ async fn handle(State((guard, port)): State<(Arc<Guard>, Port)>, request: Reques
     if let Err(denial) = guard.admit_target(&permit) {
         return permit.refuse(&denial);
     }
+
     let permit = Arc::new(permit);
     head.extensions.insert(Arc::clone(&permit));
     let trail = AuditTrail::begin(permit);
@@ -90,6 +92,7 @@ fn requested(port: Port, head: &Parts) -> (RequestedAction, Option<NameInBody>) 
         (Port::Grpc, Some(path)) if path.starts_with('/') => Some(path),
         (Port::Grpc | Port::Peer, _) => None,
     };
+
     let is_grpc = rest_path.is_none_or(|path| api::is_grpc_on_rest_port(path, &head.headers));
     let grpc_rule = || api::find_grpc(rest_path.unwrap_or(path)).map(|operation| operation.rule);
     let rule = match (port, rest_path) {
@@ -100,6 +103,7 @@ fn requested(port: Port, head: &Parts) -> (RequestedAction, Option<NameInBody>) 
         (_, Some(path)) if !is_grpc => return requested_by_rest(&head.method, path),
         _ => grpc_rule().unwrap_or(UNLISTED),
     };
+
     let asked = RequestedAction {
         rule,
         is_grpc,

@@ -96,7 +96,7 @@ fn is_started(connector: &Connector) -> bool {
     connector.user_state() != TargetState::Stopped || connector.run_in_progress().is_some()
 }
 
-/// A schedule starts runs even while its connector is stopped.
+/// Whether the connector has a schedule, which starts runs even while the connector is stopped.
 fn has_schedule(config: &ConnectorConfig) -> bool {
     settings_of(config).is_ok_and(|settings| settings.schedule.is_some())
 }
@@ -149,6 +149,7 @@ impl Claims {
         if !conflicts.is_empty() {
             return Err(conflicts);
         }
+
         cache.last_id += 1;
         let id = ReservationId(cache.last_id);
         let reservation = Reservation {
@@ -179,6 +180,7 @@ impl Claims {
         let Some(connector) = stored.filter(|connector| *connector.config == *config) else {
             return;
         };
+
         let ttl = match (&claims, source) {
             (Some(_), Source::System) => CLAIMS_TTL,
             (Some(_), Source::Providers) => Duration::ZERO,
@@ -189,6 +191,7 @@ impl Claims {
         if source == Source::Unresolved && previous.is_some() {
             return;
         }
+
         let entry = Entry {
             has_run_in_conflict: previous.is_some_and(|entry| entry.has_run_in_conflict),
             revision: connector.config_revision,
@@ -214,6 +217,7 @@ impl Claims {
             }
         }
         by_resource.retain(|_, users| users.len() > 1 && users.iter().any(|(_, _, claim)| !claim.is_shared));
+
         let mut found: BTreeMap<ConnectorName, Vec<Conflict>> = BTreeMap::new();
         for users in by_resource.into_values() {
             let mut claimants: Vec<Claimant<'_>> = users
@@ -230,6 +234,7 @@ impl Claims {
                 .copied()
                 .filter(|other| !other.claim.is_shared)
                 .collect();
+
             for own in &claimants {
                 let others = if own.claim.is_shared {
                     &exclusive
@@ -245,6 +250,7 @@ impl Claims {
                 }
             }
         }
+
         found.values_mut().for_each(conflict::keep_worst_per_key);
         found
     }
@@ -264,7 +270,8 @@ impl Claims {
 
     /// Forgets deleted connectors, replaced configurations and expired reservations.
     fn prune(&self, state: &ClusterState) {
-        let (mut cache, now) = (self.lock(), Instant::now());
+        let mut cache = self.lock();
+        let now = Instant::now();
         cache.reserved.retain(|_, reservation| reservation.expires > now);
         cache
             .stored
@@ -314,11 +321,13 @@ impl Cache {
             self.entry(state, name)
                 .is_some_and(|entry| entry.has_run_in_conflict)
         };
+
         let stored = self
             .current(state)
             .map(|(name, connector, claims)| (name, Some(connector), claims));
         let reserved = self.reserved.values();
         let reserved = reserved.map(|reserved| (&reserved.connector, None, reserved.claims.as_slice()));
+
         let mut conflicts = Vec::new();
         for (name, connector, claims) in stored.chain(reserved) {
             if name.as_str() == candidate.name {
@@ -338,6 +347,7 @@ impl Cache {
                 conflicts.push(conflict);
             }
         }
+
         conflict::keep_worst_per_key(&mut conflicts);
         conflicts
     }

@@ -77,9 +77,11 @@ impl ControlPlane {
         // Validate the lease before opening any port or store.
         checked_lease(config.lease)?;
         check_election_timeout(config.election_timeout)?;
-        let (security, stop) = (&config.security, CancellationToken::new());
+        let security = &config.security;
+        let stop = CancellationToken::new();
         let ports = Ports::bind(&config).await?;
-        let (rest_address, grpc_address) = (ports.rest_address, ports.grpc_address);
+        let rest_address = ports.rest_address;
+        let grpc_address = ports.grpc_address;
         let opened = open_storage(&config, grpc_address).await?;
         let measured = MeteredStore::new(opened.cluster);
         let store: Arc<dyn ClusterStore> = Arc::clone(&measured) as _;
@@ -104,7 +106,8 @@ impl ControlPlane {
             stop.clone(),
         );
         let metrics = Metrics::new(&measured, scheduler.directory());
-        let (streams, sessions) = (scheduler.streams(), scheduler.service());
+        let streams = scheduler.streams();
+        let sessions = scheduler.service();
         let api = grpc::GrpcApi::new(Arc::clone(&node), streams.clone(), stop.clone());
         let mut parts = JoinSet::new();
         parts.spawn(scheduler.run());
@@ -191,6 +194,7 @@ impl Running {
             failure = store_failure(self.store.metrics()) => Err(failure),
             Some(ended) = self.parts.join_next() => Err(ended.map_or_else(RunError::Panicked, |()| RunError::Ended)),
         };
+
         if outcome.is_ok() {
             let changes = tokio::time::timeout(self.drain_deadline, self.node.finish_pipeline_changes());
             if changes.await.is_err() {
@@ -205,6 +209,7 @@ impl Running {
             // Transfer leadership while this node still serves requests, so that it can forward them to the new leader.
             self.store.hand_over().await;
         }
+
         self.stop.cancel();
         self.streams.close();
         let drained = tokio::time::timeout(self.drain_deadline, async {
@@ -212,13 +217,15 @@ impl Running {
             while self.parts.join_next().await.is_some() {}
         });
         if drained.await.is_err() {
-            let (streams, parts) = (self.streams.len(), self.parts.len());
+            let streams = self.streams.len();
+            let parts = self.parts.len();
             tracing::warn!(
                 streams,
                 parts,
                 "the drain deadline has passed: aborting the remaining streams and tasks"
             );
         }
+
         self.parts.shutdown().await;
         self.store.shutdown().await;
         tracing::info!("control plane has stopped");

@@ -26,8 +26,8 @@ type BySink = BTreeMap<ConnectorName, Arc<SinkReport>>;
 #[derive(Debug, Default)]
 pub(crate) struct CopyReports {
     latest: watch::Sender<BySink>,
-    /// The last resync that each sink has finished. It outlasts a report, so that moving or stopping the task hides no
-    /// unfinished one. A std mutex: never held across an await.
+    /// The last resync that each sink has finished. It outlasts a report, so that moving or stopping the task does not
+    /// hide an unfinished resync. A std mutex: never held across an await.
     finished_resyncs: Mutex<BTreeMap<ConnectorName, u64>>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct SinkReport {
     pub(crate) advanced_at: Instant,
     /// The configuration that the source's task had when the sink first reported this run.
     source_revision: Option<Revision>,
-    /// By the ID of each table that is receiving rows.
+    /// The start of each load, by the ID of the table that is receiving rows.
     pub(crate) loads: BTreeMap<u64, LoadStart>,
 }
 
@@ -67,10 +67,8 @@ impl LoadStart {
     }
 
     pub(crate) fn remaining_ms(self, rows: u64, estimated_rows: u64) -> Option<u64> {
-        let (done, left) = (
-            rows.checked_sub(self.first_rows)?,
-            estimated_rows.checked_sub(rows)?,
-        );
+        let done = rows.checked_sub(self.first_rows)?;
+        let left = estimated_rows.checked_sub(rows)?;
         let remaining = (self.at.elapsed().as_millis() * u128::from(left)).checked_div(done.into())?;
         remaining.try_into().ok()
     }
@@ -86,6 +84,7 @@ impl CopyReports {
         else {
             return;
         };
+
         self.latest.send_modify(|reports| {
             let sink = unit.connector_name().clone();
             let previous = reports
@@ -94,6 +93,7 @@ impl CopyReports {
             if previous.is_none() {
                 reports.retain(|_, other| other.is_current(state));
             }
+
             let tables: Option<Arc<[v1::ReportedTable]>> = match message.tables {
                 Some(list) => Some(Arc::from(list.tables)),
                 None => previous.as_ref().map(|previous| Arc::clone(&previous.tables)),
@@ -103,6 +103,7 @@ impl CopyReports {
                     Some(previous) => previous.source_revision,
                     None => named_source(state, &sink).and_then(|(_, source)| source.tasks_made_from),
                 };
+
                 // A load outlasts outages, which must not count towards its rate.
                 let uninterrupted = previous.as_ref().filter(|old| {
                     old.progress.run == progress.run && old.advanced_at.elapsed() < MAX_LOAD_GAP
@@ -113,6 +114,7 @@ impl CopyReports {
                 };
                 let receiving = tables.iter().filter(|table| shown_load(table) == Load::Receiving);
                 let loads = receiving.map(load).collect();
+
                 let unmoved = previous.filter(|previous| previous.progress == progress);
                 let advanced_at = unmoved.map_or_else(Instant::now, |previous| previous.advanced_at);
                 let reporter = reporter.clone();
@@ -126,6 +128,7 @@ impl CopyReports {
                     source_revision,
                     loads,
                 };
+
                 self.note_resync(&sink, &report);
                 reports.insert(sink, Arc::new(report));
             }
@@ -140,7 +143,7 @@ impl CopyReports {
             .cloned()
     }
 
-    /// The receiver also has reports that are not [current](SinkReport::is_current).
+    /// Subscribes to the reports, including those that are not [current](SinkReport::is_current).
     pub(crate) fn subscribe(&self) -> watch::Receiver<BySink> {
         self.latest.subscribe()
     }
@@ -160,11 +163,13 @@ impl CopyReports {
     }
 
     fn note_resync(&self, sink: &ConnectorName, report: &SinkReport) {
-        // An empty target has no wrong rows, so its first load is no resync.
+        // An empty target has no wrong rows, so its first load does not count as a resync.
         if report.tables.is_empty() {
             return self.forget(sink.as_str());
         }
-        let (mut all, request) = (self.finished_resyncs(), report.progress.request);
+
+        let mut all = self.finished_resyncs();
+        let request = report.progress.request;
         let finished = all.entry(sink.clone()).or_insert(request);
         if request < *finished || (report.has_all_tables() && report.loading().next().is_none()) {
             *finished = request;

@@ -107,6 +107,7 @@ impl Forward {
             self.await_leadership().await?;
             return Ok(here().await);
         }
+
         let deadline = Instant::now() + LEADER_WAIT_TIMEOUT;
         loop {
             let mut answer = match self.answering(deadline).await? {
@@ -207,6 +208,7 @@ impl Forward {
         {
             return Some(channel.clone());
         }
+
         let endpoint = self.dialer.endpoint(address).ok()?;
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
@@ -251,6 +253,7 @@ async fn send(mut channel: Channel, mut request: Request<tonic::body::Body>) -> 
         Operation::rpc_client(&path)
     };
     operation.write_to(request.headers_mut());
+
     let call = async {
         std::future::poll_fn(|context| channel.poll_ready(context)).await?;
         channel.call(request).await
@@ -259,6 +262,7 @@ async fn send(mut channel: Channel, mut request: Request<tonic::body::Body>) -> 
         operation.failed("not_answered".to_owned(), "the request timed out".to_owned());
         return Sent::Lost;
     };
+
     match sent {
         Ok(mut response) => {
             response.extensions_mut().insert(ByLeader);
@@ -341,10 +345,12 @@ async fn handle_on_leader(forward: Forward, request: Request<Body>, next: Next) 
         Ok(body) => body,
         Err(status) => return status.into_http(),
     };
+
     // Acquire the slot after reading the body, so that a slow client does not hold one.
     let Ok(_slot) = forward.slots.try_acquire() else {
         return Status::from(ApiError::Overloaded).into_http();
     };
+
     let here = || {
         let request = Request::from_parts(head.clone(), Body::from(body.clone()));
         let answer = tokio::time::timeout(REQUEST_DEADLINE, next.clone().run(request));

@@ -107,10 +107,12 @@ impl Guard {
             (Need::Worker, _) => return Err(Denial::NotA("worker")),
             _ => {}
         }
+
         if let Some(logins) = self.logins.as_ref().filter(|logins| !logins.is_open(need)) {
             permit.user = Some(logins.identify(&head.headers, subject).await?);
             permit.check_role()?;
         }
+
         if permit.origin.is_forwarded {
             // The forwarding node has already applied the rate limits.
             return Ok(None);

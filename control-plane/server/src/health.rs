@@ -80,11 +80,13 @@ impl<'a> Verdicts<'a> {
             .zip(&connector.tasks)
             .map(|(number, task)| evidence(UnitId::task(name, number), &task.unit))
             .collect();
+
         let lacks_worker = tasks
             .iter()
             .chain([&instance])
             .any(|one| one.unit.holder.is_none());
         let obstacle = || self.state.obstacle_given(connector, None, &self.without_kafka);
+
         let conflicts = self.conflicts.get(name).into_iter().flatten();
         let unresolved = self.unresolved.get(name.as_str()).into_iter().flatten();
         let mut stored = self.pipelines.reasons((name, connector), &may_view);
@@ -95,6 +97,7 @@ impl<'a> Verdicts<'a> {
         stored.extend(stopped_slot(self.state, name.as_str()));
         let resync = self.resync((name, connector));
         stored.extend(resync.to_reason());
+
         let mut health = verdict(Evidence {
             name,
             connector,
@@ -108,6 +111,7 @@ impl<'a> Verdicts<'a> {
             stored,
             now: self.now,
         });
+
         if let Some(reason) = health
             .reasons
             .iter_mut()
@@ -119,6 +123,7 @@ impl<'a> Verdicts<'a> {
         {
             reason.fix = missing_class::advice(self.sessions.values(), &class);
         }
+
         health.is_partial |= resync == Resync::Unknown && health.verdict() == v1::Verdict::Healthy;
         Some(health)
     }

@@ -24,18 +24,21 @@ pub(crate) fn run_failure(name: &ConnectorName, connector: &Connector) -> Option
     let version = config
         .get(BEHAVIOR_VERSION)
         .and_then(|text| text.trim().parse::<u32>().ok());
+
     let fails_once = |loss: &Loss| version.unwrap_or(1) < 2 && loss.text.code == RECORDS_LOST;
     let runs = || connector.runs().into_iter().flat_map(|runs| &runs.recent);
     let is_new = |gap: &Gap| !runs().any(|run| was_reported_by(run, gap));
     let fails_run = |loss: &&Loss| !fails_once(loss) || loss.open_gaps().any(|(_, gap)| is_new(gap));
-    let lines = Vec::from_iter(connector.losses.open().filter(fails_run).map(summary));
+    let lines: Vec<_> = connector.losses.open().filter(fails_run).map(summary).collect();
+
     let effect = if connector.losses.open().all(fails_once) {
         "The connector is degraded"
     } else {
         "Runs fail"
     };
     (!lines.is_empty()).then(|| {
-        let (lines, command) = (lines.join("\n"), advice::acknowledge_command(name));
+        let lines = lines.join("\n");
+        let command = advice::acknowledge_command(name);
         format!("{lines}. {effect} until the data is repaired, or you run {command}")
     })
 }
@@ -57,12 +60,17 @@ pub(crate) fn task_trace(connector: &Connector, task: TaskNumber) -> Option<Stri
             && !loss.text.is_being_repaired
             && loss.open_gaps().any(|(_, gap)| gap.task == Some(task))
     };
-    let lines = Vec::from_iter(connector.losses.all().filter(is_shown).map(summary));
+    let lines: Vec<_> = connector.losses.all().filter(is_shown).map(summary).collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 pub(crate) fn listed<'a>(mut scopes: impl Iterator<Item = &'a GapScope>) -> String {
-    let named = Vec::from_iter(scopes.by_ref().take(MAX_NAMED).map(GapScope::to_string)).join(", ");
+    let named = scopes
+        .by_ref()
+        .take(MAX_NAMED)
+        .map(GapScope::to_string)
+        .collect::<Vec<_>>()
+        .join(", ");
     match scopes.count() {
         0 => named,
         more => format!("{named} and {more} more"),

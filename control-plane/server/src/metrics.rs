@@ -72,19 +72,23 @@ impl Metrics {
     fn write(&self, out: &mut dyn Samples) {
         let now = self.store.metrics().borrow().clone();
         write_node(out, &now);
+
         let members = self.store.members();
         let voters = members.iter().filter(|member| member.has_vote).count();
         // An in-memory store lists no members, and counts as one node.
-        let (members, voters) = (members.len().max(1), voters.max(1));
+        let members = members.len().max(1);
+        let voters = voters.max(1);
         gauge(out, "towpath_members", "Control plane nodes", length(members));
         let help = "Nodes that count toward the quorum";
         gauge(out, "towpath_voting_members", help, length(voters));
+
         let units = self.store.read_local(Units::from_state);
         units.write(out);
         self.store
             .read_local(|state| crate::runs::write_metrics(out, state, crate::clock::now_ms()));
         self.store
             .read_local(|state| crate::verifications::write_metrics(out, state));
+
         if now.is_leader() {
             self.write_workers(out);
             self.store
@@ -94,6 +98,7 @@ impl Metrics {
             let placement = &self.directory.placement;
             placement.write_metrics(out, self.store.read_local(|state| placement.worker_loads(state)));
         }
+
         self.directory.tenants.write_metrics(&*self.store, out);
         self.counters.write(out);
         requests::write(out, &[("rest", &self.rest), ("grpc", &self.grpc)]);
@@ -141,8 +146,10 @@ fn gauge(out: &mut dyn Samples, name: &str, help: &str, value: f64) {
 
 fn write_node(out: &mut dyn Samples, now: &StoreMetrics) {
     let flag = |is_set: bool| f64::from(u8::from(is_set));
-    let (last, applied) = (now.last_log_index.unwrap_or(0), now.applied_index.unwrap_or(0));
+    let last = now.last_log_index.unwrap_or(0);
+    let applied = now.applied_index.unwrap_or(0);
     let kept = last.saturating_sub(now.purged_index.unwrap_or(0));
+
     let help = "1 on the leader";
     gauge(out, "towpath_leads", help, flag(now.is_leader()));
     let help = "0 while this node knows no leader";

@@ -30,7 +30,7 @@ use crate::sessions::Directory;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval between reads of Kafka's offsets, each of which makes a worker open two clients.
 const OFFSETS_INTERVAL: Duration = Duration::from_secs(5);
-/// The same while a client waits for the sink.
+/// The interval between reads of Kafka's offsets while a client waits for the sink.
 const PROMPT_OFFSETS_INTERVAL: Duration = Duration::from_millis(400);
 const QUICK_DEADLINE: Duration = Duration::from_secs(2);
 const OFFSETS_DEADLINE: Duration = Duration::from_secs(15);
@@ -46,7 +46,7 @@ pub(crate) struct Link {
     pub(crate) sink_name: ConnectorName,
     pub(crate) source: Connector,
     pub(crate) sink: Connector,
-    /// Whether one of them is failing, paused or stopped.
+    /// Whether the source or the sink is failing, paused or stopped.
     is_blocked: bool,
     /// From the report of an ordered sink.
     reported_lag: Option<Duration>,
@@ -72,9 +72,11 @@ impl Link {
                 state.connector(name)?.clone(),
             ))
         };
-        let ((source_name, source), (sink_name, sink)) = (named(&ends[0].name)?, named(&ends[1].name)?);
+        let (source_name, source) = named(&ends[0].name)?;
+        let (sink_name, sink) = named(&ends[1].name)?;
         let report = directory.copies.get(state, sink_name.as_str());
         let source_time = report.and_then(|report| report.source_time_ms());
+
         Some(Self {
             pipeline: pipeline.to_owned(),
             is_blocked: ends.iter().any(|health| health.verdict() == v1::Verdict::Failing)
@@ -100,7 +102,7 @@ impl Link {
         })
     }
 
-    /// Always false unless both have the default format.
+    /// Whether the copy is complete. Always false unless both connectors use the default format.
     pub(crate) fn is_complete(&self, directory: &Directory) -> bool {
         self.with_progress(directory, |progress| progress.is_complete(self.version()))
     }
@@ -111,21 +113,24 @@ impl Link {
         let Some(capture) = self.sample(directory, true).await else {
             let error = self.unsupported(directory);
             let activity = error.as_deref().unwrap_or("waiting for the connectors to run");
-            (target.activity, target.is_complete) = (Some(activity.to_owned()), false);
+            target.activity = Some(activity.to_owned());
+            target.is_complete = false;
             target.topics.get_or_insert_default().error = error;
             return;
         };
+
         let interval = capture
             .loaded_at
             .map_or(OFFSETS_INTERVAL, |_| PROMPT_OFFSETS_INTERVAL);
         if self.with_progress(directory, |progress| progress.take_turn(interval)) {
             request_commit(directory, &self.sink_name, &self.sink).await;
             if capture.has_withheld {
-                // A reload may be waiting for that.
+                // A reload may be waiting for the source's commit.
                 request_commit(directory, &self.source_name, &self.source).await;
             }
             self.read_offsets(directory).await;
         }
+
         self.with_progress(directory, |progress| {
             target.is_complete = progress.is_complete(self.version());
             target.lag_ms = progress.lag().map(millis);
@@ -181,12 +186,15 @@ impl Link {
             connectors: vec![self.source_name.to_string(), self.sink_name.to_string()],
             with_tables,
         });
-        let (at, mut tasks) = (Instant::now(), Vec::new());
+
+        let at = Instant::now();
+        let mut tasks = Vec::new();
         for answer in ask_task_workers(directory, &[&self.source, &self.sink], request).await {
             if let Answer::Positions(positions) = answer {
                 tasks.extend(positions.tasks);
             }
         }
+
         let mut source = take_current(&mut tasks, &self.source_name, &self.source)?.pop()?;
         let mut capture = source.capture.take()?;
         let tables = std::mem::take(&mut capture.tables);
@@ -196,6 +204,7 @@ impl Link {
             settled: source.settled,
             capture: capture.clone(),
         };
+
         // A sink that keeps failing reads the same records again.
         let sinks = take_current(&mut tasks, &self.sink_name, &self.sink).filter(|_| !self.is_blocked);
         self.with_progress(directory, |progress| {
@@ -240,11 +249,12 @@ pub(crate) async fn follow(store: &dyn ClusterStore, directory: &Directory) {
         loop {
             sleep(SAMPLE_INTERVAL).await;
             let links = current();
-            let sinks = BTreeSet::from_iter(links.iter().map(|link| &link.sink_name));
+            let sinks: BTreeSet<_> = links.iter().map(|link| &link.sink_name).collect();
             directory
                 .sink_progress
                 .lock()
                 .retain(|sink, _| sinks.contains(sink));
+
             let mut samples = Vec::new();
             for link in &links {
                 link.with_progress(directory, |progress| {
@@ -256,6 +266,7 @@ pub(crate) async fn follow(store: &dyn ClusterStore, directory: &Directory) {
             join_all(samples).await;
         }
     };
+
     // A separate loop, so that a slow broker delays no sample.
     let offsets = async {
         loop {
@@ -265,6 +276,7 @@ pub(crate) async fn follow(store: &dyn ClusterStore, directory: &Directory) {
             }
         }
     };
+
     join(Box::pin(positions), Box::pin(offsets)).await;
 }
 
@@ -283,7 +295,7 @@ pub(crate) fn write_metrics(out: &mut dyn Samples, state: &ClusterState, directo
     }
 }
 
-/// Empty unless this node is the leader.
+/// Returns the links of all pipelines. Empty unless this node is the leader.
 pub(crate) fn links(state: &ClusterState, directory: &Directory) -> Vec<Link> {
     let mut links = Vec::new();
     if !directory.is_leading() {
@@ -329,11 +341,12 @@ fn task_workers<'a>(connectors: &[&'a Connector]) -> BTreeSet<&'a WorkerId> {
         .collect()
 }
 
-/// Ignores failures, because the next sample asks again.
+/// Sends a request to the workers of these connectors' tasks. Ignores failures, because the next sample asks again.
 async fn ask_task_workers(directory: &Directory, connectors: &[&Connector], request: Request) -> Vec<Answer> {
     let mut asked = Vec::new();
     for worker in task_workers(connectors) {
-        let (session, request) = (directory.session(worker), request.clone());
+        let session = directory.session(worker);
+        let request = request.clone();
         asked.push(async move { session?.ask(request, QUICK_DEADLINE).await.ok() });
     }
     join_all(asked).await.into_iter().flatten().collect()

@@ -146,12 +146,15 @@ impl Placement {
         for (worker, points) in loads {
             out.sample(&[("worker", worker.to_string().into())], points);
         }
+
         let inputs = self.lock();
-        let (moves, scalings) = (inputs.moves, inputs.scalings);
+        let moves = inputs.moves;
+        let scalings = inputs.scalings;
         drop(inputs);
         let help = "Moves of connector instances and tasks that this node has planned";
         out.family("towpath_planned_moves_total", Kind::Counter, help);
         out.sample(&[], length(moves));
+
         let help = "Changes of a sink's task count that this node has requested";
         out.family("towpath_task_scalings_total", Kind::Counter, help);
         out.sample(&[], length(scalings));

@@ -41,6 +41,7 @@ pub fn run() -> ExitCode {
             };
         }
     };
+
     let (chosen, filter) = match prepare(args) {
         Ok(ready) => ready,
         Err(error) => {
@@ -50,6 +51,7 @@ pub fn run() -> ExitCode {
         }
     };
     init_subscriber(filter, log_layer(chosen.log_format));
+
     if let (Some(file), Storage::Disk { data_dir, .. }) = (&chosen.export_backup, &chosen.config.storage) {
         return match export(data_dir, file) {
             Ok(()) => ExitCode::SUCCESS,
@@ -59,6 +61,7 @@ pub fn run() -> ExitCode {
             }
         };
     }
+
     towpath_telemetry::unoptimized::log();
     let traces = match Traces::start(&program(&chosen.config.storage)) {
         Ok(traces) => traces,
@@ -67,10 +70,12 @@ pub fn run() -> ExitCode {
             return BAD_CONFIGURATION.into();
         }
     };
+
     let security = &chosen.config.security;
     if security.tls.is_some() && security.access_file.is_none() {
         tracing::warn!("TLS is on, but without `--access-file` any client that connects may do anything");
     }
+
     let outcome = run_until_signal(chosen);
     // Export failures have already been logged.
     traces.end(TRACES_DEADLINE);
@@ -130,9 +135,10 @@ fn run_until_signal(chosen: ResolvedSettings) -> Result<(), Box<dyn Error>> {
         .build()?;
     runtime.block_on(async {
         let shutdown = CancellationToken::new();
-        let (mut terminate, mut interrupt) =
-            (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
         let running = ControlPlane::start(chosen.config, shutdown.clone()).await?;
+
         let mut ended = std::pin::pin!(running.join());
         tokio::select! {
             _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),

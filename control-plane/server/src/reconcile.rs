@@ -97,6 +97,7 @@ impl Reconciler {
         if !self.is_leader {
             return None;
         }
+
         let mut metrics = self.metrics.clone();
         // Abort the round when leadership is lost: without a majority a write blocks for a long time, but sessions must
         // end immediately.
@@ -109,6 +110,7 @@ impl Reconciler {
                 return None;
             }
         };
+
         match acted {
             Ok(()) => None,
             Err(error) => {
@@ -154,6 +156,7 @@ impl Reconciler {
                 Ok(_) | Err(_) => self.directory.forget(&from),
             }
         }
+
         for command in self.plan() {
             if let Err(refusal) = self.store.propose(command).await? {
                 tracing::debug!(reason = %refusal, "a planned change was rejected; replanning");

@@ -62,6 +62,7 @@ pub(crate) async fn read_body(
     if ![Method::POST, Method::PUT, Method::PATCH].contains(method) {
         return Ok(Bytes::new());
     }
+
     let declared = headers
         .get(CONTENT_LENGTH)
         .and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
@@ -70,6 +71,7 @@ pub(crate) async fn read_body(
         // A client that sent `Expect: 100-continue` has not sent the body yet.
         return Err(RestError::TooLarge(limit));
     }
+
     let mut chunks = body.into_data_stream();
     let read = if is_too_long {
         Err(RestError::TooLarge(limit))

@@ -77,11 +77,13 @@ async fn handle(State(rest): State<RestApi>, request: Request<Body>) -> Response
 async fn respond(rest: &RestApi, request: Request<Body>) -> Response {
     let begun = Instant::now();
     let request_id = uuid::Uuid::new_v4().simple().to_string();
-    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let method = request.method().clone();
+    let path = request.uri().path().to_owned();
     let answer = rest.answer(request, &request_id).await;
     let mut response = answer.unwrap_or_else(|error| error.logged(&request_id));
     reply::mark(&mut response, &request_id);
-    let (status, elapsed_ms) = (response.status().as_u16(), begun.elapsed().as_millis());
+    let status = response.status().as_u16();
+    let elapsed_ms = begun.elapsed().as_millis();
     tracing::debug!(%method, path, status, elapsed_ms, request_id, "request answered");
     response
 }
@@ -93,6 +95,7 @@ impl RestApi {
         if head.method == Method::OPTIONS {
             return Ok(reply::options(&matched.methods()));
         }
+
         let found = matched.operation(&head.method);
         let (operation, route) = found.ok_or_else(|| RestError::NoSuchMethod(matched.methods()))?;
         let app = self.node.app_for(&head.headers, &head.extensions)?;
@@ -100,6 +103,7 @@ impl RestApi {
         if app.permit().asked.route != Some(route.id) {
             return Err(RestError::NoSuchPath);
         }
+
         // Otherwise the body of a `DELETE` is not read.
         let method = if route.is_strict {
             &Method::POST
@@ -114,6 +118,7 @@ impl RestApi {
         // Acquire the slot after reading the body, so that a slow client does not hold one.
         let _slot = self.slots.try_acquire().map_err(|_| ApiError::Overloaded)?;
         check_media(route.body.is_some(), &body, &head.headers)?;
+
         let here = || async {
             let call = Call {
                 app: app.clone(),
@@ -134,6 +139,7 @@ impl RestApi {
             let answer = answer.unwrap_or(Err(ApiError::TimedOut.into()));
             answer.unwrap_or_else(|error| error.logged(request_id))
         };
+
         match operation.executor {
             Executor::Receiver => return Ok(here().await),
             Executor::LeaderIfReplicating => app.check_replication().await?,

@@ -30,7 +30,7 @@ pub(crate) use self::target::{Repetition, TargetChange};
 use crate::clock::{automatic_origin, now_ms};
 use crate::sessions::Directory;
 
-/// How often schedules and runs are checked, which is the most that a run starts late.
+/// How often schedules and runs are checked, and so the maximum delay of a run's start.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The number of decisions that are proposed concurrently, so that they share disk writes.
 const MAX_PROPOSALS: usize = 64;
@@ -101,12 +101,14 @@ impl RunController {
             });
             runs.collect()
         });
+
         let mut followed = self.lock();
         followed.retain(|name, run| runs.get(name) == Some(&run.started_ms));
         for (name, started_ms) in runs {
             followed.entry(name).or_insert_with_key(|name| {
                 let (sender, progress) = watch::channel(Progress::default());
-                let (store, directory) = (Arc::clone(&self.store), Arc::clone(&self.directory));
+                let store = Arc::clone(&self.store);
+                let directory = Arc::clone(&self.directory);
                 followers.spawn(follow::follow(store, directory, name.clone(), sender));
                 Followed { started_ms, progress }
             });
@@ -132,6 +134,7 @@ impl RunController {
         if self.store.read_local(decide).is_empty() {
             return Ok(());
         }
+
         let _exclusive = self.target_changes.write().await;
         let decisions = self.store.read(decide).await?;
         let proposals: Vec<_> = decisions

@@ -66,9 +66,11 @@ impl TlsFlags {
             refuse(&[strict, others].concat(), NEEDS_TLS)?;
             return Ok(Security::default());
         };
+
         if self.allows_plain_text {
             refuse(&strict, NOT_WITH_PLAIN_TEXT)?;
         }
+
         let ca = PemFile::new("--tls-ca", ca);
         let files = PemFiles {
             certificate: Some(PemFile::new("--tls-cert", certificate)),
@@ -84,6 +86,7 @@ impl TlsFlags {
         let authority = self
             .ca_key
             .map(|key| Authority::open(&ca, &PemFile::new("--tls-ca-key", key)));
+
         Ok(Security {
             tls: Some(tls),
             allows_plain_text: self.allows_plain_text,

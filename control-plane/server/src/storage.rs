@@ -60,6 +60,7 @@ pub(crate) async fn open(
             group,
         } => (data_dir, *node, peer_address, advertised_host, group),
     };
+
     let listener = listen("peer", peer_address).await?;
     let member = member(advertised_host.as_deref(), address_of(&listener)?, grpc_address);
     if let Group::Restored { backup, members } = group {
@@ -68,11 +69,13 @@ pub(crate) async fn open(
         let config = RaftConfig::new(node, member.clone(), data_dir);
         restoring::restore(backup, &config, &members.unwrap_or_else(alone)).await?;
     }
+
     let opened = open_disk(data_dir, node, member, group, dialer, timing).await;
     let (store, joining) = opened.map_err(|source| StartError::Store {
         data_dir: data_dir.clone(),
         source: Box::new(source),
     })?;
+
     let peers = Peers {
         listener,
         service: store.peer_service(),
@@ -111,6 +114,7 @@ async fn open_disk(
         timing: timing.clone(),
         ..RaftConfig::new(node, member, data_dir)
     };
+
     match group {
         Group::Alone => Ok((RaftStore::open_single(config(member)).await?, None)),
         Group::Restored { members, .. } if members.is_empty() => {

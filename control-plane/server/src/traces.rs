@@ -55,6 +55,7 @@ pub(crate) async fn propose(
             changes.remember(connector, carried, known);
         }
     }
+
     let outcome = operation.run(store.propose_from(command, origin)).await;
     match &outcome {
         Ok(Ok(applied)) => {
@@ -100,13 +101,15 @@ struct Change {
 
 impl TracedChanges {
     fn remember(&self, connector: &ConnectorName, carried: PropagatedContext, known: Revision) {
-        let (at, runs) = (Instant::now(), BTreeMap::new());
+        let at = Instant::now();
+        let runs = BTreeMap::new();
         let change = Change {
             carried,
             at,
             known,
             runs,
         };
+
         let mut changes = self.lock();
         changes.retain(|_, change| change.at.elapsed() < RETENTION);
         changes.insert(connector.clone(), change);

@@ -28,7 +28,7 @@ pub(crate) use self::schedule::{scheduled_request, settings_of};
 use crate::clock::{automatic_origin, now_ms};
 use crate::sessions::Directory;
 
-/// How often schedules are checked, which is the most that a scheduled verification starts late.
+/// How often schedules are checked, and so the maximum delay of a scheduled verification's start.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of a verification in progress, as the API and workers name it.
@@ -111,11 +111,13 @@ impl VerificationController {
             all.filter_map(|(source, own)| Some((source.clone(), own.in_progress()?.id.clone())))
                 .collect()
         });
+
         let mut followed = self.lock();
         for (source, id) in running {
             followed.entry(id).or_insert_with_key(|id| {
                 let (sender, progress) = watch::channel(Progress::default());
-                let (store, directory) = (Arc::clone(&self.store), Arc::clone(&self.directory));
+                let store = Arc::clone(&self.store);
+                let directory = Arc::clone(&self.directory);
                 followers.spawn(Follower::new(store, directory, source, id.clone(), sender).run());
                 progress
             });

@@ -63,7 +63,7 @@ impl Connector {
 /// One measurement of all tasks of a sink.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct LagSample {
-    /// By any monotonic clock.
+    /// The time of the sample, by any monotonic clock.
     pub at_ms: u64,
     pub tasks: u32,
     pub partitions: u32,
@@ -105,6 +105,7 @@ impl Autoscaler {
             self.interrupt();
         }
         self.samples.push_back(sample);
+
         let window = u64::from(settings.window_ms);
         let age = |at_ms: u64| sample.at_ms.saturating_sub(at_ms);
         let is_old = |sample: &LagSample| age(sample.at_ms) >= window * u64::from(LONG_WINDOWS);
@@ -113,16 +114,19 @@ impl Autoscaler {
         }
         self.capacity
             .take_if(|capacity| age(capacity.at_ms) > window * CAPACITY_WINDOWS);
+
         let samples = &*self.samples.make_contiguous();
         let recent = Period::last(samples, window)?;
         let capacity = self.capacity.map(|capacity| capacity.records_per_second);
         let scaling = decide(settings, samples, capacity)?;
+
         if scaling.tasks > sample.tasks && recent.lowest_lag() > settings.max_lag && recent.output() > 0.0 {
             self.capacity = Some(Capacity {
                 records_per_second: recent.output() / f64::from(sample.tasks),
                 at_ms: sample.at_ms,
             });
         }
+
         self.interrupt();
         Some(scaling)
     }
@@ -138,8 +142,10 @@ fn decide(settings: Autoscaling, samples: &[LagSample], capacity: Option<f64>) -
     if partitions == 0 {
         return None;
     }
+
     let most = settings.max_tasks.min(partitions);
     let least = settings.min_tasks.min(most);
+
     let (wanted, why) = if tasks > most {
         (most, format!("the sink has {partitions} partitions"))
     } else if tasks < least {
@@ -150,6 +156,7 @@ fn decide(settings: Autoscaling, samples: &[LagSample], capacity: Option<f64>) -
         let long = Period::last(samples, window * u64::from(LONG_WINDOWS))?;
         fewer_tasks(settings, &long, &recent, capacity)?
     };
+
     let wanted = wanted.clamp(least, most);
     (wanted != tasks).then(|| Scaling {
         tasks: wanted,
@@ -160,13 +167,15 @@ fn decide(settings: Autoscaling, samples: &[LagSample], capacity: Option<f64>) -
 /// Returns enough tasks to keep up and to drain the backlog in time, but at most twice as many as now.
 fn more_tasks(settings: Autoscaling, recent: &Period<'_>) -> Option<(u32, String)> {
     let LagSample { tasks, lag, .. } = recent.newest();
-    let (input, output) = (recent.input(), recent.output());
+    let input = recent.input();
+    let output = recent.output();
     let drain_seconds = f64::from(settings.window_ms) * f64::from(LONG_WINDOWS) / 1_000.0;
     let needed = input + (lag - settings.max_lag) as f64 / drain_seconds;
     // A sink that delivers nothing is stuck, and more tasks would not help.
     if output <= 0.0 || needed <= output {
         return None;
     }
+
     let doubled = tasks.saturating_mul(2);
     let is_enough = |count: &u32| f64::from(*count) * output / f64::from(tasks) >= needed;
     let why = format!(

@@ -89,9 +89,12 @@ impl ClusterState {
                 found: any.towpath_backup,
             });
         }
+
         let header: Header = serde_json::from_slice(line).map_err(|_| BackupError::NotABackup)?;
         let state = state.get(1..).unwrap_or_default();
-        let (found, wanted) = (count(state), header.bytes);
+
+        let found = count(state);
+        let wanted = header.bytes;
         if found < wanted {
             return Err(BackupError::CutOff { found, wanted });
         }
@@ -101,6 +104,7 @@ impl ClusterState {
         if checksum(state) != header.sha256 {
             return Err(BackupError::Damaged);
         }
+
         Self::decode(state).map_err(BackupError::State)
     }
 

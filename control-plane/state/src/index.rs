@@ -34,6 +34,7 @@ impl Index {
             pin_changes: 0,
             failure_changes: 0,
         };
+
         for worker in tables.workers.keys() {
             index.touch(worker, tables.revision);
         }
@@ -47,9 +48,11 @@ impl Index {
                 }
             }
         }
+
         for (unit, leaving) in &tables.leaving {
             index.add_leaving(&leaving.worker, unit.clone(), tables.revision);
         }
+
         index
     }
 

@@ -7,7 +7,7 @@ use towpath_types::{ConnectorName, TaskNumber, UnitId};
 
 use crate::{ClusterState, Tolerance};
 
-/// The points of one core. [`BYTES_PER_CORE`] and [`MEMORY_PER_CORE`] count the same.
+/// The load points of one core. [`BYTES_PER_CORE`] and [`MEMORY_PER_CORE`] are each worth as many points.
 const POINTS_PER_CORE: f64 = 1_000.0;
 /// The bytes per second that one core moves through a typical native task.
 const BYTES_PER_CORE: f64 = 100e6;
@@ -79,7 +79,7 @@ impl Smoothed {
 /// The load of each task. It follows a task from one worker to the next.
 #[derive(Debug, Clone, Default)]
 pub struct Loads {
-    /// Indexed by task number.
+    /// The loads of each connector's tasks, indexed by task number.
     connectors: BTreeMap<ConnectorName, Vec<Smoothed>>,
 }
 
@@ -101,6 +101,7 @@ impl Loads {
                 }
             }
         }
+
         for (unit, usage) in samples.into_iter().filter(|(_, usage)| usage.is_valid()) {
             let tasks = self.connectors.get_mut(unit.connector_name());
             if let (Some(tasks), Some(TaskNumber(number))) = (tasks, unit.task_number())

@@ -34,7 +34,7 @@ pub(crate) struct DeletedLosses {
 /// The gaps that have one cause.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
-    /// From the latest report.
+    /// The text from the latest report.
     pub text: LossText,
     #[serde(with = "persisted::pairs")]
     pub gaps: BTreeMap<GapScope, Gap>,
@@ -47,7 +47,7 @@ pub struct LossText {
     pub message: String,
     pub fix: String,
     pub key: Option<String>,
-    /// Whether the task repairs it without a user.
+    /// Whether the task repairs the loss automatically.
     pub is_being_repaired: bool,
     /// Whether deletes may be missing, which a backfill does not repair.
     pub needs_resync: bool,
@@ -69,9 +69,9 @@ pub struct Gap {
     pub task: Option<TaskNumber>,
     /// Whether the task reports it for as long as it exists.
     pub is_tracked: bool,
-    /// When it was stored, and never before the start of a verification that was then in progress.
+    /// When the gap was stored. This is never before the start of a verification that was then in progress.
     pub since_ms: u64,
-    /// Whether it was verified or acknowledged. It is kept, so that another report of it has no effect.
+    /// Whether the gap was verified or acknowledged. A cleared gap is kept, so that another report of it has no effect.
     pub is_cleared: bool,
 }
 
@@ -135,7 +135,7 @@ impl Losses {
         self.0.get(cause).map(Arc::as_ref)
     }
 
-    /// Includes the losses whose gaps are all cleared.
+    /// Returns all losses, including those whose gaps are all cleared.
     pub fn all(&self) -> impl Iterator<Item = &Loss> {
         self.0.values().map(Arc::as_ref)
     }
@@ -158,11 +158,13 @@ impl Losses {
         if gaps.len() > self.room() {
             self.retain(|gap| !gap.is_cleared);
         }
+
         let mut room = self.room();
         let fits = self.0.len() < MAX_CAUSES || self.0.contains_key(cause);
         let cause = if fits { cause } else { OTHER_CAUSE };
         let loss = Arc::make_mut(self.0.entry(cause.to_owned()).or_default());
         loss.text.clone_from(text);
+
         for (scope, mut gap) in gaps {
             // The task's repair of this occurrence would not cover an earlier one that it no longer tracks.
             gap.is_tracked &= loss
@@ -242,9 +244,10 @@ impl Connector {
 }
 
 impl ClusterState {
-    /// Call this before the connector is deleted.
+    /// Keeps a connector's open losses for a new connector of the same name. Call this before the connector is deleted.
     pub(crate) fn retain_losses(&mut self, name: &ConnectorName) {
-        let (connectors, deleted) = (&self.tables.connectors, &mut self.tables.deleted_losses);
+        let connectors = &self.tables.connectors;
+        let deleted = &mut self.tables.deleted_losses;
         if let Some(connector) = connectors
             .get(name)
             .filter(|connector| connector.losses.open().next().is_some())
@@ -273,11 +276,12 @@ impl ClusterState {
         }
     }
 
-    /// Call this before the origin's verification steps are applied.
+    /// Applies the origin's loss steps. Call this before the origin's verification steps are applied.
     pub(crate) fn record_losses(&mut self, command: &Command, origin: &Origin) {
         if let Command::PutConnector { name, .. } = command {
             self.inherit_losses(name);
         }
+
         // The task may forget its gaps now, although it cannot remove deleted rows from a copy.
         if let Command::PutConnector { name, .. } | Command::ResetOffsets { connector: name, .. } = command
             && let Some(connector) = self.tables.connectors.get_mut(name)
@@ -292,6 +296,7 @@ impl ClusterState {
                 gap.is_tracked = false;
             }
         }
+
         for LossChange { connector, step } in &origin.losses {
             let running = || self.all_verifications().filter_map(|(_, own)| own.in_progress());
             if let LossStep::Clear {
@@ -302,6 +307,7 @@ impl ClusterState {
             {
                 continue;
             }
+
             // A verification may have been started by a leader whose clock is ahead.
             let starts = running().map(|verification| verification.started_ms);
             let since_ms = starts.fold(origin.at_ms, u64::max);

@@ -58,17 +58,19 @@ pub struct Connector {
     pub(crate) history: Option<Arc<History>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) runs: Option<Arc<Runs>>,
-    /// Set at creation. `None` for a connector of an earlier release, which has version 1.
+    /// The behavior version, set at creation. `None` for a connector of an earlier release, which has version 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behavior_version: Option<u32>,
     #[serde(default, skip_serializing_if = "Losses::is_empty")]
     pub losses: Losses,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub notes: Notes,
-    /// Every change of `target` replaces it, so a new leader cannot undo a later pause, resume or stop.
+    /// The pending backfill request. Every change of `target` replaces it, so a new leader cannot undo a later pause,
+    /// resume or stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfill: Option<Arc<PendingBackfill>>,
-    /// No command's outcome may depend on it, because older nodes do not keep it.
+    /// What a CDC source remembers about earlier records in its topics. No command's outcome may depend on it, because
+    /// older nodes do not keep it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) predecessor: Option<Arc<Predecessor>>,
 }
@@ -290,7 +292,7 @@ pub struct Plugin {
     /// Whether the plugin supports `copy.ordered`. No command's outcome may depend on it, because older nodes do not keep it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_ordered_copies: bool,
-    /// The same for a source's `copy.where`, or a sink's `copy.embed`.
+    /// Whether the plugin supports a source's `copy.where` or a sink's `copy.embed`. Older nodes do not keep this either.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_shaping: bool,
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// The maximum size of a connector's keys and values. Further notes are dropped.
 const MAX_BYTES: usize = 4 << 20;
 
-/// In an `Arc` because the state is cloned for each snapshot.
+/// A connector's notes by key. They are in an `Arc` because the state is cloned for each snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Notes(Arc<BTreeMap<String, String>>);
@@ -34,7 +34,7 @@ impl Notes {
 
     pub(crate) fn update(&mut self, changes: &[(String, String)]) {
         let notes = Arc::make_mut(&mut self.0);
-        // Even if the new value does not fit, because an outdated one would cause a false alarm.
+        // Remove the old value even if the new one does not fit, because an outdated note would cause a false alarm.
         for (key, _) in changes {
             notes.remove(key);
         }
@@ -58,6 +58,6 @@ mod tests {
         for (key, bytes) in [("a", MAX_BYTES - 10), ("b", 1), ("b", 10), ("c", 1)] {
             notes.update(&[(key.to_owned(), "x".repeat(bytes))]);
         }
-        assert_eq!(Vec::from_iter(notes.0.keys()), ["a", "c"]);
+        assert_eq!(notes.0.keys().collect::<Vec<_>>(), ["a", "c"]);
     }
 }

@@ -84,12 +84,14 @@ impl ClusterState {
             self.tables.unfinished = None;
             return Ok(Collected::Dropped);
         }
+
         if part.number == 0 {
             self.tables.unfinished = Some(Unfinished {
                 of: part.of.clone(),
                 texts: Vec::new(),
             });
         }
+
         let Some(mut unfinished) = self.tables.unfinished.take() else {
             return Ok(Collected::Missing);
         };
@@ -97,11 +99,13 @@ impl ClusterState {
         if is_next {
             unfinished.texts.push(part.text.clone());
         }
+
         if is_next && part.is_last {
             let text = unfinished.texts.concat();
             let command = persisted::decode(text.as_bytes(), "command in the log")?;
             return Ok(Collected::Whole(Box::new(command)));
         }
+
         self.tables.unfinished = Some(unfinished);
         Ok(if is_next {
             Collected::Unfinished

@@ -32,7 +32,7 @@ pub(crate) struct Predecessor {
 }
 
 impl Connector {
-    /// The stored configuration lacks the added key, because the REST API shows it.
+    /// Returns a task's configuration as workers get it. The stored one lacks the added key, because the REST API shows it.
     pub(crate) fn task_config_for_workers(&self, task: &Task) -> Arc<ConnectorConfig> {
         let mut config = Arc::clone(&task.config);
         if let Some(predecessor) = self.current_predecessor().filter(|_| !self.runs_in_java()) {
@@ -90,17 +90,20 @@ impl ClusterState {
         let Some((connector, prefix, partition)) = self.cdc_source(name) else {
             return;
         };
-        let (connectors, offsets) = (&self.tables.connectors, &self.tables.offsets);
+
+        let connectors = &self.tables.connectors;
+        let offsets = &self.tables.offsets;
         if !connector.topics.is_empty()
             || connector.current_predecessor().is_some()
             || offsets.contains_key(name)
         {
             return;
         }
+
         let writers = offsets
             .iter()
             .filter(|(_, offsets)| offsets.contains_key(&partition));
-        let writers = Vec::from_iter(writers.map(|(writer, _)| connectors.get(writer)));
+        let writers: Vec<_> = writers.map(|(writer, _)| connectors.get(writer)).collect();
         let is_replacement = if writers.iter().all(Option::is_none) {
             !writers.is_empty() && self.has_active_topic(prefix)
         } else {
@@ -109,6 +112,7 @@ impl ClusterState {
                 .flatten()
                 .any(|old| !old.topics.is_empty() && old.can_be_replaced_by(connector))
         };
+
         if is_replacement {
             self.set_predecessor(name, prefix.to_owned(), "{}".to_owned());
         }

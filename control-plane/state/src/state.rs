@@ -51,10 +51,10 @@ pub(crate) struct Tables {
     pub(crate) unfinished: Option<Unfinished>,
     #[serde(default, skip_serializing_if = "ClusterIdentity::is_unknown")]
     pub(crate) identity: ClusterIdentity,
-    /// By source connector.
+    /// Verifications by source connector.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) verifications: BTreeMap<ConnectorName, Arc<Verifications>>,
-    /// Oldest first.
+    /// The losses of deleted connectors, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) deleted_losses: Vec<DeletedLosses>,
 }

@@ -17,7 +17,7 @@ const MAX_VERIFICATIONS: usize = 10;
 pub struct Verifications {
     /// The latest verifications, oldest first. Only the last one can be in progress.
     pub recent: VecDeque<Verification>,
-    /// Those that found differences, and whose differing tables no later one has compared with the same sink. Oldest first.
+    /// Verifications that found differences in tables that no later one has compared with the same sink. Oldest first.
     pub unresolved: VecDeque<Verification>,
     pub cursor: Option<ScheduleCursor>,
 }
@@ -42,7 +42,7 @@ pub struct Verification {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VerificationRequest {
-    /// Empty means all captured tables.
+    /// The tables to verify. Empty means all captured tables.
     pub tables: Vec<String>,
     pub sink: Option<String>,
     pub repair: bool,
@@ -111,14 +111,14 @@ pub struct VerificationChange {
 pub enum VerificationStep {
     /// Replaces or removes the cursor.
     SetCursor(Option<ScheduleCursor>),
-    /// Has no effect while another verification is in progress.
+    /// Starts a verification. Has no effect while another one is in progress.
     Start {
         id: String,
         request: Arc<VerificationRequest>,
     },
     /// Records the worker that has accepted the verification.
     Assign { id: String, worker: WorkerId },
-    /// Has no effect on a verification that has ended, so a late `Equal` cannot replace an interruption.
+    /// Ends a verification. Has no effect on one that has ended, so a late `Equal` cannot replace an interruption.
     End { id: String, result: VerificationResult },
 }
 
@@ -148,15 +148,19 @@ impl Verification {
         let (Some(result), Some(found)) = (&self.result, &mut earlier.result) else {
             return false;
         };
-        let (request, named) = (&self.request, &earlier.request.tables);
+
+        let request = &self.request;
+        let named = &earlier.request.tables;
         if earlier.request.sink.is_some() && earlier.request.sink != request.sink {
             return false;
         }
+
         let differing = &mut found.tables.differing;
         if !differing.is_empty() {
             differing.retain(|table| !result.tables.compared_again.contains(table));
             return differing.is_empty();
         }
+
         let is_conclusive = matches!(
             result.outcome,
             VerificationOutcome::Equal | VerificationOutcome::Different
@@ -253,6 +257,7 @@ impl Verifications {
         if self.in_progress().is_some() || self.recent.iter().any(|known| known.id == id) {
             return None;
         }
+
         let number = self.recent.back().map_or(1, |last| last.number + 1);
         let started = Verification {
             number,
@@ -265,6 +270,7 @@ impl Verifications {
             result: None,
         };
         push_bounded(&mut self.recent, started);
+
         let repair = if request.repair { ", with repair" } else { "" };
         Some((
             "VERIFY_STARTED".to_owned(),
@@ -277,7 +283,9 @@ impl Verifications {
         current.ended_ms = Some(at_ms);
         current.result = Some(result.clone());
         let ended = current.clone();
-        let (number, is_different) = (ended.number, result.outcome == VerificationOutcome::Different);
+
+        let number = ended.number;
+        let is_different = result.outcome == VerificationOutcome::Different;
         // A reason may describe the sink, which the readers of the source's events may not be allowed to view.
         let reason = match result.reason.as_ref().filter(|_| ended.request.sink.is_none()) {
             _ if is_different => format!(
@@ -287,6 +295,7 @@ impl Verifications {
             Some(reason) => format!("verification {number}: {reason}"),
             None => format!("verification {number}"),
         };
+
         self.unresolved.retain_mut(|earlier| !ended.resolve(earlier));
         if is_different {
             push_bounded(&mut self.unresolved, ended);

@@ -27,6 +27,7 @@ impl Disk {
         if is_used {
             return Ok(false);
         }
+
         // Use term 0, because no leader wrote this entry. `NO_NODE` makes the log ID differ from an empty group's first
         // log ID; otherwise a node of such a group would appear to have the restored state.
         let first = LogId::new(CommittedLeaderId::new(0, NO_NODE), 0);
@@ -40,11 +41,13 @@ impl Disk {
             },
             bytes: state.encode(),
         };
+
         let known = KnownDisks {
             group: Some(self.identity()?),
             disks: BTreeMap::new(),
             ..KnownDisks::default()
         };
+
         // This write becomes durable with the snapshot. If the snapshot is lost, the next attempt writes both again.
         self.put(Head::Known, &known)?;
         self.write_snapshot(&snapshot)?;

@@ -130,7 +130,8 @@ impl Disk {
     /// Verifies that the snapshot includes the purged part, and that the log starts right after that part, has no gaps,
     /// and includes everything that was once durable.
     pub(super) fn check(&self) -> Result<(), DiskError> {
-        let (purged, snapshot) = (*self.purged.borrow(), self.snapshot_index()?);
+        let purged = *self.purged.borrow();
+        let snapshot = self.snapshot_index()?;
         if purged > snapshot {
             let why = format!(
                 "it is purged up to entry {}, but the snapshot ends with {}",
@@ -139,6 +140,7 @@ impl Disk {
             );
             return Err(self.damaged(WHAT, why));
         }
+
         let mut expected = purged.map(|purged| purged + 1);
         for (index, length) in self.log_lengths()? {
             if let Some(expected) = expected
@@ -149,6 +151,7 @@ impl Disk {
             expected = Some(index + 1);
             self.log_size.append(index, length);
         }
+
         let last = expected.map(|next| next - 1).max(snapshot);
         let durable = self.mark.get();
         if last < durable.last {

@@ -45,6 +45,7 @@ impl Mark {
             .open(&name)?;
         let mut bytes = Vec::new();
         std::io::Read::read_to_end(&mut &file, &mut bytes)?;
+
         let durable = if bytes.is_empty() {
             Durable::default()
         } else {
@@ -55,6 +56,7 @@ impl Mark {
                 Durable::default()
             })
         };
+
         Ok(Self {
             file,
             name,

@@ -96,6 +96,7 @@ impl Disk {
             .create(dir)
             .map_err(unusable)?;
         leftovers::remove(dir)?;
+
         let config = sled::Config::new()
             .path(dir)
             .segment_size(SEGMENT_BYTES)
@@ -104,6 +105,7 @@ impl Disk {
         let db = config
             .open()
             .map_err(|source| DiskError::from_open_error(dir, source))?;
+
         let file_name = dir.join(DATA_FILE);
         let file = File::open(&file_name).map_err(unusable)?;
         let mark = Mark::open(dir).map_err(unusable)?;
@@ -119,6 +121,7 @@ impl Disk {
             closed: closed.clone(),
             _closing: closed.drop_guard(),
         };
+
         disk.sync()?;
         // The directory entries must be durable too.
         let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -127,6 +130,7 @@ impl Disk {
                 .and_then(|name| name.sync_all())
                 .map_err(unusable)?;
         }
+
         let purged: Option<LogId> = disk.get(Head::Purged)?;
         disk.purged.send_replace(purged.map(|purged| purged.index));
         disk.check()?;
@@ -159,8 +163,8 @@ impl Disk {
         }
     }
 
-    /// When one kind of background write fails, sled 0.34 stores the error but does not wake the threads that wait for
-    /// that write. The node would hang instead of exiting.
+    /// Wakes the threads that wait for a failed write. When one kind of background write fails, sled 0.34 stores the
+    /// error but does not wake them, so the node would hang instead of exiting.
     fn wake_if_failed(&self) {
         let context = &self.db.context;
         if context.global_error().is_err() {

@@ -29,11 +29,14 @@ async fn peer_disk_ids_survive_a_restart() {
     let (disk, peer_disks) = opened(&dir);
     assert!(peer_disks.begin().await.unwrap());
     peer_disks.recognize(2, "first").await.unwrap();
-    let (own, known) = (peer_disks.own().to_owned(), peer_disks.known());
+    let own = peer_disks.own().to_owned();
+    let known = peer_disks.known();
     assert_eq!(known.group.as_deref(), Some(&*own));
+
     let closed = disk.closed();
     drop(disk);
     closed.cancelled().await;
+
     let (_disk, peer_disks) = opened(&dir);
     assert_eq!((peer_disks.own(), peer_disks.known()), (&*own, known));
     let other = peer_disks.recognize(2, "second").await.unwrap_err();
@@ -119,6 +122,7 @@ async fn cancelled_updates_are_applied_in_order_or_not_at_all() {
         revision: 0,
         ..of_leader("a", &disk)
     };
+
     let mut cancelled = 0;
     for number in 0..100 {
         for earlier in 0..4 {
@@ -134,6 +138,7 @@ async fn cancelled_updates_are_applied_in_order_or_not_at_all() {
         assert_eq!(peer_disks.known().disks[&2], number.to_string());
     }
     assert!(cancelled > 0, "no change was cancelled");
+
     peer_disks.forget(2).await.unwrap();
     assert_eq!(
         peer_disks.known().disks.get(&2),

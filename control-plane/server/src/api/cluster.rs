@@ -89,6 +89,7 @@ async fn health(call: Call) -> Answer {
             reason,
         ),
     };
+
     let message = match reason {
         Some(reason) => format!("{message} {reason}"),
         None => message.to_owned(),

@@ -91,10 +91,12 @@ async fn list(call: Call) -> Answer {
         status: wanted.contains(&"status"),
     };
     let listed = call.app.list(expansion).await?;
+
     if wanted.is_empty() {
         let names: Vec<_> = listed.iter().map(|one| &one.name).collect();
         return Ok(reply::ok(&names));
     }
+
     let verdicts = if wanted.contains(&"health") {
         verdicts::by_name(&call.app).await?
     } else {

@@ -41,7 +41,8 @@ pub(super) fn operations() -> Vec<Operation> {
 
 /// Lists a connector's events, or those of all connectors and workers if the path names none.
 async fn list(call: Call) -> Answer {
-    let (app, query) = (&call.app, &call.query);
+    let app = &call.app;
+    let query = &call.query;
     let wanted = v1::ListEventsRequest {
         connector: call.name.clone(),
         task: query.number("task")?,

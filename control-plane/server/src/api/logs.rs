@@ -41,7 +41,8 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 
 /// Returns the log lines. If there are none and `wait_ms` is set, waits for new ones.
 async fn read(call: Call) -> Answer {
-    let (app, query) = (&call.app, &call.query);
+    let app = &call.app;
+    let query = &call.query;
     let wait: Option<u64> = query.number("wait_ms")?;
     let request = v1::ReadLogsRequest {
         connector: call.name.clone(),
@@ -51,6 +52,7 @@ async fn read(call: Call) -> Answer {
         follow: false,
         read: query.all("after").map(position).collect::<Result<_, _>>()?,
     };
+
     let mut reader = app.log_reader(request).await?;
     let mut answer = reader.read_all().await;
     if let Some(wait) = wait

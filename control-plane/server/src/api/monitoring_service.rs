@@ -95,6 +95,7 @@ fn in_parts(answer: v1::LogLines) -> Vec<v1::LogLines> {
     if parts.is_empty() {
         parts.push(Vec::new());
     }
+
     // For each worker, the first sequence number in the later messages.
     let mut unread: HashMap<String, u64> = HashMap::new();
     let mut messages: Vec<v1::LogLines> = Vec::new();
@@ -114,6 +115,7 @@ fn in_parts(answer: v1::LogLines) -> Vec<v1::LogLines> {
             missing: std::mem::take(&mut missing),
         });
     }
+
     messages.reverse();
     messages
 }
@@ -137,11 +139,13 @@ mod tests {
             log: "l".to_owned(),
             sequence,
         };
+
         let messages = in_parts(v1::LogLines {
             lines: [("a", 5), ("b", 7), ("a", 6)].map(line).into(),
             read: [("a", 9), ("b", 8), ("c", 1)].map(position).into(),
             missing: Vec::new(),
         });
+
         let read: Vec<Vec<u64>> = messages
             .iter()
             .map(|message| message.read.iter().map(|at| at.sequence).collect())

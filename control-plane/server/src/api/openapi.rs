@@ -37,11 +37,13 @@ pub(super) fn document(operations: &[Operation], version: &str) -> Value {
         .with(|settings| settings.definitions_path = "/components/schemas".into());
     let mut requests = Schemas(settings.clone().for_deserialize().into_generator());
     let mut responses = Schemas(settings.for_serialize().into_generator());
+
     let mut paths = json!({});
     for route in operations.iter().filter_map(|operation| operation.route.as_ref()) {
         paths[route.pattern][route.method.as_str().to_lowercase()] =
             describe(route, &mut requests, &mut responses);
     }
+
     let mut schemas = requests.into_named();
     schemas.extend(responses.into_named());
     json!({
@@ -65,6 +67,7 @@ fn describe(route: &Route, requests: &mut Schemas, responses: &mut Schemas) -> V
     if !sentences.is_empty() {
         operation["description"] = json!(sentences.join(" "));
     }
+
     let mut parameters = path_parameters(route.pattern);
     parameters.extend(
         route
@@ -75,9 +78,11 @@ fn describe(route: &Route, requests: &mut Schemas, responses: &mut Schemas) -> V
     if !parameters.is_empty() {
         operation["parameters"] = json!(parameters);
     }
+
     if let Some(body) = route.body {
         operation["requestBody"] = json!({"required": true, "content": requests.json_content(body)});
     }
+
     for (status, description, content) in &route.responses {
         operation["responses"][status.to_string()] = response(description, content, responses);
         if *status == 201 {

@@ -242,12 +242,13 @@ impl Operation {
 
 impl Route {
     pub(crate) fn reject_undeclared(&self, query: &Query, body: &[u8]) -> Result<(), RestError> {
-        let known = Vec::from_iter(self.query.iter().map(|parameter| parameter.name));
+        let known: Vec<_> = self.query.iter().map(|parameter| parameter.name).collect();
         let problem = match query.names().find(|name| !known.contains(name)) {
             Some(name) => format!("The query parameter `{name}` is unknown"),
             None if self.body.is_none() && !body.is_empty() => "The request must have no body".to_owned(),
             None => return Ok(()),
         };
+
         let advice = if known.is_empty() {
             "this operation has no query parameters".to_owned()
         } else {

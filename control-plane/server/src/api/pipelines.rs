@@ -171,7 +171,8 @@ async fn plan(app: &App, request: &v1::CreatePipelineRequest) -> Result<v1::Pipe
 
 async fn create(app: &App, request: v1::CreatePipelineRequest) -> Result<v1::PipelinePlan, ApiError> {
     require_editor(app, &request)?;
-    let (name, returns_findings) = (request.name.clone(), request.return_findings);
+    let name = request.name.clone();
+    let returns_findings = request.return_findings;
     let steps = |app: App| async move { Box::pin(app.create_pipeline(&request)).await };
     outcome(app, app.in_turn(&name, steps).await?, returns_findings)
 }
@@ -180,7 +181,8 @@ async fn change(app: &App, request: v1::ChangePipelineRequest) -> Result<v1::Pip
     if request.dry_run {
         app.permit().note_dry_run();
     }
-    let (name, returns_findings) = (request.name.clone(), request.return_findings);
+    let name = request.name.clone();
+    let returns_findings = request.return_findings;
     let steps = |app: App| async move { Box::pin(app.change_pipeline(&request)).await };
     outcome(app, app.in_turn(&name, steps).await?, returns_findings)
 }
@@ -213,18 +215,26 @@ fn outcome(app: &App, plan: v1::PipelinePlan, returns_findings: bool) -> Result<
     if plan.is_valid {
         return Ok(plan);
     }
-    let errors = Vec::from_iter(plan.findings.iter().filter(|finding| finding.severity == "ERROR"));
+
+    let errors: Vec<_> = plan
+        .findings
+        .iter()
+        .filter(|finding| finding.severity == "ERROR")
+        .collect();
     let summary = format!("the checks found {} problem(s)", errors.len());
     app.permit().note_failure(summary.clone());
     if returns_findings {
         return Ok(plan);
     }
+
     let mut lines = String::new();
     for error in errors {
         let parts = [&error.connector, &error.message, &error.fix].map(String::as_str);
         lines.push('\n');
-        lines += &Vec::from_iter(parts.into_iter().filter(|part| !part.is_empty())).join(": ");
+        let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+        lines += &parts.join(": ");
     }
+
     lines.truncate(lines.floor_char_boundary(MAX_ERROR_BYTES));
     Err(bad_query(format!(
         "{summary}; set `return_findings` to get all of them, with any SQL script:{lines}"

@@ -79,7 +79,8 @@ struct Certificate {
 }
 
 async fn permissions(call: Call) -> Answer {
-    let (permit, connector) = (call.app.permit(), call.query.text("connector"));
+    let permit = call.app.permit();
+    let connector = call.query.text("connector");
     let rules = call.operations.iter().map(|operation| operation.rule);
     let allowed = rules.filter(|rule| permit.has_role_for(rule.need, connector));
     let actions: IndexSet<_> = allowed.map(|rule| rule.action).collect();

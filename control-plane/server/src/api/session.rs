@@ -60,6 +60,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .error(404, NO_SSO)
             .error(502, NO_PROVIDER),
     ];
+
     // Sessions are not replicated, so users can log in while there is no leader.
     let local = |operation: Operation| operation.runs_on(Executor::Receiver).not_in_kafka_connect();
     operations.map(local).into()
@@ -131,7 +132,8 @@ fn session_response(call: &Call, session: Result<NewSession, SessionError>) -> A
 }
 
 fn refused(call: &Call, error: &SessionError) -> RestError {
-    let (status, message) = (error.status(), error.to_string());
+    let status = error.status();
+    let message = error.to_string();
     call.app.permit().note_refusal(message.clone());
     ApiError::Refused { status, message }.into()
 }

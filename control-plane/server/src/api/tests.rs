@@ -36,6 +36,7 @@ fn rest_paths_match_their_route_patterns() {
             (pattern, name, None)
         );
     }
+
     for path in [
         "/nope",
         "//connectors",
@@ -119,6 +120,7 @@ fn every_grpc_method_has_an_access_rule_with_its_target_in_field_1() {
     ]
     .concat();
     let files = FileDescriptorSet::decode(schema.as_slice()).unwrap().file;
+
     let first_field = |input: &str| {
         let mut messages = files.iter().flat_map(|file| &file.message_type);
         let message = messages
@@ -131,6 +133,7 @@ fn every_grpc_method_has_an_access_rule_with_its_target_in_field_1() {
             .unwrap()
             .name()
     };
+
     for file in &files {
         for (service, method) in file
             .service
@@ -224,6 +227,7 @@ fn recorded_responses_match_the_openapi_schemas() {
             // The recording is from Kafka Connect, which lacks this field.
             line.body["towpath_version"] = json!("0.1.0");
         }
+
         let schema = jsonschema::validator_for(&schema).unwrap();
         let errors: Vec<String> = schema
             .iter_errors(&line.body)
@@ -232,6 +236,7 @@ fn recorded_responses_match_the_openapi_schemas() {
         assert!(errors.is_empty(), "[{}] {}: {errors:#?}", line.n, line.request);
         checked += 1;
     }
+
     assert!(checked > 150, "only {checked} answers were compared");
 }
 

@@ -36,7 +36,8 @@ pub(super) fn error_codes(answer: &v1::ValidationAnswer) -> impl Iterator<Item =
 }
 
 fn key_validation(info: &Value) -> v1::KeyValidation {
-    let (key, value) = (&info["definition"], &info["value"]);
+    let key = &info["definition"];
+    let value = &info["value"];
     v1::KeyValidation {
         name: text(&value["name"])
             .or_else(|| text(&key["name"]))

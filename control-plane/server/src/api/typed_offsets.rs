@@ -125,7 +125,8 @@ fn source_json(offset: v1::SourceOffset) -> Result<v1::Offset, ApiError> {
     })
 }
 
-/// Sorts the fields by name, because a protobuf map has no order and equal requests should store equal text.
+/// Converts offset fields to JSON, sorted by name, because a protobuf map has no order and equal requests should store
+/// equal text.
 fn fields_json(message: v1::OffsetFields) -> Result<String, ApiError> {
     let mut members = Map::new();
     for (name, field) in message.fields.into_iter().collect::<BTreeMap<_, _>>() {

@@ -74,7 +74,7 @@ impl Backfills {
             });
         }
         if connectors.contains_key(name) {
-            // A second request would take the stop of the first for the user's, and could overwrite its signal.
+            // A second request would mistake the first request's stop for a user's, and could overwrite its signal.
             return Err(ApiError::BackfillInProgress(name.to_owned()));
         }
         connectors.insert(name.to_owned(), false);
@@ -101,6 +101,7 @@ impl Node {
                 };
                 state.list().filter_map(pending).collect()
             });
+
             for (name, request) in pending {
                 if self.backfills.register(name.as_str()).is_err() {
                     continue;
@@ -150,8 +151,10 @@ impl App {
         if signal.request.is_too_large() {
             return Err(signal.rejection(name, reasons::TOO_LARGE));
         }
+
         self.node.backfills.register(name)?;
-        let (app, name) = (self.clone(), name.to_owned());
+        let app = self.clone();
+        let name = name.to_owned();
         let steps = async move {
             let outcome = Box::pin(app.signal_while_stopped(&name, &signal)).await;
             app.node.backfills.connectors().remove(&name);
@@ -162,8 +165,9 @@ impl App {
     }
 
     async fn signal_while_stopped(&self, name: &str, signal: &Signal) -> Result<TargetState, ApiError> {
-        // Otherwise this request would take the stop of an interrupted one for the user's.
+        // Finish any interrupted request first. Otherwise, this request would mistake that request's stop for a user's.
         Box::pin(self.resume_backfill(name)).await?;
+
         let (_, connector) = self.stored_connector(name).await?;
         if connector.runs_in_java() || !self.has_native_cdc_class(&connector.config).await? {
             return Err(signal.rejection(name, reasons::NOT_NATIVE));
@@ -177,6 +181,7 @@ impl App {
         if connector.target != TargetState::Stopped && !signal.request.cancel {
             self.check_signal(name, &connector, signal).await?;
         }
+
         let exclusive = self.node.runs.target_changes.write().await;
         let (known, connector) = self.stored_connector(name).await?;
         if connector.target == TargetState::Stopped {
@@ -184,6 +189,7 @@ impl App {
             let stored = self.store_signal(name, &connector.config, signal).await;
             return stored.map(|()| TargetState::Stopped);
         }
+
         self.node.backfills.connectors().insert(name.to_owned(), false);
         let pending = self.pending_backfill(&connector, signal);
         // `by_run` keeps the user's state of a connector with a schedule.
@@ -198,6 +204,7 @@ impl App {
         };
         let stopped = self.propose_target(stop, origin).await;
         drop(exclusive);
+
         let stored = match stopped {
             Ok(()) => self.store_signal(name, &connector.config, signal).await,
             Err(error) => Err(error),
@@ -239,6 +246,7 @@ impl App {
         let Some(pending) = &connector.backfill else {
             return Ok(());
         };
+
         let request = BackfillRequest {
             tables: pending.tables.clone(),
             condition: pending.condition.clone(),
@@ -247,6 +255,7 @@ impl App {
         let is_resync = pending.is_reload || connector.config.is_ordered_copy();
         let resync_id = is_resync.then_some(pending.requested_ms);
         let signal = Signal { request, resync_id };
+
         let failure = match self.store_signal(name, &connector.config, &signal).await {
             Ok(()) => None,
             Err(ApiError::Refused { status, message }) if status != StatusCode::SERVICE_UNAVAILABLE => {
@@ -261,6 +270,7 @@ impl App {
             }
             Err(error) => return Err(error),
         };
+
         Box::pin(self.restart_after(name, pending, failure))
             .await
             .map(drop)
@@ -314,7 +324,7 @@ impl App {
         }
     }
 
-    /// The connector checks the tables and the condition before the offset is stored. Idempotent while it is stopped.
+    /// Stores the signal, after the connector has checked the tables and the condition. Idempotent while it is stopped.
     async fn store_signal(
         &self,
         name: &str,
@@ -367,7 +377,7 @@ impl App {
         restored
     }
 
-    /// Changes nothing if a user or a schedule has set the target state in the meantime.
+    /// Restores the target state, unless a user or a schedule has set it in the meantime.
     async fn restore_target(
         &self,
         name: &str,
@@ -375,15 +385,17 @@ impl App {
         notice: Option<Notice>,
     ) -> Result<TargetState, ApiError> {
         let _exclusive = self.node.runs.target_changes.write().await;
+
         let (known, connector) = match self.stored_connector(name).await {
             Err(ApiError::ConnectorNotFound(_)) => return Ok(TargetState::Stopped),
             found => found?,
         };
-        // The stored request cannot show this, because it is not logged while an older node is a member.
+        // The stored request cannot show a user's change, because it is not logged while an older node is a member.
         let is_changed_by_user = self.node.backfills.connectors().get(name) == Some(&true);
         if is_changed_by_user || connector.target != TargetState::Stopped {
             return Ok(connector.target);
         }
+
         // A new run replaces the cancelled one. Otherwise, a connector without a schedule would never stop again.
         let new_run = |number| vec![RunStep::End { number }, RunStep::Start { scheduled_ms: None }];
         let restore = Decision {

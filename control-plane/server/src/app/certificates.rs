@@ -15,14 +15,17 @@ impl App {
                 self.refused("This cluster takes no join tokens: start its nodes with `--tls-ca-key`")
             );
         };
+
         let now = unix_seconds();
         let token = JoinToken::verify(token, authority, now).map_err(|error| self.refused(error))?;
         let request = token.request();
         self.permit.note_target(request.subject.to_string());
+
         // Sign before recording the use, so that a malformed key does not consume the token.
         let certificate = authority
             .certify(&request, public_key)
             .map_err(|error| self.refused(error))?;
+
         match self
             .propose(Command::UseJoinToken {
                 id: token.id,

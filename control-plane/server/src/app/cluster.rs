@@ -13,7 +13,7 @@ use crate::error::ApiError;
 
 /// The Kafka Connect version whose API is implemented. Clients check this version number.
 pub(crate) const CONTRACT_VERSION: &str = "4.3.1";
-/// Clients expect 16 hexadecimal digits, as in Kafka Connect.
+/// The placeholder for an unknown commit. Clients expect 16 hexadecimal digits, as in Kafka Connect.
 const UNKNOWN_COMMIT: &str = "0000000000000000";
 /// Timeout for `GET /health`, the same as in Kafka Connect.
 const HEALTH_DEADLINE: Duration = Duration::from_secs(10);

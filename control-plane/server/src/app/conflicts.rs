@@ -66,6 +66,7 @@ impl App {
         self.load_claims_for(Some(claims.as_slice())).await?;
         // Any editor may validate under any name, and must not learn the claims of a connector that it may not view.
         let name = if self.permit.may_view(name) { name } else { "" };
+
         let conflicts = self.node.store.read_local(|state| {
             let candidate = Candidate {
                 name,
@@ -74,6 +75,7 @@ impl App {
             };
             self.node.directory.claims.check(state, candidate)
         });
+
         let may_view = |other: &str| self.permit.may_view(other);
         for conflict in conflicts {
             if conflict.is_forbidden() {
@@ -118,7 +120,8 @@ impl App {
     /// Caches the claims of a configuration if it has been stored.
     pub(super) fn record_claims(&self, valid: &Validated) {
         if valid.claims.is_some() {
-            let (cache, claims) = (&self.node.directory.claims, valid.claims.clone());
+            let cache = &self.node.directory.claims;
+            let claims = valid.claims.clone();
             let store = &self.node.store;
             store.read_local(|state| cache.record(state, &valid.name, &valid.config, claims, Source::System));
         }
@@ -146,6 +149,7 @@ impl App {
             Some((name, class, kind)) => self.reserve_stored_claims(&name, &class, kind).await?,
             None => None,
         };
+
         let started = start.await;
         // After a server error, the change may still be applied.
         if !started
@@ -163,16 +167,19 @@ impl App {
         class: &str,
         kind: ConnectorKind,
     ) -> Result<Option<ReservationId>, ApiError> {
-        let (cache, store) = (&self.node.directory.claims, &self.node.store);
+        let cache = &self.node.directory.claims;
+        let store = &self.node.store;
         // A new leader learns which classes have claims only when the workers reconnect. No built-in sink has any.
         if kind == ConnectorKind::Source {
             self.await_workers(|worker| worker.connector_plugin(class).is_some())
                 .await?;
         }
+
         let sessions = self.node.directory.sessions();
         if !sessions.iter().any(|session| may_have_claims(session, class)) {
             return Ok(None);
         }
+
         self.load_claims().await?;
         let reserved = store.read_local(|state| {
             let claims = cache.cached(state, name.as_str());

@@ -152,6 +152,7 @@ impl App {
         let not_found = || ApiError::ConnectorNotFound(name.to_owned());
         let known = ConnectorName::new(name).map_err(|_| not_found())?;
         self.audit_change(name, &ConnectorConfig::new(), &BTreeMap::new());
+
         let retained = [(SLOT_RETAINED, slot.clone()), (COPY_RETAINED, copy)].into_iter();
         let notices =
             retained.filter_map(|(kind, advice)| Some(Notice::for_connector(kind, &known, advice?)));
@@ -159,6 +160,7 @@ impl App {
             notices: notices.collect(),
             ..self.origin(None)
         };
+
         match self
             .propose_from(Command::DeleteConnector { name: known }, origin)
             .await?
@@ -201,6 +203,7 @@ impl App {
         let claims = self
             .reserve_claims(&valid, requested)
             .inspect_err(|_| self.release_quota(quota))?;
+
         let difference = self.node.store.read_local(|state| {
             let before = state.connector(&name)?;
             Some(difference(
@@ -210,6 +213,7 @@ impl App {
                 &valid.described_keys,
             ))
         });
+
         let initial = TargetChange::at_creation(&valid.config, requested);
         let command = Command::PutConnector {
             name: valid.name.clone(),
@@ -225,16 +229,19 @@ impl App {
             user_state: initial.user_state,
             ..self.origin(difference)
         };
+
         let outcome = self.propose_from(command, origin).await?;
         self.record_claims(&valid);
         self.release_claims(claims);
         self.release_quota(quota);
+
         let applied = outcome.map_err(|refusal| match refusal {
             ApplyError::AlreadyExists { .. } => ApiError::AlreadyExists(name),
             ApplyError::ConnectorNotFound { .. } => ApiError::ConnectorNotFound(name),
             ApplyError::RevisionConflict { .. } => ApiError::ConcurrentChange,
             other => unexpected(other),
         })?;
+
         let view = ConnectorView {
             name: valid.name,
             config: valid.config,

@@ -28,6 +28,7 @@ impl App {
         let (source, report) = found
             .await?
             .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
+
         let unreported = v1::CopyStatus {
             sink: name.to_owned(),
             source: source.ok_or_else(|| {
@@ -38,6 +39,7 @@ impl App {
         let Some((has_all_tables, is_complete, report)) = report else {
             return Ok(unreported);
         };
+
         let source_time_ms = report.source_time_ms();
         Ok(v1::CopyStatus {
             is_reported: true,
@@ -72,6 +74,7 @@ impl App {
                 "connector {name} is not a source with `{ORDERED}=true`: {fix}"
             )));
         }
+
         let directory = &self.node.directory;
         let tenants = directory.tenants.current();
         let (id, sinks) = self.node.store.read_local(|state| {
@@ -88,6 +91,7 @@ impl App {
             let visible = sinks.iter().filter(|sink| self.permit.may_view(sink.as_str()));
             (id, visible.map(ToString::to_string).collect())
         });
+
         let request = BackfillRequest {
             tables,
             condition: None,
@@ -102,6 +106,7 @@ impl App {
                 },
             )
             .await?;
+
         Ok(v1::ResyncResponse {
             id,
             target_state: target.to_string(),
@@ -109,7 +114,8 @@ impl App {
         })
     }
 
-    /// Refuses a new ordered copy while an older node is a member. As the leader, it would place it on any worker.
+    /// Refuses a new ordered copy while an older node is a member. As the leader, that node would place the copy on any
+    /// worker.
     pub(super) fn validate_copy(
         &self,
         name: &str,
@@ -158,7 +164,11 @@ pub(super) fn retain_able(workers: &mut Vec<&LiveSession>, request: &Request) ->
 }
 
 pub(super) fn table_statuses(report: &SinkReport) -> Vec<v1::CopyTable> {
-    let mut tables = Vec::from_iter(report.tables.iter().map(|table| table_status(report, table)));
+    let mut tables: Vec<_> = report
+        .tables
+        .iter()
+        .map(|table| table_status(report, table))
+        .collect();
     tables.sort_by(|one, other| one.name.cmp(&other.name));
     tables
 }

@@ -6,7 +6,7 @@ use towpath_state::ClusterState;
 use towpath_types::target::is_search_sink;
 use towpath_types::{ConnectorConfig, ConnectorKind, copy};
 
-/// PostgreSQL's limit. The sink shortens a longer name of its schema.
+/// PostgreSQL's limit for names. The sink shortens its schema's name if it is longer.
 const MAX_NAME_BYTES: usize = 63;
 
 /// Returns `None` for other connectors, and for one that has never started.

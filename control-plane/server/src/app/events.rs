@@ -62,6 +62,7 @@ impl App {
             });
             found.await?.ok_or_else(unknown)?
         };
+
         let since = query.max_age_ms.map_or(0, |age| now_ms().saturating_sub(age));
         let task = query.task.map(TaskNumber);
         let is_wanted = |event: &&Arc<Event>| {
@@ -73,6 +74,7 @@ impl App {
                 )
                 && task.is_none_or(|task| event.tasks.binary_search(&task).is_ok())
         };
+
         Ok(v1::ListEventsResponse {
             events: events.iter().filter(is_wanted).map(|event| wire(event)).collect(),
             last,

@@ -56,13 +56,16 @@ impl App {
         let name = decision.connector.clone();
         let is_stop = (decision.target).is_some_and(|change| change.target == TargetState::Stopped);
         if is_stop {
-            let (claims, store) = (&self.node.directory.claims, &self.node.store);
+            let claims = &self.node.directory.claims;
+            let store = &self.node.store;
             store.read_local(|state| claims.note_running_conflicts(state));
         }
+
         let is_stop_unconfirmed = self
             .node
             .store
             .read_local(|state| is_stop_unconfirmed(state, &name));
+
         let (command, origin) = decision.into_command(origin);
         match self.propose_from(command, origin).await? {
             // A failed instance reports nothing, so it must restart to reach STOPPED.
@@ -103,6 +106,7 @@ impl App {
         } else {
             None
         };
+
         let scope = if options.include_tasks {
             RestartScope::ConnectorAndTasks
         } else {
@@ -113,6 +117,7 @@ impl App {
         } else {
             RestartFilter::All
         };
+
         let detail = self.restart_units(connector, scope, filter).await?;
         Ok(before.map(|mut status| {
             if let Detail::Restarting(units) = &detail {

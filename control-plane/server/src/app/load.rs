@@ -43,6 +43,7 @@ impl App {
         } else {
             Vec::new()
         };
+
         self.node.load_history.note_request();
         let sessions = self.node.directory.sessions();
         let mut idle_sinks = self.node.store.read_local(idle_sinks_by_worker);
@@ -51,6 +52,7 @@ impl App {
             measure(session, v1::MeasureLoad { idle_sinks })
         }))
         .await;
+
         let mut group_lags = HashMap::new();
         let mut loads = Loads::new();
         let mut processes = BTreeMap::new();
@@ -68,6 +70,7 @@ impl App {
             });
             processes.insert(worker.clone(), process);
         }
+
         let mut connectors = self.list(WITH_STATUS).await?;
         connectors.sort_by(|one, other| one.name.cmp(&other.name));
         let connectors = self.node.store.read_local(|state| {
@@ -90,6 +93,7 @@ impl App {
                 })
                 .collect()
         });
+
         Ok(v1::Load {
             connectors,
             workers: workers
@@ -116,6 +120,7 @@ pub(super) fn idle_sinks_by_worker(state: &ClusterState) -> HashMap<WorkerId, Ve
                 tasks.any(|(_, task)| matches!(task.state, UnitState::Running | UnitState::Paused))
             })
         };
+
         if is_sink()
             && !has_consumer()
             && let Some(worker) = state.owner_of(&UnitId::Connector(name.clone()))
@@ -156,14 +161,17 @@ fn connector_load(
     let count = listed.info.as_ref().map_or(0, |info| info.task_count);
     let status = listed.status.as_ref();
     let (state, worker) = state_of(status.map(|status| &status.connector));
+
     let task = |number| {
         let found = status.and_then(|status| status.tasks.iter().find(|(task, _)| task.get() == number));
         let (state, reporter) = state_of(found.map(|(_, status)| status));
         let unit = UnitId::task(&listed.name, number);
-        let (owner, findings) = (owner_of(&unit), verdicts.findings(&unit));
+        let owner = owner_of(&unit);
+        let findings = verdicts.findings(&unit);
         let load = owner
             .as_ref()
             .and_then(|owner| loads.remove(&(owner.clone(), unit)));
+
         let running = found.filter(|(_, status)| status.state == UnitState::Running);
         let has_trace = running.is_some_and(|(_, status)| status.trace.is_some());
         let is_skipping = load.is_some_and(|load| load.is_skipping);
@@ -171,6 +179,7 @@ fn connector_load(
         let is_waiting = findings.map_or(has_trace && !is_skipping, |findings| {
             running.is_some() && findings.iter().any(is_outage)
         });
+
         v1::ConnectorTask {
             task: number,
             state,
@@ -180,6 +189,7 @@ fn connector_load(
             is_skipping: has_trace && is_skipping,
         }
     };
+
     v1::ConnectorLoad {
         name: listed.name.as_str().to_owned(),
         kind: kind.map_or(v1::ConnectorKind::Unspecified, Into::into).into(),

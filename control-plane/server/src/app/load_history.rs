@@ -58,6 +58,7 @@ impl Node {
         let mut error_rates = ErrorRates::default();
         let mut ticks = tokio::time::interval(self.sample_interval());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             ticks.tick().await;
             if !self.directory.is_leading() {
@@ -65,6 +66,7 @@ impl Node {
                 error_rates = ErrorRates::default();
                 continue;
             }
+
             let asked_at = Instant::now();
             let answers = self.measure_workers().await;
             error_rates.begin_round(asked_at..Instant::now(), self.sample_interval());
@@ -113,6 +115,7 @@ fn connector_figures(
         .list()
         .map(|name| (name.clone(), Figures::default()))
         .collect();
+
     for (worker, answer) in answers {
         for task in answer.tasks {
             if let Some(load) = task.load
@@ -130,12 +133,14 @@ fn connector_figures(
                 ));
             }
         }
+
         for group in answer.group_lags {
             if let Some(figures) = connectors.get_mut(group.connector.as_str()) {
                 figures.add(Figures::from_lag(group.lag));
             }
         }
     }
+
     connectors
 }
 

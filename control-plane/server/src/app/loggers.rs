@@ -92,6 +92,7 @@ impl App {
         request: &Request,
     ) -> Result<Vec<v1::Logger>, ApiError> {
         let answers = join_all(workers.iter().map(|worker| worker.ask(request.clone(), DEADLINE))).await;
+
         let mut loggers = Vec::new();
         let mut refused = None;
         let mut is_answered = false;
@@ -105,6 +106,7 @@ impl App {
                 Err(error) => refused = Some(error.into()),
             }
         }
+
         match refused {
             Some(error) if !is_answered => Err(error),
             _ => Ok(loggers),
@@ -112,7 +114,7 @@ impl App {
     }
 }
 
-/// `root` is case-insensitive, as in Kafka Connect.
+/// Normalizes a logger's name. `root` is case-insensitive, as in Kafka Connect.
 fn canonical(name: &str) -> String {
     if name.eq_ignore_ascii_case("root") {
         "root".to_owned()

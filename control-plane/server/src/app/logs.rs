@@ -119,7 +119,9 @@ impl LogReader {
     pub(crate) async fn read_all(&mut self) -> v1::LogLines {
         let sessions = self.directory.sessions();
         let asked = join_all(sessions.iter().map(|session| self.read_worker(session))).await;
-        let (mut lines, mut missing) = (Vec::new(), Vec::new());
+
+        let mut lines = Vec::new();
+        let mut missing = Vec::new();
         for (session, (read, problem)) in sessions.iter().zip(asked) {
             let worker = session.reporter.worker.as_str();
             missing.extend(problem.map(|reason| missing_lines(worker, reason)));
@@ -130,6 +132,7 @@ impl LogReader {
                 lines.extend(self.take(worker, read));
             }
         }
+
         if self.query.read.is_empty() {
             // Report disconnected workers only on the first read. A resuming client gets their lines when they
             // reconnect.
@@ -141,11 +144,13 @@ impl LogReader {
                     .map(|worker| missing_lines(worker.as_str(), reason.to_owned())),
             );
         }
+
         sort(&mut lines);
         if self.query.read.is_empty() {
             let tail = usize::try_from(self.tail()).unwrap_or(usize::MAX);
             lines.drain(..lines.len().saturating_sub(tail));
         }
+
         self.answer(lines, missing)
     }
 
@@ -223,12 +228,14 @@ impl LogFollower {
     /// # Errors
     /// Fails if this node is no longer the leader. The client can resume from the last response on the new leader.
     pub(crate) async fn next(&mut self, mut end: Instant) -> Result<v1::LogLines, ApiError> {
-        let (mut lines, mut missing) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut missing = Vec::new();
         let mut is_empty = true;
         loop {
             if !self.reader.directory.is_leading() {
                 return Err(leader::elsewhere(&*self.reader.store));
             }
+
             self.ask();
             tokio::select! {
                 Some((session, answer)) = self.asked.next() => {
@@ -252,11 +259,13 @@ impl LogFollower {
                 Ok(()) = self.changes.changed() => {}
                 () = tokio::time::sleep_until(end) => break,
             }
+
             if is_empty && !(lines.is_empty() && missing.is_empty()) {
                 is_empty = false;
                 end = end.min(Instant::now() + MERGE_WINDOW);
             }
         }
+
         sort(&mut lines);
         Ok(self.reader.answer(lines, missing))
     }

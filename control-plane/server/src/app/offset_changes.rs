@@ -61,6 +61,7 @@ impl App {
         if matches!(&request, OffsetRequest::Alter(changes) if changes.is_empty()) {
             return Err(ApiError::NoOffsetsGiven);
         }
+
         let stopped = self.await_stopped(name).await?;
         let unchanged = match &request {
             OffsetRequest::Alter(changes) => without_partitions(stopped.saved.clone(), changes),
@@ -72,6 +73,7 @@ impl App {
             OffsetRequest::Reset => (Change::Reset(v1::ResetOffsets {}), "reset"),
             OffsetRequest::ResetTarget => (Change::Alter(v1::OffsetChanges::default()), "reset"),
         };
+
         let question = v1::ChangeOffsets {
             change: Some(change),
             ..stopped.question
@@ -84,6 +86,7 @@ impl App {
             Answer::OffsetsChanged(answer) => answer,
             other => return Err(error_from_answer(other)),
         };
+
         let message = message(done, answer.is_complete);
         match stopped.kind {
             ConnectorKind::Source => self.keep(stopped.name, is_reset, answer).await?,
@@ -118,6 +121,7 @@ impl App {
             connector: connector.clone(),
             step,
         }));
+
         if !unchanged.topics.is_empty() {
             unchanged.as_of_ms = origin.at_ms;
             origin.save_offsets = Some(SaveOffsets {
@@ -125,6 +129,7 @@ impl App {
                 offsets: Arc::new(unchanged),
             });
         }
+
         let command = Command::AlterOffsets {
             connector,
             changes: Vec::new(),
@@ -198,6 +203,7 @@ fn stopped(state: &ClusterState, name: &ConnectorName) -> Result<Stopped, ApplyE
     let connector = state
         .connector(name.as_str())
         .expect("it was just found to be stopped");
+
     let mut question = v1::ChangeOffsets {
         connector: name.as_str().to_owned(),
         config: Some((&*connector.config_for_workers()).into()),
@@ -209,6 +215,7 @@ fn stopped(state: &ClusterState, name: &ConnectorName) -> Result<Stopped, ApplyE
         question.in_kafka = kafka_offsets_of(state, name.as_str());
         question.fence_below = state.task_numbers_in_use(name.as_str());
     }
+
     Ok(Stopped {
         name: name.clone(),
         kind: connector.kind,

@@ -38,6 +38,7 @@ impl App {
             Ok(_) | Err(ApiError::NotStopped(_)) => {}
             Err(error) => return Err(error),
         }
+
         let kept = self.read(|state| kept(state, name)).await?;
         match kept.ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))? {
             OffsetLocation::Here(offsets) => Ok(offsets),

@@ -63,6 +63,7 @@ impl App {
                 message: "this node of the control plane is shutting down; try again".to_owned(),
             });
         }
+
         self.permit.collect_differences();
         let change = Box::pin(change(self.clone()));
         let steps = async move {
@@ -78,6 +79,7 @@ impl App {
         let tenants = self.node.directory.tenants.current();
         let mut found = self.read(|state| pipelines_in(state, &tenants)).await?;
         found.retain(|pipeline| pipeline.name == name && self.permit.may_view(&pipeline.source));
+
         let Some(members) = found.pop() else {
             // The response must not reveal whether another user has such a pipeline.
             self.permit.require_role(role, &format!("{name}-source"))?;
@@ -86,6 +88,7 @@ impl App {
                 message: format!("Pipeline {name} not found"),
             });
         };
+
         if let Some(other) = found.first() {
             return Err(ApiError::Refused {
                 status: StatusCode::BAD_REQUEST,
@@ -96,6 +99,7 @@ impl App {
                 ),
             });
         }
+
         for connector in members.connectors() {
             self.permit.require_role(role, connector)?;
         }

@@ -23,9 +23,11 @@ impl App {
     pub(crate) async fn placement(&self, name: &str) -> Result<PlacementView, ApiError> {
         self.leader_only()?;
         let view = self.read(|state| {
-            let (info, connector) = (state.connector_info(name)?, state.connector(name)?);
+            let info = state.connector_info(name)?;
+            let connector = state.connector(name)?;
             let tasks = (0..info.task_count).map(|task| UnitId::task(info.name, task));
             let units = std::iter::once(UnitId::Connector(info.name.clone())).chain(tasks);
+
             let plannable = self.node.directory.plannable_workers(state);
             let destinations = state.workers().iter().filter(|(id, worker)| {
                 !worker.draining && plannable.contains(id) && ClusterState::can_run(connector, worker)
@@ -58,11 +60,13 @@ impl App {
             Ok::<_, ApiError>(unit)
         });
         let unit = unit.await??;
+
         let user = self.caller.user.as_deref().unwrap_or("a user");
         let pin = worker.map(|worker| Pin {
             worker,
             reason: format!("{user} pinned it to this worker").into(),
         });
+
         self.propose(Command::pin(unit, pin)).await?.map_err(unexpected)?;
         // A pin raises no revision, so the reconcile loop would notice it only in its next round.
         self.node.directory.notify();
@@ -99,6 +103,7 @@ impl App {
                 bad_request(format!("`balance` is `{word}`, but it must be `count` or `load`"))
             })?,
         };
+
         self.read(|state| {
             let commands = placement.dry_run(state, &directory.plannable_workers(state), balance);
             let moves: Vec<&Revocation> = revocations(&commands).collect();
@@ -159,6 +164,7 @@ pub(super) fn planned_worker(
     let after: Vec<&UnitId> = staying
         .chain(arriving.map(|planned| &planned.unit).filter(is_task))
         .collect();
+
     let usages = placement.usages_on(state, id);
     let usages_after: Vec<Usage> = after.iter().filter_map(|unit| placement.usage(unit)).collect();
     let total = |part: fn(&Usage) -> f64| usages.iter().fold(0.0, |sum, usage| sum + part(usage));

@@ -61,9 +61,12 @@ impl App {
     /// Like [`Self::declared_targets`], without waiting for a worker.
     pub(super) fn connected_targets(&self) -> Vec<DeclaredTarget> {
         let workers = self.node.directory.sessions();
-        let mut plugins = Vec::from_iter(offered(&workers).filter(|plugin| plugin.target.is_some()));
+        let mut plugins: Vec<_> = offered(&workers)
+            .filter(|plugin| plugin.target.is_some())
+            .collect();
         plugins.sort_by(|a, b| a.class.cmp(&b.class).then_with(|| by_version(b, a)));
         plugins.dedup_by(|a, b| a.class == b.class);
+
         let targets = plugins.into_iter().filter_map(|plugin| {
             Some(DeclaredTarget {
                 class: plugin.class.clone(),
@@ -82,6 +85,7 @@ impl App {
         let version = version.unwrap_or(LATEST_VERSION);
         let range =
             VersionRange::parse(version).map_err(|_| ApiError::InvalidVersionRange(version.to_owned()))?;
+
         let workers = self.connected_workers().await?;
         let mut named: Vec<&OfferedPlugin> = offered(&workers)
             .filter(|plugin| plugin.is_called(name))
@@ -94,10 +98,12 @@ impl App {
                 .then_with(|| is_native(b).cmp(&is_native(a)))
                 .then_with(|| by_version(b, a))
         });
+
         let first = *named.first().ok_or_else(|| lookup_error(&workers, name))?;
         let Some(range) = range else {
             return Ok(Arc::clone(&first.keys));
         };
+
         let found = named.iter().find(|plugin| satisfies(plugin, &range));
         let found = found.ok_or_else(|| ApiError::NoSuchPluginVersion {
             class: first.class.clone(),

@@ -25,6 +25,7 @@ impl App {
             config: Some(config.into()),
             records_json,
         });
+
         let selector = config.get("worker.selector").unwrap_or_default();
         let workers = || async {
             let mut workers = self.workers_with(class).await?;
@@ -39,6 +40,7 @@ impl App {
             }
             Ok(self.chosen_first(workers, selector))
         };
+
         match self.ask_with_retries(workers, &request).await? {
             Answer::TransformsPreviewed(answer) => Ok(answer.preview_json),
             other => Err(error_from_answer(other)),

@@ -108,6 +108,7 @@ impl App {
                 message: format!("the request is too large: the limit is {MAX_QUESTION_BYTES} bytes"),
             });
         }
+
         let name = match &wanted {
             Wanted::Tap(request) => request.connector.clone(),
             Wanted::List(request) => request.connector.clone(),
@@ -115,6 +116,7 @@ impl App {
             Wanted::Offsets(request) => request.connector.clone(),
             Wanted::Replay(request) => request.connector.clone(),
         };
+
         let found = self.read(|state| {
             let info = state.connector_info(&name)?;
             let question = Request::Records(v1::RecordsQuestion {

@@ -23,7 +23,7 @@ pub(super) fn retained_slot(state: &ClusterState, name: &str) -> Option<String> 
     ))
 }
 
-/// Only a notice, because no task measures the amount.
+/// Reports the slot of a stopped connector. It is only a notice, because no task measures the retained WAL.
 pub(crate) fn stopped_slot(state: &ClusterState, name: &str) -> Option<HealthReason> {
     let connector = state.connector(name)?;
     // Runs and backfill requests stop and start a connector temporarily.

@@ -44,14 +44,14 @@ impl App {
         let (connector, losses) = found
             .await?
             .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
-        let inputs = BTreeSet::from_iter(inputs);
+
+        let inputs: BTreeSet<_> = inputs.iter().collect();
         // Cleared gaps count as known, so that a repeated request succeeds.
-        let known = BTreeSet::from_iter(
-            losses
-                .all()
-                .flat_map(|loss| loss.gaps.keys())
-                .map(|scope| &scope.name),
-        );
+        let known: BTreeSet<_> = losses
+            .all()
+            .flat_map(|loss| loss.gaps.keys())
+            .map(|scope| &scope.name)
+            .collect();
         if let Some(unknown) = inputs.difference(&known).next() {
             return Err(ApiError::Refused {
                 status: StatusCode::BAD_REQUEST,
@@ -61,12 +61,14 @@ impl App {
                 ),
             });
         }
-        let (mut ids, mut changes) = (BTreeSet::new(), Vec::new());
+
+        let mut ids = BTreeSet::new();
+        let mut changes = Vec::new();
         for loss in losses.all() {
-            let gaps = Vec::from_iter(
-                loss.open_gaps()
-                    .filter(|(scope, _)| inputs.is_empty() || inputs.contains(&scope.name)),
-            );
+            let gaps: Vec<_> = loss
+                .open_gaps()
+                .filter(|(scope, _)| inputs.is_empty() || inputs.contains(&scope.name))
+                .collect();
             ids.extend(gaps.iter().map(|(_, gap)| gap.id));
             changes.extend((!gaps.is_empty()).then(|| KeyChange {
                 key: loss.text.code.clone(),
@@ -78,6 +80,7 @@ impl App {
         if count == 0 {
             return Ok(0);
         }
+
         let notice = |change: &KeyChange| {
             let reason = format!("{}: {}", change.key, change.before.as_deref().unwrap_or_default());
             Notice::for_connector("LOSS_ACKNOWLEDGED", &connector, reason)
@@ -91,6 +94,7 @@ impl App {
             losses: vec![LossChange { connector, step }],
             ..self.origin(None)
         };
+
         self.permit.note_difference(|| Difference {
             changes,
             ..Difference::default()

@@ -39,6 +39,7 @@ impl App {
         if request.repair {
             self.permit.require_role(Role::Editor, &name)?;
         }
+
         self.await_workers(|_| true).await?;
         let checked = self.read(|state| able_workers(state, &self.node.directory, &name, &request).map(drop));
         checked.await??;
@@ -48,6 +49,7 @@ impl App {
                 "a node of the control plane does not support verifications; finish the upgrade",
             ));
         }
+
         let id = uuid::Uuid::new_v4().simple().to_string();
         self.propose_verification_step(
             &name,
@@ -58,6 +60,7 @@ impl App {
         )
         .await?;
         self.node.verifications.started.notify_one();
+
         // A local read, because an error about leadership would make the forwarding node repeat the request.
         let recent = self.node.store.read_local(|state| recent(state, &name))?;
         match recent.iter().find(|started| started.id == id) {
@@ -76,6 +79,7 @@ impl App {
     pub(crate) async fn verification(&self, name: &str, number: u64) -> Result<v1::Verification, ApiError> {
         let stored = self.read(|state| numbered(state, name, number)).await??;
         let mut shown = self.verification_summary(name, &stored);
+
         let is_operator = |connector: &str| {
             self.permit
                 .has_role_for(Need::Connector(Role::Operator), Some(connector))
@@ -83,6 +87,7 @@ impl App {
         if !is_operator(name) || !stored.request.sink.as_deref().is_none_or(is_operator) {
             return Ok(shown);
         }
+
         // If the verification was interrupted, the worker's conclusions about its tables do not hold.
         if let Some(details) = self.node.verifications.details(name, &stored).await
             && let Some(result) = shown
@@ -129,6 +134,7 @@ impl App {
             .note_difference(|| audited([("verification", Some(number.to_string()))]));
         let mut stored = self.read(|state| numbered(state, name, number)).await??;
         self.require_sink_operator(&stored.request)?;
+
         if stored.result.is_none() {
             let result = VerificationResult {
                 outcome: VerificationOutcome::Cancelled,
@@ -144,6 +150,7 @@ impl App {
                 .store
                 .read_local(|state| numbered(state, name, number))?;
         }
+
         Ok(self.verification_summary(name, &stored))
     }
 
@@ -184,6 +191,7 @@ impl App {
                 (RUNNING, progress.phase, progress.counts)
             }
         };
+
         let mut request = wire_request(name, &stored.request);
         if stored.request.sink.is_some() && !self.permit.may_view(&request.sink) {
             request.sink = HIDDEN.to_owned();

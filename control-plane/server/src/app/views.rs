@@ -79,6 +79,7 @@ impl StatusView {
             None => obstacle().and_then(|_| Self::never_run(state, name))?,
         };
         view.implementation = shown_implementation(state, name);
+
         for (number, task) in &mut view.tasks {
             if matches!(task.state, UnitState::Running | UnitState::Paused)
                 && let Some(loss) = task_trace(connector, *number)
@@ -89,9 +90,10 @@ impl StatusView {
                     .map(str::trim_end)
                     .into_iter()
                     .chain([loss.as_str()]);
-                task.trace = Some(Vec::from_iter(lines).join("\n").into());
+                task.trace = Some(lines.collect::<Vec<_>>().join("\n").into());
             }
         }
+
         let is_idle = |status: &UnitStatus| status.state == UnitState::Unassigned;
         let is_waiting = is_idle(&view.connector)
             || view.tasks.len() < connector.tasks.len()
@@ -250,6 +252,7 @@ mod tests {
             has_ordered_copies: false,
             has_shaping: false,
         };
+
         let unit = UnitId::Connector(name.clone());
         let report = |epoch| UnitReport {
             unit: unit.clone(),
@@ -288,6 +291,7 @@ mod tests {
         for command in commands {
             state.apply(&command).unwrap();
         }
+
         let from = Reporter {
             worker: worker.clone(),
             session,
@@ -302,7 +306,8 @@ mod tests {
 
     #[test]
     fn units_of_a_worker_with_an_expired_lease_are_shown_as_unassigned() {
-        let (name, worker) = (ConnectorName::new("orders").unwrap(), WorkerId::new("w"));
+        let name = ConnectorName::new("orders").unwrap();
+        let worker = WorkerId::new("w");
         let state = running(&name, &worker);
         let shown = |overdue: &[WorkerId]| {
             let status = StatusView::from_state(&state, "orders", &WithoutKafka::new()).unwrap();

@@ -43,6 +43,7 @@ impl App {
         let (config, runs) = found
             .await?
             .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
+
         let class = config.get("connector.class").unwrap_or_default();
         let mut workers = self.connected(&runs);
         if workers.is_empty() {
@@ -54,6 +55,7 @@ impl App {
             };
             workers.truncate(1);
         }
+
         let request = Request::CheckSettings(CheckSettings {
             config: Some((&*config).into()),
         });
@@ -64,7 +66,9 @@ impl App {
                 .map(|worker| check(worker, tenant.clone(), &request)),
         )
         .await;
-        let (mut found, mut failure) = (Vec::new(), None);
+
+        let mut found = Vec::new();
+        let mut failure = None;
         for (worker, answer) in workers.iter().zip(answers) {
             match answer {
                 Ok(Some(warnings)) => found.push((worker.reporter.worker.to_string(), warnings)),
@@ -133,6 +137,7 @@ fn with_reasons(mut warnings: Vec<ConfigWarning>, reasons: Vec<HealthReason>) ->
             UNRESOLVED_REFERENCE => ConfigWarningKind::Unresolved,
             _ => ConfigWarningKind::Advisory,
         };
+
         let is_listed = warnings.iter().filter(|listed| listed.key == key).any(|listed| {
             (kind == ConfigWarningKind::Unresolved && listed.kind() == kind)
                 || reason.message.contains(&listed.message)
@@ -141,6 +146,7 @@ fn with_reasons(mut warnings: Vec<ConfigWarning>, reasons: Vec<HealthReason>) ->
         if is_listed {
             continue;
         }
+
         let message = match reason.fix.as_str() {
             "" => reason.message,
             fix => format!("{}: {fix}", reason.message),

@@ -62,10 +62,8 @@ impl Watcher {
         loop {
             self.changes.borrow_and_update();
             self.workers.borrow_and_update();
-            let (store, directory) = (
-                Arc::clone(&self.app.node.store),
-                Arc::clone(&self.app.node.directory),
-            );
+            let store = Arc::clone(&self.app.node.store);
+            let directory = Arc::clone(&self.app.node.directory);
             let ((revision, events), lease_ends) = store.read_local(|state| {
                 let overdue = directory.overdue(state);
                 (self.compare(state, &overdue), directory.next_overdue(state))
@@ -73,6 +71,7 @@ impl Watcher {
             if !events.is_empty() {
                 return Some((revision, events));
             }
+
             tokio::select! {
                 biased;
                 _ = self.metrics.wait_for(|metrics| !metrics.is_leader()) => return None,
@@ -103,6 +102,7 @@ impl Watcher {
                 events.push(Event::Updated(Box::new(self.app.visible_in_list(now))));
             }
         }
+
         let gone: Vec<_> = self
             .shown
             .keys()

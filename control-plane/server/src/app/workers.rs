@@ -113,6 +113,7 @@ pub(super) fn units(
     let leaving = state.releases(id).into_iter().map(|release| (release.unit, true));
     let mut units: Vec<(UnitId, bool)> = held.chain(leaving).collect();
     units.sort();
+
     let describe = |(unit, leaving): (UnitId, bool)| {
         // A unit that has not reported yet, or no longer exists, is UNASSIGNED.
         let status = state.unit(&unit).and_then(|unit| unit.status.as_ref());

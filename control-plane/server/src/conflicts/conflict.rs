@@ -90,12 +90,15 @@ impl Conflict {
 
     /// Returns what is wrong, and what to do.
     fn describe(&self, may_view: impl Fn(&str) -> bool) -> (String, String) {
-        let (kind, key, consequence) = (&self.claim.kind, self.key(), &self.claim.consequence);
+        let kind = &self.claim.kind;
+        let key = self.key();
+        let consequence = &self.claim.consequence;
         let other = if may_view(self.other.as_str()) {
             format!("connector \"{}\"", self.other)
         } else {
             "another connector".to_owned()
         };
+
         let stop = match self.other_usage {
             Usage::Stopped => {
                 return (
@@ -109,6 +112,7 @@ impl Conflict {
             Usage::Started => "stop that connector".to_owned(),
             Usage::Scheduled => format!("remove that connector's `{SCHEDULE}` and stop it"),
         };
+
         let message = if self.is_active {
             format!("{other} uses the same {kind}, and {consequence}")
         } else {

@@ -20,10 +20,10 @@ use crate::tenants::Tenant;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Timeout for a worker's response.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The most concurrent requests for missing claims, and the most reloads in one interval. Together they fit into a
-/// worker's slots for background requests.
+/// The maximum number of concurrent requests for missing claims, and of reloads in one interval. Together they fit
+/// into a worker's slots for background requests.
 const MAX_REQUESTS: usize = 8;
-/// The most workers that are asked about one connector. They may have different config providers.
+/// The maximum number of workers that are asked about one connector. They may have different config providers.
 const MAX_WORKERS: usize = 3;
 
 /// A connector whose claims are needed.
@@ -91,7 +91,8 @@ fn lookups(
     directory: &Directory,
     is_wanted: impl Fn(Option<&Entry>) -> bool,
 ) -> Vec<Lookup> {
-    let (sessions, tenants) = (directory.sessions(), directory.tenants.current());
+    let sessions = directory.sessions();
+    let tenants = directory.tenants.current();
     let plugins = sessions.iter().flat_map(|session| &session.offer.plugins);
     let mut plugins: Vec<_> = plugins.filter(|plugin| plugin.has_claims).collect();
     plugins.sort_by(|a, b| a.class.cmp(&b.class));
@@ -99,6 +100,7 @@ fn lookups(
     if plugins.is_empty() {
         return Vec::new();
     }
+
     store.read_local(|state| {
         let cache = directory.claims.lock();
         let lookup = |name: &ConnectorName| {
@@ -108,6 +110,7 @@ fn lookups(
             if !is_relevant || !is_wanted(cache.entry(state, name.as_str())) {
                 return None;
             }
+
             let tenant = tenants.owner_of(name.as_str());
             let mut workers = workers_for(state, connector, &sessions);
             workers.retain(|worker| tenant.is_none() || worker.offer.supports(features::TENANTS));
@@ -115,6 +118,7 @@ fn lookups(
                 !connector.config.is_ordered_copy() || worker.offer.supports(features::ORDERED_COPIES)
             });
             workers.truncate(MAX_WORKERS);
+
             (!workers.is_empty()).then(|| Lookup {
                 name: name.clone(),
                 config: Arc::clone(&connector.config),
@@ -127,12 +131,12 @@ fn lookups(
     })
 }
 
-/// Only a worker can resolve a value that comes from a config provider.
+/// Whether the value comes from a config provider, so that only a worker can resolve it.
 fn is_reference(value: &str) -> bool {
     value.contains("${")
 }
 
-/// Turns references into text that is equal if they are.
+/// Replaces references with plain text, such that equal references give equal text.
 fn without_references(config: &ConnectorConfig) -> ConnectorConfig {
     config
         .iter()
@@ -189,14 +193,17 @@ async fn load(store: &dyn ClusterStore, directory: &Directory, lookup: Lookup, s
         }),
         may_connect: source == Source::System && lookup.may_connect,
     });
-    let (mut claims, mut is_answered) = (None, false);
+
+    let mut claims = None;
+    let mut is_answered = false;
     for worker in &lookup.workers {
         match worker
             .ask_for(lookup.tenant.clone(), request.clone(), DEADLINE)
             .await
         {
             Ok(Answer::Claims(found)) => {
-                (claims, is_answered) = (Some(found.claims), true);
+                claims = Some(found.claims);
+                is_answered = true;
                 break;
             }
             Ok(Answer::Error(v1::AnswerError { status: 503, .. })) | Err(AskError::Gone | AskError::Busy) => {
@@ -214,6 +221,7 @@ async fn load(store: &dyn ClusterStore, directory: &Directory, lookup: Lookup, s
             }
         }
     }
+
     if is_answered {
         store.read_local(|state| {
             directory

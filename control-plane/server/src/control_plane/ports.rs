@@ -46,15 +46,18 @@ impl<'a> Ports<'a> {
     }
 
     pub(super) fn serve(self, routes: Routes, parts: &mut JoinSet<()>, stop: &CancellationToken) {
-        let (config, guard) = (self.config, self.guard);
+        let config = self.config;
+        let guard = self.guard;
         let mut serve = |port, routes, (listener, protection)| {
             warn_if_exposed(port, &listener, &protection, config);
             parts.spawn(authorize::server(&guard, port, routes, protection).run(listener, stop.clone()));
         };
+
         for listener in self.rest {
             let both = router::with_grpc(routes.rest.clone(), routes.grpc.clone());
             serve(Port::Rest, both, listener);
         }
+
         serve(Port::Grpc, routes.grpc, (self.grpc, config.security.protection()));
         if let Some(peers) = routes.peers {
             let routes = tonic::service::Routes::new(peers.service).into_axum_router();

@@ -30,10 +30,12 @@ pub(super) fn grpc_services(
             .into_iter()
             .fold(builder, tonic_reflection::server::Builder::with_service_name)
     };
+
     let reflection = described().build_v1().map_err(StartError::Reflection)?;
     // Many tools still use the v1alpha reflection API.
     let older_reflection = described().build_v1alpha().map_err(StartError::Reflection)?;
     let (health, health_service) = tonic_health::server::health_reporter();
+
     let mut services = api::grpc_services(api);
     services
         .add_service(health_service)

@@ -107,6 +107,7 @@ impl Access {
         if file.users.is_empty() && file.oidc.is_none() {
             return Err("nobody could log in: add `users` or `oidc`".to_owned());
         }
+
         let mut tokens = HashMap::new();
         for (name, account) in &file.users {
             if account.uses_password_file() && file.password_file.is_none() {
@@ -124,6 +125,7 @@ impl Access {
                 ));
             }
         }
+
         let password_file = file
             .password_file
             .map(|path| PasswordFile::open("password_file", &folder.join(path)));
@@ -133,6 +135,7 @@ impl Access {
             return Err("`oidc.sso` needs a key for session cookies: add `sessions.key_file`".to_owned());
         }
         let cookies = file.sessions.map(|settings| Cookies::new(&settings, folder));
+
         Ok(Self {
             users: file.users,
             tokens,
@@ -213,9 +216,11 @@ mod tests {
         ] {
             std::fs::write(folder.path().join(name), content).unwrap();
         }
+
         let valid = "{sessions: {key_file: key}, oidc: {issuer: 'https://idp.invalid', groups: {}, \
             jwks_url: 'https://idp.invalid/keys', sso: {client_id: 123, redirect_url: 'https://a.invalid/ui'}}}";
         assert_eq!(Access::parse(valid, folder.path()).err(), None);
+
         for (right, wrong, named) in [
             ("sessions: {key_file: key},", "", "add `sessions.key_file`"),
             ("{key_file: key}", "s3cret", "sessions: expected a map"),

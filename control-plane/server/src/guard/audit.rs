@@ -123,6 +123,7 @@ impl Audit {
             text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
             text.shrink_to_fit();
         }
+
         let mut latest = self.lock();
         if entry.outcome == Outcome::Refused {
             if !latest.refusals.take() {
@@ -139,6 +140,7 @@ impl Audit {
             } = &entry;
             tracing::warn!(address, action, user, certificate, reason, "client refused");
         }
+
         let Some(file) = &self.file else { return };
         entry.number = latest.entries.back().map_or(1, |last| last.number + 1);
         entry.time = i64::try_from(now_ms()).ok().and_then(iso);
@@ -147,6 +149,7 @@ impl Audit {
         if let Err(error) = append(file, &format!("{line}\n")) {
             tracing::error!(%error, entry = line, "the audit log cannot be written");
         }
+
         if latest.entries.len() == MAX_IN_MEMORY {
             latest.entries.pop_front();
         }

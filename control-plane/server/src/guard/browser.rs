@@ -54,12 +54,14 @@ impl<'a> BrowserLogin<'a> {
     }
 
     pub(crate) async fn start_sso(&self, redirect_url: &str) -> Result<Authorization, SessionError> {
-        let (sso, key) = (self.oidc()?.sso()?, self.cookies()?.key());
+        let sso = self.oidc()?.sso()?;
+        let key = self.cookies()?.key();
         sso.authorize(&key, redirect_url, unix_seconds()).await
     }
 
     pub(crate) async fn finish_sso(&self, callback: &Callback) -> Result<NewSession, SessionError> {
-        let (oidc, cookies) = (self.oidc()?, self.cookies()?);
+        let oidc = self.oidc()?;
+        let cookies = self.cookies()?;
         let identity = oidc.log_in(&cookies.key(), callback).await;
         if let Ok(Identity { user, .. })
         | Err(SessionError::NoRole { user, .. } | SessionError::Denied(Denial::GroupOverage { user })) =
@@ -67,6 +69,7 @@ impl<'a> BrowserLogin<'a> {
         {
             self.permit.note_sso_user(user.clone());
         }
+
         let identity = identity?;
         cookies
             .issue(identity, unix_seconds())

@@ -22,12 +22,12 @@ use super::secrets::watch_secret_file;
 
 /// The header with the session's proof. It has no `towpath-` prefix, because workers do not forward such headers.
 pub(super) const PROOF: HeaderName = HeaderName::from_static("x-towpath-session");
-/// A working day.
+/// The default session lifetime: a working day.
 const DEFAULT_MINUTES: u32 = 8 * 60;
-/// Thirty days.
+/// The longest session lifetime: thirty days.
 const MAX_MINUTES: u32 = 30 * 24 * 60;
 const MIN_KEY_CHARS: usize = 32;
-/// Browsers silently drop a larger cookie.
+/// The largest cookie. Browsers silently drop a larger one.
 const MAX_COOKIE_BYTES: usize = 4_096;
 const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Strict";
 
@@ -57,7 +57,7 @@ pub(super) struct Identity {
 
 #[derive(Serialize, Deserialize)]
 struct Payload {
-    /// In seconds since the Unix epoch.
+    /// The expiry time, in seconds since the Unix epoch.
     expires: u64,
     identity: Identity,
 }
@@ -111,10 +111,12 @@ impl Cookies {
 
     /// Creates a session. Returns `None` if the identity does not fit into a cookie.
     pub(super) fn issue(&self, identity: Identity, now: u64) -> Option<NewSession> {
-        let (key, lifetime) = (self.key(), self.lifetime_seconds);
+        let key = self.key();
+        let lifetime = self.lifetime_seconds;
         let expires = now + lifetime;
         let payload = URL_SAFE_NO_PAD.encode(json!(Payload { expires, identity }).to_string());
         let proof = URL_SAFE_NO_PAD.encode(random_bytes::<32>());
+
         let signature = key.sign(&["session", &payload, &proof]);
         let name = key.cookie_name();
         let cookie = format!("{name}={payload}.{signature}; Max-Age={lifetime}; {ATTRIBUTES}");

@@ -81,7 +81,8 @@ impl<'a> Jwt<'a> {
     }
 
     fn verify_with(&self, key: &Jwk) -> Option<()> {
-        let (message, signature) = (self.signed.as_bytes(), &self.signature);
+        let message = self.signed.as_bytes();
+        let signature = &self.signature;
         let rsa = |parameters: &RsaParameters| {
             // Strip leading zeros: some providers prepend a sign byte, which ring rejects.
             let n = decode(&key.n)?
@@ -95,12 +96,14 @@ impl<'a> Jwt<'a> {
             .verify(parameters, message, signature)
             .ok()
         };
+
         let ecdsa = |algorithm: &'static dyn VerificationAlgorithm| {
             let point = [vec![4], decode(&key.x)?, decode(&key.y)?].concat();
             UnparsedPublicKey::new(algorithm, point)
                 .verify(message, signature)
                 .ok()
         };
+
         match (self.header.alg.as_str(), key.kty.as_str(), key.crv.as_str()) {
             ("RS256", "RSA", _) => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
             ("RS384", "RSA", _) => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
@@ -136,6 +139,7 @@ mod tests {
             e: encode(&rsa.e().to_vec()),
             ..Jwk::default()
         }];
+
         let key = PKey::from_rsa(rsa).unwrap();
         let sign = |alg: &str, digest| {
             let signed = format!(
@@ -153,6 +157,7 @@ mod tests {
                 encode(&signer.sign_oneshot_to_vec(signed.as_bytes()).unwrap())
             )
         };
+
         let counts = |token: &str| Jwt::parse(token).and_then(|jwt| jwt.verify(&keys)).is_some();
         for (alg, digest, expected) in [
             ("RS256", MessageDigest::sha256(), true),
@@ -164,6 +169,7 @@ mod tests {
         ] {
             assert_eq!(counts(&sign(alg, digest)), expected, "{alg}");
         }
+
         let token = sign("RS256", MessageDigest::sha256());
         for index in 0..token.len() {
             let mut changed = token.clone().into_bytes();

@@ -87,7 +87,9 @@ impl Limits {
         if self.per_second.is_none() && self.concurrent.is_none() {
             return Ok(None);
         }
-        let (client, rate) = (client(), self.per_second.unwrap_or(u32::MAX));
+
+        let client = client();
+        let rate = self.per_second.unwrap_or(u32::MAX);
         let mut clients = self.lock();
         if clients.len() >= MAX_CLIENTS {
             clients.retain(|_, usage| usage.in_progress > 0);
@@ -96,6 +98,7 @@ impl Limits {
             bucket: Bucket::new(rate, rate),
             in_progress: 0,
         });
+
         if let Some(limit) = self.concurrent.filter(|limit| usage.in_progress >= *limit) {
             return Err(Denial::TooMany {
                 limit,
@@ -108,6 +111,7 @@ impl Limits {
                 unit: "per second",
             });
         }
+
         usage.in_progress += 1;
         Ok(Some(Slot { limits: self, client }))
     }

@@ -67,6 +67,7 @@ impl Logins {
         if headers.contains_key(PROOF) {
             return resume(&access, headers);
         }
+
         let Some(header) = headers.get(AUTHORIZATION) else {
             return match subject.ok_or(Denial::NoCredentials)? {
                 Subject::User(name) if access.users.get(name).is_some_and(|account| account.certificate) => {
@@ -75,6 +76,7 @@ impl Logins {
                 Subject::User(_) | Subject::Node(_) | Subject::Worker(_) => Err(Denial::UnknownCertificate),
             };
         };
+
         if let Some(login) = BasicLogin::from_headers(headers) {
             if self.verify_password(&access, &login).await? {
                 return account_user(&access, &login.user, "password");
@@ -83,6 +85,7 @@ impl Logins {
                 user: Some(login.user).filter(|name| access.users.contains_key(name)),
             });
         }
+
         let parts = header
             .to_str()
             .ok()
@@ -99,6 +102,7 @@ impl Logins {
                 fingerprint: None,
             });
         }
+
         match (access.tokens.get(&hash), &access.oidc) {
             (Some(name), _) => account_user(&access, name, "token"),
             (None, Some(oidc)) => oidc.identify(token.trim()).await,
@@ -124,6 +128,7 @@ impl Logins {
         if is_known() {
             return Ok(true);
         }
+
         let Ok(Ok(turn)) =
             tokio::time::timeout(HASHING_WAIT, Arc::clone(&self.hashing).acquire_owned()).await
         else {
@@ -133,7 +138,9 @@ impl Logins {
         if is_known() {
             return Ok(true);
         }
-        let (access, login) = (Arc::clone(access), login.clone());
+
+        let access = Arc::clone(access);
+        let login = login.clone();
         let verified = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             let own = hash_of(&access, &login.user);

@@ -37,6 +37,7 @@ impl Origin {
         let is_forwarded = may_be(is_node) && headers.contains_key(FORWARDED);
         let is_relayed = is_forwarded || (may_be(is_worker) && asked.is_for_rest_port);
         let stated = |name| headers.get(name).filter(|_| is_relayed)?.to_str().ok();
+
         let subject = if is_relayed {
             // A worker runs third-party code, so it may not assert a client's identity.
             let name = stated(SUBJECT).filter(|_| is_node);
@@ -50,12 +51,14 @@ impl Origin {
         } else {
             connection.is_tls
         };
+
         let origin = Self {
             address: address.unwrap_or(connection.address),
             subject,
             is_tls: connection.is_tls,
             is_forwarded,
         };
+
         headers.insert(
             SCHEME,
             HeaderValue::from_static(if is_https { "https" } else { "http" }),

@@ -188,7 +188,8 @@ impl Permit {
     /// audit log.
     pub(crate) fn note_difference(&self, difference: impl FnOnce() -> Difference) {
         if self.audit.is_on() {
-            let (difference, mut notes) = (difference(), self.notes());
+            let difference = difference();
+            let mut notes = self.notes();
             if notes.is_compound {
                 notes.difference.changes.extend(difference.changes);
                 notes.difference.more += difference.more;
@@ -222,7 +223,8 @@ impl Permit {
     pub(crate) fn note_failure(&self, reason: String) {
         let mut notes = self.notes();
         if notes.effect != Effect::DryRun {
-            (notes.effect, notes.refusal) = (Effect::Failed, Some(reason));
+            notes.effect = Effect::Failed;
+            notes.refusal = Some(reason);
         }
     }
 
@@ -375,6 +377,7 @@ impl AuditTrail {
         {
             return;
         }
+
         let http = response.status();
         let grpc = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
         let has_failed = permit.notes().effect == Effect::Failed;
@@ -391,6 +394,7 @@ impl AuditTrail {
         } else {
             Outcome::Failed
         };
+
         permit
             .audit
             .record(permit.entry(outcome, Some(permit.status(http, grpc))));

@@ -37,7 +37,8 @@ pub(super) struct TokenHash(String);
 
 /// Hashes a password for the `password` field of an access file.
 pub fn hash_password(password: &str) -> String {
-    let (salt, mut hash) = (random_bytes::<16>(), [0; 32]);
+    let salt = random_bytes::<16>();
+    let mut hash = [0; 32];
     pbkdf2::derive(
         pbkdf2::PBKDF2_HMAC_SHA256,
         ITERATIONS,

@@ -37,7 +37,7 @@ pub(crate) enum SessionError {
 }
 
 impl SessionError {
-    /// Never 401, because a browser may respond to that with its own password dialog.
+    /// Returns the HTTP status. It is never 401, because a browser may respond to that with its own password dialog.
     pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::Disabled(..) => StatusCode::NOT_FOUND,

@@ -45,12 +45,14 @@ impl Resync {
 impl Verdicts<'_> {
     /// The operator has said that the copy is wrong, but the task learns that only after its backlog.
     pub(super) fn resync(&self, own: Named<'_>) -> Resync {
-        let ((name, sink), copies) = (own, &self.directory.copies);
+        let (name, sink) = own;
+        let copies = &self.directory.copies;
         let source = source_of(self.state, &self.directory.tenants.current(), own);
         let requested = source.map_or(0, |source| last_resync(self.state, source));
         if requested == 0 {
             return Resync::Covered;
         }
+
         let report = copies.get(self.state, name.as_str());
         let is_described = report
             .as_ref()
@@ -75,6 +77,7 @@ impl Verdicts<'_> {
         if !connector.config.is_ordered_copy() || connector.target != TargetState::Running {
             return None;
         }
+
         let tenants = self.directory.tenants.current();
         if connector.kind != ConnectorKind::Sink {
             return sinks_of(self.state, &tenants, own).is_empty().then(|| {
@@ -87,11 +90,13 @@ impl Verdicts<'_> {
                 )
             });
         }
+
         let Some(source) = source_of(self.state, &tenants, own) else {
             let writer = connectors(self.state)
                 .find(|other| feeds(&tenants, *other, own) && may_view(other.0.as_str()));
             return Some(wrong_source(own, writer.map(|(name, _)| name)));
         };
+
         let report = self.directory.copies.get(self.state, name.as_str());
         let mut found = if source.1.target == TargetState::Running {
             self.failing_source(source.0)
@@ -99,6 +104,7 @@ impl Verdicts<'_> {
         } else {
             idle_source(source, report.as_deref())?
         };
+
         if !may_view(source.0.as_str()) {
             found.message = format!("the copy gets no changes from its source \"{}\"", source.0);
             found.fix = "ask that connector's owner to check it".to_owned();
@@ -132,12 +138,14 @@ impl Verdicts<'_> {
                 .limit_of(self.state, name.as_str())
                 .is_set()
         };
+
         let is_expected = self.now.saturating_duration_since(since) < MAX_SILENCE
             || report.is_some_and(|report| report.progress.activity.is_some())
             || has_problem(&self.findings(&UnitId::task(sink, 0))?);
         if is_expected {
             return None;
         }
+
         // Under a low limit, one record can take minutes.
         if let Some(limited) = [sink, source].into_iter().find(|name| is_limited(name)) {
             let message =
@@ -149,6 +157,7 @@ impl Verdicts<'_> {
                 "raise the limit if the copy is too slow",
             ));
         }
+
         let message = format!(
             "the sink has received nothing from source \"{source}\" for more than {} seconds",
             MAX_SILENCE.as_secs()
@@ -169,7 +178,8 @@ impl Verdicts<'_> {
 
 /// A connector of another tenant is reported like a missing one.
 fn wrong_source((name, sink): Named<'_>, writer: Option<&ConnectorName>) -> HealthReason {
-    let (named, topic) = (source_name(sink).unwrap_or_default(), topic_of(sink));
+    let named = source_name(sink).unwrap_or_default();
+    let topic = topic_of(sink);
     let message = format!(
         "\"{named}\" is not a source that writes an ordered copy to topic \"{topic}\", so no table can be loaded"
     );
@@ -183,6 +193,7 @@ fn wrong_source((name, sink): Named<'_>, writer: Option<&ConnectorName>) -> Heal
             "create that source, in the sink's tenant if it has one, or correct `{SOURCE}` and `topics`"
         ),
     };
+
     HealthReason {
         key: Some(SOURCE.to_owned()),
         ..reason(MISSING_INPUT, Severity::Failing, message, fix)
@@ -201,6 +212,7 @@ fn idle_source((name, source): Named<'_>, report: Option<&SinkReport>) -> Option
         }
         TargetState::Stopped | TargetState::Running => ("stopped", "resume connector"),
     };
+
     let (severity, effect) = if is_needed {
         (
             Severity::Degraded,

@@ -42,7 +42,8 @@ impl Unresolved<'_> {
         let counts = self.verification.result.as_ref()?.counts;
         let sink = self.verification.request.sink.as_deref();
         let (subject, fix) = if sink.into_iter().chain([self.source]).all(may_view) {
-            let (number, source) = (self.verification.number, self.source);
+            let number = self.verification.number;
+            let source = self.source;
             let command = command(source, &self.verification.request);
             let repair = match counts.extra {
                 0 => "`--repair` to send their rows again".to_owned(),
@@ -58,6 +59,7 @@ impl Unresolved<'_> {
             let fix = "ask an operator of both the source and the sink to run `kcctl verify` again";
             ("a verification".to_owned(), fix.to_owned())
         };
+
         let mut message = format!(
             "{subject} found that the copy differs: {} missing, {} extra and {} changed keys",
             counts.missing, counts.extra, counts.changed
@@ -74,6 +76,7 @@ impl Unresolved<'_> {
                 counts.unchecked
             );
         }
+
         Some(HealthReason {
             code: "copy-differs".to_owned(),
             severity: Severity::Degraded.into(),
@@ -95,12 +98,14 @@ pub(super) fn unverified(
     let recent = &state.verifications(source)?.recent;
     let settings = settings_of(&state.connector(source)?.config).ok()?;
     settings.schedule.as_ref()?;
+
     let wanted = scheduled_request(settings);
     let is_covered_by = |request: &VerificationRequest| {
         let has_named =
             !wanted.tables.is_empty() && wanted.tables.iter().all(|table| request.includes(table));
         (wanted.sink.is_none() || wanted.sink == request.sink) && (request.tables.is_empty() || has_named)
     };
+
     let mut ended = recent.iter().filter_map(|one| Some((one, one.result.as_ref()?)));
     let (last, result) = ended.rfind(|(one, result)| match result.outcome {
         VerificationOutcome::Equal | VerificationOutcome::Different => {
@@ -116,6 +121,7 @@ pub(super) fn unverified(
             return None;
         }
     };
+
     let mut message = format!("scheduled verification {} {outcome}", last.number);
     if let Some(cause) = result
         .reason
@@ -124,12 +130,14 @@ pub(super) fn unverified(
     {
         message = format!("{message}: {cause}");
     }
+
     let mut fix =
         "fix the cause, or correct `verify.sink` or `verify.tables`; then wait for the next scheduled time"
             .to_owned();
     if wanted.sink.as_deref().is_none_or(&may_view) {
         fix = format!("{fix}, or run `{}`", command(source, &wanted));
     }
+
     let mut ends = wanted
         .sink
         .as_deref()

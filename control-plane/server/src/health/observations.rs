@@ -26,7 +26,7 @@ const RECOVERY_MARGIN: Duration = Duration::from_secs(3);
 /// A failure after an attempt of this length is a new failure, and does not continue a crash loop.
 const MAX_ATTEMPT: Duration = Duration::from_secs(60);
 
-/// A std mutex: never held across an await. It has entries only for the worker's assignment.
+/// The observations of the units in the worker's assignment. The std mutex is never held across an await.
 #[derive(Debug, Default)]
 pub(crate) struct Observations(Mutex<HashMap<UnitId, (Epoch, Observed)>>);
 

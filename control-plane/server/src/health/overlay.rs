@@ -41,7 +41,7 @@ pub(super) struct Failure {
 impl Failure {
     /// Gives each affected task its first failing reason.
     pub(super) fn new(connector: &Connector, health: &v1::ConnectorHealth) -> Self {
-        let all = Vec::from_iter((0..).take(connector.tasks.len().max(1)));
+        let all: Vec<_> = (0..).take(connector.tasks.len().max(1)).collect();
         let mut traces = BTreeMap::new();
         for reason in health
             .reasons
@@ -58,6 +58,7 @@ impl Failure {
                 traces.entry(*task).or_insert_with(|| Arc::clone(&trace));
             }
         }
+
         Self {
             intent: intent(connector),
             traces,
@@ -70,6 +71,7 @@ impl Overlay {
         let Some(connector) = state.connector(status.name.as_str()) else {
             return status;
         };
+
         let failure = self
             .failures
             .get(&status.name)
@@ -82,6 +84,7 @@ impl Overlay {
             UnitState::Failed => failure.is_some(),
             UnitState::Running | UnitState::Paused | UnitState::Stopped => false,
         };
+
         if shows_target {
             status.connector.state = match connector.target {
                 TargetState::Running => UnitState::Running,
@@ -89,6 +92,7 @@ impl Overlay {
                 TargetState::Stopped => UnitState::Stopped,
             };
         }
+
         for (&number, trace) in failure.into_iter().flat_map(|failure| &failure.traces) {
             let failed = |unit: &UnitStatus| UnitStatus {
                 state: UnitState::Failed,
@@ -104,6 +108,7 @@ impl Overlay {
                     .insert(index, (TaskNumber(number), failed(&status.connector))),
             }
         }
+
         status
     }
 }

@@ -53,6 +53,7 @@ pub(super) fn assigned() -> ClusterState {
             worker: WorkerId::new("w"),
         }]),
     ];
+
     let mut state = ClusterState::new();
     for command in commands {
         state.apply(&command).unwrap();
@@ -385,9 +386,11 @@ fn reasons_of_many_tasks_are_limited() {
 
 #[test]
 fn findings_are_bounded_and_kept_only_for_the_current_assignment() {
-    let (state, unit) = (assigned(), UnitId::Connector(name()));
+    let state = assigned();
+    let unit = UnitId::Connector(name());
     let epoch = state.unit(&unit).unwrap().epoch;
     let observations = Observations::default();
+
     let note = |worker: &str, Epoch(epoch)| {
         let mut findings = vec![finding("setting", Notice); 2 * MAX_FINDINGS];
         findings.push(v1::HealthReason {
@@ -403,11 +406,14 @@ fn findings_are_bounded_and_kept_only_for_the_current_assignment() {
         observations.note_findings(&state, &WorkerId::new(worker), v1::HealthReports { units });
         observations.get(&unit, Epoch(epoch))?.findings
     };
+
     assert!(note("other", epoch).is_none());
     assert!(note("w", Epoch(0)).is_none());
+
     let kept = note("w", epoch).unwrap();
     assert_eq!((kept.len(), kept[0].severity()), (MAX_FINDINGS, Degraded));
     assert_eq!(kept[0].message.len(), MAX_TEXT_BYTES + '…'.len_utf8());
+
     observations.retain(|_| false);
     assert!(observations.get(&unit, epoch).is_none());
 }

@@ -18,6 +18,7 @@ pub(super) fn causes(trace: &str) -> String {
     let mut heading = lines.next();
     while let Some(line) = heading {
         let mut cause = without_packages(line.trim());
+
         // A line that ends with a colon introduces the real message. Other lines can quote the values of a row.
         let is_text = |next: &&str| !next.starts_with('\t') && !next.starts_with(CAUSED_BY);
         if cause.ends_with(':')
@@ -25,6 +26,7 @@ pub(super) fn causes(trace: &str) -> String {
         {
             cause = format!("{cause} {}", without_packages(next.trim()));
         }
+
         if is_wrapper(&cause) {
             wrapper.get_or_insert(cause);
         } else if chain.last().is_none_or(|outer| !outer.contains(&cause)) {
@@ -32,12 +34,14 @@ pub(super) fn causes(trace: &str) -> String {
         }
         heading = lines.find_map(|line| line.strip_prefix(CAUSED_BY));
     }
+
     if chain.len() > MAX_CAUSES {
         chain.drain(1..=chain.len() - MAX_CAUSES);
     }
     if chain.is_empty() {
         chain.push(wrapper.unwrap_or_else(|| "the worker reported no cause".to_owned()));
     }
+
     let short = |cause: &String| truncated(cause.trim_end_matches('.'), MAX_CAUSE_BYTES);
     chain.iter().map(short).collect::<Vec<_>>().join(": ")
 }

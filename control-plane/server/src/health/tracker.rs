@@ -60,18 +60,21 @@ pub(crate) async fn track(store: Arc<dyn ClusterStore>, directory: Arc<Directory
 
 impl Tracker {
     fn update(&mut self, state: &ClusterState, directory: &Directory) -> Overlay {
-        let (mut overlay, sessions) = (Overlay::default(), directory.sessions());
+        let mut overlay = Overlay::default();
+        let sessions = directory.sessions();
         if !sessions.is_empty() {
             self.delay = sessions
                 .iter()
                 .filter_map(|session| session.offer.failed_after)
                 .min();
         }
+
         let mut earlier = std::mem::take(&mut self.outages);
         let Some(delay) = self.delay else {
             overlay.waiting = self.waiting_instances(state, directory);
             return overlay;
         };
+
         overlay.is_enabled = true;
         for session in sessions
             .iter()
@@ -82,6 +85,7 @@ impl Tracker {
                 .entry(session.reporter.worker.clone())
                 .or_default();
         }
+
         let verdicts = Verdicts::new(state, directory);
         for (name, connector) in connectors(state) {
             // Every viewer of the connector reads the trace, so it must name no other connector.
@@ -97,6 +101,7 @@ impl Tracker {
             }
             assign_metrics(&mut overlay, state, name, health);
         }
+
         overlay
     }
 
@@ -139,6 +144,7 @@ impl Outage {
             TargetState::Paused if connector.unit.is_failed() => {}
             TargetState::Paused | TargetState::Stopped => return None,
         }
+
         let earlier = earlier.filter(|outage| outage.failure.intent == intent(connector));
         if is_failing(health) {
             let began = earlier.map_or(now, |outage| outage.began);
@@ -149,6 +155,7 @@ impl Outage {
                 failure: Failure::new(connector, health),
             });
         }
+
         let mut outage = earlier?;
         if health.is_partial {
             outage.last_seen = now;
@@ -169,7 +176,8 @@ fn assign_metrics(
     name: &ConnectorName,
     health: v1::ConnectorHealth,
 ) {
-    let (instance, workers) = (UnitId::Connector(name.clone()), &mut overlay.workers);
+    let instance = UnitId::Connector(name.clone());
+    let workers = &mut overlay.workers;
     for number in overlay
         .failures
         .get(name)
@@ -186,6 +194,7 @@ fn assign_metrics(
             message.failed.push(unit.into());
         }
     }
+
     let exporter = match state.owner_of(&instance) {
         Some(owner) if workers.contains_key(owner) => workers.get_mut(owner),
         Some(_) | None => workers.values_mut().next(),

@@ -41,7 +41,7 @@ pub(super) struct Evidence<'a> {
     pub(super) name: &'a ConnectorName,
     pub(super) connector: &'a Connector,
     pub(super) instance: UnitEvidence<'a>,
-    /// By task number.
+    /// The tasks, by task number.
     pub(super) tasks: Vec<UnitEvidence<'a>>,
     /// Why no worker can take the units that have none. `None` during an ordinary start or move.
     pub(super) placement_error: Option<PlacementError>,
@@ -72,17 +72,20 @@ pub(super) fn verdict(evidence: Evidence<'_>) -> ConnectorHealth {
             ..reason
         }));
     }
+
     match evidence.time_without_current_tasks() {
         Some(_) if evidence.tasks.is_empty() && has_problem(&reasons) => {}
         Some(time) if time < TASK_GENERATION_TIMEOUT => is_partial = true,
         Some(_) if evidence.tasks.is_empty() => reasons.push(evidence.no_tasks()),
         Some(_) | None => {}
     }
+
     reasons.extend(evidence.last_run());
     reasons.extend(evidence.conflicts);
     reasons.extend(evidence.stored);
     promote_unresolved_references(&mut reasons);
     let reasons = sorted(merged(reasons));
+
     let verdict = match reasons.first().map(HealthReason::severity) {
         Some(Severity::Failing) => Verdict::Failing,
         Some(Severity::Degraded | Severity::Unspecified) => Verdict::Degraded,
@@ -126,6 +129,7 @@ impl Evidence<'_> {
                 .chain(self.failed(unit, is_task))
                 .collect();
         };
+
         let mut reasons = Vec::from_iter(self.failed(unit, is_task));
         if let Some(error) = self.without_kafka.get(&holder.worker)
             && is_task
@@ -138,6 +142,7 @@ impl Evidence<'_> {
                 "check the brokers, and `bootstrap.servers` and the login in the worker configuration",
             ));
         }
+
         match &unit.observed.findings {
             Some(findings) => reasons.extend_from_slice(findings),
             None => reasons.extend(self.waiting(unit)),
@@ -204,7 +209,8 @@ impl Evidence<'_> {
         (is_due && !self.connector.has_current_tasks()).then(|| running.unwrap_or_default())
     }
 
-    /// Only degraded, because some connectors have no tasks until there is work, such as MirrorMaker's checkpoints.
+    /// The reason for a connector without tasks. It is only degraded, because some connectors have no tasks until there
+    /// is work, such as MirrorMaker's checkpoints.
     fn no_tasks(&self) -> HealthReason {
         let fix = format!(
             "check that the configured tables, topics or files exist, and look for errors in `kcctl logs {}`",
@@ -220,17 +226,21 @@ impl Evidence<'_> {
         // A connector that was resumed after a single run no longer depends on that run.
         let moves_data_in_runs = is_scheduled || connector.user_state() == TargetState::Stopped;
         let runs = connector.runs().filter(|_| moves_data_in_runs)?;
+
         let mut ended = runs
             .recent
             .iter()
             .filter_map(|run| Some((run, run.result.as_ref()?)));
         let (run, result) = ended.rfind(|(_, result)| result.outcome != RunOutcome::Cancelled)?;
-        let (name, number) = (shell_word(self.name.as_str()), run.number);
+
+        let name = shell_word(self.name.as_str());
+        let number = run.number;
         let cause = result.reason.as_deref().unwrap_or("no reason was recorded");
         let mut retry = format!("fix the cause, then run `kcctl run {name}`");
         if is_scheduled {
             retry.push_str(" or wait for the next scheduled run");
         }
+
         let (severity, message, fix) = match (result.outcome, result.records_skipped) {
             (RunOutcome::Failed, _) => (Severity::Failing, format!("run {number} failed: {cause}"), retry),
             (RunOutcome::TimedOut, _) => (

@@ -40,7 +40,7 @@ impl<'a> Pipelines<'a> {
     ) -> Vec<HealthReason> {
         let reason = |loss: &Loss| {
             let gaps = || loss.open_gaps().map(|(_, gap)| gap);
-            let tasks = BTreeSet::from_iter(gaps().filter_map(|gap| Some(gap.task?.get())));
+            let tasks: BTreeSet<_> = gaps().filter_map(|gap| Some(gap.task?.get())).collect();
             let exists = |task: &u32| (*task as usize) < connector.tasks.len();
             HealthReason {
                 code: loss.text.code.clone(),
@@ -82,16 +82,19 @@ impl<'a> Pipelines<'a> {
         if connector.config.is_ordered_copy() {
             return Some(SWITCHED_FIX.to_owned());
         }
+
         if is_cdc_source(connector) {
             let sinks = copy_sinks(self.state, connector).filter(|sink| may_view(sink.as_str()));
             return Some(repair_commands(
                 (name, connector),
-                &Vec::from_iter(sinks.take(MAX_SINKS)),
+                &sinks.take(MAX_SINKS).collect::<Vec<_>>(),
             ));
         }
+
         let (scope, _) = loss.open_gaps().next().filter(|_| is_copy_sink(connector))?;
         let topic = Some(&scope.name).filter(|name| !name.is_empty());
         let topic = topic.or_else(|| connector.topics.first())?;
+
         let sources = self.sources.get_or_init(|| {
             connectors(self.state)
                 .filter(|(_, connector)| is_cdc_source(connector))
@@ -111,7 +114,7 @@ impl<'a> Pipelines<'a> {
 const SWITCHED_FIX: &str = "the switch to the ordered format reloads every table; once all are live, clear the loss \
     with `kcctl verify SOURCE --sink SINK`";
 
-/// A backfill is not enough, because it sends no deletes.
+/// Describes how to repair the copies. A backfill is not enough, because it sends no deletes.
 fn repair_commands((name, source): Named<'_>, sinks: &[&ConnectorName]) -> String {
     let name = shell_word(name.as_str());
     let verify = |options: &str| {
@@ -123,9 +126,10 @@ fn repair_commands((name, source): Named<'_>, sinks: &[&ConnectorName]) -> Strin
         };
         match sinks {
             [] => format!("`kcctl verify {name}{options}`"),
-            _ => Vec::from_iter(sinks.iter().map(with_sink)).join(" and "),
+            _ => sinks.iter().map(with_sink).collect::<Vec<_>>().join(" and "),
         }
     };
+
     let repair = verify(&format!(" --repair --delete-extra --max-deletes {MAX_DELETES}"));
     let otherwise = if source.reloads_tables() {
         let is_postgres = source.class().contains("Postgres");
@@ -160,14 +164,14 @@ pub(super) fn copy_sinks<'a>(
         .map(|(name, _)| name)
 }
 
-/// The prefix counts too, because active topics can be reset.
+/// Whether the source writes the topic. The prefix counts too, because active topics can be reset.
 pub(super) fn writes_topic(source: &Connector, topic: &str) -> bool {
     let prefix = source.config.get("topic.prefix");
     let rest = prefix.and_then(|prefix| topic.strip_prefix(prefix.trim()));
     source.topics.contains(topic) || rest.is_some_and(|rest| rest.starts_with('.'))
 }
 
-/// Excludes ordered copies, which detect and repair their losses themselves.
+/// Whether the connector is a CDC source. Excludes ordered copies, which detect and repair their losses themselves.
 pub(super) fn is_cdc_source(connector: &Connector) -> bool {
     !connector.runs_in_java()
         && native_connector(connector.class()).is_some()

@@ -25,10 +25,12 @@ pub(crate) fn origins_for_report(
     unit: &UnitId,
     mut report: v1::GapReport,
 ) -> Vec<Origin> {
-    let (name, task) = (unit.connector_name(), unit.task_number());
+    let name = unit.connector_name();
+    let task = unit.task_number();
     let Some(connector) = state.connector(name.as_str()) else {
         return Vec::new();
     };
+
     let leaving = || {
         state
             .leaving()
@@ -41,7 +43,8 @@ pub(crate) fn origins_for_report(
         .is_some_and(|owner| owner != worker)
     {
         // The task's new worker may already have sent newer lists.
-        (report.tracked, report.lists_all_tracked) = (Vec::new(), false);
+        report.tracked = Vec::new();
+        report.lists_all_tracked = false;
         report.notes.clear();
         // Other sources promise only at-least-once delivery, and no verification could clear their gap.
         let epoch = report.late_writer_epoch.filter(|_| is_cdc_source(connector));
@@ -49,16 +52,21 @@ pub(crate) fn origins_for_report(
             .detected
             .extend(epoch.map(|epoch| late_writes(worker, epoch)));
     }
+
     let known = &connector.losses;
     let detected = report.detected.iter().map(|group| (group, false));
     let groups = detected.chain(report.tracked.iter().map(|group| (group, true)));
-    let mut steps =
-        Vec::from_iter(groups.flat_map(|(group, is_tracked)| openings(known, group, task, is_tracked)));
-    // Last, so that the connector is not healthy in between if a gap only changes its cause.
+    let mut steps = groups
+        .flat_map(|(group, is_tracked)| openings(known, group, task, is_tracked))
+        .collect::<Vec<_>>();
+
+    // Remove gaps after opening the new ones, so that the connector is not healthy in between if a gap only changes its
+    // cause.
     let ids = repaired(known, &report, task);
     steps.extend((!ids.is_empty()).then_some(LossStep::Remove { ids }));
-    // After the gaps, so that a crash in between leaves the note from which a task detects them again.
+    // Change the notes after the gaps, so that a crash in between leaves the note from which a task detects them again.
     steps.extend(changed_notes(&connector.notes, report.notes));
+
     let origin = |step| {
         let mut origin = automatic_origin();
         if let LossStep::Open {
@@ -125,6 +133,7 @@ fn openings(
         is_being_repaired: group.is_being_repaired,
         needs_resync: group.needs_resync,
     };
+
     let loss = known.get(&cause);
     let gaps = group.gaps.iter().map(|gap| (scope(gap), gap.id));
     let new = gaps.filter(|(scope, id)| {
@@ -135,6 +144,7 @@ fn openings(
     if batches.is_empty() && is_tracked && loss.is_some_and(|loss| loss.text != text) {
         batches.push(Vec::new());
     }
+
     let step = |gaps| LossStep::Open {
         cause: cause.clone(),
         text: text.clone(),

@@ -126,9 +126,11 @@ impl Cluster {
             sink: sink.map(str::to_owned),
             ..VerificationRequest::default()
         });
-        let (connector, id) = (name("source"), "1".to_owned());
+        let connector = name("source");
+        let id = "1".to_owned();
         let step = VerificationStep::Start { id, request };
         let verifications = vec![VerificationChange { connector, step }];
+
         self.apply(
             &Command::no_op(),
             Origin {
@@ -142,7 +144,10 @@ impl Cluster {
     /// Each table is written as `TABLE TOPIC STATE`.
     fn clear(&mut self, verification: &Verification, state: &str, tables: &[&str]) {
         let table = |line: &&str| {
-            let [table, topic, state] = Vec::from_iter(line.split(' ').map(str::to_owned))
+            let [table, topic, state] = line
+                .split(' ')
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
                 .try_into()
                 .unwrap();
             v1::TableVerification {
@@ -152,6 +157,7 @@ impl Cluster {
                 ..Default::default()
             }
         };
+
         let result = v1::VerificationResult {
             state: state.to_owned(),
             tables: tables.iter().map(table).collect(),
@@ -191,13 +197,18 @@ fn gap_ends_when_its_task_reports_the_repair() {
 #[test]
 fn gaps_of_many_tables_share_a_write_and_a_reason_and_are_bounded() {
     let mut cluster = Cluster::new();
-    let names = Vec::from_iter((0..MAX_GAPS + 10).map(|number| format!("public.table_{number}")));
-    let names = Vec::from_iter(names.iter().map(String::as_str));
+    let names: Vec<_> = (0..MAX_GAPS + 10)
+        .map(|number| format!("public.table_{number}"))
+        .collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+
     assert_eq!(cluster.report("source", tracked(&names[..2_000], true)), 1);
     assert_eq!(cluster.report("source", tracked(&names[..2_000], true)), 0);
     assert_eq!(cluster.reasons("source", &|_| true).len(), 1);
+
     cluster.report("source", tracked(&names, true));
     assert_eq!(cluster.open("source").len(), MAX_GAPS + 1);
+
     cluster.report("source", tracked(&[], true));
     assert_eq!(cluster.open("source"), [""], "the merged gaps remain");
 }
@@ -212,7 +223,9 @@ fn verification_clears_only_the_gaps_that_it_covers() {
         cluster.clear(&verification, state, tables);
         [cluster.open("source"), cluster.open("sink")].concat().join(" ")
     };
-    let (sink, equal) = (Some("sink"), ["a db.a EQUAL"]);
+
+    let sink = Some("sink");
+    let equal = ["a db.a EQUAL"];
     assert_eq!(remaining(&[], sink, "EQUAL", &equal), "foreign");
     assert_eq!(remaining(&[], None, "EQUAL", &equal), "db.a db.dropped foreign");
     assert_eq!(
@@ -227,6 +240,7 @@ fn verification_clears_only_the_gaps_that_it_covers() {
         remaining(&[], sink, "FAILED", &equal),
         "a dropped db.a db.dropped foreign"
     );
+
     let shared_topic = ["b db.a INCONCLUSIVE", "a db.a EQUAL"];
     assert_eq!(
         remaining(&[], sink, "INCONCLUSIVE", &shared_topic),

@@ -23,16 +23,20 @@ pub(crate) fn cleared_by_verification(
     else {
         return Vec::new();
     };
+
     let request = &verification.request;
     // This covers the gaps of the whole connector, and those of tables that the source no longer captures.
     let is_all_equal = result.state == EQUAL && request.tables.is_empty();
-    let (mut tables, mut topics) = (HashMap::new(), HashMap::new());
+
+    let mut tables = HashMap::new();
+    let mut topics = HashMap::new();
     for table in &result.tables {
         tables.insert(table.table.as_str(), table.state == EQUAL);
         if !table.topic.is_empty() {
             *topics.entry(table.topic.as_str()).or_insert(true) &= table.state == EQUAL;
         }
     }
+
     let change = |name: &str, is_covered: &dyn Fn(&GapScope, &Loss) -> bool| {
         let mut ids = BTreeSet::new();
         for loss in state.connector(name)?.losses.all() {
@@ -52,11 +56,13 @@ pub(crate) fn cleared_by_verification(
             step: LossStep::Clear { ids, verification },
         })
     };
+
     // A row whose delete was missed stays in a copy even after it has expired from the topic.
     let omits_copy = request.sink.is_none() && copy_sinks(state, source).next().is_some();
     let of_source = change(source_name.as_str(), &|scope, loss| {
         !(loss.text.needs_resync && omits_copy) && *tables.get(scope.name.as_str()).unwrap_or(&is_all_equal)
     });
+
     let of_sink = request.sink.as_deref().and_then(|sink| {
         let read = &state.connector(sink)?.topics;
         change(sink, &|scope, _| match topics.get(scope.name.as_str()) {
@@ -67,6 +73,7 @@ pub(crate) fn cleared_by_verification(
             None => is_all_equal && writes_topic(source, &scope.name),
         })
     });
+
     let mut changes = Vec::new();
     if let Some(LossStep::Clear { ids, .. }) = of_source.as_ref().map(|change| &change.step) {
         let others = copy_sinks(state, source).filter(|sink| Some(sink.as_str()) != request.sink.as_deref());
@@ -98,6 +105,7 @@ fn unverified_copy(
         .iter()
         .filter_map(|table| Some((table.topic.as_str(), *ids.get(table.table.as_str())?)))
         .collect();
+
     let mut gaps = Vec::new();
     for (index, topic) in (0_u64..).zip(&state.connector(sink.as_str())?.topics) {
         let of_all = ids.get("").filter(|_| writes_topic(source, topic));
@@ -112,6 +120,7 @@ fn unverified_copy(
             ));
         }
     }
+
     (!gaps.is_empty()).then(|| LossChange {
         connector: sink.clone(),
         step: LossStep::Open {

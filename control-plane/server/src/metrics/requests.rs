@@ -121,6 +121,7 @@ pub(super) fn write(out: &mut dyn Samples, apis: &[(&'static str, &Requests)]) {
             }
         }
     };
+
     out.family("towpath_requests_total", Kind::Counter, "Requests to this node");
     each(&mut |api, operation, answered| {
         for (status, count) in &answered.by_status {
@@ -132,6 +133,7 @@ pub(super) fn write(out: &mut dyn Samples, apis: &[(&'static str, &Requests)]) {
             out.sample(&labels, number(*count));
         }
     });
+
     out.family(
         "towpath_request_duration_seconds",
         Kind::Histogram,

@@ -75,6 +75,7 @@ impl Counters {
         if !matches!(outcome, Ok(Ok(_))) {
             return;
         }
+
         match effect {
             Effect::Other => {}
             Effect::LostWorker(units) => {
@@ -91,6 +92,7 @@ impl Counters {
         let help = "Time to write a change to disk on a majority of the nodes";
         out.family("towpath_commit_duration_seconds", Kind::Histogram, help);
         out.histogram(&[], &self.took.counts());
+
         for (name, count, help) in [
             (
                 "towpath_commit_errors_total",
@@ -125,14 +127,16 @@ impl Counters {
 #[async_trait]
 impl ClusterStore for MeteredStore {
     async fn propose(&self, command: Command) -> Result<Outcome, StoreError> {
-        let (began, effect) = (Instant::now(), self.effect(&command));
+        let began = Instant::now();
+        let effect = self.effect(&command);
         let outcome = self.store.propose(command).await;
         self.counters.written(began, &effect, &outcome);
         outcome
     }
 
     async fn propose_from(&self, command: Command, origin: Origin) -> Result<Outcome, StoreError> {
-        let (began, effect) = (Instant::now(), self.effect(&command));
+        let began = Instant::now();
+        let effect = self.effect(&command);
         let outcome = self.store.propose_from(command, origin).await;
         self.counters.written(began, &effect, &outcome);
         outcome

@@ -157,12 +157,16 @@ impl Progress {
         if self.positions(Some(source.version)).is_none() {
             return;
         }
-        (self.ends, self.committed, self.error) = (Offsets::new(), Offsets::new(), None);
+
+        self.ends = Offsets::new();
+        self.committed = Offsets::new();
+        self.error = None;
         for entry in partitions {
             let partition = (entry.topic, entry.partition);
             self.ends.insert(partition.clone(), entry.end);
             self.committed.insert(partition, entry.next);
         }
+
         self.offset_goals.push(source.at, (source, self.ends.clone()));
         let reached = self.offset_goals.take_reached(|(_, ends)| {
             // A deleted or recreated topic never reaches its former end.
@@ -170,6 +174,7 @@ impl Progress {
                 self.committed.get(partition) >= self.ends.get(partition).min(Some(end))
             })
         });
+
         if let Some((at, (source, _))) = reached {
             if let Some(lag) = source.capture.lag_ms {
                 self.set_lag(at, Duration::from_millis(lag));

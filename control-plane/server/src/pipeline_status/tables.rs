@@ -28,6 +28,7 @@ pub(super) fn describe(
             });
         }
     }
+
     // No table is live before the whole snapshot has been read.
     let snapshot = capture.snapshot.zip(progress.snapshot_start);
     let remaining_ms =
@@ -36,6 +37,7 @@ pub(super) fn describe(
     let tables = capture.tables.into_iter();
     target.tables = tables.map(|one| table(one, progress, remaining_ms)).collect();
     target.tables.sort_by(|one, other| one.name.cmp(&other.name));
+
     target.topics = Some(v1::TopicProgress {
         committed_age_ms: progress
             .confirmed
@@ -73,7 +75,9 @@ fn activity(capture: &v1::CaptureStatus, progress: &Progress) -> Option<String> 
     Some(match capture.snapshot {
         Some(snapshot) if snapshot.tables == 0 => "checking the source's tables".to_owned(),
         Some(snapshot) => {
-            let (done, all, rows) = (snapshot.tables_done, snapshot.tables, snapshot.rows_done);
+            let done = snapshot.tables_done;
+            let all = snapshot.tables;
+            let rows = snapshot.rows_done;
             let estimate = (snapshot.estimated_rows > rows).then(|| format!("/~{}", snapshot.estimated_rows));
             format!(
                 "reading the source: {done}/{all} tables, {rows}{} rows",
@@ -100,12 +104,11 @@ fn by_topic(
         entry.read += end.unsigned_abs();
         entry.committed += committed.unsigned_abs();
     }
+
     let value = |key| source.get(key).unwrap_or_default().trim();
-    let (prefix, is_unique) = (
-        value("topic.prefix"),
-        value(topics::UNIQUE).eq_ignore_ascii_case("true"),
-    );
-    let namespaces = Vec::from_iter(value(topics::NAMESPACES).split(',').map(str::trim));
+    let prefix = value("topic.prefix");
+    let is_unique = value(topics::UNIQUE).eq_ignore_ascii_case("true");
+    let namespaces: Vec<_> = value(topics::NAMESPACES).split(',').map(str::trim).collect();
     for v1::CapturedTable { name, .. } in tables {
         // Both parts of a name can contain dots.
         let splits = name

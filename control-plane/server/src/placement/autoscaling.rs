@@ -36,6 +36,7 @@ impl Autoscalers {
                 .filter(|(revision, _)| *revision == connector.config_revision);
             let kept = kept.unwrap_or_else(|| (connector.config_revision, Autoscaler::default()));
             let (_, autoscaler) = self.0.entry(name.clone()).or_insert(kept);
+
             let Some(sample) = sample(name, connector, usages, at_ms) else {
                 autoscaler.interrupt();
                 return None;
@@ -68,6 +69,7 @@ fn sample(
         lag: 0,
         records_per_second: 0.0,
     };
+
     let mut has_idle_task = false;
     for task in &connector.tasks {
         let usage = usages.get(&UnitId::task(name, sample.tasks))?;
@@ -76,12 +78,14 @@ fn sample(
         }
         // A task without partitions may report no lag.
         let lag = usage.lag.or((usage.partitions == 0).then_some(0))?;
+
         sample.tasks += 1;
         has_idle_task |= usage.partitions == 0;
         sample.partitions = sample.partitions.saturating_add(usage.partitions);
         sample.lag = sample.lag.saturating_add(lag);
         sample.records_per_second += usage.records_per_second;
     }
+
     // The range assignor divides each topic separately, so further tasks would get no partitions either.
     if has_idle_task {
         sample.partitions = sample.partitions.min(sample.tasks);

@@ -63,14 +63,17 @@ impl Sampler {
             let is_due = self.directory.placement.record(state, samples);
             (is_due, self.autoscalers.observe(state, &tasks, at_ms))
         });
+
         if is_due {
             self.directory.notify();
         }
+
         let scaled = join_all(orders.into_iter().map(|order| scale(&sessions, order))).await;
         let notices: Vec<Notice> = scaled.into_iter().flatten().collect();
         if notices.is_empty() {
             return;
         }
+
         self.directory.placement.lock().scalings += notices.len();
         let origin = Origin {
             notices,
@@ -134,10 +137,12 @@ async fn scale(sessions: &[Arc<LiveSession>], order: ScaleOrder) -> Option<Notic
         epoch: order.epoch.get(),
         tasks: scaling.tasks,
     });
+
     if !matches!(session.ask(request, DEADLINE).await, Ok(Answer::ScaleAccepted(_))) {
         tracing::warn!(%connector, worker = %order.worker, "the worker did not accept a new number of tasks; is it older than the control plane?");
         return None;
     }
+
     tracing::info!(%connector, "scaling {}", scaling.reason);
     let kind = if order.adds_tasks {
         "SCALED_UP"

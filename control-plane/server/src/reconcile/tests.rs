@@ -41,6 +41,7 @@ async fn with_silent_worker() -> Loop {
         .await
         .unwrap()
         .unwrap();
+
     let directory = Arc::new(Directory::new(LEASE));
     let reconciler = Reconciler::new(Arc::clone(&store) as _, Arc::clone(&directory));
     let mut task = JoinSet::new();

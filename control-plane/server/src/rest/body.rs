@@ -94,6 +94,7 @@ pub(crate) fn create_request(body: &[u8]) -> Result<NewConnector, BodyError> {
             }
         }
     }
+
     Ok(NewConnector {
         // Like Java's `trim`, which strips all characters up to and including U+0020.
         name: name.unwrap_or_default().trim_matches(|c| c <= ' ').to_owned(),
@@ -281,6 +282,7 @@ mod tests {
                 "{message}"
             );
         }
+
         assert!(
             config(b"{\"a\":\"\xFF\"}")
                 .unwrap_err()

@@ -11,7 +11,7 @@ use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, TargetState, 
 
 use super::target::TargetChange;
 
-/// The most scheduled times that one decision skips, which bounds its cost after a long outage.
+/// The maximum number of scheduled times that one decision skips, which bounds its cost after a long outage.
 const MAX_DUE: usize = 1_000;
 
 /// What the workers have reported about a run.
@@ -97,6 +97,7 @@ pub(super) fn decide(
         Some(run) => stop(connector, run, progress, settings.timeout, now_ms).or_else(schedule),
         None => schedule().or_else(|| Some((Some(TargetChange::back_to_user(connector)?), Vec::new()))),
     }?;
+
     Some(Decision {
         connector: name.clone(),
         target,
@@ -129,11 +130,13 @@ fn stop(
         let result = RunResult::cancelled(connector.target);
         return Some((None, vec![RunStep::Stop { number, result }]));
     }
+
     let (outcome, reason) = match progress.outcome {
         Some(outcome) => (outcome, progress.reason.clone()),
         None if Duration::from_millis(now_ms.saturating_sub(run.started_ms)) >= timeout => {
             let last = progress.reason.as_ref().map(|reason| format!("; {reason}"));
-            let (timeout, last) = (timeout.as_millis(), last.unwrap_or_default());
+            let timeout = timeout.as_millis();
+            let last = last.unwrap_or_default();
             (
                 RunOutcome::TimedOut,
                 Some(format!("not caught up within `{TIMEOUT}` ({timeout}){last}")),
@@ -141,6 +144,7 @@ fn stop(
         }
         None => return None,
     };
+
     let result = RunResult {
         outcome,
         reason,
@@ -156,6 +160,7 @@ fn follow_schedule(connector: &Connector, schedule: Option<&Schedule>, now_ms: u
     let Some(schedule) = schedule else {
         return cursor_of(connector).map(|_| (None, vec![RunStep::SetCursor(None)]));
     };
+
     let cursor_at_now = || {
         let cursor = ScheduleCursor {
             schedule: schedule.to_string(),
@@ -168,6 +173,7 @@ fn follow_schedule(connector: &Connector, schedule: Option<&Schedule>, now_ms: u
     let Some(until_ms) = handled_until(cursor_of(connector), schedule) else {
         return cursor_at_now();
     };
+
     let times = std::iter::successors(schedule.next_after(until_ms), |time| schedule.next_after(*time));
     let due: Vec<u64> = times.take_while(|time| *time <= now_ms).take(MAX_DUE).collect();
     let start = |scheduled_ms| RunStep::Start { scheduled_ms };
@@ -176,6 +182,7 @@ fn follow_schedule(connector: &Connector, schedule: Option<&Schedule>, now_ms: u
         let is_resumed = connector.target == TargetState::Running && connector.run_in_progress().is_none();
         return is_resumed.then(|| (None, vec![start(None)]));
     };
+
     if connector.target == TargetState::Paused {
         return cursor_at_now();
     }
@@ -185,6 +192,7 @@ fn follow_schedule(connector: &Connector, schedule: Option<&Schedule>, now_ms: u
             vec![miss(&due, &format!("run {} was still in progress", run.number))?],
         ));
     }
+
     let unavailable = "the control plane was unavailable";
     if due.len() == MAX_DUE {
         return Some((None, vec![miss(earlier, unavailable)?]));

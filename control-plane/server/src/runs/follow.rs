@@ -53,7 +53,7 @@ struct Follower {
     /// The partitions that a sink has yet to commit, and the configuration that they belong to.
     backlog: Option<(Revision, v1::SinkBacklog)>,
     last_read: Option<BacklogRead>,
-    /// The run of an ordered copy's source that this run waits for. It is only one, so that this run ends.
+    /// The run of an ordered copy's source that this run waits for. It waits for only one source run, so that it ends.
     source_run: Option<u64>,
 }
 
@@ -88,6 +88,7 @@ pub(super) async fn follow(
         last_read: None,
         source_run: None,
     };
+
     let checks = async {
         while let Some(connector) = store.read_local(|state| state.connector(follower.name.as_str()).cloned())
         {
@@ -107,6 +108,7 @@ pub(super) async fn follow(
                 Err(Unfinished::Failed(reason)) => (Some(RunOutcome::Failed), Some(reason)),
                 Err(Unfinished::Waiting(reason)) => (None, Some(reason)),
             };
+
             progress.send_replace(Progress {
                 outcome,
                 reason,
@@ -121,6 +123,7 @@ pub(super) async fn follow(
             tokio::time::sleep(INTERVAL).await;
         }
     };
+
     let follow_and_save = async {
         // A check can be waiting for Kafka when the run is cancelled or times out.
         tokio::select! { () = checks => {}, _ = stopped_sink(&*store, &name) => {} }
@@ -129,6 +132,7 @@ pub(super) async fn follow(
             progress.send_modify(|progress| progress.is_saved = true);
         }
     };
+
     tokio::select! { () = progress.closed() => {}, () = follow_and_save => {} }
 }
 
@@ -180,6 +184,7 @@ impl Follower {
     ) -> Result<(), Unfinished> {
         let read_before = self.total(|unit| unit.records_read);
         self.ask_workers(connector, run, sessions).await?;
+
         let mut backlog = Ok(());
         if connector.kind == ConnectorKind::Sink {
             let mut awaited = self.note_source(connector);
@@ -189,14 +194,16 @@ impl Follower {
             }
             if let Some(reason) = awaited {
                 // The end offsets count only once the source has written its records.
-                (self.backlog, self.last_read) = (None, None);
+                self.backlog = None;
+                self.last_read = None;
                 backlog = Err(Unfinished::Waiting(reason));
             }
             if backlog.is_ok() {
-                // Asked again, so that the counts include every record that the backlog shows as committed.
+                // Ask again, so that the counts include every record that the backlog shows as committed.
                 self.ask_workers(connector, run, sessions).await?;
             }
         }
+
         // A missing topic can keep a task waiting, so it does not matter here what the tasks are doing.
         let missing_topic = self
             .backlog
@@ -205,6 +212,7 @@ impl Follower {
         if let Some(missing) = missing_topic.filter(|_| backlog.is_ok()) {
             return Err(Unfinished::Failed(missing));
         }
+
         let mut waiting = None;
         for (task, unit) in units(connector) {
             let subject = task.map_or_else(|| "the connector".to_owned(), |task| format!("task {task}"));
@@ -222,6 +230,7 @@ impl Follower {
             };
             waiting = waiting.or(activity.map(|activity| format!("{subject}: {activity}")));
         }
+
         if !connector.has_current_tasks() {
             waiting.get_or_insert_with(|| "the connector has generated no tasks yet".to_owned());
         }
@@ -231,14 +240,16 @@ impl Follower {
             .map_or(Ok(()), |reason| Err(Unfinished::Failed(reason)))
     }
 
-    /// Returns what the sink of an ordered copy awaits from its source. With one schedule for both, it would otherwise
-    /// always be a run behind.
+    /// Returns what the sink of an ordered copy awaits from its source. With one schedule for both connectors, the sink
+    /// would otherwise always be one run behind.
     fn note_source(&mut self, sink: &Connector) -> Option<String> {
-        let (name, tenants) = (source_name(sink)?, self.directory.tenants.current());
+        let name = source_name(sink)?;
+        let tenants = self.directory.tenants.current();
         let (run, target) = self.store.read_local(|state| {
             let (_, source) = source_of(state, &tenants, (&self.name, sink))?;
             Some((source.run_in_progress().map(|run| run.number), source.target))
         })?;
+
         if let Some(run) = run.filter(|run| *self.source_run.get_or_insert(*run) == *run) {
             return Some(format!("run {run} of source \"{name}\" has not ended yet"));
         }
@@ -247,11 +258,12 @@ impl Follower {
             .then(|| format!("source \"{name}\" has not created its topic yet"))
     }
 
-    /// The sink of an ordered copy requests its loads during the run, so they are not part of its backlog.
+    /// Checks an ordered copy's loads. The sink requests them during the run, so they are not part of its backlog.
     fn check_loads(&self, sink: &Connector) -> Result<(), Unfinished> {
         let Some(source) = source_name(sink) else {
             return Ok(());
         };
+
         let tenants = self.directory.tenants.current();
         let (report, is_source_running) = self.store.read_local(|state| {
             let source = source_of(state, &tenants, (&self.name, sink));
@@ -261,6 +273,7 @@ impl Follower {
             (self.directory.copies.get(state, self.name.as_str()), is_running)
         });
         let report = report.ok_or_else(|| Unfinished::Waiting("task 0: starting".to_owned()))?;
+
         let lacking = match report.loading().next() {
             Some(table) => format!("table \"{}\" is not loaded yet", table.name),
             None if !report.has_all_tables() => "the sink does not know the source's tables yet".to_owned(),
@@ -270,6 +283,7 @@ impl Follower {
                 None => return Ok(()),
             },
         };
+
         if !is_source_running
             && report.needs_source()
             && report.progress.activity.is_none()
@@ -321,6 +335,7 @@ impl Follower {
             is_blocked_idle: settings.is_blocked_idle,
             assigns_runs: true,
         });
+
         let holders: BTreeSet<&WorkerId> = units(connector).filter_map(|(_, unit)| holder(unit)).collect();
         let mut asked = sessions.to_vec();
         asked.retain(|session| holders.contains(&session.reporter.worker));
@@ -328,6 +343,7 @@ impl Follower {
         for session in &asked {
             answers.push(session.ask(request.clone(), CHECK_DEADLINE));
         }
+
         for (session, answer) in asked.iter().zip(join_all(answers).await) {
             match answer {
                 Ok(Answer::RunChecked(checked)) => {
@@ -358,10 +374,12 @@ impl Follower {
         let revision = connector.config_revision;
         self.backlog.take_if(|(known, _)| *known != revision);
         self.last_read.take_if(|read| read.revision != revision);
+
         let unknown = |cause: &str| Unfinished::Waiting(format!("the offsets cannot be read: {cause}"));
         if self.is_backlog_due(read_before) {
             instance_session(sessions, connector).ok_or_else(|| unknown(NO_WORKER))?;
-            let (commits, error) = (self.commits(), self.read_backlog(connector).await.err());
+            let commits = self.commits();
+            let error = self.read_backlog(connector).await.err();
             self.last_read = Some(BacklogRead {
                 at: Instant::now(),
                 revision,
@@ -372,6 +390,7 @@ impl Follower {
         if let Some(error) = self.last_read.as_ref().and_then(|read| read.error.as_deref()) {
             return Err(unknown(error));
         }
+
         let partitions = self
             .backlog
             .as_ref()

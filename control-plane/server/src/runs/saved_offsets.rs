@@ -45,7 +45,7 @@ pub(crate) fn assigned_run(connector: &Connector) -> Option<v1::AssignedRun> {
     })
 }
 
-/// Returns the copy, unless the connector now has another consumer group.
+/// Returns the saved copy of the offsets, unless the connector now has another consumer group.
 pub(crate) fn usable_copy(connector: &Connector) -> Option<&SavedOffsets> {
     stored(connector).filter(|saved| saved.group.as_deref() == connector.config.get(GROUP_ID))
 }
@@ -103,6 +103,7 @@ pub(super) async fn save(
         if stored(connector) == Some(&offsets) {
             return Ok(());
         }
+
         let save_offsets = Some(SaveOffsets {
             connector: name.clone(),
             offsets: Arc::new(offsets),
@@ -114,6 +115,7 @@ pub(super) async fn save(
         store.propose_from(Command::no_op(), origin).await.map(drop)?;
         Ok::<_, SaveError>(())
     };
+
     if let Err(error) = saved.await {
         tracing::warn!(
             connector = %name, error = %Chain(&error),
@@ -136,6 +138,7 @@ async fn read(
     let Answer::SinkOffsetsRead(read) = answer.map_err(SaveError::Read)? else {
         return Err(SaveError::Read("the worker sent an unexpected answer".to_owned()));
     };
+
     let topic = |topic: v1::SavedTopic| SavedTopic {
         topic: topic.topic,
         id: topic.topic_id,

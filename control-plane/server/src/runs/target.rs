@@ -40,18 +40,21 @@ impl TargetChange {
         requested: TargetState,
         repetition: Repetition,
     ) -> Option<Self> {
-        let (has_schedule, run) = (has_schedule(&connector.config), connector.run_in_progress());
+        let has_schedule = has_schedule(&connector.config);
+        let run = connector.run_in_progress();
         let overrules_schedule = match (requested, connector.target) {
             (TargetState::Running, TargetState::Stopped) => has_schedule,
             (TargetState::Stopped, TargetState::Running) => run.is_some_and(|run| run.scheduled_ms.is_some()),
             _ => false,
         };
+
         let is_repeated = connector.recorded_user_state == Some(requested);
         let ignores_repetition = repetition == Repetition::AsConfigured
             && settings_of(&connector.config).is_ok_and(|settings| settings.ignores_repeated_requests);
         if overrules_schedule && is_repeated && ignores_repetition {
             return None;
         }
+
         // A connector that had no schedule stays stopped after a manual run, even if it is resumed during the run.
         let is_losing_schedule = run.is_some() && connector.recorded_user_state.is_some();
         Some(Self {

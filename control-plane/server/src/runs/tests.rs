@@ -156,6 +156,7 @@ fn a_run_starts_exactly_once_across_leader_changes_and_daylight_saving_changes()
             cluster.settle(Some(RunOutcome::Succeeded));
             cluster.now_ms += 5 * MINUTE;
         }
+
         let started: Vec<_> = cluster.runs().recent.iter().map(|run| run.started_ms).collect();
         assert_eq!(started, expected.map(ms));
         assert_eq!((cluster.runs().succeeded, cluster.runs().missed), (3, 0));
@@ -310,7 +311,8 @@ fn connector_returns_to_the_users_state_when_its_schedule_is_removed() {
 fn stop_under_an_earlier_leader_is_not_undone_by_a_stale_user_state() {
     let mut cluster = Cluster::new("@hourly", "2026-01-01T00:00:00Z");
     cluster.set_target(TargetState::Running);
-    let (name, target) = (cluster.name.clone(), TargetState::Stopped);
+    let name = cluster.name.clone();
+    let target = TargetState::Stopped;
     cluster.apply(&Command::SetTargetState { name, target }, &cluster.origin());
     cluster.configure("");
     assert_eq!(cluster.connector().target, TargetState::Stopped);
@@ -341,7 +343,7 @@ fn stored_run_of_an_earlier_version_continues_and_so_does_its_schedule() {
     cluster.settle(succeeded);
     cluster.advance(HOUR, None);
 
-    // Even with the key, the first stop is no repetition, so it cancels the run.
+    // Even with the key, the first stop is not a repetition, so it cancels the run.
     let schedule = cluster.connector().config.get("run.schedule").unwrap().to_owned();
     cluster.configure(&schedule);
     cluster.request(TargetState::Stopped, Repetition::AsConfigured);

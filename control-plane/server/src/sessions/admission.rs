@@ -29,10 +29,12 @@ pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), S
             source: IdentityMismatch::NoKafka,
         });
     }
+
     let store = &sessions.store;
     if store.read_local(|state| claim.new_parts(state))?.is_unknown() {
         return Ok(());
     }
+
     let _exclusive = sessions.directory.identity_change.lock().await;
     // A new leader may not have applied its whole log yet.
     store
@@ -53,9 +55,11 @@ pub(super) async fn admit(sessions: &Sessions, claim: Claim<'_>) -> Result<(), S
             Ok(new_parts)
         }
     })?;
+
     if new_parts.is_unknown() {
         return Ok(());
     }
+
     tracing::info!(
         worker = %claim.worker,
         group_id = new_parts.group_id,

@@ -44,6 +44,7 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
     let mut seen: Option<Revision> = None;
     let mut said: Option<Wanted> = None;
     let mut shares = SentShares::default();
+
     loop {
         changes.borrow_and_update();
         let tenants = sessions.directory.tenants.current();
@@ -51,8 +52,10 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
             .as_ref()
             .is_some_and(|said| !Arc::ptr_eq(&said.tenants, &tenants) && said.tenants != tenants)
         {
-            (seen, shares.layout) = (None, None);
+            seen = None;
+            shares.layout = None;
         }
+
         let Some(now) = store.read_local(|state| look(state, session, seen, &tenants)) else {
             return SessionEnd::Over;
         };
@@ -62,6 +65,7 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
                 .observations
                 .retain(|unit| wanted.units.contains_key(unit));
         }
+
         // Send the shares first, so that a task never starts without its limit.
         if shares.update(sessions, session).await.is_err() {
             return SessionEnd::Closed;
@@ -81,6 +85,7 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
             said = Some(wanted);
             tokio::time::sleep(MIN_INTERVAL).await;
         }
+
         // Biased, so that the simulation is reproducible from its seed.
         let changed = tokio::select! {
             biased;
@@ -110,14 +115,17 @@ impl SentShares {
         if !session.offer.supports(features::RATE_LIMITS) {
             return Ok(());
         }
+
         let checked = self.layout;
         let current = sessions.store.read_local(|state| {
-            let (layout, limits) = (Some(state.layout_revision()), &sessions.directory.rate_limits);
+            let layout = Some(state.layout_revision());
+            let limits = &sessions.directory.rate_limits;
             (layout != checked).then(|| (layout, limits.shares_of(state, &session.reporter.worker)))
         });
         let Some((layout, shares)) = current else {
             return Ok(());
         };
+
         self.layout = layout;
         if self.shares.as_ref() == Some(&shares) {
             return Ok(());
@@ -146,6 +154,7 @@ fn look(
     if known.session != session.reporter.session {
         return None;
     }
+
     let revision = state.assignment_revision(worker);
     // An older worker would run a tenant's connector unchecked, and an ordered copy in the other format or
     // unfiltered. It stops such a unit now, and the planner moves it.
@@ -155,6 +164,7 @@ fn look(
             || tenants.owner_of(desired.unit.connector_name().as_str()).is_none();
         is_checked && (!desired.config.is_ordered_copy() || known.can_copy(class(), &desired.config))
     };
+
     let wanted = || {
         let units = state.desired_units(worker).into_iter().filter(may_run);
         let units: BTreeMap<_, _> = units.map(|desired| (desired.unit.clone(), desired)).collect();
@@ -170,6 +180,7 @@ fn look(
             tenants: Arc::clone(tenants),
         }
     };
+
     let news = (seen != Some(revision)).then(|| (state.revision(), wanted()));
     Some(Now { revision, news })
 }
@@ -211,12 +222,14 @@ async fn tell_change(
     };
     let mut bytes = 0;
     let mut last: Option<&DesiredUnit> = None;
+
     let is_reloaded = !Arc::ptr_eq(&before.tenants, &now.tenants);
     let has_new_rules = |unit: &UnitId| is_reloaded && before.rules_for(unit) != now.rules_for(unit);
     let changed = now
         .units
         .iter()
         .filter(|(unit, desired)| before.units.get(unit) != Some(desired) || has_new_rules(unit));
+
     for (_, desired) in changed {
         let config = text_bytes(&desired.config);
         let own = desired.task_config.as_deref().map_or(0, text_bytes);
@@ -227,8 +240,10 @@ async fn tell_change(
                 ..message.clone()
             };
             session.send(Message::AssignmentChange(part)).await?;
-            (bytes, last) = (0, None);
+            bytes = 0;
+            last = None;
         }
+
         let mut unit = now.encode(desired);
         let carried = traced.context_of(&desired.unit, desired.epoch);
         unit.trace_context = carried.map(|carried| v1::TraceContext {
@@ -244,6 +259,7 @@ async fn tell_change(
         message.units.push(unit);
         last = Some(desired);
     }
+
     let gone = before.units.keys().filter(|unit| !now.units.contains_key(unit));
     message.gone = gone.map(Into::into).collect();
     message.releases = now.releases.iter().map(release).collect();

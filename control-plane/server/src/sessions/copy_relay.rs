@@ -18,20 +18,23 @@ use crate::copies::{SinkReport, source_of};
 /// The minimum time between two checks. It is short because reports pace the loads.
 const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
-/// By source and sink.
+/// The relayed reports, by source and sink.
 type Relayed = BTreeMap<(ConnectorName, ConnectorName), Arc<SinkReport>>;
 
 pub(super) async fn relay(sessions: &Sessions, session: &LiveSession) -> SessionEnd {
     if !session.offer.supports(features::ORDERED_COPIES) {
         return std::future::pending().await;
     }
-    let (mut reports, mut changes) = (sessions.directory.copies.subscribe(), sessions.store.subscribe());
+
+    let mut reports = sessions.directory.copies.subscribe();
+    let mut changes = sessions.store.subscribe();
     let mut sent = Relayed::new();
     loop {
         changes.borrow_and_update();
         let all = reports.borrow_and_update().clone();
         let has_reports = !all.is_empty();
         let tenants = sessions.directory.tenants.current();
+
         let due: Relayed = sessions.store.read_local(|state| {
             let own = all.into_iter().filter_map(|(name, report)| {
                 // A paused sink would hold up the loads of the others.
@@ -44,12 +47,14 @@ pub(super) async fn relay(sessions: &Sessions, session: &LiveSession) -> Session
             });
             own.collect()
         });
+
         for message in differences(&sent, &due) {
             if session.send(Message::CopyReport(message)).await.is_err() {
                 return SessionEnd::Closed;
             }
         }
         sent = due;
+
         tokio::time::sleep(MIN_INTERVAL).await;
         let changed = tokio::select! {
             biased;
@@ -69,7 +74,12 @@ fn differences(sent: &Relayed, due: &Relayed) -> Vec<v1::RelayedCopyReport> {
         progress: None,
         tables: None,
     };
-    let mut messages = Vec::from_iter(sent.keys().filter(|pair| !due.contains_key(*pair)).map(empty));
+
+    let mut messages: Vec<_> = sent
+        .keys()
+        .filter(|pair| !due.contains_key(*pair))
+        .map(empty)
+        .collect();
     for (pair, report) in due {
         let last = sent.get(pair);
         if last.is_some_and(|last| Arc::ptr_eq(last, report)) {
@@ -84,5 +94,6 @@ fn differences(sent: &Relayed, due: &Relayed) -> Vec<v1::RelayedCopyReport> {
             ..empty(pair)
         });
     }
+
     messages
 }

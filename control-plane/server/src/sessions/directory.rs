@@ -381,6 +381,7 @@ impl Directory {
                 || state.workers().contains_key(id)
                 || entry.heard + self.lease.removal_timeout() > now
         });
+
         let mut leases = LeaseCheck {
             expired: Vec::new(),
             next: None,
@@ -396,6 +397,7 @@ impl Directory {
                 leases.next = Some(leases.next.map_or(deadline, |next| next.min(deadline)));
             }
         }
+
         leases
     }
 

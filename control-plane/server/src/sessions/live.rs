@@ -24,7 +24,7 @@ pub(crate) type Outbound = mpsc::Sender<Result<v1::ControlMessage, Status>>;
 /// The most requests about runs and verifications that are pending at once, which leaves most of a worker's pending
 /// requests to users.
 const MAX_RUN_CHECKS: usize = 64;
-/// The same for background requests for which the worker opens Kafka clients.
+/// The most pending background requests for which the worker opens Kafka clients.
 const MAX_KAFKA_CHECKS: usize = 16;
 /// How long a worker counts as scraped. Prometheus's default interval is one minute.
 const SCRAPED_FOR: Duration = Duration::from_secs(90);
@@ -135,6 +135,7 @@ impl LiveSession {
             Request::CheckBacklog(_) | Request::ReadSinkOffsets(_) => Some(&self.kafka_checks),
             _ => None,
         };
+
         let _turn = match queue {
             Some(queue) => {
                 let turn = tokio::time::timeout(deadline, queue.acquire()).await;
@@ -142,6 +143,7 @@ impl LiveSession {
             }
             None => None,
         };
+
         let question = self.questions.pose()?;
         let request = v1::WorkerRequest {
             request_id: question.id,
@@ -150,6 +152,7 @@ impl LiveSession {
             tenant,
             sink_tenant,
         };
+
         let asked = async {
             self.send(Message::Request(request)).await?;
             question.answered(deadline).await

@@ -21,7 +21,9 @@ pub(super) fn record(sessions: &Sessions, worker: &WorkerId, pressure: v1::Memor
     } else {
         ("MEMORY_RECOVERED", "")
     };
-    let (used, budget) = (pressure.used_bytes / MIB, pressure.budget_bytes / MIB);
+
+    let used = pressure.used_bytes / MIB;
+    let budget = pressure.budget_bytes / MIB;
     let notice = Notice {
         kind: kind.to_owned(),
         worker: Some(worker.as_str().into()),
@@ -34,7 +36,9 @@ pub(super) fn record(sessions: &Sessions, worker: &WorkerId, pressure: v1::Memor
         notices: vec![notice],
         ..automatic_origin()
     };
-    let (store, stop) = (Arc::clone(&sessions.store), sessions.stop.clone());
+
+    let store = Arc::clone(&sessions.store);
+    let stop = sessions.stop.clone();
     sessions.tracker.spawn(async move {
         if let Some(Err(error)) = stop
             .run_until_cancelled(store.propose_from(Command::no_op(), origin))

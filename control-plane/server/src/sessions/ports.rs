@@ -130,6 +130,7 @@ mod tests {
             host: Some(address.ip()),
             port: address.port(),
         };
+
         let answer = async {
             for header in ["towpath-route: direct\r\n", "towpath-route: direct\r\n", ""] {
                 let (mut stream, _) = listener.accept().await.unwrap();
@@ -139,6 +140,7 @@ mod tests {
                 stream.write_all(answer.as_bytes()).await.unwrap();
             }
         };
+
         let asked = async {
             (
                 TcpPorts.answers(at, "w1:8083").await,
@@ -146,6 +148,7 @@ mod tests {
                 TcpPorts.answers(at, "w1:8083").await,
             )
         };
+
         assert_eq!(tokio::join!(asked, answer).0, (true, false, false));
         assert!(
             !TcpPorts.is_closed(at).await,

@@ -119,7 +119,8 @@ mod tests {
     #[tokio::test]
     async fn response_is_delivered_to_the_matching_request() {
         let questions = Questions::default();
-        let (first, second) = (questions.pose().unwrap(), questions.pose().unwrap());
+        let first = questions.pose().unwrap();
+        let second = questions.pose().unwrap();
         questions.answer(second.id, some_answer());
         questions.answer(99, some_answer());
         assert_eq!(second.answered(DEADLINE).await, Ok(some_answer()));

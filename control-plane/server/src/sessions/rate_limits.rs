@@ -69,7 +69,8 @@ impl RateLimits {
     pub(super) fn shares_of(&self, state: &ClusterState, worker: &WorkerId) -> v1::RateShares {
         let table = self.current(state);
         let connectors = table.connectors.iter().filter_map(|(name, limited)| {
-            let (records, bytes) = (limited.records.share_of(worker), limited.bytes.share_of(worker));
+            let records = limited.records.share_of(worker);
+            let bytes = limited.bytes.share_of(worker);
             (records.is_some() || bytes.is_some()).then(|| v1::ConnectorRateShares {
                 connector: name.as_str().to_owned(),
                 records,
@@ -82,7 +83,8 @@ impl RateLimits {
     }
 
     pub(super) fn note_usage(&self, worker: &WorkerId, usage: &v1::RateUsage) {
-        let (mut table, now) = (self.lock(), Instant::now());
+        let mut table = self.lock();
+        let now = Instant::now();
         for used in &usage.connectors {
             let Some(limited) = table.connectors.get_mut(used.connector.as_str()) else {
                 continue;

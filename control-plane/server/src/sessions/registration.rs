@@ -121,6 +121,7 @@ pub(crate) fn read(
     if register.worker_id.is_empty() {
         return Err(RegistrationError::NoWorkerId);
     }
+
     let plugins = register
         .plugins
         .into_iter()
@@ -140,6 +141,7 @@ pub(crate) fn read(
         plugins: plugins.iter().map(replicated).collect(),
         held: register.running.into_iter().map(held).collect::<Result<_, _>>()?,
     };
+
     Ok(Registered {
         registration,
         offer: Offer {
@@ -172,6 +174,7 @@ fn offered(plugin: v1::RegisteredPlugin) -> Option<Result<OfferedPlugin, Registr
         );
         return None;
     };
+
     let keys = match RawValue::from_string(plugin.keys_json) {
         Ok(keys) => keys.into(),
         Err(source) => {
@@ -181,6 +184,7 @@ fn offered(plugin: v1::RegisteredPlugin) -> Option<Result<OfferedPlugin, Registr
             }));
         }
     };
+
     Some(Ok(OfferedPlugin {
         class: plugin.class,
         kind,

@@ -112,9 +112,11 @@ async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result
     Ok(())
 }
 
-/// While a member would not record the gaps, the worker keeps them and reports them as ordinary findings (invariant 6).
+/// Stores a report's gaps. While a member of the control plane cannot record them, the worker keeps them and reports
+/// them as ordinary findings (invariant 6).
 async fn store_gaps(log: SessionLog<'_>, mut report: v1::GapReport) -> Result<(), SessionEnd> {
-    let (unit, is_stored) = (report.unit.take(), log.store.keeps_losses());
+    let unit = report.unit.take();
+    let is_stored = log.store.keeps_losses();
     if is_stored && let Ok(id) = required_unit(unit.clone()) {
         let worker = &log.session.reporter.worker;
         for origin in log
@@ -173,6 +175,7 @@ async fn write_offsets(
             Err(error) => return Ok(not_committed(request_id, unavailable(&error))),
         }
     }
+
     Ok(v1::OffsetCommitted {
         request_id,
         refused,
@@ -215,6 +218,7 @@ async fn answer_reads(log: SessionLog<'_>, reads: Vec<v1::OffsetRead>) -> Result
         .await
         .err()
         .map(|error| unavailable(&error));
+
     for v1::OffsetRead {
         request_id,
         connector,

@@ -60,15 +60,18 @@ pub(super) async fn run(sessions: Sessions, mut inbound: Inbound, outbound: Outb
             return;
         }
     };
+
     let worker = &session.reporter.worker;
     tracing::info!(%worker, session = %session.reporter.session, "worker registered");
     let ending = serve(&sessions, &session, inbound).await;
+
     session.questions.end();
     sessions.directory.close(&session);
     tracing::info!(%worker, session = %session.reporter.session, reason = %Chain(&ending), "worker session ended");
     if let Some(status) = ending.to_status() {
         session.say_goodbye(status);
     }
+
     if matches!(ending, SessionEnd::Closed | SessionEnd::Lost(_)) {
         tokio::select! {
             biased;
@@ -87,6 +90,7 @@ async fn begin(
     let deadline = tokio::time::Instant::now() + REGISTRATION_DEADLINE;
     let introduced = tokio::time::timeout_at(deadline, introduce(sessions, inbound, caller, outbound));
     let registered = introduced.await.map_err(|_| SessionEnd::NeverRegistered)??;
+
     let reporter = registered.reporter();
     let claim = Claim {
         worker: &reporter.worker,
@@ -100,9 +104,11 @@ async fn begin(
         let worker = reporter.worker;
         return Err(SessionEnd::Taken { worker });
     }
+
     // The lease must not expire while the registration is being written.
     sessions.directory.heard(&reporter.worker);
     register(sessions, &registered.registration).await?;
+
     let mut offer = registered.offer;
     sessions.directory.share_keys(&mut offer.plugins);
     let session = Arc::new(LiveSession::new(
@@ -199,6 +205,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
     if session.send(greeting).await.is_err() {
         return SessionEnd::Closed;
     }
+
     let log = SessionLog {
         store: &sessions.store,
         session,
@@ -210,6 +217,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         reports: reports_in,
         task_sets: parts_in,
     };
+
     // Biased, so that the simulation is reproducible from its seed. No branch completes before the session ends, so
     // none starves the others.
     let ending = tokio::select! {
@@ -224,6 +232,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
         () = session.over.cancelled() => SessionEnd::Over,
         () = sessions.stop.cancelled() => SessionEnd::Stopping,
     };
+
     if matches!(ending, SessionEnd::Closed | SessionEnd::Lost(_))
         && tokio::time::timeout(LAST_REPORTS_DEADLINE, writing)
             .await
@@ -235,10 +244,8 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
 }
 
 async fn send_verdicts(sessions: &Sessions, session: &LiveSession) -> SessionEnd {
-    let (mut overlays, mut sent) = (
-        sessions.directory.overlays.subscribe(),
-        v1::WorkerVerdicts::default(),
-    );
+    let mut overlays = sessions.directory.overlays.subscribe();
+    let mut sent = v1::WorkerVerdicts::default();
     loop {
         let due = overlays
             .borrow_and_update()
@@ -296,7 +303,8 @@ async fn hear(
     message: v1::WorkerMessage,
     lanes: &Lanes,
 ) -> Result<(), SessionEnd> {
-    let (store, worker) = (&sessions.store, &session.reporter.worker);
+    let store = &sessions.store;
+    let worker = &session.reporter.worker;
     let report = match message.message {
         Some(FromWorker::Heartbeat(heartbeat)) => {
             return answer_heartbeat(sessions, session, heartbeat).await;
@@ -378,6 +386,7 @@ async fn answer_heartbeat(
     if !heartbeat.kafka_cluster_id.is_empty() && session.mark_kafka_verified() {
         sessions.directory.notify();
     }
+
     // Invariant 5: do not acknowledge unless this node is certainly still the leader. Otherwise a new leader could
     // reassign units while the worker believes that its lease was renewed. A late acknowledgement is safe, because the
     // worker counts its lease from when it sent the heartbeat.

@@ -80,6 +80,7 @@ impl TaskSets {
         let configs = part.configs.unwrap_or_default();
         let connector = required_unit(configs.connector)?.connector_name().clone();
         let epoch = Epoch(configs.epoch);
+
         let mut set = self.incomplete.remove(&connector).unwrap_or_default();
         if set.epoch != epoch {
             // The instance restarted between two parts.
@@ -89,6 +90,7 @@ impl TaskSets {
             };
         }
         set.extend(configs.configs);
+
         if part.more {
             self.incomplete.insert(connector, set);
             return Ok(None);
@@ -139,6 +141,7 @@ async fn write_set(
         if set.is_too_large() {
             return fail(log, &connector, &set, set.bytes, MAX_SET_BYTES).await;
         }
+
         let keeps_tasks = log.store.read_local(|state| {
             let stored = state.connector(connector.as_str());
             stored.is_some_and(|stored| stored.keeps_tasks(&set.configs))
@@ -146,6 +149,7 @@ async fn write_set(
         if keeps_tasks {
             return Ok(());
         }
+
         let command = Command::PutTaskConfigs {
             from: log.session.reporter.clone(),
             connector: connector.clone(),
@@ -169,12 +173,15 @@ async fn fail(
     limit: usize,
 ) -> Result<(), SessionEnd> {
     let unit = UnitId::Connector(connector.clone());
-    let (count, size, limit) = (set.count, bytes.div_ceil(MIB), limit / MIB);
+    let count = set.count;
+    let size = bytes.div_ceil(MIB);
+    let limit = limit / MIB;
     let reason = format!(
         "the configurations of the connector's {count} tasks take {size} MiB together, and at most {limit} MiB can be kept: \
          lower `tasks.max`, or make the connector's configuration shorter"
     );
     tracing::warn!(%connector, reason, "a connector's task configurations are too large");
+
     let version = log.store.read_local(|state| {
         let status = state.unit(&unit)?.status.as_ref()?;
         status.version.as_deref().map(str::to_owned)

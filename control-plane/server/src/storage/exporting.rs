@@ -29,7 +29,9 @@ pub(crate) async fn export_backup(data_dir: &Path, file: &Path) -> Result<(), Ex
         file: file.to_owned(),
         source,
     })?;
-    let (connectors, revision) = (state.list().len(), state.revision());
+
+    let connectors = state.list().len();
+    let revision = state.revision();
     tracing::info!(backup = %file.display(), connectors, %revision, "backup written");
     Ok(())
 }
@@ -41,7 +43,7 @@ fn write_new(file: &Path, content: &[u8]) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the file exists"));
     }
     let partial = file.with_added_extension("partial");
-    // An export that was killed may have left it. If it cannot be removed, creating it reports the cause.
+    // A killed export may have left the partial file. If it cannot be removed, creating it reports the cause.
     drop(fs::remove_file(&partial));
     let mut out = OpenOptions::new()
         .write(true)

@@ -26,7 +26,9 @@ pub(super) async fn restore(
         source,
     });
     let state = state?.into_restored();
-    let (connectors, revision) = (state.list().len(), state.revision());
+
+    let connectors = state.list().len();
+    let revision = state.revision();
     let restored = RaftStore::restore(config, members, state).await;
     restored.map_err(|source: OpenError| StartError::Store {
         data_dir: config.dir.clone(),

@@ -75,6 +75,7 @@ impl Tenant {
             quotas,
             allow,
         } = definition;
+
         if name.is_empty() || !name.chars().all(is_name_character) {
             return Err(format!(
                 "tenant \"{name}\" needs a name of letters, digits, `.`, `_` and `-`"
@@ -85,6 +86,7 @@ impl Tenant {
                 "`tenants.{name}.connectors` needs patterns of connector names, such as `{name}-*`"
             ));
         }
+
         let mut topics = allow
             .iter()
             .flat_map(|allow| allow.topics.iter().chain(&allow.read_only_topics));
@@ -101,6 +103,7 @@ impl Tenant {
                  `[fd00::/8]`, with or without `:PORT`"
             ));
         }
+
         Ok(Self {
             name,
             connectors,

@@ -15,6 +15,7 @@ impl Tenants {
         if tenants.all().is_empty() {
             return;
         }
+
         let help = "A tenant's connectors, and the sum of their tasks.max";
         out.family("towpath_tenant_usage", Kind::Gauge, help);
         for tenant in tenants.all() {
@@ -22,6 +23,7 @@ impl Tenants {
             sample(out, tenant, "connectors", Some(usage.connectors));
             sample(out, tenant, "tasks", Some(usage.tasks));
         }
+
         out.family(
             "towpath_tenant_quota",
             Kind::Gauge,
@@ -33,6 +35,7 @@ impl Tenants {
             sample(out, tenant, "record_rate", tenant.quotas.record_rate);
             sample(out, tenant, "byte_rate", tenant.quotas.byte_rate);
         }
+
         let help = "Configurations that this node has rejected because of a quota";
         out.family("towpath_tenant_quota_rejections_total", Kind::Counter, help);
         for tenant in tenants.all() {

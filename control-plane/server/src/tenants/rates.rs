@@ -24,13 +24,16 @@ impl TenantSet {
                     connector.target == TargetState::Running && !has_failed(connector)
                 })
             };
+
             let running = names.iter().filter(|name| is_running(name));
             let own: Vec<RateLimit> = running
                 .map(|name| limits.get(*name).copied().unwrap_or_default())
                 .collect();
-            let (records, bytes) = (tenant.quotas.record_rate, tenant.quotas.byte_rate);
+            let records = tenant.quotas.record_rate;
+            let bytes = tenant.quotas.byte_rate;
             let records = records.map(|quota| share(quota, own.iter().map(|own| own.records)));
             let bytes = bytes.map(|quota| share(quota, own.iter().map(|own| own.bytes)));
+
             for name in names {
                 let limit = limits.entry(name.clone()).or_default();
                 limit.records = limit.records.into_iter().chain(records).min();

@@ -17,8 +17,10 @@ fn name(name: &str) -> ConnectorName {
 async fn first_run_after_a_change_inherits_its_trace_context() {
     let changes = TracedChanges::default();
     let orders = name("orders");
-    let (connector, task) = (UnitId::Connector(orders.clone()), UnitId::task(&orders, 0));
+    let connector = UnitId::Connector(orders.clone());
+    let task = UnitId::task(&orders, 0);
     changes.remember(&orders, carried(1), Revision(10));
+
     for (unit, epoch, expected) in [
         (&connector, 10, None),
         (&connector, 11, Some(carried(1))),
@@ -31,6 +33,7 @@ async fn first_run_after_a_change_inherits_its_trace_context() {
     ] {
         assert_eq!(changes.context_of(unit, Epoch(epoch)), expected, "{unit} {epoch}");
     }
+
     changes.remember(&orders, carried(2), Revision(20));
     assert_eq!(changes.context_of(&task, Epoch(21)), Some(carried(2)));
     tokio::time::advance(RETENTION).await;

@@ -110,14 +110,17 @@ impl Follower {
                 tokio::time::sleep(interval).await;
                 continue;
             };
+
             let connector = self.source.clone();
             let changes = vec![VerificationChange { connector, step }];
             if let Err(error) = propose(&*self.store, changes, std::mem::take(&mut self.cleared)).await {
-                let (connector, error) = (&self.source, Chain(&error));
+                let connector = &self.source;
+                let error = Chain(&error);
                 tracing::warn!(%connector, %error, "could not store the state of a verification; retrying");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+
         if let Some(worker) = &self.busy_worker {
             let stop = question(
                 self.source.as_str(),
@@ -153,13 +156,16 @@ impl Follower {
             }
             Err(error) => return Some(self.end(VerificationOutcome::Failed, &error.to_string())),
         };
+
         let mut cause = String::new();
         for worker in &begin.workers {
-            let (tenant, sink_tenant) = (begin.tenant.clone(), begin.sink_tenant.clone());
+            let tenant = begin.tenant.clone();
+            let sink_tenant = begin.sink_tenant.clone();
             let asked = worker.ask_for_both(tenant, sink_tenant, begin.request.clone(), SLOW_DEADLINE);
             cause = match asked.await {
                 Ok(Answer::Verified(_)) => {
-                    let (id, worker) = (self.id.clone(), worker.reporter.worker.clone());
+                    let id = self.id.clone();
+                    let worker = worker.reporter.worker.clone();
                     self.busy_worker = Some(worker.clone());
                     self.last_answer = Instant::now();
                     return Some(VerificationStep::Assign { id, worker });
@@ -179,16 +185,17 @@ impl Follower {
         tenants: &TenantSet,
         verification: &Verification,
     ) -> Result<Begin, ApiError> {
-        let (source, stored) = (self.source.as_str(), &*verification.request);
+        let source = self.source.as_str();
+        let stored = &*verification.request;
         if verification.by.is_none() {
             check_scheduled_sink(tenants, source, stored)?;
         }
         let workers = able_workers(state, &self.directory, source, stored)?;
+
         let sink = stored.sink.as_deref();
-        let (tenant, sink_tenant) = (
-            tenants.owner_of(source),
-            sink.and_then(|sink| tenants.owner_of(sink)),
-        );
+        let tenant = tenants.owner_of(source);
+        let sink_tenant = sink.and_then(|sink| tenants.owner_of(sink));
+
         // Workers get configurations without rate limits, so the default is applied here.
         let default = || RateLimit::from_config(&state.connector(source)?.config).records;
         let quotas = tenant
@@ -199,6 +206,7 @@ impl Follower {
             rate_limit: quotas.chain(stored.rate_limit.or_else(default)).min(),
             ..wire_request(source, stored)
         };
+
         let config = |name: &str| Some(v1::Config::from(&*state.connector(name)?.config_for_workers()));
         let begin = v1::BeginVerification {
             request: Some(request),
@@ -234,6 +242,7 @@ impl Follower {
         {
             return Some(self.lost(&worker, "was lost"));
         }
+
         let poll = Wanted::Poll(v1::PollVerification {
             wants_details: false,
             repair: self.repair_outcome.clone(),
@@ -253,6 +262,7 @@ impl Follower {
                     .then(|| self.lost(&worker, &format!("stopped reporting: {}", failure(other))));
             }
         };
+
         let result = answer.result.take()?;
         let counts = stored_counts(result.counts.unwrap_or_default());
         let reason = result
@@ -268,6 +278,7 @@ impl Follower {
             self.last_answer = Instant::now();
             return None;
         }
+
         let outcome = match result.state.as_str() {
             "EQUAL" => VerificationOutcome::Equal,
             "DIFFERENT" => VerificationOutcome::Different,
@@ -276,6 +287,7 @@ impl Follower {
             // A user's cancellation is stored before the worker learns of it, so this is the worker's own.
             _ => return Some(self.lost(&worker, "gave up, because it was stopping or had lost the leader")),
         };
+
         self.busy_worker = None;
         let reason = if outcome == VerificationOutcome::Failed {
             Some(ERROR_NOT_STORED.to_owned())
@@ -286,6 +298,7 @@ impl Follower {
             self.cleared = cleared_by_verification(state, &self.source, verification, &result);
             stored_tables(&result.tables, request, state.verifications(self.source.as_str()))
         });
+
         let result = VerificationResult {
             outcome,
             reason,
@@ -334,6 +347,7 @@ impl Follower {
             return Err("the request does not allow this repair".to_owned());
         }
         let verification = self.in_progress().ok_or("the verification has ended")?;
+
         if repair.deletes {
             let source = self.source.as_str();
             let progress = details(&self.directory, source, &verification).await;
@@ -352,6 +366,7 @@ impl Follower {
             )
             .await?;
         }
+
         repair.connector = self.source.to_string();
         let worker = self.task_workers(self.source.as_str()).pop_first();
         let worker = worker.ok_or("the source task has no worker; repair again when it is running")?;
@@ -361,6 +376,7 @@ impl Follower {
                 "worker \"{worker}\" runs the source task but cannot repair; upgrade it"
             ));
         }
+
         match ask(
             &self.directory,
             &worker,

@@ -3,7 +3,7 @@
 use towpath_state::{VerificationCounts, VerificationRequest, Verifications, VerifiedTables};
 use towpath_wire::v1;
 
-/// The most table names that a stored result has.
+/// The maximum number of table names in a stored result.
 const MAX_DIFFERING_TABLES: usize = 100;
 
 pub(crate) fn stored_request(request: v1::StartVerificationRequest) -> VerificationRequest {
@@ -56,6 +56,7 @@ pub(super) fn stored_tables(
     if differing.len() > MAX_DIFFERING_TABLES {
         differing.clear();
     }
+
     // A table with a gap counts as compared if all its differences were found and repaired.
     let is_compared = |table: &v1::TableVerification| {
         let counts = table.counts.unwrap_or_default();
@@ -69,6 +70,7 @@ pub(super) fn stored_tables(
         let table = tables.iter().find(|table| table.table == **name);
         is_complete && request.includes(name) && table.map_or(!hides_tables, is_compared)
     };
+
     let unresolved = known.into_iter().flat_map(|known| &known.unresolved);
     let earlier = unresolved
         .filter_map(|earlier| earlier.result.as_ref())

@@ -62,6 +62,7 @@ pub(crate) fn able_workers(
         message: format!("Connector {name} cannot be verified: {reason}"),
     };
     check_request(request).map_err(|reason| refuse(StatusCode::BAD_REQUEST, &reason))?;
+
     let source = existing(state, name)?;
     if source.kind == ConnectorKind::Sink {
         let reason = "it is a sink; name the source first, as in `kcctl verify SOURCE --sink SINK`";
@@ -71,6 +72,7 @@ pub(crate) fn able_workers(
         let reason = "it is not a native CDC source; name a PostgreSQL, MySQL or MariaDB source that does not run in Java";
         return Err(refuse(StatusCode::BAD_REQUEST, reason));
     }
+
     let mut connectors = vec![(name, source)];
     if let Some(sink_name) = request.sink.as_deref() {
         let sink = existing(state, sink_name)?;
@@ -82,6 +84,7 @@ pub(crate) fn able_workers(
         }
         connectors.push((sink_name, sink));
     }
+
     check_format(name, source, connectors.get(1).map(|(_, sink)| *sink))
         .map_err(|reason| refuse(StatusCode::BAD_REQUEST, reason))?;
     for (name, connector) in &connectors {
@@ -89,6 +92,7 @@ pub(crate) fn able_workers(
             refuse(StatusCode::CONFLICT, &reason).with_code(ErrorCode::VerificationRejected)
         })?;
     }
+
     let mut workers = directory.sessions();
     workers.retain(|session| {
         let worker = state.workers().get(&session.reporter.worker);
@@ -104,6 +108,7 @@ pub(crate) fn able_workers(
                       the `worker.selector` of both; start or upgrade one";
         return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, reason));
     }
+
     let own = source.tasks.first().and_then(|task| task.unit.holder.as_ref());
     workers.sort_by_key(|session| {
         let id = &session.reporter.worker;
@@ -133,7 +138,8 @@ fn check_format(name: &str, source: &Connector, sink: Option<&Connector>) -> Res
 /// Returns why the connector cannot catch up, and what to do. The partitions of a failed sink task move to the other
 /// tasks, so one failed task is not a reason.
 fn check_running(name: &str, connector: &Connector) -> Result<(), String> {
-    let (target, word) = (connector.target, shell_word(name));
+    let target = connector.target;
+    let word = shell_word(name);
     if target != TargetState::Running {
         return Err(format!(
             "connector \"{name}\" is {target}; run `kcctl resume connector {word}` first"

@@ -18,7 +18,7 @@ pub(crate) fn settings_of(config: &ConnectorConfig) -> Result<VerifySettings, Se
     VerifySettings::parse(|key| config.get(key))
 }
 
-/// A scheduled verification never repairs.
+/// Returns the request of a scheduled verification, which never repairs.
 pub(crate) fn scheduled_request(settings: VerifySettings) -> VerificationRequest {
     VerificationRequest {
         tables: settings.tables,
@@ -48,6 +48,7 @@ fn steps(state: &ClusterState, name: &ConnectorName, now_ms: u64) -> Option<Vec<
     if cursor.is_none() && !config.contains_key(VERIFY_SCHEDULE) {
         return None;
     }
+
     // Only an earlier release can have stored invalid settings.
     let settings = settings_of(config).unwrap_or_default();
     let Some(schedule) = &settings.schedule else {
@@ -57,12 +58,14 @@ fn steps(state: &ClusterState, name: &ConnectorName, now_ms: u64) -> Option<Vec<
         schedule: schedule.to_string(),
         until_ms: now_ms,
     }));
+
     let Some(until_ms) = handled_until(cursor, schedule) else {
         return Some(vec![cursor_at_now]);
     };
     if schedule.next_after(until_ms)? > now_ms {
         return None;
     }
+
     let start = VerificationStep::Start {
         id: uuid::Uuid::new_v4().simple().to_string(),
         request: Arc::new(scheduled_request(settings)),

@@ -74,6 +74,7 @@ impl ClusterState {
             backfill: None,
             predecessor: None,
         };
+
         self.tables.connectors.insert(name.clone(), connector);
         Effect::LAYOUT.with(Detail::Created)
     }
@@ -133,6 +134,7 @@ impl ClusterState {
         if connector.target == target {
             return Ok(Effect::NOTHING);
         }
+
         connector.target = target;
         let tasks = match target {
             // As in Kafka Connect, a stopped connector has no tasks.
@@ -142,6 +144,7 @@ impl ClusterState {
         for (number, task) in (0..).zip(tasks) {
             self.revoke(UnitId::task(name, number), task.unit.holder, task.unit.epoch);
         }
+
         self.index.touch_holders(&self.tables.connectors[name], revision);
         Ok(Effect::LAYOUT)
     }
@@ -168,6 +171,7 @@ impl ClusterState {
                 vec![(unit, &task.unit)]
             }
         };
+
         let chosen: Vec<UnitId> = candidates
             .into_iter()
             .filter(|(_, unit)| match filter {
@@ -176,6 +180,7 @@ impl ClusterState {
             })
             .map(|(id, _)| id)
             .collect();
+
         Ok(self.restart_chosen(chosen))
     }
 

@@ -86,6 +86,7 @@ impl ClusterState {
             worker: Some(after.worker_id.clone()),
             ..Event::new(kind, at_ms)
         };
+
         let was = before.map(|before| before.state);
         match after.state {
             UnitState::Failed => {
@@ -140,6 +141,7 @@ fn about_connector(command: &Command, effect: &Effect, origin: &Origin) -> Optio
         by: origin.by.clone(),
         ..Event::new(kind, origin.at_ms)
     };
+
     match command {
         Command::PutConnector { name, .. } if effect.detail == Detail::Created => {
             Some(event(name, EventKind::Created))
@@ -190,6 +192,7 @@ fn about_worker(command: &Command, effect: &Effect, origin: &Origin) -> Option<E
         worker: Some(worker.into()),
         ..Event::new(kind, origin.at_ms)
     };
+
     if let Command::RegisterWorker(registration) = command {
         let has_joined = effect
             .happened
@@ -197,6 +200,7 @@ fn about_worker(command: &Command, effect: &Effect, origin: &Origin) -> Option<E
             .any(|one| matches!(one, Happened::WorkerJoined));
         return has_joined.then(|| event(&registration.address, EventKind::WorkerJoined));
     }
+
     if let Command::RemoveWorker { from, reason } = command {
         let kind = match reason {
             RemovalReason::LeaseExpired => EventKind::WorkerLost,
@@ -204,6 +208,7 @@ fn about_worker(command: &Command, effect: &Effect, origin: &Origin) -> Option<E
         };
         return Some(event(from.worker.as_str(), kind));
     }
+
     let Command::SetDraining {
         worker,
         draining,
@@ -212,6 +217,7 @@ fn about_worker(command: &Command, effect: &Effect, origin: &Origin) -> Option<E
     else {
         return None;
     };
+
     let kind = if *draining {
         EventKind::WorkerDraining
     } else {

@@ -82,6 +82,7 @@ impl ClusterState {
         if let Command::DeleteConnector { name } = command {
             self.retain_losses(name);
         }
+
         let effect = self.handle(command, origin)?;
         if let Some(origin) = origin {
             self.record_events(command, &effect, origin);
@@ -90,6 +91,7 @@ impl ClusterState {
             self.record_losses(command, origin);
             self.record_verifications(command, origin);
         }
+
         let (next, _) = self.next();
         match effect.changed {
             Changed::Nothing => {}
@@ -99,6 +101,7 @@ impl ClusterState {
                 self.index.layout = next;
             }
         }
+
         Ok(Applied {
             revision: self.tables.revision,
             detail: effect.detail,

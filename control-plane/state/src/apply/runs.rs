@@ -12,6 +12,7 @@ impl ClusterState {
         for change in &origin.runs {
             self.apply_run_step(&change.connector, &change.step, origin);
         }
+
         if let Command::SetTargetState { name, target } = command
             && *target != TargetState::Running
             && origin.runs.is_empty()
@@ -22,7 +23,8 @@ impl ClusterState {
                 .and_then(Connector::run_in_progress)
             && run.result.is_none()
         {
-            let (number, result) = (run.number, RunResult::cancelled(*target));
+            let number = run.number;
+            let result = RunResult::cancelled(*target);
             self.apply_run_step(name, &RunStep::Stop { number, result }, origin);
         }
     }

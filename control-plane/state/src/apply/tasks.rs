@@ -18,6 +18,7 @@ impl ClusterState {
     ) -> Handled {
         self.reporting_worker(from)?;
         let connector = self.connector_mut(name)?;
+
         let is_holder = connector
             .unit
             .holder
@@ -31,6 +32,7 @@ impl ClusterState {
                 current: connector.unit.epoch,
             });
         }
+
         // A paused connector generates its tasks when it is resumed; a stopped one has none.
         if connector.target != TargetState::Running {
             return Err(ApplyError::NotRunning {
@@ -38,9 +40,11 @@ impl ClusterState {
                 target: connector.target,
             });
         }
+
         if !must_republish(connector, configs) {
             return Ok(Effect::NOTHING.with(Detail::TasksUnchanged));
         }
+
         self.note_replaced_source(name);
         self.replace_tasks(name, configs);
         Ok(Effect::LAYOUT.with(Detail::TasksReplaced))
@@ -50,11 +54,13 @@ impl ClusterState {
     fn replace_tasks(&mut self, name: &ConnectorName, configs: &[Arc<ConnectorConfig>]) {
         let (revision, epoch) = self.next();
         let connector = self.tables.connectors.get_mut(name).expect("the caller found it");
+
         connector.tasks_made_from = Some(connector.config_revision);
         connector.task_set = epoch;
         let most = configs.len().max(connector.tasks.len());
         let most = u32::try_from(most).expect("task numbers are 32 bits wide");
         connector.most_tasks = connector.most_tasks.max(most);
+
         let surplus = connector
             .tasks
             .split_off(configs.len().min(connector.tasks.len()));
@@ -68,6 +74,7 @@ impl ClusterState {
             config: config.clone(),
             unit: Unit::new(epoch),
         }));
+
         self.index.touch_holders(connector, revision);
         for (number, task) in (0..).zip(surplus) {
             let number = number + u32::try_from(first_surplus).expect("task numbers are 32 bits wide");

@@ -83,6 +83,7 @@ impl ClusterState {
     pub(super) fn unassign_units(&mut self, revocations: &[Revocation], settled: &[WorkerId]) -> Effect {
         let (_, epoch) = self.next();
         let mut effect = Effect::NOTHING;
+
         for id in settled {
             if let Some(worker) = self.tables.workers.get_mut(id)
                 && !worker.draining
@@ -92,6 +93,7 @@ impl ClusterState {
                 effect = Effect::LAYOUT;
             }
         }
+
         for Revocation {
             unit: id,
             worker,
@@ -105,6 +107,7 @@ impl ClusterState {
             if unit.holder.as_ref().is_none_or(|holder| holder.worker != *worker) {
                 continue;
             }
+
             unit.headed_for.clone_from(to);
             unit.move_reason.clone_from(reason);
             let holder = unit.holder.take();
@@ -113,6 +116,7 @@ impl ClusterState {
             self.revoke(id.clone(), holder, last_run);
             effect = Effect::LAYOUT;
         }
+
         effect
     }
 
@@ -161,8 +165,10 @@ impl ClusterState {
 
     pub(super) fn report_unit_states(&mut self, from: &Reporter, reports: &[UnitReport]) -> Handled {
         let address = self.reporting_worker(from)?.address.clone();
+
         let mut changed = Changed::Nothing;
-        let (mut stale, mut happened) = (Vec::new(), Vec::new());
+        let mut stale = Vec::new();
+        let mut happened = Vec::new();
         for report in reports {
             match self.report_unit_state(from, report, &address, &mut happened) {
                 Ok(Changed::Nothing) => {}
@@ -171,6 +177,7 @@ impl ClusterState {
                 Err(refused) => stale.push(refused),
             }
         }
+
         Ok(Effect {
             changed,
             detail: detail_of(stale),
@@ -194,6 +201,7 @@ impl ClusterState {
             self.complete_release(&report.unit);
             return Ok(Changed::Layout);
         }
+
         let (revision, _) = self.next();
         let Some(unit) = self.tables.unit_mut(&report.unit) else {
             return Err(stale(report, None));
@@ -205,6 +213,7 @@ impl ClusterState {
         if !is_holder || unit.epoch != report.epoch {
             return Err(stale(report, Some(unit.epoch)));
         }
+
         let status = status_of(report, address);
         if report.state == UnitState::Unassigned {
             // The worker is shutting down and returns the unit voluntarily.
@@ -213,6 +222,7 @@ impl ClusterState {
             self.index.remove_held(&from.worker, &report.unit, revision);
             return Ok(Changed::Layout);
         }
+
         if let Some(holder) = &mut unit.holder {
             // The new run has reported, so the old run has committed its last offsets. Reject any further commits from
             // the old run.
@@ -221,6 +231,7 @@ impl ClusterState {
         if unit.status.as_ref() == Some(&status) {
             return Ok(Changed::Nothing);
         }
+
         if unit.is_failed() != (status.state == UnitState::Failed) {
             self.index.failure_changes += 1;
         }
@@ -243,11 +254,13 @@ impl ClusterState {
                 .filter(|holder| is_same_session(holder, from));
             holder.is_some_and(|holder| (holder.fence..=unit.epoch).contains(&epoch))
         });
+
         let leaves = self.tables.leaving.get(id).is_some_and(|leaving| {
             leaving.session == from.session
                 && leaving.worker == from.worker
                 && (leaving.fence..=leaving.last_run).contains(&epoch)
         });
+
         if holds || leaves {
             Ok(())
         } else {

@@ -13,9 +13,11 @@ impl ClusterState {
         for change in &origin.verifications {
             self.apply_verification_step(&change.connector, &change.step, origin);
         }
+
         let Some((changed, action)) = self.interruption(command) else {
             return;
         };
+
         let interrupted = self.all_verifications().filter_map(|(source, verifications)| {
             let running = verifications.in_progress()?;
             let is_sink = running.request.sink.as_deref() == Some(changed.as_str());
@@ -27,6 +29,7 @@ impl ClusterState {
             })
         });
         let interrupted: Vec<_> = interrupted.collect();
+
         let automatic = Origin {
             at_ms: origin.at_ms,
             ..Origin::default()

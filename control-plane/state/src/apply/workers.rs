@@ -29,6 +29,7 @@ impl ClusterState {
                 session: session.clone(),
             });
         }
+
         let worker = Worker {
             session: session.clone(),
             process: registration.process.clone(),
@@ -45,6 +46,7 @@ impl ClusterState {
         if known == Some(&worker) {
             return Ok(Effect::NOTHING);
         }
+
         let has_joined = known.is_none_or(|known| known.process != worker.process);
         self.tables.workers.insert(id.clone(), worker);
         self.tables.drained.remove(id);
@@ -59,6 +61,7 @@ impl ClusterState {
             self.settle_leaving(registration, &held);
             self.settle_others(registration, &held);
         }
+
         Ok(if has_joined {
             Effect::LAYOUT.after(Happened::WorkerJoined)
         } else {
@@ -123,6 +126,7 @@ impl ClusterState {
     fn settle_others(&mut self, registration: &Registration, held: &BTreeMap<&UnitId, Epoch>) {
         let Registration { worker, session, .. } = registration;
         let (revision, epoch) = self.next();
+
         for (&id, &run) in held {
             if self.tables.leaving.contains_key(id) {
                 continue;
@@ -131,6 +135,7 @@ impl ClusterState {
             if unit.as_ref().is_some_and(|unit| unit.holder.is_some()) {
                 continue;
             }
+
             match unit {
                 Some(unit) if unit.epoch == run => {
                     unit.headed_for = None;
@@ -163,6 +168,7 @@ impl ClusterState {
     pub(super) fn remove_worker(&mut self, from: &Reporter, reason: RemovalReason) -> Handled {
         self.reporting_worker(from)?;
         let worker = self.tables.workers.remove(&from.worker);
+
         let drained = worker.filter(|worker| worker.draining && reason == RemovalReason::LeaseExpired);
         if let Some(process) = drained.and_then(|worker| worker.process) {
             self.tables.drained.insert(from.worker.clone(), process);
@@ -170,6 +176,7 @@ impl ClusterState {
                 self.tables.drained.pop_first();
             }
         }
+
         let (held, leaving) = self.index.remove_worker(&from.worker);
         for id in held {
             let unit = self
@@ -179,6 +186,7 @@ impl ClusterState {
             unit.holder = None;
             mark_unassigned(unit);
         }
+
         for id in leaving {
             self.tables.leaving.remove(&id);
             self.tables.unit_mut(&id).into_iter().for_each(mark_unassigned);

@@ -1,7 +1,7 @@
 //! Rebalancing by measured load: moves tasks off the workers that are well above the mean.
 //!
-//! Two things keep a steady cluster still. A rebalance starts at a higher load than it aims for, and each step must
-//! lower the highest load that it touches by more than measurement noise would.
+//! Two rules keep tasks from moving in a steady cluster. A rebalance starts at a higher load than it aims for, and each
+//! step must lower the highest load that it touches by more than measurement noise would.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::Revocation;
 const TARGET_PERCENT: u64 = 110;
 /// A step must gain at least the source's load divided by this.
 const MARGIN_DIVISOR: u64 = 12;
-/// An excess below 1% of a core is not worth a pause.
+/// The smallest excess load that starts a rebalance. Less than 1% of a core is not worth pausing a task.
 const MIN_EXCESS: u64 = 10 * WEIGHT_PER_POINT;
 /// A task below this weight is idle: it uses less than 0.1% of a core.
 const IDLE: u64 = 2 * WEIGHT_PER_POINT;
@@ -48,17 +48,20 @@ pub(super) fn rebalance(board: &mut Board<'_>, tolerance: Tolerance, budget: usi
         tasks.is_empty() || tasks.iter().any(|task| task.is_measured)
     };
     let is_measured: Vec<bool> = workers.clone().map(is_measured).collect();
+
     let measured = || workers.clone().filter(|worker| is_measured[*worker]);
     let total: u64 = measured().map(|worker| before[worker]).sum();
     let Some(mean) = total.checked_div(measured().count() as u64) else {
         return Vec::new();
     };
+
     let percent = match tolerance {
         Tolerance::Wide => 120,
         Tolerance::Narrow => 115,
     };
     let trigger = (mean * percent / 100).max(mean + MIN_EXCESS);
     let overloaded = measured().filter(|worker| before[*worker] > trigger).collect();
+
     let mut balancer = Balancer {
         board,
         is_measured,
@@ -67,6 +70,7 @@ pub(super) fn rebalance(board: &mut Board<'_>, tolerance: Tolerance, budget: usi
         moves: Vec::new(),
     };
     balancer.relieve_all(overloaded);
+
     let Balancer { board, moves, .. } = balancer;
     let revocation = |step: &Move| {
         let reason = reason(before[step.from], mean, trigger);
@@ -79,7 +83,8 @@ fn reason(load: u64, mean: u64, trigger: u64) -> Arc<str> {
     if load <= trigger {
         return "it made room for a task of an overloaded worker".into();
     }
-    let (points, excess) = (load / WEIGHT_PER_POINT, (load - mean) * 100 / mean.max(1));
+    let points = load / WEIGHT_PER_POINT;
+    let excess = (load - mean) * 100 / mean.max(1);
     format!("that worker's load of {points} points was {excess}% above the mean").into()
 }
 
@@ -138,14 +143,17 @@ impl Balancer<'_, '_> {
     /// ends above `limit`.
     fn shed(&mut self, from: usize, limit: u64) {
         while self.needs_relief(from) {
-            let (load, ceiling) = (self.board.weight(from), self.ceiling(from).min(limit));
+            let load = self.board.weight(from);
+            let ceiling = self.ceiling(from).min(limit);
             let there = |step: &Move| self.board.weight(step.to) + step.task.weight;
+
             // Idle tasks are not worth a pause unless they add up to a real part of the load.
             let idle = self
                 .movable(from)
                 .map(|task| task.weight)
                 .filter(|weight| *weight < IDLE);
             let moves_idle = idle.sum::<u64>() >= load / MARGIN_DIVISOR;
+
             let best = self
                 .movable(from)
                 .filter(|task| moves_idle || task.weight >= IDLE)
@@ -160,10 +168,12 @@ impl Balancer<'_, '_> {
     /// Moves a task that is too large for any other worker, together with the smaller tasks that must make room for it.
     /// Returns whether such an exchange was worthwhile.
     fn exchange(&mut self, from: usize) -> bool {
-        let (load, ceiling) = (self.board.weight(from), self.ceiling(from));
+        let load = self.board.weight(from);
+        let ceiling = self.ceiling(from);
         let mut tasks: Vec<PlacedUnit> = self.movable(from).collect();
         tasks.retain(|task| load - task.weight <= ceiling && task.weight <= ceiling);
         tasks.sort_by_key(|task| task.weight);
+
         for task in tasks.into_iter().take(MAX_CANDIDATES) {
             let mut steps: Vec<Move> = self.destinations(task, from, MAX_CANDIDATES).collect();
             steps.sort_by_key(|step| self.board.weight(step.to));
@@ -174,6 +184,7 @@ impl Balancer<'_, '_> {
                 if self.board.weight(step.to) <= ceiling {
                     return true;
                 }
+
                 for undone in self.moves.split_off(first).into_iter().rev() {
                     self.board.take(undone.to, &undone.task);
                     self.board.place(undone.from, undone.task);

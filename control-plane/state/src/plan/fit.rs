@@ -154,10 +154,13 @@ fn obstacle(
     if takers.iter().any(|worker| needs.are_met_by(worker)) {
         return None;
     }
-    let (class, selector) = (needs.class.to_owned(), connector.selector().to_owned());
+
+    let class = needs.class.to_owned();
+    let selector = connector.selector().to_owned();
     let Some(wanted) = &needs.selector else {
         return Some(PlacementError::Unreadable { selector });
     };
+
     // Find the workers that could run the connector if they were not draining.
     let draining = others()
         .filter(|worker| worker.draining && needs.are_met_by(worker))
@@ -165,6 +168,7 @@ fn obstacle(
     if takers.is_empty() {
         return Some(PlacementError::NoWorker { draining });
     }
+
     let able: Vec<&&Worker> = takers
         .iter()
         .filter(|worker| needs.plugin_is_on(worker))
@@ -179,6 +183,7 @@ fn obstacle(
     if able.is_empty() {
         return Some(PlacementError::NoPlugin { class, draining });
     }
+
     let unmet = wanted
         .requirements()
         .iter()

@@ -101,6 +101,7 @@ pub fn plan_with(state: &ClusterState, live: &LiveWorkers, policy: Policy<'_>) -
     let mut board = Board::new(state, live, policy.zone_label);
     let mut survey = survey::survey(state, live, policy.loads, &mut board);
     board.sort_workers();
+
     if policy.loads.is_some() || policy.zone_label.is_some() {
         // Place first the units whose worker is already decided, then the heavy ones, so that light ones fill the gaps.
         let unassigned = &mut survey.unassigned;
@@ -109,6 +110,7 @@ pub fn plan_with(state: &ClusterState, live: &LiveWorkers, policy: Policy<'_>) -
     for wanted in &survey.unassigned {
         board.place_wanted(wanted, Origin::Fresh);
     }
+
     let budget = MAX_MOVES_IN_FLIGHT.saturating_sub(survey.in_flight);
     let mut revocations = required_moves(state, &survey, &mut board, budget);
     let left = |revocations: &[Revocation]| budget.saturating_sub(revocations.len());
@@ -119,6 +121,7 @@ pub fn plan_with(state: &ClusterState, live: &LiveWorkers, policy: Policy<'_>) -
         (Some(_), None) => Vec::new(),
     });
     revocations.extend(moves::rebalance(&mut board, Kind::Connector, left(&revocations)));
+
     let mut commands = unassign(&revocations);
     // With no moves planned or in flight, every new worker has received its share.
     if revocations.is_empty() && survey.in_flight == 0 {
@@ -141,12 +144,14 @@ fn required_moves<'a>(
         let to = board.place_wanted(wanted, Origin::Coming);
         revocations.push(board.revocation(wanted, to));
     }
+
     for wanted in &survey.pinned_elsewhere {
         let to = board.place_wanted(wanted, Origin::Coming);
         if revocations.len() < budget {
             revocations.push(board.revocation(wanted, to));
         }
     }
+
     let mut stopping: BTreeSet<&WorkerId> = state.leaving().map(|(_, worker)| worker).collect();
     for wanted in &survey.draining {
         if revocations.len() >= budget {
@@ -161,6 +166,7 @@ fn required_moves<'a>(
             revocations.push(board.revocation(wanted, Some(to)));
         }
     }
+
     revocations
 }
 

@@ -33,14 +33,17 @@ struct Move {
 fn best_move(board: &Board<'_>, kind: Kind, budget: usize) -> Option<Move> {
     let mut by_load: Vec<usize> = (0..board.worker_count()).collect();
     by_load.sort_by_key(|worker| Reverse(board.load(*worker, kind)));
+
     for &from in &by_load {
-        // Zones of different sizes stay uneven for good, so rule out a whole zone at once instead of each pair.
+        // Zones of different sizes stay uneven permanently, so rule out a whole zone at once instead of each pair.
         let mut is_open = vec![None; board.zones().count()];
         for &to in by_load.iter().rev() {
-            let (more, less) = (board.load(from, kind), board.load(to, kind));
+            let more = board.load(from, kind);
+            let less = board.load(to, kind);
             if more < less + 2 {
                 break;
             }
+
             let is_worth_a_pause = !board.is_settled(to) || more > 2 * less + TOLERATED_IMBALANCE;
             let may_stop = is_worth_a_pause && budget > 0;
             let zone = board.zones().of_worker(to);
@@ -66,6 +69,7 @@ fn best_unit(board: &Board<'_>, kind: Kind, from: usize, to: usize, may_stop: bo
     let mut there_at = 0;
     let mut best: Option<(isize, usize)> = None;
     let mut at = 0;
+
     for here in board
         .placed_units(from, kind)
         .chunk_by(|one, next| one.rank == next.rank)
@@ -77,6 +81,7 @@ fn best_unit(board: &Board<'_>, kind: Kind, from: usize, to: usize, may_stop: bo
             .take_while(|placed_unit| placed_unit.rank == rank)
             .count();
         let gain = here.len().cast_signed() - there_count.cast_signed();
+
         let movable = here
             .iter()
             .position(|placed_unit| may_move(board, placed_unit, from, to, may_stop));

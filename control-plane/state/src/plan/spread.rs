@@ -18,7 +18,8 @@ pub(super) fn spread(board: &mut Board<'_>, connectors: &[usize], budget: usize)
                 let zone = zones.of_worker(worker);
                 (zones.name(zone), zones.tasks(rank)[zone])
             };
-            let ((full, more), (empty, fewer)) = (describe(from), describe(to));
+            let (full, more) = describe(from);
+            let (empty, fewer) = describe(to);
             let reason = format!(
                 "zone \"{full}\" had {more} of the connector's tasks and zone \"{empty}\" had {fewer}"
             );

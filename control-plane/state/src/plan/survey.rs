@@ -38,6 +38,7 @@ pub(super) fn survey<'a>(
         let class = board.add_connector(connector, live.excluded_for(name));
         let measured = loads.map_or(&[][..], |loads| loads.for_connector(name));
         let estimate = average_points(measured).unwrap_or(cluster_average);
+
         let mut visit = Visit {
             state,
             live,
@@ -45,6 +46,7 @@ pub(super) fn survey<'a>(
             name,
             is_complete: true,
         };
+
         for (task, unit) in units(connector) {
             let usage = task.and_then(|task| measured.get(task.get() as usize)?.known());
             let pin = unit.pin.as_ref();
@@ -60,6 +62,7 @@ pub(super) fn survey<'a>(
             };
             visit.unit(wanted, &mut survey);
         }
+
         if visit.is_complete {
             survey.complete.push(rank);
         }

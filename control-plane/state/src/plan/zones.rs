@@ -16,7 +16,8 @@ pub(super) struct Zones<'a> {
 
 impl<'a> Zones<'a> {
     pub(super) fn new(label: Option<&str>, workers: &[&'a Worker], connectors: usize) -> Self {
-        let (mut names, mut numbers) = (Vec::new(), BTreeMap::new());
+        let mut names = Vec::new();
+        let mut numbers = BTreeMap::new();
         let mut of_worker = Vec::new();
         for worker in workers {
             let name = label.and_then(|label| worker.labels.get(label));
@@ -26,6 +27,7 @@ impl<'a> Zones<'a> {
                 names.len() - 1
             }));
         }
+
         Self {
             tasks: vec![0; connectors * names.len()],
             names,

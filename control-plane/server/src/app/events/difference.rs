@@ -56,6 +56,7 @@ pub(crate) fn difference(
         .keys()
         .chain(gone)
         .filter(|key| before.entry(key) != after.entry(key));
+
     let mut difference = Difference {
         from,
         ..Difference::default()
@@ -76,6 +77,7 @@ pub(crate) fn difference(
             difference.changes.push(change);
         }
     }
+
     difference
 }
 

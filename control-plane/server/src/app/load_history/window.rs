@@ -98,7 +98,7 @@ pub(crate) struct Sample {
 pub(super) struct Window {
     /// The totals, oldest first. They still include connectors that were deleted later.
     cluster: VecDeque<Sample>,
-    /// Each series ends at the newest sample of `cluster`. That of a new connector is shorter.
+    /// The series by connector. Each ends at the newest sample of `cluster`, and a new connector's series is shorter.
     connectors: HashMap<ConnectorName, VecDeque<Figures>>,
 }
 
@@ -241,7 +241,8 @@ mod tests {
     fn error_rates<const N: usize>(rounds: [Option<(u64, Option<u64>)>; N]) -> [Option<f64>; N] {
         let unit = UnitId::task(&ConnectorName::new("orders").unwrap(), 0);
         let interval = Duration::from_secs(10);
-        let (mut rates, mut now) = (ErrorRates::default(), Instant::now());
+        let mut rates = ErrorRates::default();
+        let mut now = Instant::now();
         rounds.map(|round| {
             now += interval;
             rates.begin_round(now..now, interval);

@@ -49,7 +49,7 @@ struct Deletion<'a> {
     /// The source's configuration for workers.
     config: Arc<ConnectorConfig>,
     is_forced: bool,
-    /// For the removal of the slot, the publication and the topics.
+    /// The deadline for the removal of the slot, the publication and the topics.
     deadline: Instant,
     is_on_built_in_broker: bool,
     resources: Vec<Resource>,
@@ -72,6 +72,7 @@ impl App {
             is_on_built_in_broker: false,
             resources: Vec::new(),
         };
+
         if request.dry_run {
             Box::pin(deletion.plan()).await?;
         } else {
@@ -93,13 +94,16 @@ impl Deletion<'_> {
                  the connectors"
             )));
         }
+
         self.stop().await?;
         let task_set = self.stopped_task_set().await?;
         // A running source could create more topics.
         self.plan().await?;
+
         self.drop_database_resources().await;
         self.check_failures()?;
         self.delete_topics().await;
+
         if task_set.is_none() || self.stopped_task_set().await? != task_set {
             for resource in self
                 .resources
@@ -111,6 +115,7 @@ impl Deletion<'_> {
             }
         }
         self.check_failures()?;
+
         let kept = join_all(self.members.connectors().map(|name| self.reset_offsets(name))).await;
         self.resources.extend(kept.into_iter().flatten());
         self.delete_connectors().await
@@ -127,6 +132,7 @@ impl Deletion<'_> {
             .read(|state| (self.ownership(state), copies(state, members, &targets)))
             .await?;
         let mut ownership = ownership?;
+
         self.resources = ownership.database_resources();
         match listed {
             Ok(listed) if listed.is_built_in_broker => {
@@ -152,6 +158,7 @@ impl Deletion<'_> {
                 ));
             }
         }
+
         let connectors = members.sinks.iter().chain([&members.source]);
         self.resources
             .extend(connectors.map(|name| Resource::new(Kind::Connector, name, "")));
@@ -168,6 +175,7 @@ impl Deletion<'_> {
                 claims: self.app.node.directory.claims.cached(state, name),
             })
         };
+
         let members = self.members;
         let others = state
             .list()
@@ -228,6 +236,7 @@ impl Deletion<'_> {
             else {
                 continue;
             };
+
             let step = Step::DropResource(v1::DropResource {
                 kind: kind.as_str().to_owned(),
                 name: self.resources[index].name.clone(),
@@ -248,9 +257,11 @@ impl Deletion<'_> {
                     Err(cause) => State::Failed(cause.to_string()),
                 },
             };
+
             has_failed = matches!(state, State::Failed(_));
             self.resources[index].state = state;
         }
+
         if !has_failed && self.resources.iter().any(|one| one.kind == Kind::Publication) {
             self.report_trigger().await;
         }
@@ -274,11 +285,11 @@ impl Deletion<'_> {
 
     async fn delete_topics(&mut self) {
         let mut resources = std::mem::take(&mut self.resources);
-        let mut planned = Vec::from_iter(
-            resources
-                .iter_mut()
-                .filter(|resource| resource.is_planned(Kind::Topic)),
-        );
+        let mut planned: Vec<_> = resources
+            .iter_mut()
+            .filter(|resource| resource.is_planned(Kind::Topic))
+            .collect();
+
         let mut outcome = Ok(v1::CleanedUp::default());
         for batch in planned.chunks_mut(TOPICS_PER_REQUEST) {
             // After a failed request, the next would only wait for the same error.
@@ -299,6 +310,7 @@ impl Deletion<'_> {
                 };
             }
         }
+
         self.resources = resources;
     }
 
@@ -372,7 +384,7 @@ impl Deletion<'_> {
         }
     }
 
-    /// Only workers that may run the source qualify. For others, its host names and secrets can mean another server.
+    /// Returns the workers that may run the source. For others, its host names and secrets can mean another server.
     async fn workers(&self) -> Result<Vec<Arc<LiveSession>>, ApiError> {
         let value = |key: &str| self.config.get(key).unwrap_or_default().trim();
         let mut workers = self.app.workers_with(value("connector.class")).await?;
@@ -384,6 +396,7 @@ impl Deletion<'_> {
                 });
             });
         }
+
         let message = if workers.is_empty() {
             "no connected worker matches the source's `worker.selector`"
         } else {

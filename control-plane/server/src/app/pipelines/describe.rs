@@ -54,6 +54,7 @@ impl App {
             status: StatusCode::NOT_FOUND,
             message: format!("Pipeline {name} not found"),
         })?;
+
         for (target, link) in pipeline.targets.iter_mut().zip(&links) {
             if link.is_default_format() {
                 Box::pin(link.describe(directory, target)).await;
@@ -62,7 +63,7 @@ impl App {
         Ok(with_totals(pipeline))
     }
 
-    /// Also returns the link of each target.
+    /// Returns the pipeline's summary, and the link of each target.
     fn pipeline_summary(
         &self,
         state: &ClusterState,
@@ -74,8 +75,11 @@ impl App {
                 self.permit.may_view(other)
             })
         };
-        let (source, mut healths) = (state.connector(&members.source)?, vec![health(&members.source)?]);
-        let (mut targets, mut links) = (Vec::new(), Vec::new());
+        let source = state.connector(&members.source)?;
+        let mut healths = vec![health(&members.source)?];
+        let mut targets = Vec::new();
+        let mut links = Vec::new();
+
         for mut sink in members.sinks.iter().filter_map(|sink| health(sink)) {
             let link = Link::new(state, &self.node.directory, &members.name, [&healths[0], &sink])?;
             if link.sink.config.is_ordered_copy() != members.is_ordered {
@@ -85,9 +89,11 @@ impl App {
             links.push(link);
             healths.push(sink);
         }
+
         if links.is_empty() {
             healths[0].reasons.insert(0, no_sink(&members.name));
         }
+
         let has_state = |wanted: &TargetState| {
             // A backfill request stops the source for a moment.
             let own = source
@@ -99,6 +105,7 @@ impl App {
         let idle = [TargetState::Stopped, TargetState::Paused]
             .into_iter()
             .find(has_state);
+
         let reasons = findings(healths);
         let worst = reasons.first().map(|reason| reason.severity.as_str());
         let url = urls::source(&source.config, default_schema(state, members).as_deref());
@@ -134,6 +141,7 @@ impl App {
             .flat_map(|own| &own.recent);
         let own = verifications.filter(|one| one.request.sink.as_deref() == Some(sink));
         let last = own.max_by_key(|one| one.number);
+
         v1::PipelineTarget {
             sink: sink.to_owned(),
             url: self.visible_url(sink, urls::target(&link.sink.config)),
@@ -177,7 +185,7 @@ fn with_totals(pipeline: v1::Pipeline) -> v1::Pipeline {
     }
 }
 
-/// The most severe first.
+/// Returns the connectors' findings, the most severe first.
 fn findings(healths: Vec<v1::ConnectorHealth>) -> Vec<v1::PipelineFinding> {
     let mut reasons = Vec::new();
     for health in healths {
@@ -189,6 +197,7 @@ fn findings(healths: Vec<v1::ConnectorHealth>) -> Vec<v1::PipelineFinding> {
         );
     }
     reasons.sort_by_key(|(_, reason)| Reverse(reason.severity));
+
     let finding = |(connector, reason): (String, v1::HealthReason)| v1::PipelineFinding {
         severity: String::from(match reason.severity() {
             v1::Severity::Failing => "FAILING",

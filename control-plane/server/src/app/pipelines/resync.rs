@@ -24,18 +24,18 @@ impl App {
             Some(_) | None => table.clone(),
         };
         let tables = request.tables.iter().map(qualified).collect();
+
         if members.is_ordered {
             return self.resync(&members.source, tables).await;
         }
+
         self.require_reloads(&members).await?;
-        let (id, request) = (
-            now_ms(),
-            BackfillRequest {
-                tables,
-                condition: None,
-                cancel: false,
-            },
-        );
+        let id = now_ms();
+        let request = BackfillRequest {
+            tables,
+            condition: None,
+            cancel: false,
+        };
         let signal = Signal {
             request,
             resync_id: Some(id),

@@ -100,6 +100,7 @@ impl Sso {
         if settings.client_id.trim().is_empty() {
             return Err(SettingError::new("oidc.sso.client_id", "must not be empty"));
         }
+
         let issuer_url = client::secure_url("oidc.issuer", issuer)?;
         let redirect_urls = settings.redirect_url.0.iter().map(|url| parse_redirect_url(url));
         let client_secret = settings.client_secret_file.as_ref().map(|file| {
@@ -107,6 +108,7 @@ impl Sso {
                 (!text.is_empty()).then(|| text.to_owned()).ok_or("is empty")
             })
         });
+
         let mut scopes: Vec<&str> = match &settings.scopes {
             Some(scopes) => scopes.0.iter().flat_map(|text| text.split_whitespace()).collect(),
             None => DEFAULT_SCOPES.to_vec(),
@@ -114,6 +116,7 @@ impl Sso {
         if !scopes.contains(&"openid") {
             scopes.insert(0, "openid");
         }
+
         Ok(Self {
             client_id: settings.client_id.clone(),
             redirect_urls: redirect_urls.collect::<Result<_, _>>()?,
@@ -137,10 +140,12 @@ impl Sso {
         self.check_redirect_url(redirect_url)?;
         let _turn = self.waiting.try_acquire().map_err(|_| SessionError::Busy)?;
         let mut url = self.endpoints().await?.authorization;
+
         let random = URL_SAFE_NO_PAD.encode(random_bytes::<32>());
         let attempt = format!("{}.{random}", now + ATTEMPT_SECONDS);
         let state = key.sign(&["state", &attempt, redirect_url]);
         let challenge = digest(&SHA256, key.sign(&["verifier", &attempt]).as_bytes());
+
         url.query_pairs_mut()
             .append_pair("response_type", "code")
             .append_pair("client_id", &self.client_id)
@@ -150,6 +155,7 @@ impl Sso {
             .append_pair("nonce", &key.sign(&["nonce", &attempt]))
             .append_pair("code_challenge", &URL_SAFE_NO_PAD.encode(challenge))
             .append_pair("code_challenge_method", "S256");
+
         Ok(Authorization {
             url: url.into(),
             state,
@@ -171,11 +177,13 @@ impl Sso {
             tracing::warn!(error = %Chain(&*error), "the OIDC token request failed");
             SessionError::Provider("the token request failed; the node's log has the details".to_owned())
         })?;
+
         if let Some(error) = response["error"].as_str() {
             let description = response["error_description"].as_str();
             let reason = description.map_or_else(|| error.to_owned(), |text| format!("{text} ({error})"));
             return Err(SessionError::Rejected(reason));
         }
+
         let token = |name: &str| response[name].as_str().map(str::to_owned);
         let id = token("id_token");
         Ok(Tokens {
@@ -193,6 +201,7 @@ impl Sso {
         let (Some(url), Some(access_token)) = (endpoints.userinfo, &tokens.access) else {
             return true;
         };
+
         match self.fetch_userinfo(url, access_token, &claims["sub"]).await {
             Ok(userinfo) => {
                 for (name, value) in userinfo {

@@ -20,7 +20,8 @@ struct Key {
 
 impl Key {
     fn new(id: &'static str) -> Self {
-        let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+        let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
+        let random = SystemRandom::new();
         let bytes = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
         let pair = EcdsaKeyPair::from_pkcs8(algorithm, bytes.as_ref(), &random).unwrap();
         Self { id, pair }
@@ -134,6 +135,7 @@ async fn new_signing_key_is_accepted_right_after_a_retired_key_is_rejected() {
 async fn id_dpop_and_logout_tokens_are_rejected_as_bearer_tokens() {
     let provider = Provider::start();
     let oidc = provider.oidc(json!({}));
+
     for (header, claims, refusal) in [
         (
             json!({"typ": "JWT"}),
@@ -161,6 +163,7 @@ async fn id_dpop_and_logout_tokens_are_rejected_as_bearer_tokens() {
             (other, _) => panic!("{claims}: {other:?}"),
         }
     }
+
     provider
         .login(json!({"accept_id_tokens": true}), json!({"typ": "ID"}))
         .await

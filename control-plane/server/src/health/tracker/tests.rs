@@ -29,7 +29,9 @@ fn outage_is_reported_after_the_delay_and_outlasts_restarts() {
         ("fffsss", "..F..."),
     ] {
         let mut connector = assigned().connector("c").unwrap().clone();
-        let (mut outage, mut now, mut shown) = (None, Instant::now(), String::new());
+        let mut outage = None;
+        let mut now = Instant::now();
+        let mut shown = String::new();
         for verdict in verdicts.chars() {
             now += INTERVAL;
             connector.target = match verdict {
@@ -37,11 +39,13 @@ fn outage_is_reported_after_the_delay_and_outlasts_restarts() {
                 's' => TargetState::Stopped,
                 _ => TargetState::Running,
             };
+
             let mut health = failing();
             if matches!(verdict, 'h' | '?') {
                 health.set_verdict(v1::Verdict::Healthy);
                 health.is_partial = verdict == '?';
             }
+
             outage = Outage::next(outage, &connector, &health, 2 * INTERVAL, now);
             let is_reported = outage.as_ref().is_some_and(|outage| outage.is_reported);
             shown.push(if is_reported { 'F' } else { '.' });

@@ -60,7 +60,8 @@ fn copy_is_complete_only_once_all_loaded_rows_are_committed() {
 
 #[test]
 fn samples_from_before_a_change_or_resync_prove_nothing() {
-    let (progress, version) = (&mut Progress::default(), (Epoch(3), Epoch(2)));
+    let progress = &mut Progress::default();
+    let version = (Epoch(3), Epoch(2));
     assert!(measure(progress, source(9, Some(9)), 9..9));
     assert!(!progress.is_complete(None) && !progress.is_complete(Some(version)));
     assert!(!measure(
@@ -150,7 +151,8 @@ async fn unknown_lag_has_a_lower_bound_only_while_the_copy_is_blocked() {
 
 #[test]
 fn tables_have_their_own_states_and_a_removed_table_has_none() {
-    let (mut progress, mut sample) = (Progress::default(), source(5, None));
+    let mut progress = Progress::default();
+    let mut sample = source(5, None);
     measure(&mut progress, sample.clone(), 5..5);
     let captured = [
         ("a", Some(5), None),
@@ -164,12 +166,11 @@ fn tables_have_their_own_states_and_a_removed_table_has_none() {
         loaded_at,
         withheld: withheld.map(str::to_owned),
     }));
-    let (config, mut target) = (
-        ConnectorConfig::from_iter([("topic.prefix", "shop")]),
-        v1::PipelineTarget::default(),
-    );
+
+    let config = ConnectorConfig::from_iter([("topic.prefix", "shop")]);
+    let mut target = v1::PipelineTarget::default();
     tables::describe(&config, sample.capture, &progress, &mut target);
-    let states = Vec::from_iter(target.tables.iter().map(|table| table.state.as_str()));
+    let states: Vec<_> = target.tables.iter().map(|table| table.state.as_str()).collect();
     assert_eq!(states, ["LIVE", "LOADING", "LOADING", "PARKED"]);
     assert_eq!(target.tables[3].reason.as_deref(), Some("no key"));
 }

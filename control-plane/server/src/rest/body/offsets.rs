@@ -40,7 +40,9 @@ fn offset(entry: &RawValue) -> Result<Offset, BodyError> {
     let Kind::Object = kind else {
         return Err(BodyError::NoOffset { found: kind.words() });
     };
-    let (mut partition, mut offset) = (None, None);
+
+    let mut partition = None;
+    let mut offset = None;
     for (member, value) in parse::<Object>(entry.get().as_bytes())? {
         match member.as_str() {
             "partition" => partition = object_or_null(member, &value)?,

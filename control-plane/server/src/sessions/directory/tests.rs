@@ -166,10 +166,12 @@ async fn new_leader_gives_every_worker_one_lease_to_register() {
 #[tokio::test(start_paused = true)]
 async fn newer_session_replaces_the_older_and_survives_its_close() {
     let directory = leading();
-    let (older, newer) = (session("w", "s1"), session("w", "s2"));
+    let older = session("w", "s1");
+    let newer = session("w", "s2");
     directory.open(&older);
     directory.open(&newer);
     assert!(older.over.is_cancelled() && !newer.over.is_cancelled());
+
     directory.close(&older);
     directory.forget(&older.reporter);
     assert!(directory.live_workers().contains(&WorkerId::new("w")));
@@ -191,7 +193,8 @@ async fn worker_that_registers_during_its_expiry_is_kept() {
 #[tokio::test(start_paused = true)]
 async fn sessions_are_cancelled_after_leadership_is_lost() {
     let directory = leading();
-    let (before, after) = (session("w", "s1"), session("v", "s2"));
+    let before = session("w", "s1");
+    let after = session("v", "s2");
     directory.open(&before);
     directory.end();
     directory.open(&after);

@@ -102,7 +102,10 @@ impl Division {
         let demand_per_task = |claim: &Claim| claim.demand().map_or(f64::INFINITY, |rate| rate / claim.tasks);
         let mut claims: Vec<&mut Claim> = self.claims.values_mut().collect();
         claims.sort_by(|one, other| demand_per_task(one).total_cmp(&demand_per_task(other)));
-        let (mut rest, mut tasks, mut satisfied) = (limit * (1.0 + correction), all_tasks, 0);
+
+        let mut rest = limit * (1.0 + correction);
+        let mut tasks = all_tasks;
+        let mut satisfied = 0;
         for claim in &claims {
             let Some(demand) = claim
                 .demand()
@@ -110,8 +113,11 @@ impl Division {
             else {
                 break;
             };
-            (rest, tasks, satisfied) = (rest - demand, tasks - claim.tasks, satisfied + 1);
+            rest -= demand;
+            tasks -= claim.tasks;
+            satisfied += 1;
         }
+
         let are_all_satisfied = satisfied == claims.len();
         for claim in claims {
             let reserve = limit * RESERVE * claim.tasks / all_tasks;

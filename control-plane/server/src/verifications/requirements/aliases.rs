@@ -21,7 +21,7 @@ use crate::tenants::Tenant;
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The deadline for all answers. The verification is not polled meanwhile.
 const TOTAL_DEADLINE: Duration = Duration::from_secs(20);
-/// Leaves most of a worker's slots for background requests free.
+/// The maximum number of concurrent requests. It leaves most of a worker's slots for background requests free.
 const MAX_REQUESTS: usize = 4;
 const UNCHECKED: &str =
     "no worker could check in time whether another sink writes the same target; repair again";
@@ -40,11 +40,11 @@ pub(in crate::verifications) async fn check_aliases(
         let Some(here) = identify(store, directory, sink).await? else {
             return Ok(());
         };
-        let asked = Vec::from_iter(
-            namesakes
-                .iter()
-                .map(|other| identify(store, directory, &other.sink)),
-        );
+
+        let asked: Vec<_> = namesakes
+            .iter()
+            .map(|other| identify(store, directory, &other.sink))
+            .collect();
         let answers: Vec<_> = stream::iter(asked).buffered(MAX_REQUESTS).collect().await;
         for (other, there) in namesakes.iter().zip(answers) {
             if there?.is_some_and(|there| is_same_place([&here, &there], &other.containers)) {
@@ -53,11 +53,12 @@ pub(in crate::verifications) async fn check_aliases(
         }
         Ok(())
     };
+
     let checked = tokio::time::timeout(TOTAL_DEADLINE, check).await;
     checked.unwrap_or_else(|_| Err(UNCHECKED.to_owned()))
 }
 
-/// The claim's digest identifies the server, and its only part the default container.
+/// Returns the sink's claim. Its digest identifies the server, and its only part identifies the default container.
 async fn identify(
     store: &dyn ClusterStore,
     directory: &Directory,
@@ -76,6 +77,7 @@ async fn identify(
     let Some(config) = config.filter(|_| !workers.is_empty()) else {
         return Ok(None);
     };
+
     let tenant = directory.tenants.current().owner_of(sink).and_then(Tenant::rules);
     let request = Request::ReadClaims(v1::ReadClaims {
         config: Some((&*config).into()),

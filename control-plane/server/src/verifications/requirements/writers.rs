@@ -46,7 +46,7 @@ struct Destination {
 pub(in crate::verifications) struct Namesake {
     pub(super) sink: String,
     pub(super) target: String,
-    /// Those of the target, and of the other sink's table.
+    /// The containers of the target, and of the other sink's table.
     pub(super) containers: [Container; 2],
 }
 
@@ -54,7 +54,7 @@ pub(in crate::verifications) struct Namesake {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Container {
     Default,
-    /// In lower case.
+    /// The name, in lower case.
     Named(String),
     Unknown,
 }
@@ -82,11 +82,13 @@ pub(in crate::verifications) fn check_sole_writer(
     let own_sink = sink
         .and_then(|sink| state.connector(sink))
         .filter(|_| !target.is_empty());
+
     for other_name in state.list().filter(|other| other.as_str() != source) {
         let Some(other) = state.connector(other_name.as_str()) else {
             continue;
         };
         let is_own_sink = sink == Some(other_name.as_str());
+
         let is_foreign = |read: &&str| {
             let is_own = || own.topics.contains(*read) || tables.iter().any(|table| table.topic == *read);
             read != topic && !(is_own_sink && is_own())
@@ -99,6 +101,7 @@ pub(in crate::verifications) fn check_sole_writer(
             }
             continue;
         }
+
         for read in topics_of(other).filter(is_foreign) {
             match own_sink.and_then(|sink| overlap(&other.config, read, &sink.config, target)) {
                 Some(Overlap::SameAddress) => {
@@ -116,6 +119,7 @@ pub(in crate::verifications) fn check_sole_writer(
             }
         }
     }
+
     namesakes.dedup();
     Ok(namesakes)
 }
@@ -174,6 +178,7 @@ impl Destination {
                 ..Self::default()
             });
         }
+
         let Some(url) = DatabaseUrl::parse(url).filter(|_| is_jdbc) else {
             return Some(Self {
                 servers: address.split(',').map(server_and_path).collect(),
@@ -181,6 +186,7 @@ impl Destination {
                 ..Self::default()
             });
         };
+
         let (port, database, container) = if url.scheme.ends_with("postgresql") {
             let schemas = url
                 .query
@@ -194,6 +200,7 @@ impl Destination {
         } else {
             (3306, "", url.path)
         };
+
         Some(Self {
             servers: url.servers(port).map(|server| (server, String::new())).collect(),
             database: database.to_owned(),
@@ -253,11 +260,13 @@ fn target_of(config: &ConnectorConfig, topic: &str) -> String {
     if let Some((_, name)) = mappings.find(|(from, _)| from.trim() == routed) {
         return name.trim().to_owned();
     }
+
     if class(config).starts_with("io.debezium.") || value(config, "table.name.normalize") == Some("true") {
         routed = routed.replace('.', "_");
     }
+
     // A CDC topic is `PREFIX.SCHEMA.TABLE`.
-    let (schema, table) = match Vec::from_iter(without_hash(topic).split('.'))[..] {
+    let (schema, table) = match without_hash(topic).split('.').collect::<Vec<_>>()[..] {
         [.., _, schema, table] => (schema, table),
         _ => (ANY, ANY),
     };
@@ -266,6 +275,7 @@ fn target_of(config: &ConnectorConfig, topic: &str) -> String {
         .find_map(|key| value(config, key))
         .unwrap_or("${topic}")
         .replace(['"', '`'], "");
+
     let mut pieces = format.split("${");
     let mut name = pieces.next().unwrap_or_default().to_owned();
     for (placeholder, after) in pieces.filter_map(|piece| piece.split_once('}')) {

@@ -57,7 +57,12 @@ impl Ownership {
         let mut written = self.source.active_topics.clone();
         written.extend(history.map(|(topic, _)| topic.to_owned()));
         written.extend(self.source.ordered_topic());
-        let others = Vec::from_iter(self.others.iter().map(|other| (other, other.topic_filter())));
+
+        let others: Vec<_> = self
+            .others
+            .iter()
+            .map(|other| (other, other.topic_filter()))
+            .collect();
         let resource = |topic: &String| {
             let user = others.iter().find(|(_, uses)| uses(topic));
             let reason = match (written.contains(topic), user, history) {
@@ -74,7 +79,8 @@ impl Ownership {
                     .kept_if(reason),
             )
         };
-        let all = BTreeSet::from_iter(written.iter().chain(listed));
+
+        let all: BTreeSet<_> = written.iter().chain(listed).collect();
         all.into_iter().filter_map(resource).collect()
     }
 
@@ -95,6 +101,7 @@ impl Ownership {
                 quoted(literal)
             )
         };
+
         // Claims see through config providers. A generated name needs no host, because it has a hash.
         let is_generated = self.is_generated_name(name);
         let is_own = |claim: &ResourceClaim| {
@@ -152,11 +159,10 @@ impl Usage {
     fn topic_filter(&self) -> impl Fn(&str) -> bool {
         let settings = self.config.iter().filter(|(key, _)| key.contains("topic"));
         let lists = settings.flat_map(|(_, value)| value.unwrap_or_default().split(','));
-        let named = BTreeSet::from_iter(
-            lists
-                .map(|topic| topic.trim().to_owned())
-                .chain(self.ordered_topic()),
-        );
+        let named: BTreeSet<_> = lists
+            .map(|topic| topic.trim().to_owned())
+            .chain(self.ordered_topic())
+            .collect();
         let pattern = self
             .value("topics.regex")
             .and_then(|text| Pattern::compile(text).ok());

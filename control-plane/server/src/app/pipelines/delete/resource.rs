@@ -16,11 +16,11 @@ pub(super) enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Planned,
-    /// Also if it did not exist.
+    /// The resource was removed, or did not exist.
     Removed,
-    /// Has the reason.
+    /// The resource is kept, for this reason.
     Kept(String),
-    /// Has the cause.
+    /// The removal failed, with this cause.
     Failed(String),
 }
 
@@ -108,6 +108,7 @@ pub(super) fn describe_failure(resources: &[Resource]) -> Option<String> {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
+
     let removed = |kind: Kind| {
         let removed = resources
             .iter()
@@ -118,16 +119,16 @@ pub(super) fn describe_failure(resources: &[Resource]) -> Option<String> {
             _ => Some(format!("the {}", kind.as_str())),
         }
     };
-    let removed = Vec::from_iter(
-        [Kind::Slot, Kind::Publication, Kind::Topic]
-            .into_iter()
-            .filter_map(removed),
-    );
+    let removed: Vec<_> = [Kind::Slot, Kind::Publication, Kind::Topic]
+        .into_iter()
+        .filter_map(removed)
+        .collect();
     let removed = if removed.is_empty() {
         "nothing".to_owned()
     } else {
         removed.join(", ")
     };
+
     Some(format!(
         "could not remove {} \"{}\"{more}: {cause}\nIts connectors were stopped. Removed so far: {removed}\n\
          Fix the cause and repeat the deletion, or add `--force` and then {}",

@@ -36,13 +36,14 @@ fn split(resources: &[Resource]) -> [String; 2] {
         let found = resources
             .iter()
             .filter(|one| (one.state == State::Planned) == is_removed);
-        Vec::from_iter(found.map(|one| one.name.as_str())).join(" ")
+        found.map(|one| one.name.as_str()).collect::<Vec<_>>().join(" ")
     })
 }
 
 #[test]
 fn slot_is_dropped_only_if_its_name_was_generated_for_this_pipeline() {
-    let (long, cut) = ("x".repeat(64), format!("towpath_{}_0123abcd", "x".repeat(40)));
+    let long = "x".repeat(64);
+    let cut = format!("towpath_{}_0123abcd", "x".repeat(40));
     for (pipeline, slot, is_dropped) in [
         ("shop", SLOT, true),
         ("My-Shop", "towpath_my_shop_0123abcd", true),
@@ -58,6 +59,7 @@ fn slot_is_dropped_only_if_its_name_was_generated_for_this_pipeline() {
         assert_eq!(found.state == "PLANNED", is_dropped, "{slot}");
         assert_eq!(found.note.contains("retains WAL"), !is_dropped, "{slot}");
     }
+
     assert!(shop("connector.class=MySql", "").database_resources().is_empty());
 }
 

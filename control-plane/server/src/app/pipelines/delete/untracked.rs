@@ -13,7 +13,7 @@ use towpath_wire::v1::worker_request::Request;
 
 use super::{Deletion, STEP_TIMEOUT};
 
-/// Has the `topic.prefix` of the source that wrote the record.
+/// The header that has the `topic.prefix` of the source that wrote the record.
 const WRITER_HEADER: &str = "__debezium.context.connectorLogicalName";
 const TOPICS_PER_TAP: usize = 250;
 const RECORDS_PER_TAP: u32 = 500;
@@ -30,9 +30,12 @@ impl Deletion<'_> {
         let prefix = format!("{}.", self.members.name);
         let is_table = |topic: &str| topic.strip_prefix(&prefix).is_some_and(|rest| rest.contains('.'));
         let untracked = listed.iter().map(String::as_str);
-        let untracked =
-            Vec::from_iter(untracked.filter(|topic| is_table(topic) && !tracked.contains(*topic)));
-        let (mut own, mut foreign) = (BTreeSet::new(), BTreeSet::new());
+        let untracked: Vec<_> = untracked
+            .filter(|topic| is_table(topic) && !tracked.contains(*topic))
+            .collect();
+
+        let mut own = BTreeSet::new();
+        let mut foreign = BTreeSet::new();
         for batch in untracked.chunks(TOPICS_PER_TAP) {
             let mut unread = batch.to_vec();
             // A few busy topics can fill a response.
@@ -51,18 +54,21 @@ impl Deletion<'_> {
                 }
             }
         }
+
         &own - &foreign
     }
 
     /// Reads with the login of the default format's sink. Without one, the topics may be another cluster's CDC topics.
     async fn newest_records(&self, topics: &[&str]) -> Option<Vec<v1::ShownRecord>> {
-        let (app, sink) = (self.app, self.members.sinks.first()?);
+        let app = self.app;
+        let sink = self.members.sinks.first()?;
         let store = &app.node.store;
         let mut config =
             store.read_local(|state| Some(ConnectorConfig::clone(&state.connector(sink)?.config)))?;
         if config.is_ordered_copy() {
             return None;
         }
+
         config.remove("topics.regex");
         config.insert("topics", topics.join(","));
         let request = Request::Records(v1::RecordsQuestion {
@@ -75,6 +81,7 @@ impl Deletion<'_> {
                 ..Default::default()
             })),
         });
+
         let workers = app.connected_workers().await.ok()?;
         let workers = app.chosen_first(workers, config.get("worker.selector").unwrap_or_default());
         match app.ask_first(&workers, &request).await.ok()? {

@@ -52,6 +52,7 @@ fn known_target(config: &ConnectorConfig) -> Option<(&str, String)> {
     let value = |key| config.get(key).unwrap_or_default().trim();
     let url = DatabaseUrl::parse(value(URL))?;
     let place = without_secrets(url.rest);
+
     if !is_search_sink(config) {
         // A declared target stores the URL of `--to`, whereas a JDBC URL or a reference has a colon in its scheme.
         if config.is_ordered_copy() && !url.scheme.contains(':') {
@@ -61,6 +62,7 @@ fn known_target(config: &ConnectorConfig) -> Option<(&str, String)> {
         let engine = engines.find(|engine| url.scheme.contains(engine))?;
         return Some((engine, place.to_owned()));
     }
+
     let is_opensearch = value("connector.class").to_lowercase().contains("opensearch");
     let scheme = match (url.scheme, is_opensearch) {
         ("http", false) => "elasticsearch",
@@ -69,6 +71,7 @@ fn known_target(config: &ConnectorConfig) -> Option<(&str, String)> {
         ("https", true) => "opensearch+https",
         _ => return None,
     };
+
     let format = value("change.events.index.format");
     let prefix = config.get("copy.index.prefix").or(format.split("${").next());
     let url = format!("{}/{}", place.trim_end_matches('/'), prefix.unwrap_or_default());
@@ -82,7 +85,8 @@ fn source_scheme(config: &ConnectorConfig) -> &'static str {
         .unwrap_or("unknown")
 }
 
-/// Returns nothing if a password with unencoded delimiters, or a host with properties, makes that ambiguous.
+/// Removes the credentials and parameters. Returns nothing if a password with unencoded delimiters, or a host with
+/// properties, makes that ambiguous.
 fn without_secrets(text: &str) -> &str {
     let (place, parameters) = text.split_once(['?', ';', '#']).unwrap_or((text, ""));
     if parameters.contains('@') || place.contains('=') {
