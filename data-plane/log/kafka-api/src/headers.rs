@@ -16,7 +16,7 @@ impl RawHeaders {
         self.0.as_ref()
     }
 
-    /// Whether one is a clone of the other. Unlike `==`, this does not compare the headers.
+    /// Whether one list is a clone of the other. Unlike `==`, this does not compare the headers.
     #[inline]
     pub fn is_shared_with(&self, other: &Self) -> bool {
         std::ptr::eq(self.as_ptr(), other.as_ptr()) && self.len() == other.len()
@@ -48,6 +48,6 @@ impl From<Vec<RawHeader>> for RawHeaders {
 
 impl FromIterator<RawHeader> for RawHeaders {
     fn from_iter<I: IntoIterator<Item = RawHeader>>(headers: I) -> Self {
-        Vec::from_iter(headers).into()
+        headers.into_iter().collect::<Vec<_>>().into()
     }
 }

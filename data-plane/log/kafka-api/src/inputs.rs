@@ -40,7 +40,7 @@ pub struct LostRecords {
     pub partition: TopicPartition,
     /// The ID under which the consumer knows the topic. It distinguishes equal offsets of a recreated topic.
     pub topic_id: Option<String>,
-    /// From the consumer's position to the start of the log, or to the last known end of a deleted topic.
+    /// The lost offsets: from the consumer's position to the start of the log, or to a deleted topic's last known end.
     pub offsets: Range<i64>,
     pub cause: LossCause,
 }
@@ -50,9 +50,9 @@ pub struct LostRecords {
 pub enum LossCause {
     /// Retention or a user has deleted the offsets.
     Retention,
-    /// The same, and `auto.offset.reset=latest` has skipped the rest of the log.
+    /// Like `Retention`, and `auto.offset.reset=latest` has skipped the rest of the log.
     RetentionAndReset,
-    /// The same for one offset that may have held only a transaction marker.
+    /// Like `Retention`, for one offset that may have held only a transaction marker.
     RecordOrMarker,
     /// The topic was deleted. The offsets are empty if it is unknown where the topic ended.
     TopicDeleted,
@@ -65,12 +65,14 @@ pub enum LossCause {
 impl std::fmt::Display for LostRecords {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let TopicPartition { topic, partition } = &self.partition;
-        let (first, last) = (self.offsets.start, self.offsets.end - 1);
+        let first = self.offsets.start;
+        let last = self.offsets.end - 1;
         let offsets = if first == last {
             format!("offset {first}")
         } else {
             format!("offsets {first} to {last}")
         };
+
         write!(f, "topic \"{topic}\", partition {partition}: ")?;
         match self.cause {
             LossCause::Retention => write!(f, "Kafka deleted {offsets}, which the task had not read"),
@@ -133,13 +135,14 @@ impl Subscription {
 
     /// Describes the subscribed topics that do not exist. `existing` has the names of those that do.
     pub fn missing_input<'a>(&self, existing: impl IntoIterator<Item = &'a str>) -> Option<Finding> {
-        let existing = std::collections::HashSet::<&str>::from_iter(existing);
+        let existing: std::collections::HashSet<&str> = existing.into_iter().collect();
         let severity = if existing.is_empty() {
             Severity::Failing
         } else {
             Severity::Degraded
         };
         let finding = |message: &str, fix| Finding::new(FindingKind::MissingInput, severity, message, fix);
+
         let topics = match self {
             Self::Topics(topics) => topics,
             Self::Pattern(_) if !existing.is_empty() => return None,
@@ -149,6 +152,7 @@ impl Subscription {
                 return Some(finding(&message, fix).with_key("topics.regex"));
             }
         };
+
         let mut missing = topics.iter().filter(|topic| !existing.contains(topic.as_str()));
         let named = missing.by_ref().take(MAX_NAMED_TOPICS);
         let names: Vec<String> = named.map(|topic| format!("\"{topic}\"")).collect();
@@ -158,6 +162,7 @@ impl Subscription {
             (_, names, 0) => format!("topics {names} do not exist"),
             (_, names, more) => format!("topics {names} and {more} more do not exist"),
         };
+
         let fix = match names.len() {
             1 => "create it, or correct `topics`",
             _ => "create them, or correct `topics`",

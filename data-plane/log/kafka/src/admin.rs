@@ -110,6 +110,7 @@ impl Admin {
     pub async fn create_topic(&self, topic: &NewTopic) -> Result<bool, ClientError> {
         let what = format!("topic \"{}\" could not be created", topic.name);
         let client = self.client().map_err(|error| kafka_error(&what, &error))?;
+
         // Check first: a principal that may write to a topic may lack the permission to create it.
         let found = self.look_for(&client, &topic.name).await?;
         if found == Found::Topic {
@@ -121,6 +122,7 @@ impl Admin {
             }
             return Err(ClientError::Fatal(format!("{what}: {NO_CREATION}")));
         }
+
         let request = CreateTopics {
             topics: vec![topic_request(topic)],
             validates_only: false,
@@ -131,6 +133,7 @@ impl Admin {
             Some((_, error)) => return Err(creation_error(&what, &error)),
             None => true,
         };
+
         // The new topic's metadata can take a moment to reach all brokers.
         let deadline = Instant::now() + self.timeout;
         let mut backoff = Backoff::new(NEW_TOPIC_PAUSE.0, NEW_TOPIC_PAUSE.1);
@@ -169,31 +172,37 @@ impl Admin {
     ) -> Result<HashMap<String, bool>, ClientError> {
         const WHAT: &str = "the topics could not be created";
         let client = self.client().map_err(|error| kafka_error(WHAT, &error))?;
-        let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
+        let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
         if let Some(first) = names.first() {
             // A new client must know the brokers first, or it would wait for a controller that is not among them.
             let found = tokio::time::timeout(DESCRIBE_TIMEOUT, self.look_for(&client, first)).await;
             found.map_err(|_| crate::topic_ids::unanswered())??;
         }
         let existing = self.describe(&client, &names).await?;
-        let mut usable = HashMap::from_iter(existing.into_keys().map(|name| (name, false)));
+        let mut usable: HashMap<_, _> = existing.into_keys().map(|name| (name, false)).collect();
+
         // Names collide if they differ only in `.` and `_`. Leave the second one to a request that gets that error.
         let mut missing = BTreeMap::new();
         for topic in topics.iter().filter(|topic| !usable.contains_key(&topic.name)) {
             missing.entry(topic.name.replace('.', "_")).or_insert(topic);
         }
-        let mut awaited = Vec::from_iter(missing.values().map(|topic| topic.name.clone()));
+        let mut awaited: Vec<_> = missing.values().map(|topic| topic.name.clone()).collect();
         match awaited.first() {
             Some(first) if self.look_for(&client, first).await? == Found::Nothing => {}
             _ => return Ok(usable),
         }
+
         let request = CreateTopics {
             topics: missing.into_values().map(topic_request).collect(),
             validates_only: false,
             timeout: self.timeout,
         };
-        let rejected = BTreeMap::from_iter(send_creation(&client, WHAT, &request).await?);
+        let rejected: BTreeMap<_, _> = send_creation(&client, WHAT, &request)
+            .await?
+            .into_iter()
+            .collect();
         awaited.retain(|name| !rejected.contains_key(name));
+
         let deadline = Instant::now() + self.timeout;
         let mut backoff = Backoff::new(NEW_TOPIC_PAUSE.0, NEW_TOPIC_PAUSE.1);
         while !awaited.is_empty() && Instant::now() < deadline {
@@ -221,14 +230,18 @@ impl Admin {
         const WHAT: &str = "could not check whether the topics can be created";
         let existing = self.topics().await?;
         let missing = topics.iter().filter(|topic| !existing.contains_key(&topic.name));
-        let missing = BTreeMap::from_iter(missing.map(|topic| (topic.name.as_str(), topic_request(topic))));
+        let missing: BTreeMap<_, _> = missing
+            .map(|topic| (topic.name.as_str(), topic_request(topic)))
+            .collect();
         let Some(&first) = missing.keys().next() else {
             return Ok(Vec::new());
         };
+
         let client = self.client().map_err(|error| kafka_error(WHAT, &error))?;
         if self.look_for(&client, first).await? == Found::NoController {
             return Err(ClientError::Fatal(format!("{WHAT}: {NO_CREATION}")));
         }
+
         let request = CreateTopics {
             topics: missing.into_values().collect(),
             validates_only: true,
@@ -245,8 +258,8 @@ impl Admin {
         Ok(refused)
     }
 
-    /// Deletes the topics that exist, and waits briefly until they are no longer listed. Returns those that remain, each with
-    /// the reason.
+    /// Deletes the topics that exist, and waits briefly until they are no longer listed. Returns the topics that
+    /// remain, each with the reason.
     pub(crate) async fn delete_topics(
         &self,
         topics: &[String],
@@ -254,10 +267,13 @@ impl Admin {
         const WHAT: &str = "the request to delete topics failed";
         let client = self.client().map_err(|error| kafka_error(WHAT, &error))?;
         let listed = self.topics().await?;
-        let (names, options) = (Vec::from_iter(topics.iter().map(String::as_str)), self.options());
+        let names: Vec<_> = topics.iter().map(String::as_str).collect();
+        let options = self.options();
         let results = client.delete_topics(&names, &options);
         let results = results.map_err(|error| kafka_error(WHAT, &error));
-        let (mut deleted, mut remaining) = (Vec::new(), Vec::new());
+
+        let mut deleted = Vec::new();
+        let mut remaining = Vec::new();
         for result in answered(&client, WHAT, results).await? {
             match result {
                 Ok(topic) | Err((topic, ErrorCode::UnknownTopicOrPartition)) => deleted.push(topic),
@@ -271,6 +287,7 @@ impl Admin {
                 Err(_) => {}
             }
         }
+
         let deadline = Instant::now() + DELETION_DELAY;
         let mut backoff = Backoff::new(NEW_TOPIC_PAUSE.0, NEW_TOPIC_PAUSE.1);
         while !deleted.is_empty() && Instant::now() < deadline {
@@ -283,7 +300,9 @@ impl Admin {
 
     async fn look_for(&self, client: &Arc<KafkaAdmin>, topic: &str) -> Result<Found, ClientError> {
         let what = format!("could not check whether topic \"{topic}\" exists");
-        let (asked, topic, timeout) = (Arc::clone(client), topic.to_owned(), self.timeout);
+        let asked = Arc::clone(client);
+        let topic = topic.to_owned();
+        let timeout = self.timeout;
         let found = blocking(&what, move || {
             let metadata = asked.inner().fetch_metadata(Some(&topic), timeout)?;
             if metadata
@@ -293,10 +312,12 @@ impl Admin {
             {
                 return Ok(Found::Topic);
             }
+
             let mut errors = metadata.topics().iter().filter_map(MetadataTopic::error);
             if errors.any(|error| ErrorCode::from(error) == ErrorCode::TopicAuthorizationFailed) {
                 return Ok(Found::Hidden);
             }
+
             let controller = controller_id(asked.inner());
             let is_there = |id| metadata.brokers().iter().any(|broker| broker.id() == id);
             Ok(if controller.is_none_or(is_there) {
@@ -334,7 +355,9 @@ impl Admin {
             .clients
             .for_deletion(&self.settings, Deletion::Group)
             .map_err(|error| kafka_error(&what, &error))?;
-        let (groups, options) = ([group], self.options());
+
+        let groups = [group];
+        let options = self.options();
         let deleted = client.delete_groups(&groups, &options);
         let deleted = deleted.map_err(|error| kafka_error(&what, &error));
         match answered(&client, &what, deleted).await?.into_iter().next() {
@@ -359,7 +382,9 @@ impl Admin {
         offsets: &[(TopicPartition, Option<i64>)],
     ) -> Result<(), ClientError> {
         self.check_partitions(offsets).await?;
-        let (mut kept, mut removed) = (Vec::new(), Vec::new());
+
+        let mut kept = Vec::new();
+        let mut removed = Vec::new();
         for (entry, offset) in offsets {
             let entry = GroupPartition {
                 topic: Arc::clone(&entry.topic),
@@ -370,12 +395,16 @@ impl Admin {
                 None => removed.push(entry),
             }
         }
-        let (kept, removed) = (Arc::new(kept), Arc::new(removed));
+        let kept = Arc::new(kept);
+        let removed = Arc::new(removed);
+
         let what = format!("the offsets of group \"{group}\" could not be changed");
         let deadline = Instant::now() + self.timeout;
         loop {
-            let (admin, group) = (self.clone(), group.to_owned());
-            let (kept, removed) = (Arc::clone(&kept), Arc::clone(&removed));
+            let admin = self.clone();
+            let group = group.to_owned();
+            let kept = Arc::clone(&kept);
+            let removed = Arc::clone(&removed);
             let changed = blocking(&what, move || {
                 let client = admin.client()?;
                 let change = |change| change_group_offsets(client.inner(), &group, change, admin.timeout);
@@ -402,6 +431,7 @@ impl Admin {
                 }
                 Ok(changed)
             });
+
             match changed.await? {
                 // The coordinator is loading or moving and will be available soon.
                 Err(error) if error.is_moving() && Instant::now() < deadline => {

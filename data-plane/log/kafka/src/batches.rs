@@ -50,7 +50,7 @@ pub(crate) struct BatchSizes {
 }
 
 impl BatchSizes {
-    /// `config` is empty if it could not be read.
+    /// Returns the limits for writing to a topic. `config` is empty if it could not be read.
     pub(crate) fn for_topic(&self, config: &TopicConfig, settings: &Settings, topic: &Topic) -> TopicLimits {
         let limits = LIMITS
             .iter()
@@ -82,7 +82,8 @@ impl BatchSizes {
                 "the topic rejected a batch because of an invalid record: the task restarts and sends the records one by one. \
                  Grant DESCRIBE_CONFIGS on the topic, so that such records are found in advance"
             );
-            let (mut known, topic_key) = (self.rejected(), topic_key(settings, &topic));
+            let mut known = self.rejected();
+            let topic_key = topic_key(settings, &topic);
             let count = known
                 .get(&topic_key)
                 .map_or(1, |earlier| earlier.count.saturating_add(1));

@@ -88,6 +88,7 @@ impl RdKafkaClients {
         let bootstrap_servers = configured.unwrap_or(BOOTSTRAP_SERVERS).to_owned();
         let statistics = Arc::default();
         let sharing = worker.get(SHARING).unwrap_or_default();
+
         Self {
             shares_producers: !sharing.trim().eq_ignore_ascii_case("false"),
             busy_tasks: Arc::default(),
@@ -116,6 +117,7 @@ impl RdKafkaClients {
         let mut admin = self.worker.with_prefix("admin.");
         // `admin.listeners` configures the REST API, not the admin client.
         admin.remove("listeners");
+
         let layers = [
             Layer {
                 prefix: "",
@@ -131,6 +133,7 @@ impl RdKafkaClients {
             },
         ];
         let translated = self.translate(Client::Admin, &[("client.id", "connector-adminclient")], &layers)?;
+
         // Validation reports a connector's overrides, and the worker reports its unprefixed metrics keys.
         let mut warnings = translated.warnings.clone();
         warnings
@@ -192,6 +195,7 @@ impl RdKafkaClients {
             Client::Consumer => ("consumer.", "consumer.override."),
             Client::Admin => ("admin.", "admin.override."),
         };
+
         let worker = self.worker.with_prefix(prefix);
         let layers = [
             Layer {
@@ -203,6 +207,7 @@ impl RdKafkaClients {
                 settings: &owner.overrides,
             },
         ];
+
         let translated = self.translate(client, defaults, &layers)?;
         self.warn_once(&owner.connector, prefix, &translated.warnings);
         Ok(translated)
@@ -282,10 +287,8 @@ impl RdKafkaClients {
 
 impl RdKafkaClients {
     fn consumer_with_producers_login(&self, owner: &ClientOwner) -> Result<Translated, ClientError> {
-        let (worker, overrides) = (
-            own_settings(&self.worker.with_prefix("producer.")),
-            own_settings(&owner.overrides),
-        );
+        let worker = own_settings(&self.worker.with_prefix("producer."));
+        let overrides = own_settings(&owner.overrides);
         let layers = [("producer.", &worker), ("producer.override.", &overrides)]
             .map(|(prefix, settings)| Layer { prefix, settings });
         let group = format!("connect-{}", owner.connector);
@@ -454,6 +457,7 @@ impl KafkaClients for RdKafkaClients {
             // deleted topic.
             translated.librdkafka.set("allow.auto.create.topics", "false");
         }
+
         let instance = self.instance_ids.name(&mut translated.librdkafka, owner);
         let stats = self.statistics.register(&mut translated.librdkafka, Some(owner));
         let outages = Arc::clone(&self.outages);

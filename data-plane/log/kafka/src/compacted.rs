@@ -76,6 +76,7 @@ pub(crate) async fn read(
 ) -> Result<CompactedTopic, ClientError> {
     let what = format!("topic \"{topic}\" could not be read");
     let timeout = translated.local.api_timeout;
+
     // Read from the leader, because a closer replica may lag.
     translated.librdkafka.remove("client.rack");
     let mut config = translated.librdkafka.to_client_config();
@@ -85,10 +86,12 @@ pub(crate) async fn read(
         .set("enable.auto.commit", "false")
         .set("enable.partition.eof", "true")
         .set("auto.offset.reset", "earliest");
+
     let ends = ends(&config, topic, timeout, &what).await?;
     if ends.count() == 0 {
         return Ok(CompactedTopic::new());
     }
+
     config.set("isolation.level", "read_committed");
     let mut reader = Reader::open(config, topic, &ends, timeout, &what).await?;
     let mut found = CompactedTopic::new();
@@ -116,6 +119,7 @@ async fn ends(
         if let Some(error) = metadata.topics().iter().find_map(MetadataTopic::error) {
             return Err(KafkaError::MetadataFetch(error.into()));
         }
+
         let mut wanted = TopicPartitionList::new();
         for partition in metadata.topics().iter().flat_map(MetadataTopic::partitions) {
             wanted.add_partition_offset(&topic, partition.id(), Offset::End)?;
@@ -123,6 +127,7 @@ async fn ends(
         if wanted.count() == 0 {
             return Err(KafkaError::MetadataFetch(ErrorCode::UnknownTopicOrPartition));
         }
+
         let ends = consumer.offsets_for_times(wanted, timeout)?;
         let mut filled = TopicPartitionList::new();
         for end in ends.elements() {
@@ -157,6 +162,7 @@ impl Reader {
         what: &str,
     ) -> Result<Self, ClientError> {
         let mut consumer = ResilientConsumer::new(&config).map_err(|error| kafka_error(what, &error))?;
+
         let started = Instant::now();
         let mut said = false;
         loop {
@@ -172,6 +178,7 @@ impl Reader {
             if are_stable {
                 break;
             }
+
             if !said && started.elapsed() > LONG_WAIT {
                 said = true;
                 tracing::warn!(
@@ -183,6 +190,7 @@ impl Reader {
             }
             tokio::time::sleep(OPEN_TRANSACTION_PAUSE).await;
         }
+
         let mut begin = TopicPartitionList::new();
         for end in ends.elements() {
             begin
@@ -192,6 +200,7 @@ impl Reader {
         consumer
             .assign(&begin)
             .map_err(|error| kafka_error(what, &error))?;
+
         let elements = ends.elements();
         let unread = elements.iter().filter_map(|end| match end.offset() {
             Offset::Offset(offset) => Some((end.partition(), offset)),
@@ -242,7 +251,8 @@ impl Reader {
                     Some(Ok(message)) => {
                         let key = message.key().map(Bytes::copy_from_slice);
                         records.extend(key.map(|key| (key, record_of(&message))));
-                        let (partition, offset) = (message.partition(), message.offset());
+                        let partition = message.partition();
+                        let offset = message.offset();
                         drop(message);
                         self.mark_read(partition, offset);
                     }
@@ -277,6 +287,7 @@ fn are_stable(
     for end in ends.elements() {
         wanted.add_partition_offset(end.topic(), end.partition(), Offset::End)?;
     }
+
     let stable = consumer.offsets_for_times(wanted, timeout)?;
     for end in ends.elements() {
         let found = stable

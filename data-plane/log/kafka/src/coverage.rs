@@ -94,6 +94,7 @@ impl GroupCheck {
                     self.state = State::Done;
                     return false;
                 }
+
                 tracing::info!(
                     unread = unread.len(),
                     unwanted,

@@ -24,21 +24,21 @@ use crate::subscription::TopicPattern;
 
 /// The longest delay of a task's start. It is below a task's graceful shutdown time.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Each sample occupies a thread and a client.
+/// The maximum number of concurrent samples. Each occupies a thread and a client.
 const CONCURRENT_SAMPLES: usize = 4;
 /// A cluster is near if it answers one of `PINGS` requests within this time.
 const NEAR: Duration = Duration::from_millis(5);
 const PINGS: usize = 3;
-/// More topics cannot be sampled in time.
+/// The maximum number of topics that can be sampled within the timeout.
 const MAX_TOPICS: usize = 16;
 /// How far before a partition's end its recent records are sampled.
 const RECENT_RECORDS: i64 = 100_000;
 /// The responses of all brokers get the task's memory share divided by this, up to `MAX_MEMORY`.
 const SHARE_DIVISOR: usize = 4;
 const MAX_MEMORY: usize = 24 << 20;
-/// With less, a single record batch can fill the memory.
+/// The minimum memory for responses. With less, a single record batch can fill it.
 const MIN_MEMORY: usize = 1 << 20;
-/// These limit the damage if later records compress better than the sample, or if the link is slow.
+/// The caps on the fetch size limit the damage if later records compress better than the sample, or the link is slow.
 const MAX_GROWTH: usize = 16;
 const MAX_FETCH_BYTES: usize = 8 << 20;
 
@@ -73,6 +73,7 @@ impl FetchSizes {
         if !settings.local.chooses_fetch_size || memory < MIN_MEMORY {
             return;
         }
+
         let deadline = Instant::now() + self.timeout;
         let chosen = async {
             let _permit = self.permits.acquire().await.ok()?;
@@ -83,6 +84,7 @@ impl FetchSizes {
             tokio::task::spawn_blocking(choose).await.ok()?
         };
         let chosen = tokio::time::timeout(self.timeout, chosen).await;
+
         if let Ok(Some(bytes)) = chosen {
             tracing::info!(bytes, "enlarged the fetch size, because the brokers are distant");
             settings.set_fetch_bytes(bytes);
@@ -102,6 +104,7 @@ impl FetchSizes {
         if near().contains(servers) {
             return None;
         }
+
         let sampler = Sampler::new(settings, deadline)?;
         let topics = sampler.topic_names(topics, settings)?;
         if sampler.is_near(topics.first()?)? {
@@ -111,6 +114,7 @@ impl FetchSizes {
         if topics.len() > MAX_TOPICS {
             return None;
         }
+
         let mut leaders = BTreeSet::new();
         let mut response_memory = 0;
         for topic in &topics {
@@ -128,6 +132,7 @@ impl FetchSizes {
             );
             response_memory = response_memory.max(sampler.response_memory(topic)?);
         }
+
         let fitting = (sampler.fetch_bytes * memory).checked_div(response_memory * leaders.len())?;
         let largest = MAX_FETCH_BYTES.min(sampler.fetch_bytes * MAX_GROWTH);
         (fitting > sampler.fetch_bytes).then_some(fitting.min(largest))

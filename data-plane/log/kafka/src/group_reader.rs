@@ -18,7 +18,7 @@ use crate::subscription::TopicPattern;
 
 /// How long the subscribed partitions are cached. Finding them takes the metadata of all topics.
 const PARTITIONS_TTL: Duration = Duration::from_secs(2);
-/// The most client events, such as connection errors, that one read discards.
+/// The maximum number of client events, such as connection errors, that one read discards.
 const MAX_EVENTS: usize = 1000;
 
 enum Topics {

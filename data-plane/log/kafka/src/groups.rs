@@ -26,7 +26,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member of a group, as its coordinator knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
-    /// Differs each time a process joins.
+    /// The member ID, which differs each time a process joins.
     pub id: String,
     pub client_id: String,
     /// The address that the member connects from.
@@ -99,7 +99,8 @@ impl Group {
         blocking(&what, move || {
             // The requests below report the errors that concern them.
             let _handled = client.poll();
-            let (consumer, topic) = (&client.consumer, client.topic.as_str());
+            let consumer = &client.consumer;
+            let topic = client.topic.as_str();
             let metadata = consumer.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
             match metadata
                 .topics()

@@ -51,6 +51,7 @@ impl KerberosLogin {
         if ACTIVE.get().is_some() {
             return Ok(());
         }
+
         let key = self.key.clone();
         let invalid = |cause: String| InvalidSetting {
             key: key.clone(),
@@ -63,6 +64,7 @@ impl KerberosLogin {
                     .to_owned(),
             )
         })?;
+
         let lifetime = gssapi.acquire(self.principal()).map_err(|cause| {
             invalid(match self.credentials {
                 Credentials::Keytab { .. } => {
@@ -72,6 +74,7 @@ impl KerberosLogin {
             })
         })?;
         tracing::info!(principal = self.principal(), ?lifetime, "logged in with Kerberos");
+
         ACTIVE.get_or_init(|| self.credentials.clone());
         std::thread::Builder::new()
             .name("kerberos".to_owned())
@@ -123,6 +126,7 @@ impl KerberosLogin {
                     "cannot renew the Kerberos ticket; run `kinit` before it expires"
                 );
             }
+
             wait = match gssapi.acquire(self.principal()) {
                 Ok(lifetime) => lifetime / 2 + PAST_HALF,
                 Err(error) => {

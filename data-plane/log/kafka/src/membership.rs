@@ -140,11 +140,13 @@ fn cluster(worker: &ConfigMap, host: &str) -> String {
         hash.update(items.join(","));
         hash.update([0]);
     };
+
     OF_CLUSTER.iter().for_each(|key| add(key));
     if worker.get("group.id").is_none() {
         OF_PROCESS.iter().for_each(|key| add(key));
         hash.update(host.trim());
     }
+
     hash.finalize()
         .iter()
         .take(4)

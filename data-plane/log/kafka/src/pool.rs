@@ -87,6 +87,7 @@ impl ProducerPool {
                 producer
             }
         };
+
         let lane = producer
             .lane()
             .map_err(|error| ClientError::Retriable(error.to_string()))?;

@@ -310,12 +310,16 @@ impl RecordProducer for TaskProducer {
         if self.is_idle() {
             self.busy_since = Instant::now();
         }
-        let (mut has_fetched_metadata, mut has_prepared, began) = (false, false, Instant::now());
+
+        let mut has_fetched_metadata = false;
+        let mut has_prepared = false;
+        let began = Instant::now();
         loop {
             let sendable = self.known.sendable(records);
             let Some(first) = records.first() else {
                 return Ok(0);
             };
+
             if sendable == 0 {
                 if !std::mem::replace(&mut has_prepared, true) {
                     self.prepare_topics(records).await?;
@@ -331,11 +335,13 @@ impl RecordProducer for TaskProducer {
                 });
                 return Ok(1);
             }
+
             self.leave_if_throttled().await?;
             let run = self
                 .screening
                 .first_run(records.get(..sendable).unwrap_or_default());
             self.send_singly(run.is_suspect).await?;
+
             let sent = match self
                 .pooled
                 .lane()
@@ -347,6 +353,7 @@ impl RecordProducer for TaskProducer {
                     continue;
                 }
             };
+
             if sent.count > 0 {
                 if let Some(quota) = &mut self.quota {
                     let taken = records.get(..sent.count).unwrap_or_default();
@@ -354,6 +361,7 @@ impl RecordProducer for TaskProducer {
                 }
                 return Ok(sent.count);
             }
+
             match sent.stop {
                 Stop::Full => {
                     // Other lanes' deliveries can end each wait, so check the total time too.
@@ -415,7 +423,7 @@ impl RecordProducer for TaskProducer {
         }
         let trouble = self.pooled.producer().connection_error()?;
         Some(ConnectionFailure {
-            // An idle producer does not reconnect, so an older error says nothing about the time since.
+            // An idle producer does not reconnect, so an older error does not show that the outage has lasted since then.
             since: trouble.since.max(self.busy_since),
             needs_user_action: is_unrecoverable(trouble.code, &trouble.text),
             reason: trouble.text,
@@ -458,7 +466,7 @@ pub(crate) fn restart_error(code: ErrorCode) -> ClientError {
     ClientError::RestartTask(format!("a record was not written to Kafka: {code}{hint}"))
 }
 
-/// Begins a permanent delivery error with the record's topic, which the task no longer knows.
+/// Prefixes a permanent delivery error with the record's topic, which the task no longer knows.
 #[cold]
 pub(crate) fn with_topic(mut error: ClientError, topic: Option<&str>) -> ClientError {
     if let (ClientError::Refused(text) | ClientError::Fatal(text), Some(topic)) = (&mut error, topic) {

@@ -22,7 +22,8 @@ use crate::subscription::TopicPattern;
 /// The request timeout. It is short because a user is waiting for the result.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(100);
-/// A verification reads all partitions of all topics at once, and change events with schemas expand thirtyfold.
+/// The fetch size of a verification, which reads all partitions of all topics at once. Change events with schemas
+/// expand thirtyfold.
 const VERIFIER_FETCH_BYTES: &str = "1048576";
 
 pub(crate) struct Reader {
@@ -45,6 +46,7 @@ impl Reader {
             .set("enable.partition.eof", "true")
             .set("auto.offset.reset", "earliest")
             .set("fetch.wait.max.ms", "50");
+
         let uncommitted = match client {
             ReadAs::Consumer | ReadAs::Producer => {
                 config.set("queued.min.messages", "1000");
@@ -60,6 +62,7 @@ impl Reader {
                 Some(ResilientConsumer::new(&config).map_err(failed)?)
             }
         };
+
         Ok(Self {
             consumer: ResilientConsumer::new(&config).map_err(failed)?,
             uncommitted,
@@ -121,6 +124,7 @@ impl Reader {
             Some(_) => list_offsets(&self.consumer, unknown.keys(), Offset::End)?,
             None => TopicPartitionOffsets::new(),
         };
+
         self.assign(&unknown)?;
         let mut known = BTreeMap::new();
         while !unknown.is_empty() && Instant::now() < deadline {
@@ -132,6 +136,7 @@ impl Reader {
                 Some(Err(error)) if !is_harmless_to_reader(&error) => return Err(failed(error)),
                 Some(_) | None => continue,
             };
+
             let partition = TopicPartition {
                 topic: Topic::clone(topic),
                 partition,
@@ -143,6 +148,7 @@ impl Reader {
             if record.is_none() && self.consumer.high_watermark(topic, partition.partition) < end {
                 continue;
             }
+
             self.consumer
                 .pause(&list_of([(&partition, Offset::Invalid)])?)
                 .map_err(failed)?;
@@ -165,6 +171,7 @@ impl TopicReader for Reader {
 
     fn partitions(&self, topics: &Subscription) -> Result<Vec<TopicPartition>, ClientError> {
         let metadata = self.consumer.fetch_metadata(None, TIMEOUT).map_err(failed)?;
+
         let mut found = Vec::new();
         match topics {
             Subscription::Topics(names) => {
@@ -185,6 +192,7 @@ impl TopicReader for Reader {
                 );
             }
         }
+
         let partitions = found.into_iter().flat_map(|topic| {
             topic.partitions().iter().map(|partition| TopicPartition {
                 topic: topic.name().into(),
@@ -230,6 +238,7 @@ impl TopicReader for Reader {
     ) -> Result<OffsetRanges, ClientError> {
         unread.retain(|_, range| !range.is_empty());
         self.assign(&unread)?;
+
         let deadline = Instant::now() + TIMEOUT;
         // Consecutive records share their topic's name.
         let mut partition = TopicPartition {
@@ -245,6 +254,7 @@ impl TopicReader for Reader {
                     continue;
                 }
             };
+
             if *partition.topic != *message.topic() {
                 partition.topic = message.topic().into();
             }
@@ -252,6 +262,7 @@ impl TopicReader for Reader {
             let Some(range) = unread.get_mut(&partition) else {
                 continue;
             };
+
             let is_wanted = range.contains(&message.offset());
             range.start = range.start.max(message.offset() + 1);
             if range.is_empty() {
@@ -261,6 +272,7 @@ impl TopicReader for Reader {
                     .pause(&list_of([(&partition, Offset::Invalid)])?)
                     .map_err(failed)?;
             }
+
             if is_wanted && take(record_of(&partition.topic, &message)).is_break() {
                 break;
             }

@@ -31,6 +31,7 @@ pub(crate) fn find(worker: &ConfigMap, settings: ClientSettings<'_>) -> Vec<Conf
     let inherited = worker.with_prefix(prefix);
     let layers = [(prefix, &inherited), (override_prefix, settings.overrides)]
         .map(|(prefix, settings)| Layer { prefix, settings });
+
     let defaults = [(
         "bootstrap.servers",
         worker.get("bootstrap.servers").unwrap_or_default(),
@@ -40,6 +41,7 @@ pub(crate) fn find(worker: &ConfigMap, settings: ClientSettings<'_>) -> Vec<Conf
     } else {
         config::translate(settings.client, &defaults, &layers)
     };
+
     let mut others: Vec<ConfigWarning> = match translated {
         Ok(translated) => {
             let warnings = translated.warnings.into_iter();
@@ -57,6 +59,7 @@ pub(crate) fn find(worker: &ConfigMap, settings: ClientSettings<'_>) -> Vec<Conf
                 .collect()
         }
     };
+
     let mut warnings = custom_classes(settings.client, &layers);
     // An empty override disables a class that the worker configuration sets, so it needs no warning.
     let is_empty = |key: &str| {

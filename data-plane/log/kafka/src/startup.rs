@@ -7,7 +7,7 @@ use towpath_key_stores::JavaOptions;
 use crate::clients::own_settings;
 use crate::config::{self, InvalidSetting, Layer};
 
-/// How the names of login settings begin, after the client's prefix. `-D` is an option in `KAFKA_OPTS`.
+/// The prefixes of login settings' names, after the client's prefix. `-D` is an option in `KAFKA_OPTS`.
 const LOGIN_KEYS: [&str; 4] = ["security.", "sasl.", "ssl.", "-D"];
 
 /// Checks the TLS and SASL settings of the worker itself and under `admin.`, `producer.` and `consumer.`, and logs in to
@@ -25,7 +25,9 @@ pub fn prepare_logins(worker: &ConfigMap) -> Result<(), InvalidSetting> {
             "`-Djavax.net.ssl.trustStore` in `KAFKA_OPTS` does not exist and is ignored"
         );
     }
-    let (own, none) = (own_settings(worker), ConfigMap::new());
+
+    let own = own_settings(worker);
+    let none = ConfigMap::new();
     for (client, prefix, inherited) in [
         (Client::Admin, "", &none),
         (Client::Admin, "admin.", &own),
@@ -36,6 +38,7 @@ pub fn prepare_logins(worker: &ConfigMap) -> Result<(), InvalidSetting> {
         for (key, _) in settings.clone().iter().filter(|(key, _)| !is_login_key(key)) {
             settings.remove(key);
         }
+
         let layers =
             [("", inherited), (prefix, &settings)].map(|(prefix, settings)| Layer { prefix, settings });
         match config::translate(client, &[], &layers) {
@@ -59,6 +62,7 @@ fn first_fatal(problems: Vec<InvalidSetting>, worker: &ConfigMap, prefix: &str) 
         !is_set(&format!("{prefix}sasl.jaas.config")) && !matches!(config::client_entry(), Ok(Some(_)));
     let has_no_password = !is_set(&format!("{prefix}ssl.keystore.password"));
     let inherits_protocol = is_admin && worker.get("admin.security.protocol").is_none();
+
     problems.into_iter().find_map(|mut problem| {
         let name = problem.key.strip_prefix(prefix).unwrap_or(&problem.key);
         let may_be_unset = name.starts_with(if has_no_entry {
@@ -70,6 +74,7 @@ fn first_fatal(problems: Vec<InvalidSetting>, worker: &ConfigMap, prefix: &str) 
             || (name == "sasl.jaas.config" && problem.message.starts_with("must have the option"))
             || (name == "ssl.keystore.location" && has_no_password)
             || (may_be_unset && !is_set(&format!("{prefix}{name}")));
+
         if !is_login_key(name) || (lacks_credentials && !is_admin) {
             return None;
         }

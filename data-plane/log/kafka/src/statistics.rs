@@ -118,7 +118,9 @@ fn free_name(wanted: &str, task: Option<&(Arc<str>, u32)>, clients: &[Weak<Clien
         .filter(|other| other.info.client_id.starts_with(wanted))
         .map(|other| Arc::clone(&other.info.client_id))
         .collect();
-    let (mut name, mut number) = (wanted.to_owned(), 1_u32);
+
+    let mut name = wanted.to_owned();
+    let mut number = 1_u32;
     while taken.contains(name.as_str()) {
         number += 1;
         name = format!("{wanted}-{number}");

@@ -55,7 +55,7 @@ pub(crate) struct SubscriptionWatcher {
     listing_interval: Duration,
     /// The number of matching topics in the last listing.
     listed_count: usize,
-    /// Until then, a growing number of matching topics does not change the subscription.
+    /// Until this time, a growing number of matching topics does not change the subscription.
     kept_until: Instant,
     description: Scheduled<Option<TopicDescriptions>>,
     pub(crate) identities: Identities,
@@ -105,8 +105,13 @@ impl SubscriptionWatcher {
         let now = Instant::now();
         let (topics, pattern, listing, description) = match subscription {
             Subscription::Topics(names) => {
-                let names = BTreeSet::from_iter(names.iter().cloned());
-                (Vec::from_iter(names), None, Scheduled::Never, Scheduled::At(now))
+                let names: BTreeSet<_> = names.iter().cloned().collect();
+                (
+                    names.into_iter().collect::<Vec<_>>(),
+                    None,
+                    Scheduled::Never,
+                    Scheduled::At(now),
+                )
             }
             Subscription::Pattern(text) => {
                 let pattern = TopicPattern::new(text, local)?;
@@ -118,6 +123,7 @@ impl SubscriptionWatcher {
                 )
             }
         };
+
         Ok(Self {
             subscription: subscription.clone(),
             missing_input: None,
@@ -183,17 +189,23 @@ impl SubscriptionWatcher {
                     .iter()
                     .map(|topic| consumer.has_topic(topic, self.timeout));
                 // The next description shows the outcome.
-                futures::stream::iter(Vec::from_iter(requests))
+                futures::stream::iter(requests.collect::<Vec<_>>())
                     .for_each_concurrent(CONCURRENT_CREATIONS, |request| request.map(drop))
             };
+
             let describe = || {
                 // A topic that a pattern's listing has dropped is described until its deletion is certain.
                 let known =
                     [TopicState::Exists, TopicState::Missing].map(|state| self.identities.names(state));
-                let names =
-                    BTreeSet::from_iter(self.topics.iter().cloned().chain(known.into_iter().flatten()));
-                consumer.describe_topics(&Vec::from_iter(names), DESCRIBE_TIMEOUT)
+                let names = self
+                    .topics
+                    .iter()
+                    .cloned()
+                    .chain(known.into_iter().flatten())
+                    .collect::<BTreeSet<_>>();
+                consumer.describe_topics(&names.into_iter().collect::<Vec<_>>(), DESCRIBE_TIMEOUT)
             };
+
             let change = tokio::select! {
                 found = self.listing.answer(|| consumer.topics(self.timeout)) => self.listed(found),
                 found = self.description.answer(describe) => self.described(found),
@@ -210,20 +222,25 @@ impl SubscriptionWatcher {
 
     fn listed(&mut self, found: Result<Vec<String>, ConsumerError>) -> Option<Change> {
         self.listing = Scheduled::At(Instant::now() + LISTING_RETRY_INTERVAL);
+
         let warn =
             |error: &_| tracing::warn!(error = %Chain(error), "the topics for a pattern could not be listed");
-        let (pattern, mut matching) = (self.pattern.as_ref()?, found.inspect_err(warn).ok()?);
+        let pattern = self.pattern.as_ref()?;
+        let mut matching = found.inspect_err(warn).ok()?;
         matching.retain(|topic| pattern.matches(topic));
         matching.sort_unstable();
+
         let existing = matching.iter().map(String::as_str);
         self.missing_input = self.subscription.missing_input(existing);
         if !matching.is_empty() || self.listing_interval < LISTING_RETRY_INTERVAL {
             self.listing = Scheduled::At(Instant::now() + self.listing_interval);
         }
+
         let is_growing = std::mem::replace(&mut self.listed_count, matching.len()) < matching.len();
         if *matching == *self.topics {
             return None;
         }
+
         let can_wait = is_growing && Instant::now() + self.listing_interval <= self.kept_until;
         if can_wait
             && self
@@ -233,6 +250,7 @@ impl SubscriptionWatcher {
         {
             return None;
         }
+
         let kept_for = SUBSCRIPTION_TIME_PER_TOPIC * u32::try_from(matching.len()).unwrap_or(u32::MAX);
         self.kept_until = Instant::now() + kept_for.min(MAX_SUBSCRIPTION_TIME);
         tracing::info!(
@@ -240,6 +258,7 @@ impl SubscriptionWatcher {
             pattern = pattern.pattern.as_str(),
             "topics match the pattern"
         );
+
         self.topics = matching.into();
         self.description = Scheduled::At(Instant::now());
         Some(Change::Resubscribe)
@@ -329,12 +348,14 @@ mod tests {
             names.map(|name| pattern.matches(name)),
             [true, false, false, true, false]
         );
+
         local.exclude_internal_topics = false;
         assert!(
             TopicPattern::new("__.*", &local)
                 .unwrap()
                 .matches("__consumer_offsets")
         );
+
         let error = TopicPattern::new("(", &local).unwrap_err();
         assert!(
             matches!(&error, ClientError::Config(text) if text.contains("topics.regex")),

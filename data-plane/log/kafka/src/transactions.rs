@@ -47,6 +47,7 @@ impl TaskTransactions {
             translated.librdkafka.set("batch.size", bytes.to_string());
         }
         let lane = lane(translated)?;
+
         let mut this = Self {
             producer: TaskProducer::new(lane, OnFatalError::Fail, batch_sizes),
             id: id.to_owned(),
@@ -54,6 +55,7 @@ impl TaskTransactions {
             timeout,
             cause: None,
         };
+
         let producer = this.producer.pooled().producer().clone();
         let Err(error) = producer.init_transactions(STEP).await else {
             return Ok(this);
@@ -72,12 +74,14 @@ impl TaskTransactions {
         if let Some(lost) = self.lost() {
             return lost;
         }
+
         let text = format!("transactional id \"{}\": {error}", self.id);
         // librdkafka uses the same code for an oversized record and an oversized batch.
         if is_record_error(error.code) && !self.producer.pooled().producer().refused_by().is_empty() {
             self.producer.learn_batches();
             return ClientError::RestartTask(text);
         }
+
         match error.code {
             ErrorCode::Fenced | ErrorCode::ProducerFenced => ClientError::RestartTask(text),
             ErrorCode::InvalidProducerIdMapping | ErrorCode::UnknownProducerId => self.forgotten(),
@@ -99,6 +103,7 @@ impl TaskTransactions {
         if let Some(recreated) = self.recreated() {
             return Some(recreated);
         }
+
         let code = self.producer.pooled().producer().fatal_code()?;
         let id = &self.id;
         match code {
@@ -112,6 +117,7 @@ impl TaskTransactions {
                 return Some(ClientError::RestartTask(text));
             }
         }
+
         if self.begun.elapsed() >= self.timeout {
             return Some(self.too_late());
         }
@@ -159,6 +165,7 @@ impl TaskTransactions {
         if let Some(lost) = self.lost() {
             return lost;
         }
+
         let is_aborted = matches!(
             code,
             ErrorCode::PurgeQueue | ErrorCode::PurgeInflight | ErrorCode::State
@@ -166,6 +173,7 @@ impl TaskTransactions {
         if is_aborted && let Some(cause) = self.cause() {
             return self.judge(&cause);
         }
+
         match code {
             ErrorCode::MessageTimedOut => self.too_late(),
             ErrorCode::MessageBatchTooLarge => {
@@ -254,12 +262,13 @@ impl TransactionalProducer for TaskTransactions {
             .map_err(|error| self.judge(&error))
     }
 
-    /// If a request is in flight while its partition is deleted, librdkafka reports it only after the transaction has ended.
+    /// Fails if the open transaction has been lost or has waited too long. If a request is in flight while its partition
+    /// is deleted, librdkafka reports it only after the transaction has ended.
     fn check_open(&mut self, waited: Duration) -> Result<(), ClientError> {
         if let Some(lost) = self.lost() {
             return Err(lost);
         }
-        // Other records time out by themselves, with a more precise error.
+        // Other records time out earlier, with a more precise error.
         if waited >= self.timeout.saturating_mul(2) {
             return Err(ClientError::RestartTask(format!(
                 "the transaction of \"{}\" has expired with unacknowledged records; check that their topics exist",

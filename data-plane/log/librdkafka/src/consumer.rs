@@ -144,6 +144,7 @@ impl BatchConsumer {
             config.set_log_level(RDKafkaLogLevel::Warning);
         }
         let config = &config;
+
         let inner = Arc::new(ResilientConsumer::new(config)?);
         let keep = || Arc::clone(&inner) as Arc<dyn Any + Send + Sync>;
         let ready = Arc::new(Notify::new());
@@ -156,6 +157,7 @@ impl BatchConsumer {
         // SAFETY: we own the queue reference, and `keep` keeps the client alive.
         let events = unsafe { Queue::new(events, Arc::clone(&ready), keep()) };
         let data = DataQueue::new(inner.client().native_ptr(), Arc::clone(&ready), keep());
+
         Ok(Self {
             prefetch: Prefetch::new(&inner),
             positions: Positions::default(),
@@ -241,6 +243,7 @@ impl BatchConsumer {
         if let Some(next) = self.next.take() {
             return Some(self.assigned(next));
         }
+
         while let Some(event) = self.events.poll() {
             if event.kind() == sys::RD_KAFKA_EVENT_STATS {
                 if let Some(listener) = &self.listener {
@@ -317,6 +320,7 @@ impl BatchConsumer {
         if !self.assigned {
             return 0;
         }
+
         limits.bytes = limits.bytes.min(self.prefetch.memory.read_bytes());
         let mut header_bytes = 0;
         let measure = |message: Message| {
@@ -328,6 +332,7 @@ impl BatchConsumer {
         };
         let mut read = self.data.read(limits, measure, &mut self.errors);
         read.bytes += header_bytes;
+
         let rewound = self.positions.end_read();
         if self.errors.front().is_some_and(|error| error.fatal) {
             self.positions.mark_all_unreliable();
@@ -460,7 +465,7 @@ impl BatchConsumer {
                 offset,
                 metadata: String::new(),
             });
-        self.commit_with_metadata(&Vec::from_iter(plain))
+        self.commit_with_metadata(&plain.collect::<Vec<_>>())
     }
 
     /// Like [`Self::commit`], with metadata for each offset.

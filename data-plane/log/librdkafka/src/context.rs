@@ -25,7 +25,7 @@ impl ClientContext for LoggingContext {
         native::log(level as i32, "", facility, line);
     }
 
-    /// Only a closing consumer gets here. The default would log the whole report.
+    /// Discards the statistics. Only a closing consumer calls this, and the default would log the whole report.
     fn stats_raw(&self, _statistics: &[u8]) {}
 
     fn error(&self, error: KafkaError, reason: &str) {

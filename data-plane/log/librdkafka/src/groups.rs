@@ -43,15 +43,18 @@ pub fn change_group_offsets<C: ClientContext>(
             "a partition or offset is invalid",
         )
     };
+
     let name = CString::new(group)
         .map_err(|_| refused(RDKafkaErrorCode::InvalidGroupId, "the group name is invalid"))?;
     let list = change.list().map_err(invalid)?;
+
     let rk = client.native_ptr();
     // SAFETY: the client is borrowed and outlives both the options and the queue.
     let options = unsafe { Options::new(rk, change.operation(), timeout) };
     // SAFETY: as above.
     let queue = unsafe { Replies::new(rk) };
     change.send(client, &name, &list, &options, &queue);
+
     // librdkafka fails a request that is not sent or answered within `timeout`, so the longer wait is only a safeguard.
     let event = queue
         .wait(timeout.saturating_mul(2))
@@ -100,8 +103,10 @@ impl GroupOffsets<'_> {
         options: &Options,
         replies: &Replies,
     ) {
-        let (rk, list) = (client.native_ptr(), list.ptr());
-        let (options, queue) = (options.ptr(), replies.ptr());
+        let rk = client.native_ptr();
+        let list = list.ptr();
+        let options = options.ptr();
+        let queue = replies.ptr();
         match self {
             Self::Set(_) => {
                 // SAFETY: a C string and a list that live for the call, which copies them.
@@ -132,6 +137,7 @@ impl GroupOffsets<'_> {
                 "the response contains no group".to_owned(),
             ));
         };
+
         // SAFETY: the result, and everything that it points to, lives as long as the borrowed event.
         let error = unsafe { sys::rd_kafka_group_result_error(group) };
         if !error.is_null() {
@@ -143,6 +149,7 @@ impl GroupOffsets<'_> {
             let reason = unsafe { text(lent) }.into_owned();
             return Err((RDKafkaErrorCode::from(code), reason));
         }
+
         // SAFETY: the result lives as long as the borrowed event.
         let list = unsafe { sys::rd_kafka_group_result_partitions(group) };
         // SAFETY: null, or a list that lives as long as the event.
@@ -153,6 +160,7 @@ impl GroupOffsets<'_> {
         if count == 0 {
             return Ok(());
         }
+
         // SAFETY: a list that is not empty has `cnt` elements.
         let partitions = unsafe { std::slice::from_raw_parts(list.elems, count) };
         let no_error = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
@@ -189,6 +197,7 @@ impl GroupOffsets<'_> {
                 unsafe { sys::rd_kafka_DeleteConsumerGroupOffsets_result_groups(result, &raw mut count) }
             }
         };
+
         if count == 0 || groups.is_null() {
             return None;
         }

@@ -72,11 +72,13 @@ impl Gssapi {
         publish_environment(variables);
         #[cfg(target_env = "gnu")]
         crate::exit::skip_destructors();
+
         // SAFETY: the name is a C string.
         let library = unsafe { dlopen(c"libgssapi_krb5.so.2".as_ptr(), RTLD_NOW) };
         if library.is_null() || has_sasl_plugin() != Some(true) {
             return None;
         }
+
         Some(Self {
             // SAFETY: this and the following types are the signatures of RFC 2744.
             import_name: unsafe { function(library, c"gss_import_name") }?,
@@ -99,17 +101,18 @@ impl Gssapi {
     /// # Errors
     /// The library's message, if there is no valid ticket.
     pub fn acquire(&self, principal: Option<&str>) -> Result<Duration, String> {
-        let (mut minor, mut seconds) = (0, 0);
-        let (mut name, mut credentials) = (ptr::null_mut(), ptr::null_mut());
+        let mut minor = 0;
+        let mut seconds = 0;
+        let mut name = ptr::null_mut();
+        let mut credentials = ptr::null_mut();
         if let Some(principal) = principal {
-            let (text, kind) = (
-                Buffer(principal.len(), principal.as_ptr()),
-                Oid(10, PRINCIPAL_NAME.as_ptr()),
-            );
+            let text = Buffer(principal.len(), principal.as_ptr());
+            let kind = Oid(10, PRINCIPAL_NAME.as_ptr());
             // SAFETY: the buffer and the identifier have these lengths, and the library only reads them.
             let major = unsafe { (self.import_name)(&mut minor, &text, &kind, &mut name) };
             self.check(major, minor)?;
         }
+
         let kerberos = Oid(9, KERBEROS.as_ptr());
         let mechanisms = OidSet(1, &raw const kerberos);
         // SAFETY: the name is imported or null, the set has one element, and the output of mechanisms is optional.
@@ -131,6 +134,7 @@ impl Gssapi {
         // SAFETY: as above.
         unsafe { (self.release_name)(&mut minor, &mut name) };
         outcome?;
+
         // Some versions report a negative lifetime for an expired ticket.
         if seconds.cast_signed() <= 0 {
             return Err("the ticket has expired".to_owned());

@@ -222,15 +222,20 @@ impl BatchProducer {
         if limits::sends_values_unchanged(&config) {
             config.set("message.copy.max.bytes", (LARGE_VALUE_BYTES - 1).to_string());
         }
+
         let partitioning = Partitioning::from_setting(config.get("partitioner"));
         if partitioning == Partitioning::RoundRobin {
             config.remove("partitioner");
         }
-        let (ready, limits) = (Arc::default(), BatchLimits::from_config(&config));
+
+        let ready = Arc::default();
+        let limits = BatchLimits::from_config(&config);
         let load = Arc::new(Load::new(&config, &limits));
         let clients = Mutex::new(Clients::from([Native::new(&config, &ready, &load)?]));
         let lanes = Mutex::new(Lanes::new(buffer_bytes.get(), Window::from_config(&config)));
-        let (freed, connection_error) = (Notify::new(), Mutex::default());
+        let freed = Notify::new();
+        let connection_error = Mutex::default();
+
         let shared = Shared {
             topics: Mutex::default(),
             partitioning,
@@ -380,7 +385,8 @@ impl Shared {
     /// Keeps processing delivery reports from now on, because held records must be released even while no lane waits.
     fn pump_in_background(self: &Arc<Self>) {
         self.background.get_or_init(|| {
-            let (shared, ready) = (Arc::downgrade(self), Arc::clone(&self.ready));
+            let shared = Arc::downgrade(self);
+            let ready = Arc::clone(&self.ready);
             let mut tasks = JoinSet::new();
             tasks.spawn(async move {
                 while shared.upgrade().map(|shared| shared.pump()).is_some() {
@@ -393,7 +399,8 @@ impl Shared {
 
     /// Processes pending events: distributes delivery reports to the lanes, and releases the records held for them.
     fn pump(&self) {
-        let (clients, mut has_reports) = (self.clients(), false);
+        let clients = self.clients();
+        let mut has_reports = false;
         for (index, native) in clients.iter().enumerate() {
             loop {
                 let lanes = self.lanes();
@@ -404,6 +411,7 @@ impl Shared {
                     has_reports = true;
                     continue;
                 }
+
                 let buffer = lanes.usage();
                 drop(lanes);
                 match (event.kind(), self.listener.get()) {
@@ -425,13 +433,16 @@ impl Shared {
                 }
             }
         }
+
         if has_reports {
             self.freed.notify_waiters();
         }
     }
 
     fn distribute(&self, event: &Event, client: &Client, mut lanes: MutexGuard<'_, Lanes>) {
-        let (mut name, mut partitions, mut written) = (None, Vec::<Reported>::new(), false);
+        let mut name = None;
+        let mut partitions = Vec::<Reported>::new();
+        let mut written = false;
         let is_purging = self.replacement.is_purging();
         reports::read(event, client.loans(), self.limits.is_idempotent, |report| {
             written |= report.result.is_ok();
@@ -448,6 +459,7 @@ impl Shared {
                     latency: report.latency(),
                 });
             }
+
             let reported = partitions.last_mut().expect("one was pushed above");
             reported.records += 1;
             reported.has_failed |= report.result.is_err();
@@ -455,6 +467,7 @@ impl Shared {
                 reported.returned.push(report.copy());
                 return;
             }
+
             if let Err(code) = report.result {
                 let topic = report.topic();
                 self.not_written(&topic);
@@ -464,12 +477,15 @@ impl Shared {
                 lanes.deliver(report.opaque, report.bytes, report.result);
             }
         });
+
         if written {
             *self.connection_error() = None;
         }
         drop(lanes);
+
         if let Some(topic) = name.and_then(|name| self.topic(&name)) {
-            let (mut state, mut rejected) = (topic.lock(), Vec::new());
+            let mut state = topic.lock();
+            let mut rejected = Vec::new();
             for reported in partitions {
                 state.finish(reported, &mut rejected);
             }

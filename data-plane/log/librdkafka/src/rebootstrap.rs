@@ -199,7 +199,8 @@ impl ResilientConsumer {
     /// Returns a partition's high watermark from the last fetch response, or 0 before the first.
     pub fn high_watermark(&self, topic: &str, partition: i32) -> i64 {
         let Ok(topic) = CString::new(topic) else { return 0 };
-        let (mut low, mut high) = (0, 0);
+        let mut low = 0;
+        let mut high = 0;
         let rk = self.client().native_ptr();
         // SAFETY: the client and the name are alive; two numbers are written.
         let code = unsafe {

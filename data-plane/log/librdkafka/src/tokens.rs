@@ -37,7 +37,7 @@ pub(crate) struct TokenFeed {
 /// A client that is alive for as long as its [`TokenFeed`].
 struct Recipient {
     rk: *mut sys::rd_kafka_t,
-    /// Names and values in turn.
+    /// Alternating names and values.
     extensions: Vec<CString>,
 }
 

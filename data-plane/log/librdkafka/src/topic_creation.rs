@@ -57,6 +57,7 @@ pub async fn create_topics<T: Send + Sync + 'static, C: ClientContext + 'static>
         code: RDKafkaErrorCode::InvalidConfig,
         reason: "the name, a setting, or the number of partitions or replicas is out of range".to_owned(),
     })?;
+
     loop {
         let outcome = replies.poll().map(|reply| outcome(&reply));
         match outcome {
@@ -73,13 +74,16 @@ impl NativeTopic {
         let name = CString::new(request.name).ok()?;
         let to_c = |&(key, value): &(&str, &str)| CString::new(key).ok().zip(CString::new(value).ok());
         let configs: Vec<_> = request.configs.iter().map(to_c).collect::<Option<_>>()?;
-        let (partitions, replicas) = (request.partitions, request.replication_factor);
+
+        let partitions = request.partitions;
+        let replicas = request.replication_factor;
         // SAFETY: the call copies the name, and no error text is requested.
         let topic =
             unsafe { sys::rd_kafka_NewTopic_new(name.as_ptr(), partitions, replicas, ptr::null_mut(), 0) };
         if topic.is_null() {
             return None;
         }
+
         for (key, value) in configs {
             // SAFETY: the topic is ours, and the call copies both C strings.
             unsafe { sys::rd_kafka_NewTopic_set_config(topic, key.as_ptr(), value.as_ptr()) };
@@ -102,10 +106,9 @@ fn send<C: ClientContext>(client: &Client<C>, request: &CreateTopics<'_>, replie
         .iter()
         .map(NativeTopic::new)
         .collect::<Option<_>>()?;
-    let (rk, mut pointers) = (
-        client.native_ptr(),
-        Vec::from_iter(topics.iter().map(|topic| topic.0)),
-    );
+    let rk = client.native_ptr();
+    let mut pointers: Vec<_> = topics.iter().map(|topic| topic.0).collect();
+
     let operation = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_CREATETOPICS;
     // SAFETY: the client is borrowed and outlives the options.
     let options = unsafe { Options::new(rk, operation, request.timeout) };
@@ -117,6 +120,7 @@ fn send<C: ClientContext>(client: &Client<C>, request: &CreateTopics<'_>, replie
     unsafe {
         sys::rd_kafka_AdminOptions_set_validate_only(options.ptr(), validates_only, ptr::null_mut(), 0)
     };
+
     // SAFETY: everything is alive, and librdkafka copies the topics.
     unsafe {
         sys::rd_kafka_CreateTopics(
@@ -138,7 +142,9 @@ fn outcome(reply: &Event) -> Result<RejectedTopics, TopicCreationError> {
         let reason = reply.error_text();
         return Err(TopicCreationError { code, reason });
     }
-    let (mut count, mut rejected) = (0, Vec::new());
+
+    let mut count = 0;
+    let mut rejected = Vec::new();
     // SAFETY: the result lives as long as the event.
     let topics = unsafe { sys::rd_kafka_CreateTopics_result_topics(result, &raw mut count) };
     // SAFETY: the array has `count` elements, which live as long as the event.

@@ -170,7 +170,7 @@ impl KafkaClients for LocalLog {
 
     async fn delete_group(&self, group: &SinkGroup) -> Result<()> {
         let unset = |topic: &Arc<str>| (partition_of(topic), None);
-        let offsets = Vec::from_iter(self.shared.lock().topics.keys().map(unset));
+        let offsets: Vec<_> = self.shared.lock().topics.keys().map(unset).collect();
         self.set_offsets(&group.consumer.connector, &offsets)
     }
 

@@ -99,15 +99,18 @@ impl Consumer {
                 Ready::Assignment
             }));
         };
+
         let Some(position) = self
             .position
             .filter(|_| !self.is_paused && self.limit.records > 0)
         else {
             return Ok(None);
         };
+
         let group = member.group(topic);
         group.position = position;
         group.polled_at = Some(Instant::now());
+
         let read = Read {
             topic: Arc::clone(&member.view.topic),
             topic_id: topic.id.clone(),
@@ -153,6 +156,7 @@ impl GroupConsumer for Consumer {
         let Ok(ready) = timeout(max_wait, shared.wait_for(|state| self.poll(state).transpose())).await else {
             return Ok(ConsumerEvent::Idle);
         };
+
         let records = match ready? {
             Ready::Assignment => return Ok(ConsumerEvent::Assigned(vec![partition_of(topic)])),
             Ready::Records(read) => shared.read(read).await.unwrap_or_default(),
@@ -160,11 +164,13 @@ impl GroupConsumer for Consumer {
         let Some(first) = records.first() else {
             return Ok(ConsumerEvent::Idle);
         };
+
         if let Some(offset) = self.position.filter(|position| *position < first.offset) {
             let records = first.offset - offset;
             warn!(%topic, offset, records, "the local log has deleted records that the sink had not read");
             shared.lock().refit_source(topic);
         }
+
         for record in records {
             self.position = Some(record.offset + 1);
             self.batch_bytes += content_bytes([&record.key, &record.value]);
@@ -245,6 +251,7 @@ impl GroupConsumer for Consumer {
             .groups
             .get(&view.connector)
             .filter(|group| group.is_at_risk)?;
+
         let message = "unread changes fill more than half of the local log; when it is full, it deletes the oldest \
                        ones, and the sink must reload its tables";
         let fix = if state.limit_bytes < state.max_bytes {

@@ -38,7 +38,7 @@ pub(crate) enum StorageError {
 }
 
 impl StorageError {
-    /// Whether SQLite could not get at the files, which may well be intact.
+    /// Whether SQLite could not access the files, which may well be intact.
     pub(crate) fn is_access_error(&self) -> bool {
         use ErrorCode::{CannotOpen, DatabaseBusy, OutOfMemory, PermissionDenied};
         let Self::Sqlite(error) = self else { return false };
@@ -70,6 +70,7 @@ impl Database {
                 .create(true)
                 .open(folder.path.join(name))?;
         }
+
         let connection = Connection::open(folder.path.join(DATABASE))?;
         // An exclusive lock avoids the memory-mapped WAL index, whose truncation would kill the process.
         connection.execute_batch("PRAGMA locking_mode = EXCLUSIVE")?;
@@ -83,6 +84,7 @@ impl Database {
              PRAGMA cache_size = -6000; PRAGMA temp_store = MEMORY; PRAGMA cell_size_check = ON;
              CREATE TABLE IF NOT EXISTS topics (id TEXT PRIMARY KEY, checksum INTEGER, state BLOB) WITHOUT ROWID",
         )?;
+
         let mut database = Self {
             connection,
             saved: HashMap::new(),
@@ -109,7 +111,7 @@ impl Database {
         Ok(topics)
     }
 
-    /// SQLite would continue to write to a deleted file.
+    /// Checks that the files have not been deleted, because SQLite would continue to write to a deleted file.
     pub(crate) fn check_files(&self, folder: &Folder) -> Result<()> {
         ensure(self.inodes == inodes(folder), "a file was deleted or replaced")
     }
@@ -128,6 +130,7 @@ impl Database {
                 ))?;
             }
         }
+
         for Topic { id, .. } in topics
             .values()
             .filter(|topic| !self.saved.contains_key(&topic.id))
@@ -137,6 +140,7 @@ impl Database {
                     offset INTEGER PRIMARY KEY, bytes_before INTEGER, written_ms INTEGER, checksum INTEGER, frame BLOB)"
             ))?;
         }
+
         let outcome = write(self, topics)?;
         let mut saved = HashMap::new();
         for (name, topic) in topics {
@@ -147,6 +151,7 @@ impl Database {
             }
             saved.insert(topic.id.clone(), state);
         }
+
         transaction.commit()?;
         self.saved = saved;
         Ok(outcome)
@@ -164,12 +169,13 @@ impl Database {
         Ok(offset)
     }
 
-    /// The topic must have all of the offsets.
+    /// Reads records. The topic must contain all of the requested offsets.
     pub(crate) fn read(&self, read: &Read) -> Result<Vec<ConsumedRecord>> {
         let id = &read.topic_id;
         let sql = format!("SELECT checksum, frame FROM records_{id} WHERE offset >= ? ORDER BY offset");
         let mut select = self.connection.prepare_cached(&sql)?;
         let mut rows = select.query([read.offsets.start])?;
+
         let mut zstd = Decompressor::new()?;
         let mut records = Vec::new();
         let mut bytes = 0;
@@ -199,6 +205,7 @@ impl Database {
         );
         let mut select = self.connection.prepare_cached(&sql)?;
         let mut rows = select.query(())?;
+
         let mut start = topic.start;
         while start.offset < topic.end.offset {
             let row = rows.next()?.ok_or(StorageError::Damaged("a record is missing"))?;
@@ -214,6 +221,7 @@ impl Database {
             start.bytes += length + ROW_BYTES;
         }
         drop(rows);
+
         let sql = format!("DELETE FROM records_{id} WHERE offset < ?");
         self.connection.prepare_cached(&sql)?.execute([start.offset])?;
         topic.start = start;

@@ -13,11 +13,11 @@ use crate::OpenError;
 pub(crate) const DATABASE: &str = "log.db";
 pub(crate) const WAL: &str = "log.db-wal";
 pub(crate) const RESERVE: &str = "reserve";
-/// Enough for the control plane to start, and for the transactions that shrink the log.
+/// The size of the reserve file: enough for the control plane to start, and for the transactions that shrink the log.
 const RESERVE_BYTES: u64 = 4 << 20;
 /// A disk with less free space counts as full.
 pub(crate) const MIN_FREE_BYTES: u64 = 1 << 20;
-/// A start needs more, because the control plane's store fills up its last segment of 2 MiB.
+/// The free space that a start needs. It is higher because the control plane's store fills up its last 2 MiB segment.
 pub(crate) const START_FREE_BYTES: u64 = 3 << 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -28,9 +28,9 @@ pub(crate) struct Disk {
 
 pub(crate) struct Folder {
     pub(crate) path: PathBuf,
-    /// The folder itself. Unlike a lock file, it needs no space.
+    /// The folder itself, opened for locking. Unlike a lock file, it needs no disk space.
     lock: File,
-    /// Tests simulate a small disk.
+    /// Measures the disk. Tests replace it to simulate a small disk.
     pub(crate) measure: fn(&Path) -> Disk,
 }
 
@@ -96,7 +96,7 @@ impl Folder {
 /// Checks that the disk of `path` has space for the control plane to start.
 ///
 /// # Errors
-/// `StorageFull` if it has not.
+/// `StorageFull` if the disk has too little space.
 pub fn check_space(path: &Path) -> io::Result<()> {
     if measure(path).free_bytes < START_FREE_BYTES {
         return Err(io::ErrorKind::StorageFull.into());

@@ -44,7 +44,7 @@ pub(crate) fn encode(record: &OutgoingRecord) -> Vec<u8> {
     zstd::bulk::compress(&frame.encode_to_vec(), COMPRESSION_LEVEL).expect("zstd accepts any input")
 }
 
-/// Check the checksum first, because the frame says how much memory to allocate.
+/// Decodes a frame. The caller must verify the checksum first, because the frame says how much memory to allocate.
 pub(crate) fn decode(
     zstd: &mut Decompressor<'_>,
     topic: &Arc<str>,

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use crate::frame::content_bytes;
 use crate::state::{Outbox, Shared, State};
 
-/// A producer waits while this much is unwritten.
+/// A producer waits while this many of its bytes are unwritten.
 const MAX_QUEUED_BYTES: usize = 4 << 20;
 /// How often a waiting `send` returns, so that the task can report a stall.
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);

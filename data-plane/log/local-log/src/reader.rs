@@ -13,7 +13,7 @@ use towpath_kafka_api::{
 use crate::clients::needs_kafka;
 use crate::state::{Read, Shared, Topic, partition_of};
 
-/// A batch is one transaction in the target. These are an ordered sink's limits on Kafka.
+/// The same batch limits as an ordered sink has on Kafka. A batch is one transaction in the target.
 pub(crate) const MAX_BATCH: BatchLimit = BatchLimit {
     records: 10_000,
     bytes: 4 << 20,
@@ -115,6 +115,7 @@ impl TopicReader for Reader {
                 }
             }
         }
+
         ranges.retain(|_, range| !range.is_empty());
         Ok(ranges)
     }

@@ -90,10 +90,11 @@ pub(crate) fn make_room(
         let filled = topics
             .values_mut()
             .filter(|topic| topic.start.offset < topic.end.offset);
-        // Unread records go from the largest topic, so that one pipeline's outage does not reload the others.
+        // Delete unread records from the largest topic, so that one pipeline's outage does not reload the others.
         let Some(topic) = filled.max_by_key(|topic| (has_consumed(topic), topic.bytes())) else {
             break;
         };
+
         let end = if has_consumed(topic) {
             topic.first_needed()
         } else {
@@ -102,6 +103,7 @@ pub(crate) fn make_room(
         if end == topic.start.offset {
             return Ok(false);
         }
+
         let enough = topic.start.bytes + excess;
         database.trim(topic, |place, _| place.offset >= end || place.bytes >= enough)?;
     }

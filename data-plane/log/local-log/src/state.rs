@@ -70,7 +70,7 @@ pub(crate) struct Topic {
     /// The bounds of the durable records. Only the storage thread moves them.
     pub(crate) start: Place,
     pub(crate) end: Place,
-    /// By connector name.
+    /// The consumer groups, by connector name.
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
     /// The first offset that each running verification may read.
     #[serde(skip)]

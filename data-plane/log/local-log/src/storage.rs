@@ -56,6 +56,7 @@ impl Storage {
             write_at: Instant::now(),
             clean_at: Instant::now(),
         };
+
         let missing_bytes = START_FREE_BYTES.saturating_sub(disk.free_bytes);
         if missing_bytes > 0 && storage.folder.log_bytes() >= missing_bytes {
             storage.discard("the disk is full");
@@ -66,6 +67,7 @@ impl Storage {
                 error => storage.discard(&error.to_string()),
             }
         }
+
         storage.shared.lock().max_bytes = max_bytes.max(MIN_LIMIT_BYTES);
         storage.update_budget(storage.folder.adjust_reserve(START_FREE_BYTES));
         Ok(storage)
@@ -187,10 +189,11 @@ impl Storage {
         let began = Instant::now();
         let disk = self.folder.adjust_reserve(MIN_FREE_BYTES);
         let budget = self.update_budget(disk);
-        // The rest is for Raft, which ends the process if it cannot write.
+        // The remaining space is reserved for Raft, which ends the process if it cannot write.
         if disk.free_bytes < MIN_FREE_BYTES {
             return Err(StorageError::DiskFull);
         }
+
         let incoming = self.fill_batch(budget);
         let mut topics = self.prepare_topics();
         let database = match &mut self.database {
@@ -201,6 +204,7 @@ impl Storage {
             }
         };
         database.check_files(&self.folder)?;
+
         let is_cleaning = began >= self.clean_at;
         let mut offsets = Vec::new();
         let has_more_to_clean = database.commit(&mut topics, |database, topics| {
@@ -218,12 +222,14 @@ impl Storage {
             retention::assess_groups(database, topics, budget)?;
             retention::clean(database, topics, budget, now_ms())
         })?;
+
         // Invariant 1: the records are durable here.
         publish(
             &self.shared,
             &topics,
             self.batch.drain(..offsets.len()).zip(offsets),
         );
+
         if has_more_to_clean || self.folder.file_bytes(WAL) > budget.step_bytes {
             database.checkpoint()?;
         }
@@ -299,6 +305,7 @@ fn publish(shared: &Shared, topics: &Topics, written: impl Iterator<Item = (Pend
             }
         }
     }
+
     for (pending, offset) in written {
         if let Some(outbox) = state.producers.get_mut(&pending.producer) {
             outbox.queued_bytes -= queued_bytes(&pending.record);
@@ -308,5 +315,6 @@ fn publish(shared: &Shared, topics: &Topics, written: impl Iterator<Item = (Pend
             });
         }
     }
+
     shared.changed.notify_waiters();
 }

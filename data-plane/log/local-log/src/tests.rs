@@ -66,11 +66,14 @@ async fn send(producer: &mut dyn RecordProducer, records: &[OutgoingRecord]) -> 
         timeout(DEADLINE, producer.delivered()).await.unwrap();
         producer.drain_deliveries(&mut reports);
     }
-    Vec::from_iter(reports.into_iter().map(|report| report.result.unwrap().offset))
+    reports
+        .into_iter()
+        .map(|report| report.result.unwrap().offset)
+        .collect()
 }
 
 async fn write(log: &LocalLog, topic: &str, numbers: Range<i64>, size: usize) -> Vec<i64> {
-    let records = Vec::from_iter(numbers.map(|number| record(topic, number, size)));
+    let records: Vec<_> = numbers.map(|number| record(topic, number, size)).collect();
     send(&mut *log.producer(&owner(topic)).await.unwrap(), &records).await
 }
 

@@ -33,19 +33,23 @@ impl Probe {
                 kept.forget_connection_errors();
                 Arc::clone(kept)
             }
-            // Not a shared client, whose cache would answer.
+            // Create a new client, because a shared one would answer from its cache.
             None => KafkaAdmin::new(&admin.settings).map_err(|error| kafka_error(WHAT, &error))?,
         };
+
         // `caller` is dropped with this future, which tells the blocking call to stop.
         let caller = Arc::new(());
-        let (asked, waiting) = (Arc::clone(&client), Arc::downgrade(&caller));
-        let (is_kept, timeout) = (self.kept.get().is_some(), admin.timeout);
+        let asked = Arc::clone(&client);
+        let waiting = Arc::downgrade(&caller);
+        let is_kept = self.kept.get().is_some();
+        let timeout = admin.timeout;
         let found = blocking(WHAT, move || {
             let is_wanted = || waiting.strong_count() > 0;
             if is_kept {
                 // Force a request, because `fetch_cluster_id` would answer from the client's cache.
                 round_trip(&asked, timeout, is_wanted)?;
             }
+
             let end = Instant::now() + timeout;
             while is_wanted() && Instant::now() < end {
                 if let Some(id) = asked.inner().fetch_cluster_id(SLICE.min(timeout)) {
@@ -54,6 +58,7 @@ impl Probe {
             }
             Err(KafkaError::MetadataFetch(ErrorCode::OperationTimedOut))
         });
+
         let id = answered(&client, WHAT, found).await?;
         if admin.settings.get(TOKEN_LOGIN).is_some() {
             self.kept.get_or_init(|| client);

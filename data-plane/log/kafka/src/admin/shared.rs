@@ -79,21 +79,25 @@ struct Entry {
 }
 
 impl SharedAdmins {
-    /// Returns the client with these settings. One that has had a connection error is replaced, so that an operation
-    /// never fails for an error from before it began.
+    /// Returns the client with these settings. A client that has had a connection error is replaced, so that an
+    /// operation never fails with an error from before it began.
     pub(super) fn get(self: &Arc<Self>, settings: &Settings) -> KafkaResult<Arc<KafkaAdmin>> {
         let mut entries = self.entries();
         let client = match entries.remove(settings) {
             Some(entry) if entry.client.connection_error().is_none() => entry.client,
             _ => KafkaAdmin::new(settings)?,
         };
-        let (admins, key, mut expiry) = (Arc::downgrade(self), settings.clone(), JoinSet::new());
+
+        let admins = Arc::downgrade(self);
+        let key = settings.clone();
+        let mut expiry = JoinSet::new();
         expiry.spawn(async move {
             tokio::time::sleep(IDLE_TIMEOUT).await;
             if let Some(admins) = admins.upgrade() {
                 admins.entries().remove(&key);
             }
         });
+
         let entry = Entry {
             client: Arc::clone(&client),
             _expiry: expiry,

@@ -18,13 +18,16 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     draft.set("socket.keepalive.enable", "true");
     // Brokers routinely close idle connections, so do not log it.
     draft.set("log.connection.close", "false");
+
     servers(draft);
     backoff(draft);
     request_timeout(draft);
+
     if let Some(age) = clamped(draft, "metadata.max.age.ms", 1, HOUR_MS) {
         draft.set("topic.metadata.refresh.interval.ms", age.to_string());
         draft.local.metadata_max_age = super::rules::millis(age.unsigned_abs());
     }
+
     // "Never close" is -1 in Java and 0 in librdkafka.
     if let Some(idle) = number(draft, "connections.max.idle.ms") {
         draft.set(
@@ -32,6 +35,7 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
             idle.clamp(0, i32::MAX.into()).to_string(),
         );
     }
+
     // The OS default is -1 in Java and 0 in librdkafka.
     for (key, name) in [
         ("receive.buffer.bytes", "socket.receive.buffer.bytes"),

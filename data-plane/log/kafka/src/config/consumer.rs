@@ -49,6 +49,7 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     }
     draft.set("queued.min.messages", QUEUED_MIN_MESSAGES.to_string());
     draft.set("queued.max.messages.kbytes", QUEUED_MAX_KBYTES.to_string());
+
     // Apply Java's defaults where librdkafka's differ.
     for (key, value) in [
         ("isolation.level", "read_uncommitted"),
@@ -59,12 +60,14 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
             draft.set(key, value);
         }
     }
+
     if draft.get("enable.auto.commit").is_some() && flag(draft, "enable.auto.commit") == Some(true) {
         draft.warn(
             "enable.auto.commit",
             "does nothing: the task commits what it has delivered",
         );
     }
+
     reset(draft);
     fetch_size(draft);
     group(draft);
@@ -149,6 +152,7 @@ fn group(draft: &mut Draft<'_>) {
         .unwrap_or("classic")
         .to_ascii_lowercase();
     draft.set("group.protocol", protocol.as_str());
+
     if protocol == "consumer" {
         for key in [
             "session.timeout.ms",
@@ -165,6 +169,7 @@ fn group(draft: &mut Draft<'_>) {
         }
         return;
     }
+
     draft.warn(
         "group.remote.assignor",
         "does nothing without `group.protocol=consumer`",
@@ -174,6 +179,7 @@ fn group(draft: &mut Draft<'_>) {
             draft.set(key, millis.to_string());
         }
     }
+
     session(draft);
     assignment(draft);
 }
@@ -186,13 +192,13 @@ fn session(draft: &mut Draft<'_>) {
         let number = draft.settings.get(key).and_then(|millis| millis.parse().ok());
         number.unwrap_or(default)
     };
-    let (session, poll) = (
-        number(draft, SESSION, SESSION_TIMEOUT_MS),
-        number(draft, POLL, POLL_INTERVAL_MS),
-    );
+
+    let session = number(draft, SESSION, SESSION_TIMEOUT_MS);
+    let poll = number(draft, POLL, POLL_INTERVAL_MS);
     if session <= poll {
         return;
     }
+
     let both = poll.max(LEAST_SESSION_MS);
     draft.set(SESSION, both.to_string());
     draft.set(POLL, both.to_string());
@@ -206,6 +212,7 @@ fn session(draft: &mut Draft<'_>) {
 /// Unlike Java, librdkafka cannot mix eager and cooperative assignors. The first assignor in the list decides the kind.
 fn assignment(draft: &mut Draft<'_>) {
     const KEY: &str = "partition.assignment.strategy";
+
     let mut chosen: Vec<&str> = Vec::new();
     let classes = draft
         .filled(KEY)
@@ -226,6 +233,7 @@ fn assignment(draft: &mut Draft<'_>) {
                 continue;
             }
         };
+
         let mixed = chosen
             .iter()
             .any(|known| (*known == "cooperative-sticky") != (strategy == "cooperative-sticky"));
@@ -241,6 +249,7 @@ fn assignment(draft: &mut Draft<'_>) {
             chosen.push(strategy);
         }
     }
+
     if chosen.is_empty() {
         chosen.push("range");
     }

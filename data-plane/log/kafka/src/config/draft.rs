@@ -60,6 +60,7 @@ impl<'a> Draft<'a> {
                 },
             );
         }
+
         for layer in layers {
             for store in STORES.iter().filter(|store| layer.has_any(store)) {
                 // Do not combine a certificate from one layer with a private key from another.
@@ -82,7 +83,9 @@ impl<'a> Draft<'a> {
                 );
             }
         }
-        let (settings, local) = (Settings::default(), LocalSettings::default());
+
+        let settings = Settings::default();
+        let local = LocalSettings::default();
         Self {
             client,
             given,
@@ -139,13 +142,15 @@ impl<'a> Draft<'a> {
     /// Records a warning about `key`, unless its value is one of Towpath's defaults.
     pub(super) fn warn(&mut self, key: &str, what_happens: impl Into<String>) {
         if self.chosen(key).is_some() || self.inherited.contains_key(key) {
-            let (key, what_happens) = (self.full(key), what_happens.into());
+            let key = self.full(key);
+            let what_happens = what_happens.into();
             self.warnings.push(Warning { key, what_happens });
         }
     }
 
     pub(super) fn problem(&mut self, key: &str, message: impl Into<String>) {
-        let (key, message) = (self.full(key), message.into());
+        let key = self.full(key);
+        let message = message.into();
         self.problems.push(InvalidSetting { key, message });
     }
 

@@ -24,6 +24,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, login: Option<&Login>) {
              `libsasl2-dev` and build with `--features programs,kerberos`",
         );
     }
+
     service_name(draft, login);
     // librdkafka would pass a kinit command to a shell at this interval. 0 disables that.
     draft.set("sasl.kerberos.min.time.before.relogin", "0");
@@ -31,6 +32,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, login: Option<&Login>) {
         Ok(credentials) => credentials,
         Err(message) => return draft.problem(JAAS, message),
     };
+
     let is_connectors = ["security.protocol", MECHANISM, JAAS].map(|key| draft.is_override(key));
     match active_credentials() {
         Some(active) if *active != credentials => draft.problem(
@@ -44,6 +46,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, login: Option<&Login>) {
         ),
         _ => {}
     }
+
     let kinit = if draft.is_override(KINIT) {
         draft.warn(KINIT, "does nothing in a connector: the worker renews tickets");
         None

@@ -36,6 +36,7 @@ fn order(draft: &mut Draft<'_>) {
         .and_then(|_| flag(draft, "enable.idempotence"));
     let in_flight = clamped(draft, "max.in.flight.requests.per.connection", 1, MAX_IN_FLIGHT);
     let retries = clamped(draft, "retries", 0, i32::MAX.into());
+
     let against = [
         (
             acks.is_some_and(|acks| acks != -1),
@@ -54,6 +55,7 @@ fn order(draft: &mut Draft<'_>) {
         ),
     ];
     let possible = against.iter().all(|(is_against, ..)| !is_against);
+
     if wanted == Some(true) {
         for (_, key, message) in against.iter().filter(|(is_against, ..)| *is_against) {
             draft.problem(key, *message);
@@ -65,6 +67,7 @@ fn order(draft: &mut Draft<'_>) {
             "disables idempotence because it is above 5, so a retry can duplicate and reorder records",
         );
     }
+
     let idempotent = wanted.unwrap_or(possible);
     let default_in_flight = if idempotent { MAX_IDEMPOTENT_IN_FLIGHT } else { 1 };
     draft.set("enable.idempotence", idempotent.to_string());
@@ -149,7 +152,8 @@ fn partitioner(draft: &mut Draft<'_>) {
     draft.set("partitioner", partitioner);
 }
 
-/// A class of another package keeps its full name, so that `com.example.DefaultPartitioner` is not taken for Kafka's.
+/// Removes Kafka's package from a class name. A class of another package keeps its full name, so that
+/// `com.example.DefaultPartitioner` is not mistaken for Kafka's.
 fn without_kafka_package(class: &str) -> &str {
     let name = class.strip_prefix("org.apache.kafka.clients.producer.");
     name.map_or(class, |name| name.trim_start_matches("internals."))

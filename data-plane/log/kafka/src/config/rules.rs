@@ -58,7 +58,8 @@ fn unknown(draft: &mut Draft<'_>, key: &str) {
 }
 
 fn apply_row(draft: &mut Draft<'_>, row: &Row) {
-    let (key, value) = (row.key, draft.get(row.key).unwrap_or_default());
+    let key = row.key;
+    let value = draft.get(row.key).unwrap_or_default();
     match row.rule {
         // In Java, an empty value means unset.
         Rule::Text(_) | Rule::Lower(_) if value.is_empty() => {}

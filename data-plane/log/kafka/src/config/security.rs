@@ -20,6 +20,7 @@ const MECHANISMS: [&str; 6] = [
 
 pub(super) fn apply(draft: &mut Draft<'_>) {
     tokens::check_client_handler(draft);
+
     let protocol = draft
         .filled("security.protocol")
         .unwrap_or("PLAINTEXT")
@@ -38,6 +39,7 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
         }
     };
     draft.set("security.protocol", protocol.to_ascii_lowercase());
+
     if tls {
         identification(draft);
         truststore(draft);
@@ -80,6 +82,7 @@ fn keystore(draft: &mut Draft<'_>) {
     const KEY: &str = "ssl.keystore.key";
     const CHAIN: &str = "ssl.keystore.certificate.chain";
     const FILE: &str = "ssl.keystore.location";
+
     let passwords = Passwords {
         store: draft.filled("ssl.keystore.password"),
         key: draft.filled("ssl.key.password"),
@@ -93,6 +96,7 @@ fn keystore(draft: &mut Draft<'_>) {
         },
         (None, _, None) => return,
     };
+
     match identity(&store, passwords) {
         Ok(Identity { key, chain }) => {
             draft.set("ssl.key.pem", key_to_pem(&key));
@@ -133,6 +137,7 @@ fn authentication(draft: &mut Draft<'_>) {
         return;
     }
     draft.set("sasl.mechanism", mechanism.as_str());
+
     let login = match draft.filled("sasl.jaas.config").map(Login::parse) {
         None => None,
         Some(Ok(login)) => Some(login),
@@ -141,6 +146,7 @@ fn authentication(draft: &mut Draft<'_>) {
             return;
         }
     };
+
     if mechanism == "GSSAPI" {
         super::kerberos::apply(draft, login.as_ref());
     } else if mechanism == "OAUTHBEARER" || mechanism == AWS_MSK_IAM {

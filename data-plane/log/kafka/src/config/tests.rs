@@ -80,12 +80,14 @@ fn later_config_layers_win_and_messages_name_the_prefixed_key() {
             },
         ]
     };
+
     let error = translate(Client::Producer, &[], &layers(&own))
         .unwrap_err()
         .to_string();
     let expected =
         "the settings of a Kafka client cannot be used: `producer.override.retries`: must be a whole number";
     assert_eq!(error, expected);
+
     let own = map(&[("linger.ms", " 2 "), ("nonsense", "1")]);
     let done = translate(
         Client::Producer,

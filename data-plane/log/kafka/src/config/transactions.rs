@@ -36,6 +36,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
             "is replaced by true, which transactions require",
         );
     }
+
     let replaced = [
         (
             "acks",
@@ -56,6 +57,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
     for (key, _, with) in replaced.iter().filter(|(_, is_against, _)| *is_against) {
         draft.warn(key, format!("is replaced by {with}, which transactions require"));
     }
+
     draft.set("transactional.id", id);
     draft.set("enable.idempotence", "true");
     draft.set("acks", "-1");
@@ -65,6 +67,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
         "max.in.flight.requests.per.connection",
         in_flight.min(5).to_string(),
     );
+
     let (least, most) = TIMEOUT_MS;
     let timeout = clamped(draft, "transaction.timeout.ms", least, most).unwrap_or(DEFAULT_TIMEOUT_MS);
     draft.set("transaction.timeout.ms", timeout.to_string());
@@ -76,6 +79,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, id: &str) {
             draft.set(name, timeout.to_string());
         }
     }
+
     // Cap `linger.ms` at half of the transaction timeout, to leave time for sending.
     let longest = timeout / 2;
     if number(draft, "linger.ms").is_some_and(|millis| millis > longest) {

@@ -1,5 +1,5 @@
-//! The text that a sink stores with each committed offset. Kafka accepts a commit by topic name, so without it an
-//! offset of a deleted topic would look valid in its successor.
+//! The metadata that a sink stores with each committed offset. Kafka accepts a commit by topic name, so without the
+//! metadata an offset of a deleted topic would look valid in a recreated topic.
 
 use std::ops::Range;
 
@@ -32,7 +32,7 @@ impl LogIdentity<'_> {
     }
 
     pub(super) fn origin(&self, offset: i64, metadata: &str) -> OffsetOrigin {
-        let fields = Vec::from_iter(metadata.splitn(5, ','));
+        let fields: Vec<_> = metadata.splitn(5, ',').collect();
         let [FORMAT, start, end, topic_id, cluster_id] = fields[..] else {
             return OffsetOrigin::Unknown;
         };

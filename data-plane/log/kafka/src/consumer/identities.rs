@@ -9,7 +9,7 @@ use towpath_librdkafka::{TopicDescription, TopicDescriptions};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TopicState {
     Exists,
-    /// One description lacked it, which also happens if a broker has not learned of a new topic yet.
+    /// The topic was absent from one description. That also happens if a broker has not learned of a new topic yet.
     Missing,
     Deleted,
     Recreated,
@@ -17,7 +17,8 @@ pub(crate) enum TopicState {
 
 type Topics = HashMap<String, (TopicDescription, TopicState)>;
 
-/// Every topic that was ever subscribed to, because librdkafka can remember a topic as long. Clones share the content.
+/// Every topic that was ever subscribed to, because librdkafka can remember a topic for just as long. Clones share the
+/// content.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Identities {
     topics: Arc<Mutex<Topics>>,
@@ -32,7 +33,8 @@ impl Identities {
             if *state == TopicState::Recreated || known.id.contradicts(found.id) {
                 *state = TopicState::Recreated;
             } else {
-                (*known, *state) = (*found, TopicState::Exists);
+                *known = *found;
+                *state = TopicState::Exists;
             }
         }
     }
@@ -52,7 +54,7 @@ impl Identities {
     pub(crate) fn names(&self, wanted: TopicState) -> Vec<String> {
         let topics = self.lock();
         let selected = topics.iter().filter(|(_, (_, state))| *state == wanted);
-        let mut names = Vec::from_iter(selected.map(|(name, _)| name.clone()));
+        let mut names: Vec<_> = selected.map(|(name, _)| name.clone()).collect();
         names.sort_unstable();
         names
     }
@@ -68,7 +70,7 @@ impl Identities {
         self.lock().get(topic)?.0.id.to_hex()
     }
 
-    /// Only the first ID counts, like that of a topic.
+    /// Records the cluster ID. As with a topic's ID, only the first one is kept.
     pub(super) fn note_cluster(&self, cluster_id: String) {
         self.cluster_id.get_or_init(|| cluster_id);
     }

@@ -45,7 +45,8 @@ impl Losses {
             let first = self.resets.entry(partition).or_insert(at);
             *first = at.min(*first);
         }
-        (self.query, self.failed_queries) = (Scheduled::At(Instant::now()), 0);
+        self.query = Scheduled::At(Instant::now());
+        self.failed_queries = 0;
     }
 
     /// Schedules one check of these positions. No other check may be in progress.

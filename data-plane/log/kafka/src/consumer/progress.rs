@@ -1,4 +1,4 @@
-//! How far the sink has come in one partition, and so what it loses if Kafka deletes records. It does no I/O.
+//! Tracks a sink's progress in one partition, and so what it loses if Kafka deletes records. It does no I/O.
 
 use std::ops::Range;
 

@@ -74,6 +74,7 @@ impl TaskProducer {
         if missing.len() < 2 {
             return Ok(());
         }
+
         let max_block = self.pooled.local().max_block;
         let longest_wait = max_block.map_or(METADATA_BACKOFF_MAX, |limit| limit.min(METADATA_BACKOFF_MAX));
         let mut progressed = Instant::now();
@@ -91,10 +92,12 @@ impl TaskProducer {
                     Err(_) => {}
                 }
             }
+
             if !found.is_empty() {
                 self.adopt(found).await?;
                 progressed = Instant::now();
             }
+
             if missing.is_empty() || progressed.elapsed() >= longest_wait {
                 return Ok(());
             }
@@ -108,6 +111,7 @@ impl TaskProducer {
         let started = Instant::now();
         let max_block = self.pooled.local().max_block;
         let mut backoff = Backoff::new(METADATA_BACKOFF, METADATA_BACKOFF_MAX).with_jitter(Jitter::None);
+
         loop {
             let wait = backoff.next_wait();
             match self
@@ -135,6 +139,7 @@ impl TaskProducer {
                 }
                 Err(_) => self.fail_if_unrecoverable(topic)?,
             }
+
             self.waits = true;
             if max_block.is_some_and(|limit| started.elapsed() >= limit) {
                 let millis = started.elapsed().as_millis();
@@ -157,7 +162,9 @@ impl TaskProducer {
             let count = topics.len().saturating_sub(configs.len());
             tracing::info!(%topic, count, "could not read the topic's configuration; assuming the default limits");
         }
-        let (unreadable, mut smallest) = (TopicConfig::new(), None);
+
+        let unreadable = TopicConfig::new();
+        let mut smallest = None;
         for topic in &topics {
             let config = configs.get(topic).unwrap_or(&unreadable);
             let limits = self.batch_sizes.for_topic(config, self.pooled.settings(), topic);
@@ -169,10 +176,12 @@ impl TaskProducer {
                 smallest = Some((limits.batch_bytes, topic));
             }
         }
+
         if let Some((most, topic)) = smallest.filter(|(most, _)| *most < self.pooled.producer().batch_bytes())
         {
             self.reduce_batches(topic, most).await?;
         }
+
         self.pooled.lane().hold_topics(&topics);
         self.known.all.extend(topics);
         Ok(())

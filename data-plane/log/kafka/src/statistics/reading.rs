@@ -179,6 +179,7 @@ pub(super) fn read(
     for (number, json) in additional.iter().enumerate() {
         client.absorb(number, Client::parse(json)?);
     }
+
     let now = towpath_clock::now_ms();
     let reader = Reader {
         client: &client,
@@ -186,11 +187,13 @@ pub(super) fn read(
         before,
         seconds: before.map_or(client.age, |before| client.ts - before.reported_at_us) / MICROS_IN_SECOND,
     };
+
     let brokers = || client.brokers.values();
     let is_up = |broker: &&Broker| broker.state == "UP";
     let connections = count(brokers().filter(is_up).count());
     let closed: f64 = brokers().map(|broker| broker.disconnects).sum();
     let known = |of: fn(&ClientStatistics) -> Count| before.map(of);
+
     let statistics = ClientStatistics {
         client_id: Arc::clone(&info.client_id),
         task: info.task.clone(),
@@ -276,6 +279,7 @@ impl Reader<'_> {
             };
             connections.entry(id).or_default().push(broker);
         }
+
         let nodes = connections.into_iter().map(|(id, brokers)| {
             let mut before = self.before.into_iter().flat_map(|before| &before.nodes);
             let before = before.find(|node| node.id == id).map(|node| &node.traffic);
@@ -302,10 +306,12 @@ impl Reader<'_> {
                     .binary_search_by_key(&name.as_str(), |known| &*known.topic);
                 before.topics.get(found.ok()?)
             });
+
             let known = |of: fn(&TopicStatistics) -> Count| before.map(of);
             let sum = |of: fn(&Partition) -> f64| topic.partitions.values().map(of).sum::<f64>();
             // A client either sends or receives, so one term of each sum is 0.
-            let (records, bytes) = (sum(|p| p.txmsgs + p.rxmsgs), sum(|p| p.txbytes + p.rxbytes));
+            let records = sum(|p| p.txmsgs + p.rxmsgs);
+            let bytes = sum(|p| p.txbytes + p.rxbytes);
             let failures = failures.get(name.as_str()).copied().unwrap_or_default();
             TopicStatistics {
                 topic: before.map_or_else(|| name.as_str().into(), |before| Arc::clone(&before.topic)),
@@ -328,8 +334,11 @@ impl Reader<'_> {
         if self.client.cgrp.is_none() {
             return Vec::new();
         }
+
         let assigned = topic.partitions.values().filter(|p| p.is_assigned());
-        let (name, ends, positions) = (Arc::<str>::from(name), self.info.ends(), self.info.positions());
+        let name = Arc::<str>::from(name);
+        let ends = self.info.ends();
+        let positions = self.info.positions();
         let mut partitions: Vec<_> = assigned
             .map(|partition| {
                 let mut before = before.into_iter().flat_map(|before| &before.partitions);
@@ -339,6 +348,7 @@ impl Reader<'_> {
                 } else {
                     partition.hi_offset
                 };
+
                 let key = TopicPartition {
                     topic: Arc::clone(&name),
                     partition: partition.partition,
@@ -355,6 +365,7 @@ impl Reader<'_> {
                 }
             })
             .collect();
+
         partitions.sort_unstable_by_key(|partition| partition.partition);
         partitions
     }
@@ -368,7 +379,8 @@ impl Reader<'_> {
             RoleStatistics::Producer(producer) => Some(producer),
             RoleStatistics::Consumer(_) => None,
         });
-        let (brokers, topics) = (self.client.brokers.values(), self.client.topics.values());
+        let brokers = self.client.brokers.values();
+        let topics = self.client.topics.values();
         let ages = topics.map(|topic| topic.metadata_age / MICROS_IN_MILLI);
         ProducerStatistics {
             buffer_bytes: count(buffer.total_bytes),

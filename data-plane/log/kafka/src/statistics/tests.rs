@@ -57,7 +57,8 @@ fn settings_of_a_sink(servers: &str) -> Settings {
 async fn client_statistics_report_produced_records_and_consumer_lag() {
     let broker = MockBroker::start().unwrap();
     broker.create_topic("in", 1).unwrap();
-    let (statistics, servers) = (Statistics::default(), broker.bootstrap_servers());
+    let statistics = Statistics::default();
+    let servers = broker.bootstrap_servers();
     // A name that breaks librdkafka's JSON.
     let mut written = settings(&[("bootstrap.servers", &servers), ("client.id", "a\"b")]);
     let about_producer = statistics.register(&mut written, None);
@@ -151,6 +152,7 @@ fn consumer(seconds: u32, requests: u32) -> String {
             "txmsgs": 0, "txbytes": 0, "rxmsgs": 5, "rxbytes": 50,
         })
     };
+
     let text = json!({
         "ts": seconds * 1_000_000, "age": seconds * 1_000_000,
         "brokers": {
@@ -164,6 +166,7 @@ fn consumer(seconds: u32, requests: u32) -> String {
         } },
         "cgrp": { "state": "up", "rebalance_age": 2_500, "rebalance_cnt": 1, "assignment_size": 1 },
     });
+
     // Move `ts` to the front, preceded only by a name, as in librdkafka's output.
     let rest = text.to_string();
     let (_, rest) = rest.split_once("\"ts\":").unwrap();
@@ -176,6 +179,7 @@ fn librdkafka_statistics_map_to_java_client_metrics() {
     let mut read = settings(&[("client.id", "c"), ("isolation.level", "read_committed")]);
     let stats = statistics.register(&mut read, Some(&owner()));
     assert_eq!(read.get("statistics.interval.ms"), Some("10000"));
+
     let partition = towpath_librdkafka::TopicPartition {
         topic: "t".into(),
         partition: 0,
@@ -184,10 +188,12 @@ fn librdkafka_statistics_map_to_java_client_metrics() {
     stats.statistics(&consumer(10, 100), None);
     stats.statistics("no JSON", None);
     stats.statistics(&consumer(20, 150), None);
+
     let latest = stats.latest().unwrap();
     let mut ids: Vec<i32> = latest.nodes.iter().map(|node| node.id).collect();
     ids.sort_unstable();
     assert_eq!(ids, [-1, 1, 2_147_483_646]);
+
     let requests = Count {
         total: 450.0,
         recent: 150.0,
@@ -200,11 +206,13 @@ fn librdkafka_statistics_map_to_java_client_metrics() {
     };
     assert_eq!(latest.traffic.latency, milliseconds);
     assert_eq!((latest.connections, latest.connections_opened.total), (2.0, 5.0));
+
     let partitions = &latest.topics[0].partitions;
     assert_eq!(partitions.len(), 1, "the other one is not assigned");
     let partition = partitions[0];
     assert_eq!((partition.lag, partition.previous_lag), (Some(50), Some(50)));
     assert_eq!((partition.lead, partition.read_replica), (Some(30), Some(2)));
+
     let RoleStatistics::Consumer(role) = latest.role else {
         panic!("{latest:?}");
     };

@@ -76,22 +76,26 @@ impl BatchConsumer {
                 return Ok(());
             }
         };
+
         let count = partitions.len();
         let failed = |source| ConsumerError::Assign {
             partitions: count,
             source,
         };
+
         let is_eager = self.is_eager();
         if is_eager {
             // Records still in the queue belong to the previous assignment.
             self.data.discard();
         }
+
         let mut list = TopicPartitionList::with_capacity(count);
         for (partition, offset) in partitions.iter().zip(offsets) {
             list.add_partition(&partition.topic, partition.partition)
                 .set_offset(*offset)
                 .map_err(failed)?;
         }
+
         // Forward before assigning, so that no record reaches the consumer's event queue.
         self.forward(&partitions);
         // In librdkafka, a partition stays paused across assignments, however long ago it was paused.
@@ -102,15 +106,17 @@ impl BatchConsumer {
             self.inner.incremental_assign(&list)
         };
         done.map_err(failed)?;
+
         if std::mem::take(&mut self.supersedes) {
             // The old fetchers stop now and undo the forwarding. Any round trip to librdkafka's main thread waits for
             // that, so make one and then forward the partitions again.
             let _answer = self.is_eager();
             self.forward(&partitions);
         }
+
         self.positions
             .set(partitions.iter().cloned().zip(offsets.iter().copied()));
-        // Nothing has been read yet, so these are left from an earlier assignment.
+        // Nothing has been read yet, so librdkafka's positions are left over from an earlier assignment.
         for partition in native_positions(&self.inner, &partitions).keys() {
             self.positions.set_native(partition, NativePosition::Unreliable);
         }
@@ -164,7 +170,9 @@ impl BatchConsumer {
                 return Ok(());
             }
         };
-        let (is_eager, revoked) = (self.is_eager(), partitions.iter().collect::<HashSet<_>>());
+
+        let is_eager = self.is_eager();
+        let revoked = partitions.iter().collect::<HashSet<_>>();
         self.forget(|partition| is_eager || revoked.contains(partition));
         let done = if is_eager {
             self.assigned = false;

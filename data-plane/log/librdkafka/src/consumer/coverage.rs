@@ -35,7 +35,8 @@ impl BatchConsumer {
         own: Vec<TopicPartition>,
         timeout: Duration,
     ) -> impl Future<Output = Result<Coverage, ConsumerError>> + Send + use<> {
-        let (inner, group) = (Arc::clone(&self.inner), self.group.clone());
+        let inner = Arc::clone(&self.inner);
+        let group = self.group.clone();
         let described = self.describe_topics(&topics, timeout);
         async move {
             let failed = |source| ConsumerError::Coverage { source };
@@ -48,6 +49,7 @@ impl BatchConsumer {
                     partition,
                 }));
             }
+
             for partition in &own {
                 unread.remove(partition);
             }

@@ -114,7 +114,8 @@ fn error(event: &Event) -> Seen {
 }
 
 fn log_line(event: &Event) -> Seen {
-    let (mut facility, mut line) = (ptr::null::<c_char>(), ptr::null::<c_char>());
+    let mut facility = ptr::null::<c_char>();
+    let mut line = ptr::null::<c_char>();
     let mut level = 0;
     // SAFETY: the event is alive and owns the two C strings that it returns.
     let failed =

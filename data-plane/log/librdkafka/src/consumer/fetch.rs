@@ -29,7 +29,7 @@ const FIRST_BYTES: usize = 64 << 20;
 /// The expected record size shrinks by at most this factor per chunk.
 const SIZE_DECAY_FACTOR: usize = 64;
 
-/// What consecutive records share.
+/// The values that consecutive records share.
 #[derive(Default)]
 struct Repeated {
     /// Topic names by librdkafka handle. Valid for one assignment, which keeps the handles alive.
@@ -113,7 +113,8 @@ impl DataQueue {
         errors: &mut VecDeque<GroupError>,
     ) -> Burst {
         let mut repeated = std::mem::take(&mut self.repeated);
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         while count < limits.records && (bytes < limits.bytes || count == 0) {
             let fitting = (limits.bytes - bytes.min(limits.bytes)) / self.expected_bytes;
             let wanted = CHUNK.min(limits.records - count).min(fitting.max(1));
@@ -123,6 +124,7 @@ impl DataQueue {
             bytes += batch.sizes().sum::<usize>();
             count += batch.read(&mut repeated, &mut out, errors);
             drop(batch);
+
             let is_over = errors.front().is_some_and(|error| error.fatal);
             if taken > 0 {
                 self.expected_bytes = largest.max(self.expected_bytes / SIZE_DECAY_FACTOR).max(1);
@@ -131,6 +133,7 @@ impl DataQueue {
                 break;
             }
         }
+
         self.repeated = repeated;
         Burst {
             records: count,
@@ -204,7 +207,8 @@ impl Batch<'_> {
     }
 }
 
-/// No record after a fatal error may be consumed. Other partitions keep theirs, because the error may become obsolete.
+/// Whether a record follows a fatal error, and so must not be consumed. Other partitions keep their records, because
+/// the error may become obsolete.
 #[cold]
 fn follows_fatal_error(message: &Message, errors: &VecDeque<GroupError>) -> bool {
     let is_own =

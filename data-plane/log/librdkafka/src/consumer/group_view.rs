@@ -95,6 +95,7 @@ fn metadata(consumer: &ResilientConsumer) -> Option<GroupMetadata> {
     if raw.is_null() {
         return None;
     }
+
     let [group_id, member_id, group_instance_id] = [
         sys::rd_kafka_consumer_group_metadata_group_id,
         sys::rd_kafka_consumer_group_metadata_member_id,
@@ -110,6 +111,7 @@ fn metadata(consumer: &ResilientConsumer) -> Option<GroupMetadata> {
     let generation_id = unsafe { sys::rd_kafka_consumer_group_metadata_generation_id(raw) };
     // SAFETY: everything was copied, and `raw` is not used again.
     unsafe { sys::rd_kafka_consumer_group_metadata_destroy(raw) };
+
     Some(GroupMetadata {
         group_id: group_id?,
         generation_id,

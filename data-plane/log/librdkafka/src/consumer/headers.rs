@@ -36,12 +36,14 @@ fn has_none(message: &sys::rd_kafka_message_t) -> bool {
         (true, _, 1..) => (message.key.cast::<u8>().wrapping_add(message.key_len), 1),
         _ => return false,
     };
+
     // SAFETY: the message is alive.
     let epoch = unsafe { sys::rd_kafka_message_leader_epoch(message) };
     if epoch < 0 {
         // Only format 2 has a leader epoch. In older formats, the buffer may end after the value.
         return false;
     }
+
     // SAFETY: in format 2 at least one byte follows value or key in the same buffer: the header count after a value,
     // the length of the null value after a key.
     let first = unsafe { last.read() };

@@ -81,6 +81,7 @@ impl BatchConsumer {
         while self.poll_event().is_some() {
             self.confirm_pending();
         }
+
         let closed = async {
             if self.inner.close_queue().is_err() {
                 return;
@@ -93,6 +94,7 @@ impl BatchConsumer {
                 self.ready().await;
             }
         };
+
         if tokio::time::timeout(deadline, closed).await.is_err() {
             tracing::warn!(
                 elapsed_ms = deadline.as_millis(),
@@ -100,6 +102,7 @@ impl BatchConsumer {
             );
             return;
         }
+
         // Dropping joins librdkafka's threads, so do it on a blocking thread. A panic there is ignored.
         let _closed = tokio::task::spawn_blocking(move || drop_here(self)).await;
     }

@@ -15,11 +15,11 @@ use rdkafka::metadata::Metadata;
 use crate::context::take_connection_error;
 use crate::rebootstrap::ResilientConsumer;
 
-/// From this many assigned topics on, the searches cost more than a second client.
+/// The number of assigned topics at which the searches start to cost more than a second client.
 pub(super) const MANY_TOPICS: usize = 500;
 /// The consumer lists the topics itself at least this often, in case a lagging broker has misinformed it meanwhile.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-/// It is short, because the consumer's own request follows a failure.
+/// The timeout of the second client's request. It is short, because the consumer repeats a failed request itself.
 const SECOND_CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the second client is not used after a failure, which a limit on connections can cause.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(60);
@@ -50,7 +50,7 @@ impl Listing {
         }
     }
 
-    /// Blocks the thread.
+    /// Fetches the cluster's metadata. Blocks the thread.
     pub(super) fn fetch(&self, consumer: &ResilientConsumer, timeout: Duration) -> KafkaResult<Metadata> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((at, known)) = state.refreshed
@@ -74,7 +74,7 @@ impl Listing {
 }
 
 impl State {
-    /// A failure closes the client.
+    /// Fetches the metadata through the second client. A failure closes that client.
     fn ask_second(&mut self, config: &ClientConfig, timeout: Duration) -> KafkaResult<Metadata> {
         let second = self
             .second
@@ -88,7 +88,7 @@ impl State {
     }
 }
 
-/// Covers the brokers, partitions and leaders. It ignores their order, which differs between brokers.
+/// Hashes the brokers, partitions and leaders. The hash ignores their order, which differs between brokers.
 fn fingerprint(metadata: &Metadata) -> u64 {
     let hash = |entry: (&str, i32, i32)| {
         let mut hasher = DefaultHasher::new();
@@ -119,7 +119,8 @@ mod tests {
         let cluster = MockCluster::new(2).unwrap();
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", cluster.bootstrap_servers());
-        let (consumer, listing) = (ResilientConsumer::new(&config).unwrap(), Listing::new(&config));
+        let consumer = ResilientConsumer::new(&config).unwrap();
+        let listing = Listing::new(&config);
         let list = || {
             let metadata = listing.fetch(&consumer, Duration::from_secs(30)).unwrap();
             let (_, known) = listing.state.lock().unwrap().refreshed.unwrap();

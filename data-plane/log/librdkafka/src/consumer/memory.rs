@@ -3,7 +3,7 @@
 //! A response holds at least one record batch, which can exceed the limit and stays in memory until its last record is
 //! read. The consumer then reads more at a time, to free the batch sooner.
 
-/// A read gets the limit divided by this. It exists twice, because it is converted.
+/// A read may use the memory limit divided by this. Its records exist twice, because they are converted.
 const READ_DIVISOR: usize = 8;
 /// librdkafka's memory per queued record, in addition to its key and value.
 pub const RECORD_OVERHEAD_BYTES: usize = 400;
@@ -84,10 +84,12 @@ mod tests {
             records,
             bytes: records * 1000,
         };
-        let (mut queued, mut reads) = (1000_usize, 0);
+        let mut queued = 1000_usize;
+        let mut reads = 0;
         while queued > 0 {
             let records = (memory.read_bytes() / 1000).min(queued);
-            (queued, reads) = (queued - records, reads + 1);
+            queued -= records;
+            reads += 1;
             memory.note_read(read(records), queued);
         }
         assert!(reads < 10, "{reads} reads");

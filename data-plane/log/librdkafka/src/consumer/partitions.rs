@@ -67,7 +67,7 @@ pub(super) fn look_up(
     timeout: Duration,
 ) -> KafkaResult<Vec<(TopicPartition, i64)>> {
     let mut list = list_of(partitions)?;
-    // Kafka accepts these two in place of a timestamp.
+    // Kafka accepts `Beginning` and `End` in place of a timestamp.
     list.set_all_offsets(mark)?;
     Ok(offsets_of(&consumer.offsets_for_times(list, timeout)?))
 }

@@ -33,13 +33,13 @@ struct Position {
 /// What librdkafka's own position in a partition means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NativePosition {
-    /// No record lies between the next offset to read and it.
+    /// No record lies between the next offset to read and librdkafka's position.
     Reliable,
-    /// The same, and the partition has been paused since its last record.
+    /// Like `Reliable`, and the partition has been paused since its last record.
     Paused,
     /// Fetching was reset at this offset, and no record from after the reset has been read.
     Reset(i64),
-    /// It means nothing until the next record is read.
+    /// The position is meaningless until the next record is read.
     Unreliable,
 }
 
@@ -67,7 +67,9 @@ impl Positions {
     /// Notes a seek to the beginning or the end, which has dropped the prefetched records.
     pub(super) fn repeat_reset(&mut self, partition: &TopicPartition, target: Offset) {
         if let Some(position) = self.partitions.get_mut(partition) {
-            (position.next, position.native, position.expired) = (target, NativePosition::Unreliable, None);
+            position.next = target;
+            position.native = NativePosition::Unreliable;
+            position.expired = None;
         }
     }
 
@@ -101,7 +103,8 @@ impl Positions {
     /// Notes that librdkafka has moved past records that could not be read.
     pub(super) fn mark_all_unreliable(&mut self) {
         for position in self.partitions.values_mut() {
-            (position.native, position.read_end) = (NativePosition::Unreliable, None);
+            position.native = NativePosition::Unreliable;
+            position.read_end = None;
         }
     }
 
@@ -227,6 +230,7 @@ mod tests {
             None,
             "the log may have been replaced"
         );
+
         positions.note_expired(&partition, 5..8);
         positions.note_expired(&partition, 8..9);
         for (native, expected) in [
@@ -237,6 +241,7 @@ mod tests {
         ] {
             assert_eq!(positions.passed(&partition, native), expected, "{native:?}");
         }
+
         positions.repeat_reset(&partition, Offset::Beginning);
         assert_eq!(
             positions.passed(&partition, None),
@@ -245,6 +250,7 @@ mod tests {
         );
         positions.note_expired(&partition, 4..9);
         assert_eq!(positions.passed(&partition, None), Some(3..9));
+
         positions.mark_all_unreliable();
         assert_eq!(positions.passed(&partition, Some(12)), None);
     }

@@ -56,7 +56,8 @@ impl Prefetch {
 
     /// Must be called after each read, also if it returned nothing.
     pub(super) fn note_read(&mut self, data: &DataQueue, positions: &mut Positions, read: Burst) {
-        let (now, queued) = (Instant::now(), data.queue().len());
+        let now = Instant::now();
+        let queued = data.queue().len();
         self.memory.note_read(read, queued);
         if self.turns.is_in_turn() {
             let turn = self.turns.end_if_due(now, queued, self.turn_queue.len());
@@ -155,6 +156,7 @@ pub(super) fn progress(
             // librdkafka does not reveal where the end was, but it was no later than this.
             *next = Offset::Offset(high);
         }
+
         // librdkafka's position is preferred, because it includes transaction markers.
         let position = match (native.get(partition).copied(), *next) {
             (Some(offset), _) | (_, Offset::Offset(offset)) => Some(offset),

@@ -32,7 +32,8 @@ impl BatchConsumer {
         topic: &str,
         timeout: Duration,
     ) -> impl Future<Output = Result<bool, ConsumerError>> + Send + use<> {
-        let (inner, topic) = (Arc::clone(&self.inner), topic.to_owned());
+        let inner = Arc::clone(&self.inner);
+        let topic = topic.to_owned();
         async move {
             let found = blocking(move || inner.fetch_metadata(Some(&topic), timeout)).await?;
             let metadata = found.map_err(|source| ConsumerError::Metadata { source })?;

@@ -24,7 +24,7 @@ const SEEK_RETRY: Duration = Duration::from_millis(10);
 const LOOKUP_RETRY: Duration = Duration::from_millis(500);
 /// How long to wait for a lookup in flight.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Allows for the delay of librdkafka's main thread.
+/// Extra time for the delay of librdkafka's main thread.
 const MARGIN: Duration = Duration::from_millis(100);
 
 impl BatchConsumer {
@@ -87,6 +87,7 @@ impl BatchConsumer {
             offset,
             source,
         };
+
         let deadline = Instant::now() + SEEK_TIMEOUT;
         loop {
             let list = list_with_offsets(&[(partition.clone(), offset)]).map_err(failed)?;

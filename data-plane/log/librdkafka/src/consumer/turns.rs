@@ -32,7 +32,7 @@ pub(super) struct Progress {
     pub(super) partition: TopicPartition,
     /// The next offset to read, if it is known.
     pub(super) position: Option<i64>,
-    /// The offsets from there, or from the log's start, to the end in the last fetch response.
+    /// The offsets from `position`, or from the log's start, to the end in the last fetch response.
     pub(super) unread: Range<i64>,
 }
 
@@ -93,6 +93,7 @@ impl Turns {
         if queued == 0 || *unread > 0 || now < self.next_check.max(*until) {
             return &[];
         }
+
         let all = progress();
         let topics = all.chunk_by(|one, other| one.partition.topic == other.partition.topic);
         let steps = u32::try_from(topics.count() * all.len()).unwrap_or(u32::MAX);
@@ -103,6 +104,7 @@ impl Turns {
             .filter(is_starved)
             .map(|one| one.partition.clone())
             .collect();
+
         let is_stalled = self
             .last_turn
             .replace(starved.len())
@@ -123,6 +125,7 @@ impl Turns {
                 partitions: starved,
             };
         }
+
         self.next_check = now + LONGEST_PAUSE.min(PAUSE_PER_SEARCH_STEP * steps);
         match &self.phase {
             Phase::Turn { partitions, .. } => partitions,

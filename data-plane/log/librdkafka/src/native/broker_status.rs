@@ -1,4 +1,4 @@
-//! What a producer's callbacks learn about its brokers: throttling, whether a connection has succeeded, and the sockets.
+//! The broker state that a producer's callbacks record: throttling, whether a connection has succeeded, and sockets.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,12 +30,14 @@ impl BrokerStatus {
         unsafe { sys::rd_kafka_conf_set_opaque(native.ptr(), opaque) };
         // SAFETY: as above. The callback is a static function with the signature that librdkafka requires.
         unsafe { sys::rd_kafka_conf_set_throttle_cb(native.ptr(), Some(note_throttle)) };
+
         if is_acknowledged {
             // SAFETY: as above.
             unsafe { sys::rd_kafka_conf_set_socket_cb(native.ptr(), Some(create_socket)) };
             // SAFETY: as above.
             unsafe { sys::rd_kafka_conf_set_closesocket_cb(native.ptr(), Some(close_socket)) };
         }
+
         // SAFETY: as above.
         unsafe {
             sys::rd_kafka_conf_interceptor_add_on_new(

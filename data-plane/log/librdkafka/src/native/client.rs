@@ -38,7 +38,7 @@ struct NativeOwner {
     rk: NonNull<sys::rd_kafka_t>,
     guard: Option<RebootstrapGuard>,
     feed: Option<TokenFeed>,
-    /// The client's callbacks write to it.
+    /// The broker state, which the client's callbacks write to.
     status: Arc<BrokerStatus>,
     _requests: Arc<Subscription>,
     loans: Loans,
@@ -74,11 +74,13 @@ impl Client {
         // SAFETY: as above.
         let requests = unsafe { Subscription::new(&native, observer) };
         pipelining::configure(config, &native);
+
         let rk = Self::create(sys::rd_kafka_type_t::RD_KAFKA_PRODUCER, native)?;
         // SAFETY: `NativeOwner` drops this value before it destroys the client.
         let guard = unsafe { RebootstrapGuard::new(rk, config) };
         // SAFETY: as above.
         let feed = unsafe { TokenFeed::new(rk.as_ptr(), config) };
+
         let owner = NativeOwner {
             rk,
             guard: Some(guard),

@@ -56,8 +56,11 @@ pub(crate) fn headers(
         RDKafkaErrorCode::NoEnt => return Ok(None),
         code => return Err(code),
     }
+
     let all = (0..).map_while(|index| {
-        let (mut name, mut value, mut len) = (ptr::null(), ptr::null(), 0);
+        let mut name = ptr::null();
+        let mut value = ptr::null();
+        let mut len = 0;
         // SAFETY: the list is alive, and an index past its end returns an error.
         let error =
             unsafe { sys::rd_kafka_header_get_all(list, index, &raw mut name, &raw mut value, &raw mut len) };
@@ -68,6 +71,7 @@ pub(crate) fn headers(
             (name, unsafe { slice(value, len) })
         })
     });
+
     let known = previous.map_or(&[][..], |previous| previous).iter();
     if all
         .clone()
@@ -75,6 +79,7 @@ pub(crate) fn headers(
     {
         return Ok(previous.cloned());
     }
+
     let copy = |(name, value): (&[u8], Option<&[u8]>)| {
         (
             String::from_utf8_lossy(name).into(),

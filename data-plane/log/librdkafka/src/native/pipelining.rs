@@ -15,7 +15,8 @@ use rdkafka::ClientConfig;
 use rdkafka::config::NativeClientConfig;
 use rdkafka_sys as sys;
 
-/// A broker handles the requests of a connection one at a time, so with many more the last could time out.
+/// The raised limit. A broker handles the requests of a connection one at a time, so with many more, the last could
+/// time out.
 const REQUESTS_PER_CONNECTION: &CStr = c"100";
 
 /// Raises the limit if it is at its maximum for an idempotent producer. A lower limit is the user's choice and stays.
@@ -41,7 +42,8 @@ unsafe extern "C" fn raise_limit(
     error_text: *mut c_char,
     error_text_size: usize,
 ) -> sys::rd_kafka_resp_err_t {
-    let (name, value) = (c"max.in.flight".as_ptr(), REQUESTS_PER_CONNECTION.as_ptr());
+    let name = c"max.in.flight".as_ptr();
+    let value = REQUESTS_PER_CONNECTION.as_ptr();
     // SAFETY: `config` is a field of the client under construction, so it is writable and no other thread reads it yet.
     // librdkafka passed the error buffer with its size. A failure leaves the lower limit, which is only slower.
     unsafe { sys::rd_kafka_conf_set(config.cast_mut(), name, value, error_text, error_text_size) };

@@ -22,7 +22,7 @@ pub(crate) enum Request {
     Other,
 }
 
-/// It is called on librdkafka's broker threads, so it must not block or call librdkafka.
+/// Observes a client's requests. It is called on librdkafka's broker threads, so it must not block or call librdkafka.
 pub(crate) trait RequestObserver: Send + Sync {
     fn produce_sent(&self, bytes: usize);
 
@@ -107,6 +107,7 @@ unsafe extern "C" fn note_response(
         API_VERSIONS => Request::ApiVersions,
         _ => Request::Other,
     };
+
     if request == Request::Produce {
         observer.produce_ended();
     }

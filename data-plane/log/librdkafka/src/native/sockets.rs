@@ -39,7 +39,8 @@ impl Sockets {
                 l_onoff: 1,
                 l_linger: 0,
             };
-            let (value, length) = ((&raw const linger).cast(), length_of(&linger));
+            let value = (&raw const linger).cast();
+            let length = length_of(&linger);
             // SAFETY: the value has the length that is passed. A failure only leaves the normal way of closing.
             unsafe { libc::setsockopt(socket, libc::SOL_SOCKET, libc::SO_LINGER, value, length) };
             open.insert(socket);
@@ -93,7 +94,8 @@ mod tests {
     #[test]
     fn peer_sees_a_reset_after_a_close_and_after_an_explicit_reset() {
         let sockets = Sockets::default();
-        let ((closed, mut first), (_kept, mut second)) = (connect(&sockets), connect(&sockets));
+        let (closed, mut first) = connect(&sockets);
+        let (_kept, mut second) = connect(&sockets);
         // SAFETY: the socket is not used afterwards.
         unsafe { sockets.close(closed) };
         assert_eq!(

@@ -13,7 +13,7 @@ use rdkafka_sys as sys;
 use super::admin::{Options, Replies};
 use super::{Event, Queue, elements, text};
 
-/// The number of topics per request. librdkafka's time for a response grows with its square.
+/// The number of topics per request. librdkafka's time to process a response is quadratic in this number.
 const TOPICS_PER_REQUEST: usize = 500;
 
 /// The ID of a topic.
@@ -21,7 +21,7 @@ const TOPICS_PER_REQUEST: usize = 500;
 pub struct TopicId(i64, i64);
 
 impl TopicId {
-    /// What brokers before Kafka 2.8 report.
+    /// The ID that brokers before Kafka 2.8 report.
     const UNKNOWN: Self = Self(0, 0);
 
     /// Returns the ID in hexadecimal, or `None` if the broker has reported none.
@@ -107,6 +107,7 @@ pub(crate) unsafe fn describe_topics(
         unsafe { describe(rk, names, timeout, replies.ptr()) };
         unanswered += 1;
     }
+
     async move {
         let mut all = HashMap::new();
         while unanswered > 0 {
@@ -135,6 +136,7 @@ unsafe fn describe(
         .filter_map(|name| CString::new(name.as_str()).ok())
         .collect();
     let mut pointers: Vec<_> = names.iter().map(|name| name.as_ptr()).collect();
+
     // SAFETY: the client outlives the options.
     let mut options = unsafe {
         Options::new(
@@ -147,6 +149,7 @@ unsafe fn describe(
     if let Some(broker) = unsafe { substitute_for_controller(rk) } {
         options = options.for_broker(broker);
     }
+
     // SAFETY: the pointers are C strings, which the call copies.
     let topics =
         unsafe { sys::rd_kafka_TopicCollection_of_topic_names(pointers.as_mut_ptr(), pointers.len()) };
@@ -156,7 +159,8 @@ unsafe fn describe(
     unsafe { sys::rd_kafka_TopicCollection_destroy(topics) };
 }
 
-/// librdkafka asks the controller. Returns another broker if that is not one of the brokers, as in its mock cluster.
+/// Returns a broker to ask if the controller, which librdkafka asks by default, is not one of the brokers. That is the
+/// case in librdkafka's mock cluster.
 ///
 /// # Safety
 /// The client is alive.
@@ -182,11 +186,13 @@ fn descriptions_in(reply: &Event) -> Option<TopicDescriptions> {
     if result.is_null() || reply.error() != sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
         return None;
     }
+
     let mut count = 0;
     // SAFETY: the result lives as long as the event.
     let topics = unsafe { sys::rd_kafka_DescribeTopics_result_topics(result, &raw mut count) };
     // SAFETY: the array has `count` elements, which live as long as the event.
     let topics = unsafe { elements(topics, count) };
+
     let described = topics
         .iter()
         .filter(|topic| !topic.is_null())
@@ -195,6 +201,7 @@ fn descriptions_in(reply: &Event) -> Option<TopicDescriptions> {
             if !unsafe { sys::rd_kafka_TopicDescription_error(topic) }.is_null() {
                 return None;
             }
+
             // SAFETY: the description is alive and owns its name.
             let name = unsafe { sys::rd_kafka_TopicDescription_name(topic) };
             // SAFETY: the description is alive and owns its ID.
@@ -203,7 +210,8 @@ fn descriptions_in(reply: &Event) -> Option<TopicDescriptions> {
             let high = unsafe { sys::rd_kafka_Uuid_most_significant_bits(id) };
             // SAFETY: as above.
             let low = unsafe { sys::rd_kafka_Uuid_least_significant_bits(id) };
-            let (id, mut partitions) = (TopicId(high, low), 0);
+            let id = TopicId(high, low);
+            let mut partitions = 0;
             // SAFETY: the description is alive, and the call writes only the count.
             unsafe { sys::rd_kafka_TopicDescription_partitions(topic, &raw mut partitions) };
             // SAFETY: the name is a C string.

@@ -59,6 +59,7 @@ impl Batches {
                 topics.insert(Arc::from(topic));
             }
         }
+
         let is_too_large = matches!(
             code,
             RDKafkaErrorCode::MessageSizeTooLarge | RDKafkaErrorCode::MessageBatchTooLarge
@@ -69,6 +70,7 @@ impl Batches {
         if bytes + FRAMING_BYTES >= self.most_bytes {
             return RDKafkaErrorCode::MessageSizeTooLarge;
         }
+
         let mut refused_by = self.refused_by.lock().unwrap_or_else(PoisonError::into_inner);
         if !refused_by.contains(topic) {
             refused_by.insert(Arc::from(topic));
@@ -103,7 +105,8 @@ impl BatchProducer {
         topics: &[Arc<str>],
         timeout: Duration,
     ) -> HashMap<Arc<str>, TopicConfig> {
-        let (shared, names) = (Arc::clone(&self.shared), topics.to_vec());
+        let shared = Arc::clone(&self.shared);
+        let names = topics.to_vec();
         let asked = tokio::task::spawn_blocking(move || shared.topic_configs(&names, timeout));
         asked.await.unwrap_or_default()
     }
@@ -140,7 +143,8 @@ fn describe_configs(client: &Client, names: &[Arc<str>], broker: i32, timeout: D
     // SAFETY: a C string that is copied.
     let resources = names.map(|name| unsafe { sys::rd_kafka_ConfigResource_new(kind, name.as_ptr()) });
     let mut resources: Vec<_> = resources.filter(|resource| !resource.is_null()).collect();
-    let (first, count) = (resources.as_mut_ptr(), resources.len());
+    let first = resources.as_mut_ptr();
+    let count = resources.len();
     // SAFETY: everything is alive, there are `count` resources, and librdkafka copies them.
     unsafe { sys::rd_kafka_DescribeConfigs(client.ptr(), first, count, options.ptr(), replies.ptr()) };
     // SAFETY: the resources are ours and not used after this.
@@ -153,11 +157,13 @@ fn configs_in(event: &Event) -> Vec<(Arc<str>, TopicConfig)> {
     if result.is_null() {
         return Vec::new();
     }
+
     let mut count = 0;
     // SAFETY: the result lives as long as the event.
     let resources = unsafe { sys::rd_kafka_DescribeConfigs_result_resources(result, &raw mut count) };
     // SAFETY: an array of `count` resources that lives as long as the event.
     let resources = unsafe { elements(resources, count) };
+
     let configs = resources.iter().filter_map(|&resource| {
         // SAFETY: the resource is alive. A resource that the client may not read has no entries.
         let entries = unsafe { sys::rd_kafka_ConfigResource_configs(resource, &raw mut count) };

@@ -11,7 +11,7 @@ use super::load::Load;
 use crate::error::ClientError;
 use crate::native::{Client, Queue};
 
-/// Never empty.
+/// A producer's clients. The list is never empty.
 pub(super) type Clients = Arc<[Arc<Native>]>;
 
 /// A librdkafka client and its event queue.
@@ -66,12 +66,12 @@ impl Shared {
         Arc::clone(&self.clients()[0])
     }
 
-    /// Call it under the lock of the topics.
+    /// Replaces the clients. The caller must hold the lock of the topics.
     pub(super) fn set_clients(&self, clients: Clients) {
         *self.clients.lock().unwrap_or_else(PoisonError::into_inner) = clients;
     }
 
-    /// Reads a client's fatal error. One that follows a purge does not count, because that client is being replaced.
+    /// Reads a client's fatal error. An error that follows a purge is ignored, because that client is being replaced.
     pub(super) fn fatal<T>(&self, read: impl Fn(&Client) -> Option<T>) -> Option<T> {
         let find = || self.clients().iter().find_map(|native| read(&native.client));
         find()?;

@@ -139,7 +139,8 @@ fn plain(topic: &Topic, records: &[Outgoing<'_>], reject: &mut impl FnMut(&Outgo
 }
 
 fn message_of(record: &Outgoing<'_>) -> sys::rd_kafka_message_t {
-    let ((payload, len), (key, key_len)) = (raw(record.value_bytes()), raw(record.key));
+    let (payload, len) = raw(record.value_bytes());
+    let (key, key_len) = raw(record.key);
     sys::rd_kafka_message_t {
         err: NO_ERROR,
         rkt: ptr::null_mut(),
@@ -178,6 +179,7 @@ pub(super) fn single(topic: &Topic, record: &Outgoing<'_>) -> Result<(), RDKafka
     };
     let arg = |vtype, u| sys::rd_kafka_vu_t { vtype, u };
     type Arg = sys::rd_kafka_vu_s__bindgen_ty_1;
+
     let headers = Headers::new(record.header_list());
     let loans = topic.client().loans();
     let lent = match record.value {
@@ -185,6 +187,7 @@ pub(super) fn single(topic: &Topic, record: &Outgoing<'_>) -> Result<(), RDKafka
         _ => None,
     };
     let flags = lent.map_or(sys::RD_KAFKA_MSG_F_COPY, |_| 0);
+
     let args = [
         arg(vtype::RD_KAFKA_VTYPE_RKT, Arg { rkt: topic.ptr() }),
         arg(
@@ -212,6 +215,7 @@ pub(super) fn single(topic: &Topic, record: &Outgoing<'_>) -> Result<(), RDKafka
     ];
     // The headers are the last argument, so that they can be omitted.
     let count = args.len() - usize::from(headers.0.is_null());
+
     let client = topic.client().ptr();
     // SAFETY: client and topic are alive, `count` arguments are set with the union field their type names, and what they
     // point to is borrowed for the call, which copies it. Without `F_COPY` the value is only read, and `loans` keeps it.
@@ -220,6 +224,7 @@ pub(super) fn single(topic: &Topic, record: &Outgoing<'_>) -> Result<(), RDKafka
         headers.taken();
         return Ok(());
     }
+
     if let Some(value) = lent {
         loans.cancel(value);
     }

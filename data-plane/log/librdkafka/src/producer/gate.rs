@@ -22,7 +22,7 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
 pub(super) struct Gate {
     /// The number of admitted records that have no delivery report yet.
     records: usize,
-    /// Their estimated size in a batch.
+    /// The estimated size of those records in a batch.
     bytes: usize,
     /// When the first record of the current batch was admitted, or when a nearby broker last responded.
     opened: Instant,
@@ -61,13 +61,16 @@ impl Gate {
             self.opened = now;
             self.progressed = now;
         }
+
         if limits.is_idempotent && !self.is_known {
             let Some(size) = sizes.next().filter(|_| self.records == 0) else {
                 return 0;
             };
-            (self.records, self.bytes) = (1, size);
+            self.records = 1;
+            self.bytes = size;
             return 1;
         }
+
         let age = now.saturating_duration_since(self.opened);
         // The other half of the linger time is a margin for enqueuing.
         let is_lingering = age <= limits.linger / 2;
@@ -79,6 +82,7 @@ impl Gate {
             // A backlog waits until nothing is outstanding. Otherwise it would trickle out five records at a time.
             return 0;
         };
+
         let most_records = limits.records.saturating_mul(batches);
         let most_bytes = limits.bytes.saturating_mul(batches);
         let before = self.records;

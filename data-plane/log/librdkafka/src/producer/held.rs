@@ -62,6 +62,7 @@ impl Held {
         if records.is_empty() {
             return;
         }
+
         let copied = |record: &Outgoing<'_>| match record.value {
             Some(Payload::Shared(value)) => record.bytes() - value.len(),
             _ => record.bytes(),
@@ -82,6 +83,7 @@ impl Held {
             headers: record.headers.cloned(),
         });
         let entries = entries.collect();
+
         self.records += records.len();
         self.bytes += records.iter().map(Outgoing::bytes).sum::<usize>();
         self.segments.push_back(Segment {
@@ -100,6 +102,7 @@ impl Held {
             if room == 0 {
                 break;
             }
+
             let waited = now.saturating_duration_since(segment.accepted);
             let stamp = (waited > STAMP_AFTER).then(|| towpath_clock::unix_ms(towpath_clock::now() - waited));
             let mut data = &segment.data[segment.start..];
@@ -151,10 +154,12 @@ impl Held {
                 segment.start += copied;
                 self.bytes -= copied + shared;
             }
+
             if segment.entries.is_empty() {
                 self.segments.pop_front();
             }
         }
+
         if self.records == 0 {
             self.segments = VecDeque::new();
         }

@@ -71,14 +71,18 @@ impl Lane {
         if let Some(reason) = self.shared.fatal(Client::fatal_error) {
             return Err(SendError::Fatal { reason });
         }
-        let (mut count, mut run) = (0, Vec::with_capacity(records.len().min(RUN_RECORDS)));
+
+        let mut count = 0;
+        let mut run = Vec::with_capacity(records.len().min(RUN_RECORDS));
         while let Some(first) = records.get(count) {
-            let (topic, mut bytes) = (view(first).topic, 0);
+            let topic = view(first).topic;
+            let mut bytes = 0;
             run.clear();
             for record in records[count..].iter().take(RUN_RECORDS).map(&view) {
                 if bytes >= RUN_BYTES || !(Arc::ptr_eq(record.topic, topic) || record.topic == topic) {
                     break;
                 }
+
                 let outgoing = self.outgoing(&record)?;
                 if outgoing.exceeds(self.shared.max_record_bytes) {
                     if run.is_empty() {
@@ -94,6 +98,7 @@ impl Lane {
                 bytes += outgoing.bytes();
                 run.push(outgoing);
             }
+
             let Some(accepted) = self.accept(topic, &mut run) else {
                 let stop = Stop::UnknownTopic(Arc::clone(topic));
                 return Ok(Sent { count, stop });
@@ -104,6 +109,7 @@ impl Lane {
                 return Ok(Sent { count, stop });
             }
         }
+
         Ok(Sent {
             count,
             stop: Stop::Done,
@@ -153,7 +159,7 @@ impl Lane {
             if self.shared.lanes().has_deliveries(self.index) {
                 return;
             }
-            // No wakeup is lost: both store a permit if they were notified since the check above.
+            // No wakeup is lost: both `Notify`s store a permit if they were notified since the check above.
             tokio::select! {
                 () = self.delivered.notified() => {}
                 () = self.shared.ready.notified() => {}
@@ -173,7 +179,8 @@ impl Lane {
             self.shared.end_round();
         }
         if self.shared.lanes().start_flush(self.index) == FlushAction::Begin {
-            let (shared, index) = (Arc::clone(&self.shared), self.index);
+            let shared = Arc::clone(&self.shared);
+            let index = self.index;
             let _ends_by_itself = tokio::task::spawn_blocking(move || {
                 while shared.lanes().keep_flushing(index) {
                     let clients = shared.clients();
@@ -240,12 +247,14 @@ impl Lane {
         let Some(topic) = self.topic_of(name) else {
             return Some(self.reject(name, run, RDKafkaErrorCode::InvalidTopic));
         };
-        let (mut state, now) = (topic.lock(), Instant::now());
+        let mut state = topic.lock();
+        let now = Instant::now();
         match state.refresh(now) {
             Ok(()) => {}
             Err(RDKafkaErrorCode::UnknownTopic) => return None,
             Err(code) => return Some(self.reject(name, run, code)),
         }
+
         let count = self.reserve(run, (!state.has_backlog()).then_some(now));
         let mut rejected = Vec::new();
         let urgency = self.shared.load.urgency(&mut self.allowance, count, now);
@@ -253,6 +262,7 @@ impl Lane {
             self.shared.pump_in_background();
         }
         drop(state);
+
         self.shared.report_rejected(name, &rejected);
         Some(count)
     }

@@ -21,7 +21,7 @@ const RESERVED_PART: usize = 4;
 
 /// A lane with this many topics needs a long queue, or each request would carry a single record.
 const WIDE_TOPICS: usize = 1000;
-/// Such a lane may have this multiple of its recent deliveries in flight.
+/// A lane with [`WIDE_TOPICS`] may have this multiple of its recent deliveries in flight.
 const WIDE_GROWTH: usize = 4;
 
 /// The capacity that a mailbox keeps after it is drained. Memory above this is released after a burst.
@@ -124,6 +124,7 @@ impl Lanes {
             flush_until: 0,
             is_flushing: false,
         };
+
         let index = match self.free.pop() {
             Some(index) => index,
             None => {
@@ -135,6 +136,7 @@ impl Lanes {
                 index
             }
         };
+
         self.slots[index.slot()] = Some(lane);
         self.open += 1;
         Ok((index, delivered))
@@ -191,8 +193,10 @@ impl Lanes {
         let first_come = (self.limit - reserved).saturating_sub(self.booked);
         let share = reserved / self.open.max(1);
         let window = self.window;
+
         let lane = self.lane(index);
-        let (booked, in_flight) = (lane.booked, lane.in_flight);
+        let booked = lane.booked;
+        let in_flight = lane.in_flight;
         let most = share.max(booked + first_come);
         for cost in costs {
             let total = lane.booked + cost;
@@ -211,7 +215,9 @@ impl Lanes {
             lane.in_flight += 1;
             lane.booked = total;
         }
-        let (added, count) = (lane.booked - booked, lane.in_flight - in_flight);
+
+        let added = lane.booked - booked;
+        let count = lane.in_flight - in_flight;
         self.booked += added;
         count
     }
@@ -239,6 +245,7 @@ impl Lanes {
         let cost = MESSAGE_OVERHEAD_BYTES + bytes;
         self.drained += 1;
         self.booked -= cost;
+
         let lane = self.lane(index);
         lane.booked -= cost;
         lane.in_flight -= 1;
@@ -248,6 +255,7 @@ impl Lanes {
             self.retire(index);
             return;
         }
+
         // Only the first report in an empty mailbox needs to wake the waiter.
         if lane.mailbox.is_empty() {
             lane.delivered.notify_one();

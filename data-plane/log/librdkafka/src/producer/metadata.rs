@@ -67,7 +67,7 @@ impl Metadata {
             brokers: length(found.broker_cnt),
             topics: topics.iter().map(read_topic).collect(),
         };
-        // SAFETY: it is ours and not used after this.
+        // SAFETY: the metadata is ours and not used after this.
         unsafe { sys::rd_kafka_metadata_destroy(metadata) };
         Ok(copy)
     }
@@ -110,14 +110,16 @@ fn read_topic(
 impl BatchProducer {
     /// Describes a topic. Runs on a blocking thread.
     pub async fn partition_count(&self, topic: &str, timeout: Duration) -> PartitionCount {
-        let (shared, topic) = (Arc::clone(&self.shared), Arc::<str>::from(topic));
+        let shared = Arc::clone(&self.shared);
+        let topic = Arc::<str>::from(topic);
         let answer = tokio::task::spawn_blocking(move || shared.partition_count(&topic, timeout)).await;
         answer.unwrap_or(Err(RDKafkaErrorCode::BrokerDestroy))
     }
 
     /// Describes many topics at once, and returns their results in order. Runs on a blocking thread.
     pub async fn partition_counts(&self, topics: &[Arc<str>], timeout: Duration) -> Vec<PartitionCount> {
-        let (shared, names) = (Arc::clone(&self.shared), topics.to_vec());
+        let shared = Arc::clone(&self.shared);
+        let names = topics.to_vec();
         let answer = tokio::task::spawn_blocking(move || shared.partition_counts(&names, timeout)).await;
         answer.unwrap_or_else(|_| vec![Err(RDKafkaErrorCode::BrokerDestroy); topics.len()])
     }
@@ -178,11 +180,12 @@ impl Shared {
         let _asked = (0..MAX_PRODUCER_ID_ATTEMPTS).any(|_| asks());
     }
 
-    /// Does the same for a client that has replaced another one.
+    /// Like [`Self::hasten_id`], for a client that has replaced another one.
     pub(super) fn request_producer_id(self: &Arc<Self>) {
         self.may_lack_id
             .store(super::may_lack_id(&self.config), Ordering::Relaxed);
-        let (shared, topic) = (Arc::clone(self), self.topics().iter().next().cloned());
+        let shared = Arc::clone(self);
+        let topic = self.topics().iter().next().cloned();
         let _detached = topic.map(|topic| {
             tokio::task::spawn_blocking(move || shared.partition_count(&topic.name, PRODUCER_ID_TIMEOUT))
         });

@@ -15,7 +15,8 @@ use crate::native::Topic;
 /// Held records are released in chunks of this size, because the gate checks the time before each chunk.
 const RELEASE_CHUNK: usize = 512;
 
-/// In its methods, `topic` is the handle in the first client, or `None` while all records must be held.
+/// The state of one partition. In its methods, `topic` is the handle in the first client, or `None` while all records
+/// must be held.
 #[derive(Debug)]
 pub(super) struct Partition {
     gate: Gate,
@@ -31,7 +32,7 @@ pub(super) struct Partition {
 pub(super) struct Reported {
     pub(super) partition: i32,
     pub(super) records: usize,
-    /// Those of the records whose reports are not final.
+    /// The records whose reports are not final.
     pub(super) returned: Vec<Returned>,
     pub(super) has_failed: bool,
     /// How long ago the first of the records was enqueued.
@@ -49,7 +50,8 @@ impl Partition {
         }
     }
 
-    /// Small batches count as the default size, because several are sent in the time of a large one.
+    /// Whether the partition holds a full batch. Small batches count as the default size, because several are sent in the
+    /// time of a large one.
     pub(super) fn has_backlog(&self, batch: &BatchLimits) -> bool {
         self.held.records() >= batch.records.max(limits::DEFAULT_RECORDS)
             || self.held.bytes() >= batch.bytes.max(limits::DEFAULT_BYTES)
@@ -87,9 +89,11 @@ impl Partition {
             self.stop_waiting(topic, limits, first.partition, rejected);
             return false;
         }
+
         // Records that the gate holds are due already, and the new ones join their request.
         let begins_to_wait = urgency == Urgency::NextRound && !self.is_holding();
         self.is_waiting |= begins_to_wait;
+
         let now = Instant::now();
         // Enqueue directly while nothing is held, which saves copying the records.
         while let Some(first) = topic
@@ -107,6 +111,7 @@ impl Partition {
             self.gate.finish(self.enqueued.enqueue(topic, admitted, rejected));
             records = rest;
         }
+
         self.held.push(records, now);
         begins_to_wait
     }
@@ -195,6 +200,7 @@ impl Partition {
             );
             self.held.remove(count);
         }
+
         while let Some(first) = topic
             && !self.is_waiting
             && self.is_holding()

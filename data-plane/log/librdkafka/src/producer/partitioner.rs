@@ -75,7 +75,8 @@ impl Partitioner {
 }
 
 fn hash(key: &[u8], partitions: i32) -> i32 {
-    let (no_topic, no_opaque) = (std::ptr::null(), std::ptr::null_mut());
+    let no_topic = std::ptr::null();
+    let no_opaque = std::ptr::null_mut();
     // SAFETY: the key is borrowed for the call and a layout has at least one partition. This partitioner reads neither
     // the topic nor the opaques.
     unsafe {

@@ -35,7 +35,7 @@ const PURGE_INTERVAL: Duration = Duration::from_millis(10);
 /// A purge resets the connections if a closed lane's request is unanswered for this long. That can repeat records of
 /// other lanes, which is better than old records landing after those of the task's next run.
 const RESET_AFTER: Duration = Duration::from_secs(3);
-/// The delay before each check for that. It lets the requests that are being answered end first.
+/// The delay before each check for such a request. It lets the requests that are being answered end first.
 const RESET_INTERVAL: Duration = Duration::from_millis(300);
 /// How long records are held only to forget a topic. A stalled partition must not block the other lanes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ impl Replacement {
         self.is_purging.load(Ordering::SeqCst)
     }
 
-    /// Has the topic's ID read at once. If the topic were recreated before that, the change could not be seen.
+    /// Requests the topic's ID at once. If the topic were recreated before the ID is read, the change could not be seen.
     pub(super) fn note_new_topic(&self) {
         self.topic_added.notify_one();
     }
@@ -138,7 +138,7 @@ impl Shared {
         }
     }
 
-    /// Begins to replace the client if a topic is unused or that was requested. Returns whether it has.
+    /// Begins to replace the client if a topic is unused or a replacement was requested. Returns whether it has begun.
     fn begin_forgetting(&self) -> bool {
         let mut topics = self.topics();
         let is_wanted =
@@ -156,16 +156,21 @@ impl Shared {
             self.purge();
         }
         self.pump();
+
         let mut topics = self.topics();
         // Without lanes, the producer is about to close.
         let is_due = topics.is_drained() && self.lanes().open_count() > 0;
         if !is_due && (self.replacement.is_purging() || !has_timed_out) {
             return None;
         }
+
         let is_replaced = is_due && self.install_client(&mut topics);
         self.replacement.is_purging.store(false, Ordering::SeqCst);
+
         // Report only at the end, because a closed lane's index is reused after its last report.
-        let (closed, mut settled, mut reports) = (self.lanes().closed(), Vec::new(), Vec::new());
+        let closed = self.lanes().closed();
+        let mut settled = Vec::new();
+        let mut reports = Vec::new();
         for topic in topics.resume() {
             let mut rejected = Vec::new();
             topic
@@ -173,6 +178,7 @@ impl Shared {
                 .resume(|opaque| closed.owns(opaque), &mut settled, &mut rejected);
             reports.push((&topic.name, rejected));
         }
+
         self.settle(settled);
         for (topic, rejected) in reports {
             self.report_rejected(topic, &rejected);
@@ -207,6 +213,7 @@ async fn replace_when_due(shared: Weak<Shared>, purge_began: Arc<Notify>) {
         if !shared.upgrade().is_some_and(is_due) {
             continue;
         }
+
         let mut reset_at = None;
         let is_replaced = loop {
             let Some(shared) = shared.upgrade() else { return };
@@ -225,6 +232,7 @@ async fn replace_when_due(shared: Weak<Shared>, purge_began: Arc<Notify>) {
             drop(shared);
             tokio::time::sleep(PURGE_INTERVAL).await;
         };
+
         if !is_replaced {
             next_forgetting = Instant::now() + FORGET_BACKOFF;
         }
@@ -242,9 +250,11 @@ async fn watch_topic_ids(shared: Weak<Shared>, topic_added: Arc<Notify>) {
             (!names.is_empty())
                 .then(|| unsafe { native::describe_topics(client.ptr(), client, &names, DESCRIBE_TIMEOUT) })
         });
+
         let Some(request) = request else { continue };
         let found = request.await.unwrap_or_default();
-        let ids = HashMap::from_iter(found.into_iter().map(|(name, topic)| (name, topic.id)));
+        let ids: HashMap<_, _> = found.into_iter().map(|(name, topic)| (name, topic.id)).collect();
+
         let Some(producer) = shared.upgrade() else { return };
         let recreated = producer.topics().note_ids(ids);
         if !recreated.is_empty() {
@@ -262,6 +272,7 @@ async fn watch_topic_ids(shared: Weak<Shared>, topic_added: Arc<Notify>) {
             producer.begin_purge();
         }
     }
+
     // A request in flight can fail later, and its records are then queued again.
     while let Some(producer) = shared.upgrade() {
         producer.fail_all();

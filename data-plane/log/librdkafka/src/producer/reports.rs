@@ -84,6 +84,7 @@ pub(super) fn read(event: &Event, loans: &Loans, is_idempotent: bool, mut each: 
         if count == 0 {
             return;
         }
+
         for &message in messages.iter().take(count) {
             // librdkafka hides the timestamp of a message that has an error, so take the error out.
             // SAFETY: the message is on the heap, and only this thread has the event that owns it.
@@ -94,6 +95,7 @@ pub(super) fn read(event: &Event, loans: &Loans, is_idempotent: bool, mut each: 
             if opaque == PROBE {
                 continue;
             }
+
             let result = if error == NO_ERROR && is_idempotent && message.offset == NO_OFFSET {
                 // No broker has acknowledged the record. librdkafka assumes that it was written because a later batch
                 // was, which is wrong if the broker had lost the producer's sequence number.
@@ -113,6 +115,7 @@ pub(super) fn read(event: &Event, loans: &Loans, is_idempotent: bool, mut each: 
                     code => code,
                 })
             };
+
             each(Report {
                 opaque,
                 bytes: message.len + message.key_len,
@@ -120,6 +123,7 @@ pub(super) fn read(event: &Event, loans: &Loans, is_idempotent: bool, mut each: 
                 message,
             });
         }
+
         // SAFETY: the event owns the messages and outlives this loop.
         loans.end(messages.iter().take(count).map(|&message| unsafe { &*message }));
     }

@@ -113,9 +113,11 @@ impl Enqueued {
         if self.returned.is_empty() {
             return Vec::new();
         }
+
         let Self { order, mut returned } = std::mem::take(self);
         let ranks: HashMap<u64, usize> = order.into_iter().zip(0..).collect();
         returned.sort_by_key(|record| ranks.get(&record.opaque).copied());
+
         let mut unwritten = Vec::new();
         for record in returned {
             match record.position {
@@ -164,15 +166,16 @@ mod tests {
         for (opaque, is_written) in [(1, false), (CANCELLED, false), (8, true), (5, true), (3, false)] {
             enqueued.take_back(record(opaque, is_written));
         }
+
         let mut settled = Vec::new();
         let again = enqueued.take_unwritten(|opaque| opaque == CANCELLED, &mut settled);
         assert_eq!(
-            Vec::from_iter(again.iter().map(|record| record.opaque)),
+            again.iter().map(|record| record.opaque).collect::<Vec<_>>(),
             [3, 5, 1]
         );
         let settled = settled
             .iter()
             .map(|report| (report.opaque, report.result.is_ok()));
-        assert_eq!(Vec::from_iter(settled), [(CANCELLED, false), (8, true)]);
+        assert_eq!(settled.collect::<Vec<_>>(), [(CANCELLED, false), (8, true)]);
     }
 }

@@ -101,6 +101,7 @@ impl Shared {
             in_sync,
             ..
         } = *worst;
+
         let partition = format!("partition {id} of topic \"{name}\"");
         if worst.leader.is_none() {
             return Some(format!(
@@ -110,6 +111,7 @@ impl Shared {
         if in_sync >= replicas || !limits::waits_for_replicas(&self.config) {
             return None;
         }
+
         topic.lock().mark_described(worst.leader);
         let config = self
             .topic_configs(std::slice::from_ref(name), REQUEST_TIMEOUT)

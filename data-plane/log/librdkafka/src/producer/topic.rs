@@ -140,7 +140,9 @@ impl TopicState {
             // The sort is stable, so each partition's records keep their order.
             records.sort_by_cached_key(|record| record.partition);
         }
-        let (existing, mut is_holding) = (0..layout.partitions, false);
+
+        let existing = 0..layout.partitions;
+        let mut is_holding = false;
         for run in records.chunk_by(|one, other| one.partition == other.partition) {
             if existing.contains(&run[0].partition) {
                 let mut begins_to_wait = false;
@@ -191,7 +193,8 @@ impl TopicState {
         }
     }
 
-    /// Called when the topic may have changed, because a task refreshes only the first client's metadata.
+    /// Moves all partitions back to the first client. Called when the topic may have changed, because a task refreshes
+    /// only the first client's metadata.
     fn use_first_client(&mut self) {
         if !self.spreading.detach() {
             return;
@@ -270,7 +273,8 @@ impl TopicState {
         rejected: &mut Vec<Rejected>,
         change: impl FnOnce(&mut Partition, Option<&Topic>, &BatchLimits, &mut Vec<Rejected>),
     ) {
-        let (index, before) = (usize::try_from(number).ok(), rejected.len());
+        let index = usize::try_from(number).ok();
+        let before = rejected.len();
         if let Some(partition) = index.and_then(|index| self.partitions.get_mut(index)) {
             self.backlogs -= usize::from(partition.has_backlog(&self.limits));
             let topic = (!self.is_suspended).then_some(&*self.native);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::topic::ProducerTopic;
 use crate::native::{Topic, TopicId};
 
-/// Lock it before the state of a topic.
+/// The topics of a producer. Lock them before the state of any topic.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     entries: HashMap<Arc<str>, Entry>,
@@ -64,7 +64,7 @@ impl Topics {
 
     pub(super) fn has_unused(&mut self, after: Duration) -> bool {
         let unused = self.entries.values_mut().map(|entry| entry.is_unused(after));
-        // Visit all of them, which keeps their times current.
+        // Visit every topic, which keeps their times of last use current.
         unused.filter(|is_unused| *is_unused).count() > 0
     }
 

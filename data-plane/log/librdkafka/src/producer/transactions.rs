@@ -91,6 +91,7 @@ fn outcome(attempt: &'static str, error: *mut sys::rd_kafka_error_t) -> Result<(
     let Some(error) = NonNull::new(error) else {
         return Ok(());
     };
+
     let error = error.as_ptr();
     // SAFETY: we own the error until it is destroyed below.
     let code = unsafe { sys::rd_kafka_error_code(error) };
@@ -106,6 +107,7 @@ fn outcome(attempt: &'static str, error: *mut sys::rd_kafka_error_t) -> Result<(
     let reason = unsafe { text(lent) }.into_owned();
     // SAFETY: the error is ours and not used after this.
     unsafe { sys::rd_kafka_error_destroy(error) };
+
     Err(TransactionError {
         attempt,
         code: RDKafkaErrorCode::from(code),

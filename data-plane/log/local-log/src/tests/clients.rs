@@ -97,7 +97,7 @@ async fn consumer_honors_limits_pauses_and_seeks() {
     assert_eq!(read(&mut *sink, 0).await.unwrap(), [2]);
     assert_eq!(sink.lag(), Some(7));
 
-    let partitions = Vec::from_iter(at(0).into_keys());
+    let partitions: Vec<_> = at(0).into_keys().collect();
     sink.pause(&partitions).unwrap();
     let event = sink.next(Duration::ZERO, &mut Vec::new()).await;
     assert!(matches!(event, Ok(ConsumerEvent::Idle)));

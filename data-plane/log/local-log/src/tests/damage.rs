@@ -39,11 +39,11 @@ async fn survivors(log: &LocalLog) -> Vec<i64> {
 async fn crash_keeps_every_acknowledged_record() {
     let folder = tempdir().unwrap();
     let mut files = crashed_files().await;
-    // A partial write follows them.
+    // Simulate a partial write after the acknowledged records.
     files[1].extend(value(0, 10_000));
     assert_eq!(
         survivors(&open_with(folder.path(), &files)).await,
-        Vec::from_iter(0..40)
+        (0..40).collect::<Vec<_>>()
     );
 }
 
@@ -64,9 +64,14 @@ async fn seeded_damage_leaves_a_prefix_of_the_records() {
             4 => file[page + index % 16] ^= 1 << random.random_range(0..8),
             _ => file[index] ^= 1,
         }
+
         let folder = tempdir().unwrap();
         let found = survivors(&open_with(folder.path(), &files)).await;
-        assert_eq!(found, Vec::from_iter((0..40).take(found.len())), "seed {seed}");
+        assert_eq!(
+            found,
+            (0..40).take(found.len()).collect::<Vec<_>>(),
+            "seed {seed}"
+        );
     }
 }
 

@@ -68,12 +68,13 @@ async fn reading_sink_gets_a_burst_and_records_larger_than_the_limit() {
     let mut sink = join(&log, "sink", 0).await;
     read(&mut *sink, 0).await.unwrap();
     sink.limit_memory(1);
+
     let writing = async {
         write(&log, TOPIC, 1..400, 5_000).await;
         write(&log, TOPIC, 400..403, 1_500_000).await;
     };
     let ((), found) = tokio::join!(writing, read(&mut *sink, 402));
-    assert_eq!(found.unwrap(), Vec::from_iter(1..403));
+    assert_eq!(found.unwrap(), (1..403).collect::<Vec<_>>());
 }
 
 #[test]
@@ -135,6 +136,7 @@ async fn consumed_records_expire_after_a_day_and_abandoned_groups_after_a_week()
     let mut state = State::default();
     state.topics = topics;
     state.consumers.entry("running".into()).or_default();
+
     for (connector, offset) in [("deleted", 3), ("running", 8)] {
         let group = state
             .topics
@@ -146,6 +148,7 @@ async fn consumed_records_expire_after_a_day_and_abandoned_groups_after_a_week()
         group.committed = Some(offset);
         group.position = offset;
     }
+
     let budget = Budget::new(MIB, 0, small_disk(folder.path()));
     for (days, start) in [(0, 0), (2, 3), (8, 8)] {
         let now_ms = towpath_clock::now_ms() + days * 86_400_000;
@@ -194,7 +197,7 @@ async fn log_yields_to_other_files_and_grows_again() {
 async fn gap_in_a_shrunken_log_restarts_the_source_once() {
     let folder = tempdir().unwrap();
     let log = open_on_small_disk(folder.path());
-    let records = Vec::from_iter((0..30).map(|number| record(TOPIC, number, 100_000)));
+    let records: Vec<_> = (0..30).map(|number| record(TOPIC, number, 100_000)).collect();
     for must_restart in [true, false] {
         let mut source = log.producer(&owner("source")).await.unwrap();
         fill(folder.path(), 22 * MIB);
@@ -202,7 +205,7 @@ async fn gap_in_a_shrunken_log_restarts_the_source_once() {
         assert!(log.capacity_bytes().unwrap() < 3 * MIB);
         let mut sink = join(&log, "sink", 0).await;
         read(&mut *sink, 0).await.unwrap();
-        sink.pause(&Vec::from_iter(at(0).into_keys())).unwrap();
+        sink.pause(&at(0).into_keys().collect::<Vec<_>>()).unwrap();
         assert_eq!(source.send(&[]).await.is_err(), must_restart);
     }
 }
@@ -234,7 +237,7 @@ async fn failed_write_is_neither_visible_nor_acknowledged_until_space_returns() 
         connection.pragma_update(None, "max_page_count", pages).unwrap();
     };
     let mut source = Producer::new(Arc::clone(&storage.shared), &"source".into());
-    let records = Vec::from_iter((0..6).map(|number| record(TOPIC, number, 1 << 20)));
+    let records: Vec<_> = (0..6).map(|number| record(TOPIC, number, 1 << 20)).collect();
     assert_eq!(source.send(&records).await.unwrap(), 4, "the queue is bounded");
 
     limit_pages(&storage, 200);

@@ -11,6 +11,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, login: Option<&Login>) {
         let message = "must be set, and name `OAuthBearerLoginModule`, or `IAMLoginModule` for `AWS_MSK_IAM`";
         return draft.problem("sasl.jaas.config", message);
     };
+
     draft.set("sasl.mechanism", "OAUTHBEARER");
     if let Some(principal) = login.option("unsecuredLoginStringClaim_sub")
         && draft.filled("sasl.oauthbearer.token.endpoint.url").is_none()
@@ -20,6 +21,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, login: Option<&Login>) {
     {
         return unsecured(draft, login, principal);
     }
+
     let allowed =
         check_overridden_endpoints(&|key| draft.filled(key).filter(|_| draft.is_override(key)), login);
     match allowed.and_then(|()| TokenLogin::read(&|key| draft.filled(key), login)) {

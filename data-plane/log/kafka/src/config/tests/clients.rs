@@ -179,6 +179,7 @@ fn translation_table_has_a_test_for_every_row() {
         "compression.zstd.level",
         "partitioner.class",
     ];
+
     for row in ROWS {
         let elsewhere =
             row.key.starts_with("sasl.") || row.key.starts_with("ssl.") || row.key == "security.protocol";
@@ -312,6 +313,7 @@ fn session_timeout_is_capped_at_max_poll_interval() {
         );
         assert_eq!(translated.warnings.len(), warnings, "{settings:?}");
     }
+
     let usual = overrides(Consumer, &[("session.timeout.ms", "45000")]).unwrap();
     assert_eq!(usual.librdkafka.get("max.poll.interval.ms"), None);
 }
@@ -350,6 +352,7 @@ fn settings_implemented_by_towpath_are_parsed_into_local_settings() {
         (producer.buffer_memory.get(), producer.max_block),
         (1000, Some(Duration::from_millis(9)))
     );
+
     let for_ever = overrides(Producer, &[("max.block.ms", "9223372036854775807")])
         .unwrap()
         .local;
@@ -357,6 +360,7 @@ fn settings_implemented_by_towpath_are_parsed_into_local_settings() {
         (for_ever.max_block, for_ever.buffer_memory),
         (None, NonZeroUsize::new(32 << 20).unwrap())
     );
+
     let settings = [
         ("max.poll.records", "7"),
         ("max.poll.bytes", "8"),
@@ -374,6 +378,7 @@ fn settings_implemented_by_towpath_are_parsed_into_local_settings() {
         (consumer.max_poll_bytes, consumer.reset_by),
         (8, Some(Duration::from_secs(3600)))
     );
+
     let silent = overrides(Consumer, &[]).unwrap().local;
     assert_eq!(
         silent.metadata_max_age,
@@ -418,6 +423,7 @@ fn idempotence_is_enabled_unless_user_settings_conflict() {
             "{settings:?}"
         );
     }
+
     let wrong = [
         ("enable.idempotence", "true"),
         ("acks", "1"),
@@ -490,6 +496,7 @@ fn consumer_group_protocol_ignores_broker_side_settings_with_a_warning() {
             "org.apache.kafka.clients.consumer.RangeAssignor",
         ),
     ];
+
     let done = overrides(Consumer, &settings).unwrap();
     assert_eq!(done.librdkafka.get("group.remote.assignor"), Some("uniform"));
     for key in [
@@ -500,6 +507,7 @@ fn consumer_group_protocol_ignores_broker_side_settings_with_a_warning() {
         assert_eq!(done.librdkafka.get(key), None);
     }
     assert_eq!(done.warnings.len(), 3);
+
     assert_eq!(
         one(
             Consumer,

@@ -235,6 +235,7 @@ fn malformed_jaas_entry_is_rejected() {
     for (text, expected) in cases {
         assert_eq!(Login::parse(text).unwrap_err(), expected, "{text}");
     }
+
     let login = Login::parse("a.b.C REQUIRED x=\"1\\n\" y = '2' x=3;").unwrap();
     assert_eq!(
         (login.module_name(), login.option("x"), login.option("y")),
@@ -318,6 +319,7 @@ fn a_truststore_may_be_jks_pkcs12_or_pem() {
             .create_native_config()
             .unwrap();
     }
+
     let wrong_password = ssl(&[(KEY, &store("trust.jks")), ("ssl.truststore.password", "x")]);
     assert!(wrong(&wrong_password).contains(&format!("{KEY}: cannot be opened: the password is wrong")));
     assert!(wrong(&ssl(&[(KEY, "/nowhere")])).contains("must be a readable file"));
@@ -333,6 +335,7 @@ fn keystore_accepts_jks_pkcs12_and_pem_with_an_encrypted_key() {
     let pem = folder.path().join("keystore.pem").display().to_string();
     fs::write(&pem, text("key-sha1-3des.pem") + &text("client.pem")).unwrap();
     let password = ("ssl.keystore.password", "secret");
+
     for (path, passwords) in [
         (store("client.p12"), &[password][..]),
         (store("client.jks"), &[password]),
@@ -352,6 +355,7 @@ fn keystore_accepts_jks_pkcs12_and_pem_with_an_encrypted_key() {
         let chain = value(&found, "ssl.certificate.pem").unwrap();
         assert!(chain.starts_with(&text("client.pem")), "{path}");
     }
+
     let without = wrong(&ssl(&[("ssl.keystore.location", &store("client.p12"))]));
     assert!(
         without.ends_with("cannot be read without its password"),
@@ -362,22 +366,22 @@ fn keystore_accepts_jks_pkcs12_and_pem_with_an_encrypted_key() {
 #[test]
 fn inline_pem_settings_are_accepted_without_line_breaks() {
     let folded = |name| text(name).replace('\n', " ");
-    let (ca, chain, key) = (
-        folded("authority.pem"),
-        folded("client.pem"),
-        folded("client.key"),
-    );
+    let ca = folded("authority.pem");
+    let chain = folded("client.pem");
+    let key = folded("client.key");
     let found = done(&ssl(&[
         ("ssl.truststore.certificates", &ca),
         ("ssl.keystore.certificate.chain", &chain),
         ("ssl.keystore.key", &key),
     ]));
+
     assert_eq!(value(&found, "ssl.ca.pem"), Some(text("authority.pem").as_str()));
     assert_eq!(
         value(&found, "ssl.certificate.pem"),
         Some(text("client.pem").as_str())
     );
     assert_eq!(value(&found, "ssl.key.pem"), Some(text("client.key").as_str()));
+
     let alone = wrong(&ssl(&[("ssl.keystore.key", &key)]));
     assert!(alone.ends_with("ssl.keystore.certificate.chain: must be set if `ssl.keystore.key` is"));
 }
@@ -385,7 +389,8 @@ fn inline_pem_settings_are_accepted_without_line_breaks() {
 #[test]
 fn connector_keystore_and_truststore_override_the_worker_stores() {
     let map = |settings: &[(&str, &str)]| settings.iter().copied().collect::<ConfigMap>();
-    let (own_key, own_chain) = (text("client.key"), text("client.pem"));
+    let own_key = text("client.key");
+    let own_chain = text("client.pem");
     let worker = map(&[
         ("security.protocol", "SSL"),
         ("ssl.keystore.location", "/the/workers.p12"),
@@ -402,6 +407,7 @@ fn connector_keystore_and_truststore_override_the_worker_stores() {
         layer("consumer.", &worker),
         layer("consumer.override.", &connector),
     ];
+
     let found = translate(Consumer, &[], &layers).unwrap();
     assert_eq!(value(&found, "ssl.key.pem"), Some(own_key.as_str()));
     assert_eq!(value(&found, "ssl.certificate.pem"), Some(own_chain.as_str()));

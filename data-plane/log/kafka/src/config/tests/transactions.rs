@@ -35,6 +35,7 @@ fn transactional_producer_overrides_conflicting_settings_with_warnings() {
         assert_eq!(done.librdkafka.get(name), Some(value), "{name}");
     }
     assert_eq!(done.librdkafka.get("message.send.max.retries"), None);
+
     for (key, _) in against {
         let key = format!("producer.override.{key}");
         assert!(done.warnings.iter().any(|warning| warning.key == key), "{key}");

@@ -9,7 +9,7 @@ use crate::native::{Request, RequestObserver};
 
 /// The limit on one sample of the service time, so that a single pause of a broker has little effect.
 const LONGEST_SAMPLE: Duration = Duration::from_millis(100);
-/// A sample has this fraction of the weight in the moving average, once there are as many.
+/// A sample has the weight `1 / SMOOTHING` in the moving average, once there are that many samples.
 const SMOOTHING: u32 = 16;
 
 /// The observer of one client.
@@ -132,7 +132,8 @@ mod tests {
 
     #[test]
     fn meter_separates_service_time_from_network_delay_and_queueing() {
-        let (ms, start) = (Duration::from_millis, Instant::now());
+        let ms = Duration::from_millis;
+        let start = Instant::now();
         let mut connection = Connection::default();
         connection.note_response(ms(80), start);
         // Three requests are sent together, a second later. Each takes the broker 10 ms.

@@ -45,7 +45,7 @@ impl Rounds {
         begins
     }
 
-    /// Lets a round that holds records last as long as any may.
+    /// Extends a round that holds records to the maximum duration of a round.
     pub(super) fn extend(&mut self) {
         self.is_extended = self.is_holding;
     }
@@ -68,7 +68,7 @@ impl Rounds {
     }
 }
 
-/// A rate of records that do not wait for a round, so that a quiet task keeps its low latency beside a busy one.
+/// A rate of records that do not wait for a round, so that a quiet task keeps its low latency while another is busy.
 #[derive(Debug)]
 pub(in crate::producer) struct Allowance {
     per_record: Duration,
@@ -95,7 +95,7 @@ impl Allowance {
         }
     }
 
-    /// Returns whether the records are within the rate. They count either way, so that none of a busy stream is.
+    /// Returns whether the records are within the rate. They count either way, so a busy stream never gets an exemption.
     pub(super) fn take(&mut self, records: usize, now: Instant) -> bool {
         let cost = self.per_record * u32::try_from(records).unwrap_or(u32::MAX);
         self.paid_at = (self.paid_at.max(now) + cost).min(now + Self::BURST * 2);
@@ -112,9 +112,14 @@ mod tests {
     /// Sends one record to the next partition at every `interval_ms`, for ten seconds. Returns the number of requests
     /// and the longest wait of a record in milliseconds.
     fn simulate(interval_ms: usize, partitions: u64, cost_ms: u64) -> (u32, u128) {
-        let (start, cost) = (Instant::now(), Duration::from_millis(cost_ms));
-        let (mut rounds, mut held, mut oldest) = (Rounds::new(start), BTreeSet::new(), None);
-        let (mut requests, mut longest) = (0, 0);
+        let start = Instant::now();
+        let cost = Duration::from_millis(cost_ms);
+        let mut rounds = Rounds::new(start);
+        let mut held = BTreeSet::new();
+        let mut oldest = None;
+        let mut requests = 0;
+        let mut longest = 0;
+
         for (millis, partition) in (0..10_000).step_by(interval_ms).zip((0..partitions).cycle()) {
             let now = start + Duration::from_millis(millis);
             held.insert(partition);
@@ -124,7 +129,9 @@ mod tests {
                 Some(_) => rounds = Rounds::new(now),
                 None => {}
             }
-            (longest, oldest) = (longest.max((now - since).as_millis()), None);
+
+            longest = longest.max((now - since).as_millis());
+            oldest = None;
             for _ in std::mem::take(&mut held) {
                 rounds.note_request(cost, now);
                 requests += 1;

@@ -28,7 +28,8 @@ const MOST_CONNECTIONS: usize = 24;
 const MOST_PARTITIONS: usize = 2500;
 /// A period with fewer produce requests is quiet.
 const BUSY_REQUESTS: u32 = 20;
-/// With this many replicated partitions per broker, the requests of a round would queue, so that is not waited for.
+/// With this many replicated partitions per broker, the requests of a round would queue, so clients are added
+/// without waiting for a queue to form.
 const MANY_PARTITIONS: usize = 32;
 /// With this many topics, visiting their partitions is most of a request's cost in a single client.
 const MANY_TOPICS: usize = 500;
@@ -78,7 +79,7 @@ pub(in crate::producer) struct Spreading {
     first_slot: usize,
     /// The slots whose clients have the topic.
     is_attached: [bool; MOST_CLIENTS],
-    /// Whether the topic has got records since the last period.
+    /// Whether the topic has received records since the last period.
     pub(in crate::producer) is_active: bool,
 }
 
@@ -129,7 +130,9 @@ fn is_wide(shared: &Shared, is_burst: bool, brokers: usize) -> bool {
 }
 
 pub(super) async fn adapt(shared: Weak<Shared>, load: Arc<Load>) {
-    let (mut last_busy, mut failed_at, mut is_burst) = (Instant::now(), None, false);
+    let mut last_busy = Instant::now();
+    let mut failed_at = None;
+    let mut is_burst = false;
     loop {
         if is_burst {
             tokio::time::sleep(PERIOD).await;
@@ -138,11 +141,11 @@ pub(super) async fn adapt(shared: Weak<Shared>, load: Arc<Load>) {
             .await
             .is_ok();
         let Some(shared) = shared.upgrade() else { return };
+
         let period = load.state().totals.take_period();
-        let (count, brokers) = (
-            shared.clients().len(),
-            load.brokers.load(Ordering::Relaxed).max(1),
-        );
+        let count = shared.clients().len();
+        let brokers = load.brokers.load(Ordering::Relaxed).max(1);
+
         if count > 1 && has_stranded_partition(&shared) {
             tracing::warn!(
                 "an additional Kafka client of a producer cannot connect; continuing with one client"
@@ -151,6 +154,7 @@ pub(super) async fn adapt(shared: Weak<Shared>, load: Arc<Load>) {
             shared.begin_purge();
             continue;
         }
+
         if !is_burst && period.requests < BUSY_REQUESTS {
             if count > 1 && last_busy.elapsed() >= CLOSE_AFTER {
                 last_busy = Instant::now();
@@ -159,6 +163,7 @@ pub(super) async fn adapt(shared: Weak<Shared>, load: Arc<Load>) {
             continue;
         }
         last_busy = Instant::now();
+
         let queues = is_queueing(period) && load.is_replicated.load(Ordering::Relaxed);
         // Managed services limit the rate of token logins, and a failure suggests a limit on connections.
         let wanted = match failed_at {
@@ -168,6 +173,7 @@ pub(super) async fn adapt(shared: Weak<Shared>, load: Arc<Load>) {
             None => MOST_CLIENTS,
         };
         let added = wanted.min(slots(brokers).saturating_sub(count));
+
         if count + added > 1
             && let Err(reason) = spread(&shared, added, brokers).await
         {
@@ -180,7 +186,8 @@ pub(super) async fn adapt(shared: Weak<Shared>, load: Arc<Load>) {
     }
 }
 
-/// A broker may refuse the connection of an additional client, for example because of a limit.
+/// Whether a partition is stuck on a disconnected client. A broker may refuse the connection of an additional client,
+/// for example because of a limit.
 fn has_stranded_partition(shared: &Shared) -> bool {
     let clients = shared.clients();
     let mut are_connected = clients
@@ -200,17 +207,18 @@ async fn spread(shared: &Arc<Shared>, added: usize, brokers: usize) -> Result<()
     if active.is_empty() {
         return Ok(());
     }
+
     if added > 0 {
         // The held records wait for the new clients, instead of queueing in the first one.
         shared.load.state().rounds.extend();
     }
-    let (clients, mut tasks) = (shared.clients(), JoinSet::new());
+
+    let clients = shared.clients();
+    let mut tasks = JoinSet::new();
     for slot in 1..clients.len() + added {
-        let (shared, active, native) = (
-            Arc::clone(shared),
-            Arc::clone(&active),
-            clients.get(slot).cloned(),
-        );
+        let shared = Arc::clone(shared);
+        let active = Arc::clone(&active);
+        let native = clients.get(slot).cloned();
         tasks.spawn_blocking(move || -> Result<(), String> {
             let joined = match native {
                 Some(native) => Some((slot, native)),
@@ -222,10 +230,12 @@ async fn spread(shared: &Arc<Shared>, added: usize, brokers: usize) -> Result<()
             Ok(())
         });
     }
+
     let mut outcome = Ok(());
     while let Some(joined) = tasks.join_next().await {
         outcome = outcome.and(joined.unwrap_or(Ok(())));
     }
+
     if added > 0 {
         shared.end_round();
     }
@@ -239,10 +249,13 @@ fn new_handles(
     brokers: usize,
 ) -> Vec<(Arc<ProducerTopic>, Topic)> {
     let mut known = native.topics.lock().unwrap_or_else(PoisonError::into_inner);
-    let (mut total, mut handles) = (known.values().sum::<usize>(), Vec::new());
+    let mut total = known.values().sum::<usize>();
+    let mut handles = Vec::new();
+
     for topic in active {
         let state = topic.lock();
-        let (count, spreading) = (state.partition_count(), &state.spreading);
+        let count = state.partition_count();
+        let spreading = &state.spreading;
         let is_wanted =
             !spreading.is_attached[slot] && spreading.partitions_of(slot, count, brokers).next().is_some();
         drop(state);
@@ -273,7 +286,8 @@ fn add_client(shared: &Shared, topic: &str) -> Result<Option<(usize, Arc<Native>
     Ok(Some((slot, native)))
 }
 
-/// Moves only the partitions that the client has seen, because it would reject the records of others.
+/// Moves a slot's partitions to its client. Only those that the client has seen move, because it would reject the
+/// records of others.
 fn attach(
     shared: &Shared,
     active: &[Arc<ProducerTopic>],
@@ -284,6 +298,7 @@ fn attach(
     if handles.is_empty() {
         return;
     }
+
     // The response also makes a new client request its producer ID. A request on its closing bootstrap connection fails.
     let end = Instant::now() + REQUEST_TIMEOUT;
     let describe =
@@ -291,13 +306,16 @@ fn attach(
     let Some(metadata) = (0..MAX_PRODUCER_ID_ATTEMPTS).find_map(describe) else {
         return;
     };
+
     let _no_replacement = shared.topics();
     if !shared.clients().iter().any(|client| Arc::ptr_eq(client, native)) {
         return;
     }
+
     for (topic, handle) in handles {
         let count = metadata.partitions(&topic.name).map_or(0, <[_]>::len);
-        let (mut state, handle) = (topic.lock(), Arc::new(handle));
+        let mut state = topic.lock();
+        let handle = Arc::new(handle);
         state.spreading.is_attached[slot] = count > 0;
         for partition in state.spreading.partitions_of(slot, count, brokers) {
             state.move_partition(partition, &handle);
@@ -314,12 +332,12 @@ mod tests {
         let spreading = Spreading::new();
         for (brokers, clients) in [(3, 8), (6, 4), (12, 2), (30, 1)] {
             assert_eq!(slots(brokers), clients);
-            let of_slot = |slot| Vec::from_iter(spreading.partitions_of(slot, 240, brokers));
-            let shares = Vec::from_iter((0..clients).map(of_slot));
+            let of_slot = |slot| spreading.partitions_of(slot, 240, brokers).collect::<Vec<_>>();
+            let shares: Vec<_> = (0..clients).map(of_slot).collect();
             assert!(shares.iter().all(|share| share.len() == 240 / clients));
             let mut all = shares.concat();
             all.sort_unstable();
-            assert_eq!(all, Vec::from_iter(0..240));
+            assert_eq!(all, (0..240).collect::<Vec<_>>());
         }
     }
 }
