@@ -35,6 +35,7 @@ pub(crate) fn plugins() -> Vec<Plugin> {
         |config| Ok(Box::new(ExtractNewRecordState::new(config)?)),
     );
     let [binary_data, binary_header] = binary_data_converter::plugins();
+
     vec![
         Plugin {
             aliases: &["io.debezium.transforms.UnwrapFromEnvelope"],

@@ -85,6 +85,7 @@ impl JsonPath {
             if matches!(step, Step::Filter(condition) if lacks_fields(condition, &found)) {
                 return Ok(Found::Missing);
             }
+
             let mut next = Vec::new();
             for value in found {
                 step.follow(value, root, is_definite, &mut next)?;
@@ -95,6 +96,7 @@ impl JsonPath {
             }
             is_definite &= matches!(step, Step::Name(_) | Step::Index(_));
         }
+
         match found[..] {
             [one] if is_definite => Ok(Found::One(one)),
             _ => Ok(Found::Several(found)),

@@ -71,8 +71,11 @@ impl Text {
         let value = self.read(&json["value"]);
         let topic = json["topic"].as_str().unwrap_or("t");
         let mut record = ConnectRecord::of_value(topic.into(), value.schema, value.value);
-        (record.key_schema, record.key) = (key.schema, key.value);
-        (record.partition, record.timestamp) = (Some(0), Some(1000));
+        record.key_schema = key.schema;
+        record.key = key.value;
+        record.partition = Some(0);
+        record.timestamp = Some(1000);
+
         for header in json["headers"].as_array().into_iter().flatten() {
             let read = self.read(&header[1]);
             record
@@ -119,6 +122,7 @@ fn transform_output_matches_debezium() {
     let data: Json = serde_json::from_str(DEBEZIUM).unwrap();
     let mut text = Text::new(data["schemas"].clone());
     let mut wrong = Vec::new();
+
     for case in data["cases"].as_array().unwrap() {
         let class = case["class"].as_str().unwrap();
         let entries = case["config"].as_object().unwrap().iter();
@@ -130,6 +134,7 @@ fn transform_output_matches_debezium() {
             wrong.push(format!("{class} {}: {made:?}", case["config"]));
         }
         let Ok(mut transform) = made else { continue };
+
         for pair in case["records"].as_array().into_iter().flatten() {
             let record = text.record(&pair[0]);
             let same = match (
@@ -137,7 +142,8 @@ fn transform_output_matches_debezium() {
                 pair[1].get("error"),
             ) {
                 (Ok(Some(made)), None) if !pair[1].is_null() => {
-                    let (made, expected) = (written(&mut text, &made), resolved(&text, &pair[1]));
+                    let made = written(&mut text, &made);
+                    let expected = resolved(&text, &pair[1]);
                     (made == expected)
                         .then_some(())
                         .ok_or(format!("made {made}\nnot {expected}"))
@@ -154,6 +160,7 @@ fn transform_output_matches_debezium() {
             }
         }
     }
+
     assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n\n"));
 }
 
@@ -172,6 +179,7 @@ fn transform_config_keys_match_debezium() {
             (kind, importance),
             "{name}"
         );
+
         match &key.default {
             Default::Text(text) => assert_eq!(text, default, "{name}"),
             Default::Null => assert!(
@@ -182,6 +190,7 @@ fn transform_config_keys_match_debezium() {
             Default::Required => assert!(["topic.regex", "topic.replacement"].contains(&name), "{name}"),
         }
     }
+
     for plugin in crate::plugins() {
         for key in (plugin.config_def)().keys() {
             assert!(!key.documentation.is_empty(), "{} {}", plugin.class, key.name);
@@ -198,6 +207,7 @@ fn legacy_unwrap_from_envelope_class_and_keys_still_work() {
     ];
     let class = "io.debezium.transforms.UnwrapFromEnvelope";
     let mut transform = transform(class, &config.into_iter().collect()).unwrap();
+
     let data: Json = serde_json::from_str(DEBEZIUM).unwrap();
     let mut text = Text::new(data["schemas"].clone());
     let source = json!({ "table": "orders", "ts_ms": 900, "snapshot": null });
@@ -207,10 +217,12 @@ fn legacy_unwrap_from_envelope_class_and_keys_still_work() {
         let record = text.record(&json!({ "value": ["orders", event] }));
         transform.apply(record, RecordOrigin::Source).unwrap().unwrap()
     };
+
     let inserted = event(&Json::Null, &row, "c");
     assert_eq!(inserted.headers.last_with_name("__op").unwrap().value, "c".into());
     let value = inserted.value.as_struct().unwrap();
     assert_eq!(*value.get("__ts_ms").unwrap(), Value::Int64(900), "of the source");
+
     let deleted = event(&row, &Json::Null, "d");
     assert!(deleted.value.is_null());
     assert!(

@@ -36,6 +36,7 @@ fn write_nested(value: &Value, out: &mut Vec<u8>, depth: usize) -> Result<(), Va
     if depth > MAX_DEPTH {
         return Err(too_deep());
     }
+
     let field = match value {
         Value::Null => {
             out.extend_from_slice(&[0; FIELDS]);
@@ -56,6 +57,7 @@ fn write_nested(value: &Value, out: &mut Vec<u8>, depth: usize) -> Result<(), Va
             )));
         }
     };
+
     out.extend(std::iter::repeat_n(0, field));
     output::long(out, 1);
     match value {
@@ -85,6 +87,7 @@ fn read_nested(input: &mut Input<'_>, depth: usize) -> Result<Value, ValueError>
     if depth > MAX_DEPTH {
         return Err(too_deep());
     }
+
     let mut found = Value::Null;
     for field in 0..FIELDS {
         match input.long()? {
@@ -96,6 +99,7 @@ fn read_nested(input: &mut Input<'_>, depth: usize) -> Result<Value, ValueError>
                 )));
             }
         }
+
         let value = match field {
             0 => Value::Boolean(input.boolean()?),
             1 => Value::Bytes(input.bytes()?),

@@ -84,6 +84,7 @@ fn registry_keys() -> ConfigDef {
             .low()
             .doc("The backoff before the first retry, in milliseconds."),
     ]);
+
     let def = def.define_all(LOGIN_PREFIXES.map(login_keys).concat());
     let def = [
         (
@@ -148,6 +149,7 @@ fn to_confluent(
             None => confluent.insert_null(key),
         }
     }
+
     let url = parsed.string(URL);
     let host = url.split_once(APIS).map_or(url, |(host, _)| host);
     let api = apicurio.map_or(CONFLUENT_API, |_| VERSION_2_API);
@@ -155,6 +157,7 @@ fn to_confluent(
         "schema.registry.url",
         format!("{}{api}", host.trim_end_matches('/')),
     );
+
     if apicurio.is_some() || config.contains_key(CHECK_PERIOD) {
         let seconds = parsed.duration_ms(CHECK_PERIOD).as_millis().div_ceil(1000);
         confluent.insert("latest.cache.ttl.sec", seconds.to_string());
@@ -167,6 +170,7 @@ fn to_confluent(
     }
     confluent.insert("max.retries", parsed.long(RETRY_COUNT).to_string());
     confluent.insert("retries.wait.ms", parsed.long(RETRY_BACKOFF).to_string());
+
     for prefix in LOGIN_PREFIXES {
         if login(parsed, prefix, &mut confluent)? {
             break;
@@ -182,6 +186,7 @@ fn login(parsed: &ParsedConfig, prefix: &str, confluent: &mut ConfigMap) -> Resu
     let missing = |name: &str, with: &str| {
         ConnectorError::config(format!("`{prefix}{name}` must be set with `{prefix}{with}`"))
     };
+
     if let Some(endpoint) = text(TOKEN_ENDPOINT) {
         let client = text(CLIENT_ID).ok_or_else(|| missing(CLIENT_ID, TOKEN_ENDPOINT))?;
         let secret = password(CLIENT_SECRET).ok_or_else(|| missing(CLIENT_SECRET, TOKEN_ENDPOINT))?;

@@ -34,7 +34,7 @@ pub(crate) struct AvroConverter {
     registry: RegistrySerde,
     written: BySchema<Schema, Written>,
     schemaless: Written,
-    /// By writer schema, and then by reader schema.
+    /// The compiled readers, by writer schema and then by reader schema.
     readers: BySchema<KnownSchema, BySchema<KnownSchema, Reader>>,
 }
 
@@ -81,6 +81,7 @@ impl PayloadConverter for AvroConverter {
                 _ => Ok(false),
             };
         }
+
         let failed = || format!("Failed to serialize Avro data from topic {}:", to.topic);
         let unwritable = |error| unwritable_schema(to.topic, error);
         let written = match schema {
@@ -90,11 +91,13 @@ impl PayloadConverter for AvroConverter {
                 .map_err(unwritable)?,
             None => &mut self.schemaless,
         };
+
         let known = self
             .registry
             .writer_schema(to.topic, written.record_name.as_deref(), &written.text)
             .map_err(|error| prefix_data_error(error, failed))?;
         let writer = written.writer(&known, &self.settings).map_err(unwritable)?;
+
         self.registry.begin(&known, None, to.headers, to.bytes);
         writer
             .write(value, to.bytes)

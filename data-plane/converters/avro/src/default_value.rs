@@ -120,6 +120,7 @@ pub(crate) fn from_json(schema: &SchemaRef, json: &Json, settings: &Settings) ->
     if let Some(value) = logical_from_json(schema, json) {
         return value;
     }
+
     let part = |schema: Option<&SchemaRef>, json: &Json| from_json(schema?, json, settings);
     Some(match schema.kind() {
         Type::Int8 => Value::Int8(json.as_i64()?.try_into().ok()?),

@@ -104,6 +104,7 @@ impl<'s> Builder<'s> {
             Type::Struct if connect_names::is_union(schema) => return self.union(schema),
             Type::Struct => return self.record(schema),
         };
+
         Ok(Node {
             kind,
             properties: self.properties(schema)?,
@@ -155,6 +156,7 @@ impl<'s> Builder<'s> {
         if let Some(index) = known {
             return Ok(Kind::Named(index).plain());
         }
+
         let doc = if self.settings.discard_docs {
             parameter::OLD_RECORD_DOC
         } else {
@@ -166,6 +168,7 @@ impl<'s> Builder<'s> {
             let doc = schema.parameter(&format!("{}{}", parameter::FIELD_DOC, field.name));
             fields.push(self.field(&field.name, &field.schema, doc)?);
         }
+
         if schema.name().is_none() {
             self.unnamed.push((schema, index));
         }
@@ -234,6 +237,7 @@ impl<'s> Builder<'s> {
         if let Some(index) = self.types.get_index_of(name) {
             return Ok(Kind::Named(index).plain());
         }
+
         let symbol = |key: &Arc<str>| Some(ByteString::from(key.strip_prefix(prefix)?.strip_prefix('.')?));
         let symbols: Vec<ByteString> = schema.parameters().keys().filter_map(symbol).collect();
         symbols.iter().try_for_each(|symbol| names::check(symbol))?;
@@ -245,6 +249,7 @@ impl<'s> Builder<'s> {
                 schema.parameter(&format!("{}{own}", parameter::ENUM_DEFAULT)),
             )
         };
+
         let shape = Shape::Enum {
             symbols,
             default: default.map(ByteString::from),
@@ -258,7 +263,8 @@ impl<'s> Builder<'s> {
         if let Some(index) = known {
             // All decimals have the same Avro name, which can be defined only once. So a decimal with a different size
             // or scale than the first one is written as `bytes`.
-            let (first, properties) = (&self.types[index], self.properties(schema)?);
+            let first = &self.types[index];
+            let properties = self.properties(schema)?;
             let is_same = matches!(first.shape, Shape::Fixed(bytes) if size.parse() == Ok(bytes))
                 && first.properties.get(property::SCALE) == properties.get(property::SCALE);
             if !is_same && schema.name() == Some(logical::DECIMAL) {
@@ -267,6 +273,7 @@ impl<'s> Builder<'s> {
             }
             return Ok(Kind::Named(index).plain());
         }
+
         let size = size.parse().map_err(|cause| {
             ConnectorError::data(format!(
                 "`{}` of {name} is `{size}`, which is not a valid size",
@@ -328,6 +335,7 @@ impl<'s> Builder<'s> {
         if let Some(version) = schema.version() {
             add(property::VERSION, version.into());
         }
+
         let parameters: Properties = schema
             .parameters()
             .iter()
@@ -337,6 +345,7 @@ impl<'s> Builder<'s> {
         if !parameters.is_empty() {
             add(property::PARAMETERS, parameters.into());
         }
+
         if let Some(default) = schema.default_value()
             && (discard || schema.parameter(parameter::DEFAULT_OF_FIELD).is_none())
         {

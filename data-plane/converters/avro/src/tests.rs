@@ -66,7 +66,7 @@ fn hex(bytes: &[u8]) -> String {
 
 fn from_hex(text: &str) -> Bytes {
     let digits: Vec<char> = text.chars().collect();
-    let byte = |pair: &[char]| u8::from_str_radix(&String::from_iter(pair), 16).unwrap();
+    let byte = |pair: &[char]| u8::from_str_radix(&pair.iter().collect::<String>(), 16).unwrap();
     digits.chunks(2).map(byte).collect()
 }
 

@@ -159,6 +159,7 @@ impl<'a> Builder<'a> {
                 "the Avro schema is too big: nested deeper than {MAX_DEPTH} levels, or more than {MAX_TYPES} types"
             )));
         }
+
         let within = match &node.kind {
             Kind::Union(types) => {
                 let (index, optional) = match union_form(types, self.settings) {
@@ -176,6 +177,7 @@ impl<'a> Builder<'a> {
             Kind::Named(index) => Some(*index),
             Kind::Primitive(_) | Kind::Array(_) | Kind::Map(_) => None,
         };
+
         if within.is_some() {
             let recursions = self.open.iter().filter(|open| **open == within).count();
             self.is_recursive |= recursions > 0;
@@ -183,6 +185,7 @@ impl<'a> Builder<'a> {
                 return recursion::placeholder(place.optional);
             }
         }
+
         self.open.push(within);
         let partial = self.begin(node)?;
         self.open.pop();
@@ -209,6 +212,7 @@ impl<'a> Builder<'a> {
             Kind::Union(_) => return Err(ConnectorError::bug("a union is taken for another type")),
             Kind::Primitive(primitive) => *primitive,
         };
+
         Ok(match primitive {
             Primitive::Null => {
                 return Err(ConnectorError::data(
@@ -254,6 +258,7 @@ impl<'a> Builder<'a> {
                         builder = builder.parameter(format!("{}{name}", parameter::ENUM_DEFAULT), default);
                     }
                 }
+
                 let general = self.settings.generalized;
                 let prefix = if general {
                     parameter::GENERAL_ENUM
@@ -285,10 +290,12 @@ impl<'a> Builder<'a> {
         if let Some(doc) = named.doc.as_deref().filter(|_| with_docs) {
             builder = builder.parameter(parameter::RECORD_DOC, doc);
         }
+
         for field in fields {
             if let Some(doc) = field.doc.as_deref().filter(|_| with_docs) {
                 builder = builder.parameter(format!("{}{}", parameter::FIELD_DOC, field.name), doc);
             }
+
             let place = Place {
                 default: field.default.as_ref(),
                 doc: field.doc.as_deref(),
@@ -317,6 +324,7 @@ impl<'a> Builder<'a> {
         } else {
             builder = builder.name(UNION);
         }
+
         let mut names: Vec<String> = Vec::with_capacity(types.len());
         for (index, node) in types.iter().enumerate() {
             if node.is(Primitive::Null) {
@@ -333,6 +341,7 @@ impl<'a> Builder<'a> {
                     "Multiple union schemas map to the Connect union field name",
                 ));
             }
+
             let optional = Place {
                 optional: true,
                 ..Place::default()
@@ -340,6 +349,7 @@ impl<'a> Builder<'a> {
             builder = builder.field(name.as_str(), self.schema(node, &optional)?);
             names.push(name);
         }
+
         if let Some(version) = place.version {
             builder = builder.version(version);
         }
@@ -357,6 +367,7 @@ impl<'a> Builder<'a> {
             _ => None,
         };
         let PartialSchema { mut builder, logical } = partial;
+
         builder = self.doc(builder, properties, named, place);
         let version = version(properties)?;
         match (logical, version) {
@@ -373,6 +384,7 @@ impl<'a> Builder<'a> {
             }
             (Some(_), _) => {}
         }
+
         builder = self.parameters(builder, properties)?;
         let own_default = properties.get(property::DEFAULT);
         if place.default.is_some()
@@ -385,6 +397,7 @@ impl<'a> Builder<'a> {
         if let Some(name) = name(properties, named, logical)? {
             builder = builder.name(name);
         }
+
         let schema = builder.with_optional(place.optional).build()?;
         match place.default.or(own_default) {
             Some(default) => Ok(self.with_default(schema, default)),
@@ -407,6 +420,7 @@ impl<'a> Builder<'a> {
                 None => builder,
             };
         }
+
         let builder = match place.doc.or(type_doc).or(connect_doc) {
             Some(doc) => builder.doc(doc),
             None => builder,
@@ -440,6 +454,7 @@ impl<'a> Builder<'a> {
                 )));
             }
         }
+
         for (name, value) in properties {
             if name.starts_with(property::AVRO_PREFIX) {
                 builder = builder.parameter(name.as_str(), plain_text(value));
@@ -481,6 +496,7 @@ fn bytes(properties: &Properties) -> Result<PartialSchema> {
     if !logical_type.is_some_and(|name| name.eq_ignore_ascii_case("decimal")) {
         return Ok(SchemaBuilder::new(Type::Bytes).into());
     }
+
     let scale = properties.get(property::SCALE).and_then(Json::as_i64);
     let scale = scale
         .and_then(|scale| i32::try_from(scale).ok())

@@ -353,6 +353,7 @@ impl Union {
                 value.java_class()
             )));
         };
+
         check_struct(&self.schema, inner)?;
         for (index, (place, step)) in self.members.iter().enumerate() {
             let value = match self.ignore_default {
@@ -366,6 +367,7 @@ impl Union {
                     .map_err(|error| error.within(&self.schema.fields()[index].name));
             }
         }
+
         output::long(out, self.null.ok_or_else(null)?);
         Ok(())
     }

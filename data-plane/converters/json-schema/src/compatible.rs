@@ -184,6 +184,7 @@ impl<'d> Comparison<'d> {
         if own.fields().iter().any(variant::is_additional) || json.get("patternProperties").is_some() {
             return Ok(Fit::Sometimes);
         }
+
         let mut required = json["required"]
             .as_array()
             .into_iter()
@@ -194,6 +195,7 @@ impl<'d> Comparison<'d> {
                 "it requires the member `{name}`, which the records do not have"
             ));
         }
+
         let mut fit = Fit::Always;
         for field in own.fields() {
             let property = json["properties"].get(&*field.name);

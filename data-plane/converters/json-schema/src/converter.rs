@@ -104,6 +104,7 @@ impl JsonSchemaConverter {
         let unwritable = |error| unwritable_schema(topic, error);
         let rejected = |error| not_written(topic, ConvertError::Text(error));
         let is_strict = self.registry.checks_compatibility();
+
         let (known, fit) = match schema {
             Some(schema) => {
                 let written = self.written.get(schema, || Written::new(schema, settings));
@@ -124,6 +125,7 @@ impl JsonSchemaConverter {
                 (known, if is_strict { Fit::Sometimes } else { Fit::Always })
             }
         };
+
         let needs_validation = settings.fail_invalid || fit == Fit::Sometimes;
         let make = || validator(&known).map(Arc::new);
         let validator = needs_validation.then(|| self.validators.get(&known, make).cloned());
@@ -149,6 +151,7 @@ impl JsonSchemaConverter {
             None => writer.schemaless(value)?,
         }
         *out = text.take();
+
         if let Some(validator) = validator {
             validate::check(validator, out.get(start..).unwrap_or_default()).map_err(ConvertError::Text)?;
         }
@@ -188,7 +191,8 @@ impl PayloadConverter for JsonSchemaConverter {
         reader.read(&payload.bytes).map_err(|failure| match failure {
             ConvertError::Conversion(error) => error,
             ConvertError::Text(cause) => {
-                let (attempt, id) = (unreadable(topic), payload.schema.id);
+                let attempt = unreadable(topic);
+                let id = payload.schema.id;
                 ConnectorError::data(format!("{attempt}Error deserializing JSON message for id {id}"))
                     .with_source(cause)
             }

@@ -66,6 +66,7 @@ impl Settings {
             || ["use.schema.guid", "use.latest.with.metadata"]
                 .iter()
                 .any(|key| parsed.optional_string(key).is_some());
+
         Self {
             additional_properties: parsed.boolean(ADDITIONAL_PROPERTIES),
             optional_for_nonrequired: parsed.boolean(OPTIONAL_FOR_NONREQUIRED),

@@ -18,6 +18,7 @@ pub(crate) fn can_read(reader: &KnownSchema, writer: &SchemaText) -> Result<(), 
     let (Some(old_file), Some(new_file)) = (old.own(), new.own()) else {
         return Ok(());
     };
+
     if old_file.package() != new_file.package() {
         return Err(format!(
             "the package is {} instead of {}",
@@ -25,6 +26,7 @@ pub(crate) fn can_read(reader: &KnownSchema, writer: &SchemaText) -> Result<(), 
             quoted(old_file)
         ));
     }
+
     let comparison = Comparison {
         old: old.symbols(),
         new: new.symbols(),
@@ -81,6 +83,7 @@ impl Comparison<'_> {
                 None => {}
             }
         }
+
         let added = new
             .field
             .iter()
@@ -88,6 +91,7 @@ impl Comparison<'_> {
         if let Some(field) = added {
             return Err(format!("field {name}.{} is new and required", field.name()));
         }
+
         for index in 0..new.oneof_decl.len() {
             // Moving existing fields into one `oneof` is incompatible if they could previously be set together.
             let members = new.field.iter().filter(|field| real_oneof(field) == Some(index));
@@ -103,6 +107,7 @@ impl Comparison<'_> {
                 return Err(format!("fields of {name} were moved into the oneof {oneof}"));
             }
         }
+
         self.messages(name, &old.nested_type, &new.nested_type)
     }
 

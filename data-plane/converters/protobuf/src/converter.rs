@@ -55,12 +55,14 @@ impl PayloadConverter for ProtobufConverter {
                  or JsonConverter",
             ));
         };
+
         let unwritable = |error| unwritable_schema(to.topic, error);
         let written = self.written.get(schema, || Written::new(schema, &self.settings));
         let written = written.map_err(unwritable)?;
         if value.is_null() {
             return Ok(false);
         }
+
         let known = self
             .registry
             .writer_schema(to.topic, Some(&written.message), &written.text)
@@ -70,6 +72,7 @@ impl PayloadConverter for ProtobufConverter {
                 })
             })?;
         let path = written.path_in(&known).map_err(unwritable)?;
+
         self.registry.begin(&known, Some(path), to.headers, to.bytes);
         written
             .write(value, to.bytes, &self.settings)
@@ -83,6 +86,7 @@ impl PayloadConverter for ProtobufConverter {
             .registry
             .reader_schema(topic, headers, bytes)
             .map_err(|error| prefix_data_error(error, failed))?;
+
         let unreadable = |error: ConnectorError| {
             let id = payload.schema.id;
             ConnectorError::data(format!(
@@ -98,6 +102,7 @@ impl PayloadConverter for ProtobufConverter {
                 PlanError::Indexes(error) => unreadable(error),
                 PlanError::Schema(error) => unreadable_schema(topic, &payload, error),
             })?;
+
         let value = plan
             .read(&payload.bytes)
             .map_err(|error| unreadable(error.into_error(&plan.name)))?;

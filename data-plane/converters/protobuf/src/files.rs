@@ -210,6 +210,7 @@ fn parse(name: &str, text: &str) -> Result<(FileDescriptorProto, bool)> {
             text.len()
         )));
     }
+
     if let Some(descriptor) = descriptor(text) {
         return Ok((descriptor, false));
     }
@@ -218,6 +219,7 @@ fn parse(name: &str, text: &str) -> Result<(FileDescriptorProto, bool)> {
             "the Protobuf schema {name} has braces that are nested more than {MAX_NESTING} deep"
         )));
     }
+
     let mut descriptor = match File::from_source(name, text) {
         Ok(file) => file.file_descriptor_proto().clone(),
         Err(cause) => packages::parse_leniently(name, text).ok_or_else(|| {

@@ -87,6 +87,7 @@ impl Builder<'_> {
                 "the schema cannot be written as Protobuf: structs are nested more than {MAX_NESTING} deep"
             )));
         }
+
         let mut message = MessageDef {
             name,
             ..MessageDef::default()
@@ -108,6 +109,7 @@ impl Builder<'_> {
             };
             self.field(&mut message, place, &field.schema)?;
         }
+
         self.depth -= 1;
         Ok(message)
     }
@@ -120,6 +122,7 @@ impl Builder<'_> {
                 "the schema cannot be written as Protobuf: it has more than {MAX_FIELDS} fields"
             )));
         }
+
         let mut schema = schema;
         let repeated = matches!(schema.kind(), Type::Array | Type::Map);
         if repeated {
@@ -137,6 +140,7 @@ impl Builder<'_> {
         if is_union(schema) {
             return self.union(message, &place, schema);
         }
+
         let mut params = Vec::new();
         let in_oneof = matches!(place.label, Label::OneOf(_));
         let kind = self.kind(schema, &place.name, in_oneof, &mut params)?;
@@ -148,6 +152,7 @@ impl Builder<'_> {
         {
             self.imports.push(import);
         }
+
         message.fields.push(FieldDef {
             name: place.name,
             number: place.number,
@@ -174,6 +179,7 @@ impl Builder<'_> {
                 place.name
             )));
         }
+
         let index = message.oneofs.len();
         message.oneofs.push(name);
         for field in schema.fields() {
@@ -220,6 +226,7 @@ impl Builder<'_> {
                 "the schema cannot be written as Protobuf: maps are nested more than {MAX_NESTING} deep"
             )));
         }
+
         let mut entry = MessageDef {
             name: name.to_owned(),
             ..MessageDef::default()
@@ -234,6 +241,7 @@ impl Builder<'_> {
             let part = part.ok_or_else(|| ConnectorError::data(format!("a map has no {name} schema")))?;
             self.field(&mut entry, place, part)?;
         }
+
         self.depth -= 1;
         Ok(entry)
     }
@@ -253,6 +261,7 @@ impl Builder<'_> {
             }
             return Ok(FieldKind::WellKnown(known));
         }
+
         let scalar = match schema.kind() {
             Type::Struct => {
                 let mut name = self.type_name(schema);
@@ -283,6 +292,7 @@ impl Builder<'_> {
             Type::String => Scalar::String,
             Type::Bytes => Scalar::Bytes,
         };
+
         // `oneof` members already track presence, so wrap one only if it was read from a wrapper message.
         let wrapped = self.settings.wrapper_for_nullables
             && schema.is_optional()

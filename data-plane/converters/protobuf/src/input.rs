@@ -126,7 +126,9 @@ impl<'b> Input<'b> {
     pub(crate) fn skip(&mut self, number: u32, wire: Wire) -> Result<()> {
         // The field numbers of the currently open groups.
         let mut groups: SmallVec<[u32; 4]> = SmallVec::new();
-        let (mut number, mut wire) = (number, wire);
+        let mut number = number;
+        let mut wire = wire;
+
         loop {
             match wire {
                 Wire::Varint => {
@@ -155,6 +157,7 @@ impl<'b> Input<'b> {
                     }
                 }
             }
+
             if groups.is_empty() {
                 return Ok(());
             }

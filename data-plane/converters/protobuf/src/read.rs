@@ -223,6 +223,7 @@ impl FieldReader {
                     Value::Struct(union) => union.into_values(),
                     _ => vec![Value::Null; schema.fields().len()],
                 };
+
                 let is_set = self.put(input, wire, &mut members[*member], budget)?;
                 if is_set {
                     let others = members.iter_mut().enumerate();
@@ -252,6 +253,7 @@ impl FieldReader {
             *target = value.unwrap_or_default();
             return Ok(is_set);
         };
+
         if let ValueReader::Entry(entry) = &self.value {
             budget.spend(entry.weight)?;
             let mut parts = entry.initial.clone();
@@ -418,6 +420,7 @@ fn read_known(known: WellKnown, mut input: Input<'_>) -> Result<Value> {
             _ => input.skip(number, wire)?,
         }
     }
+
     let small = numbers.map(|number| {
         let [a, b, c, d, ..] = number.to_le_bytes();
         i64::from(i32::from_le_bytes([a, b, c, d]))

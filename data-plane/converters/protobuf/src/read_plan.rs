@@ -45,6 +45,7 @@ pub(crate) fn plan(files: &Files, name: &str, version: Option<i32>, settings: &S
         Some(version) => builder.version(version),
         None => builder,
     };
+
     if let Some(scalar) = Scalar::in_wrapper(name).filter(|_| settings.wrapper_for_raw_primitives) {
         let reader = ScalarReader {
             scalar,
@@ -57,6 +58,7 @@ pub(crate) fn plan(files: &Files, name: &str, version: Option<i32>, settings: &S
             root: Root::Wrapper(reader),
         });
     }
+
     let message = structure(files, name, settings)?;
     Ok(Plan {
         name: name.to_owned(),
@@ -155,12 +157,14 @@ impl<'f> Builder<'_, 'f> {
         let Some(Symbol::Message(def, file)) = self.symbols.get(name).copied() else {
             return Err(undefined(name));
         };
+
         let around = self.path.iter().filter(|other| *other == name).count();
         self.recursions += usize::from(around > 0);
         if around > self.max_recursion || self.path.len() >= MAX_NESTING {
             self.recursions += 1;
             return Ok(None);
         }
+
         let recursions = self.recursions;
         self.path.push(name.to_owned());
         let shown = if self.settings.enhanced {
@@ -168,6 +172,7 @@ impl<'f> Builder<'_, 'f> {
         } else {
             unqualified(name)
         };
+
         let mut draft = Draft {
             schema: SchemaBuilder::new_struct().name(shown),
             reader: MessageReader::default(),
@@ -180,6 +185,7 @@ impl<'f> Builder<'_, 'f> {
             self.plain_field(&mut draft, name, owner, field)?;
         }
         self.path.pop();
+
         let mut reader = draft.reader;
         reader.fields.sort_by_key(|field| field.number);
         reader.weight = reader.initial.iter().map(weight).sum();
@@ -188,6 +194,7 @@ impl<'f> Builder<'_, 'f> {
             reader: Arc::new(reader),
             first_number: None,
         };
+
         if recursions == self.recursions {
             self.done.insert(name.to_owned(), message.clone());
         }
@@ -204,6 +211,7 @@ impl<'f> Builder<'_, 'f> {
         let Some(typed) = self.field(name, owner, field, false)? else {
             return Ok(());
         };
+
         let place = match typed.schema {
             Some(schema) => {
                 let initial = self.initial(owner, field, &typed.value);
@@ -229,6 +237,7 @@ impl<'f> Builder<'_, 'f> {
         if members.is_empty() {
             return Ok(());
         }
+
         let oneof = owner.message.oneof_decl[index].name();
         let mut union = SchemaBuilder::new_struct().optional();
         union = if self.settings.generalized_sum_types {
@@ -238,6 +247,7 @@ impl<'f> Builder<'_, 'f> {
         } else {
             union.name(format!("{UNION}.{oneof}"))
         };
+
         let mut typed_members = Vec::new();
         let mut flat = Vec::new();
         for field in members {
@@ -257,6 +267,7 @@ impl<'f> Builder<'_, 'f> {
             }
             typed_members.push((field, typed.value, member));
         }
+
         let all: Arc<[usize]> = flat.into();
         let mut struct_place = None;
         if !self.settings.flatten_unions {
@@ -269,6 +280,7 @@ impl<'f> Builder<'_, 'f> {
             let place = draft.add(&field, SchemaRef::clone(&schema), Value::Null);
             struct_place = Some((place, schema));
         }
+
         for (field, value, member) in typed_members {
             let place = match (member, &struct_place) {
                 (Some(member), Some((place, schema))) => Place::Union {

@@ -67,6 +67,7 @@ impl Readers {
         {
             return Ok(Arc::clone(&last.plan));
         }
+
         let key = (
             Arc::as_ptr(&payload.schema).addr(),
             payload.message_indexes.clone(),
@@ -87,6 +88,7 @@ impl Readers {
                 entry
             }
         };
+
         let plan = Arc::clone(&entry.plan);
         self.last = Some(entry);
         Ok(plan)

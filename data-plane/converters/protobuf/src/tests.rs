@@ -165,17 +165,20 @@ fn recursive_messages_are_read_up_to_the_recursion_limit() {
         }
         Bytes::from(value)
     };
+
     let json = |depth: usize, message: Bytes| {
         let hex: String = message.iter().map(|byte| format!("{byte:02x}")).collect();
         let case = serde_json::json!({"text": text, "message": "A", "hex": hex});
         read(&Case(case)).map(|read| (depth, java_text::to_string(&read.value)))
     };
+
     let (_, text) = json(1, nested(1)).unwrap();
     assert_eq!(
         text,
         "Struct{a=Struct{fields={k=Struct{kind_0=Struct{struct_value=Struct{fields={k=Struct{kind_0=Struct{number_value=1.5}}}}}}}}}"
     );
     assert!(json(6, nested(6)).is_ok());
+
     let error = json(9, nested(9)).unwrap_err();
     assert!(
         error.ends_with(

@@ -28,11 +28,13 @@ impl Writer<'_> {
         if !Schema::same(value.schema(), &plan.schema) {
             return Err(ValueError::new("Mismatching struct schema"));
         }
+
         let ignore_defaults = self.ignore_defaults;
         let mut unions: SmallVec<[Option<(usize, &Value)>; 2]> = SmallVec::new();
         for &index in &plan.unions {
             unions.push(chosen(get(value, index, ignore_defaults), ignore_defaults)?);
         }
+
         for field in &plan.fields {
             let value = match field.source {
                 Source::Field(index) if field.oneof_siblings.is_empty() => get(value, index, ignore_defaults),

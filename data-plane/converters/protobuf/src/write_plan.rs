@@ -119,6 +119,7 @@ impl<'f> Scope<'f> {
             .last()
             .and_then(|message| message.fields.iter().find(|field| field.name == name))
             .ok_or_else(|| ConnectorError::data(format!("Cannot find field with name {name}")))?;
+
         let (element, is_list) = match (schema.kind(), schema.value_schema()) {
             (Type::Array, Some(element)) => (element, true),
             (kind, _) => (schema, kind == Type::Map),
@@ -126,6 +127,7 @@ impl<'f> Scope<'f> {
         if is_list != (def.label == Label::Repeated) {
             return Err(differs(def, schema));
         }
+
         Ok(FieldWriter {
             number: u32::try_from(def.number).map_err(|_| differs(def, schema))?,
             source,

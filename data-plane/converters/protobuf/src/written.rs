@@ -69,6 +69,7 @@ impl Written {
                 fitted: None,
             });
         }
+
         // Register the logical type's own message. Confluent's converter writes the same payload with the schema ID of
         // `DoubleValue`, which no reader can decode.
         if let Some(known) = WellKnown::from_schema(schema) {
@@ -80,6 +81,7 @@ impl Written {
                 fitted: None,
             });
         }
+
         let scalar = scalar(schema)?;
         let place = WRAPPERS.iter().position(|(_, held)| *held == scalar);
         Ok(Self {
@@ -110,6 +112,7 @@ impl Written {
             path: self.path.clone(),
             root: None,
         };
+
         if known.schema.text != self.text.text {
             let files = Files::from_known(known)?;
             // If the file lacks the message, use its first message, as the Java converter does.
@@ -123,6 +126,7 @@ impl Written {
                     )));
                 }
             };
+
             if let Some(name) = files.message_at(&fitted.path) {
                 let symbols = files.symbols();
                 fitted.root = Some(match &self.root {

@@ -244,6 +244,7 @@ impl Api {
         if let Some(schema) = cache().get(&key) {
             return Ok(Arc::clone(schema));
         }
+
         let version = reference.version.to_string();
         let path = ["subjects", &reference.subject, "versions", &version];
         let described: SchemaResponse = self
@@ -262,6 +263,7 @@ impl Api {
                 other => other,
             })?;
         let schema = described.text()?;
+
         cache().insert(key, Arc::clone(&schema));
         Ok(schema)
     }

@@ -86,7 +86,9 @@ mod tests {
 
     #[test]
     fn an_error_is_not_cached_and_evicts_nothing() {
-        let (mut cache, good, bad) = (BySchema::new(1), Arc::new("good"), Arc::new("bad"));
+        let mut cache = BySchema::new(1);
+        let good = Arc::new("good");
+        let bad = Arc::new("bad");
         cache.get(&good, || Ok(1)).unwrap();
         cache
             .get(&bad, || Err(ConnectorError::data("invalid")))

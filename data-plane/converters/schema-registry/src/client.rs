@@ -173,6 +173,7 @@ impl Client {
         let authorization = self.connection.login.header(index, &self.http).await?;
         let has_secrets = authorization.is_some() || !self.connection.headers.is_empty();
         let mut url = address(base, request)?;
+
         for _ in 0..=redirect::MAX_REDIRECTS {
             let mut builder = self
                 .http
@@ -190,10 +191,12 @@ impl Client {
                     .header(CONTENT_TYPE, request.media_type)
                     .body(request.body.to_owned());
             }
+
             let response = builder
                 .send()
                 .await
                 .map_err(|error| RegistryError::from_reqwest(base, error))?;
+
             let Some(target) = redirect::target(&response) else {
                 return Ok(response);
             };

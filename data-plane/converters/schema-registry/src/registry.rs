@@ -105,6 +105,7 @@ impl Registry {
                 return answer.map_err(|error| LookupError { attempt: None, error });
             }
         }
+
         let artifacts = Artifacts {
             client: self.api.client(),
             settings: &self.settings,
@@ -150,10 +151,12 @@ impl Registry {
                 return Ok(found.map(|schema| result(schema, None)));
             }
         };
+
         let Some(schema) = scratch.find(id) else {
             return Ok(None);
         };
         self.check_type(&schema.schema)?;
+
         let name = (self.format.record_name)(&schema);
         let mut reader = None;
         if self.settings.read_as.is_some()
@@ -183,6 +186,7 @@ impl Registry {
                 attempt: None,
                 error: error.into_blocking(),
             })?;
+
         let doing = match &self.settings.write_with {
             WriteWith::Registered => format!("Error registering {language} schema"),
             WriteWith::Known => format!("Error retrieving {language} schema"),
@@ -248,6 +252,7 @@ impl Registry {
                 (described, text, None)
             }
         };
+
         described.refuse_rules(Mode::Write)?;
         let known = self.known(&described, text).await?;
         if self.settings.id_in_header && known.guid.is_none() {
@@ -293,6 +298,7 @@ impl Registry {
         if !self.settings.subjects.uses_record() {
             subject = self.subject_if_any(topic, None).await?;
         }
+
         let mut described = match id {
             SchemaId::Id(id) => self.api.by_id_of_message(id, subject.as_deref()).await?,
             SchemaId::Guid(guid) => self.api.by_guid(guid).await?,
@@ -302,6 +308,7 @@ impl Registry {
         if let SchemaId::Id(id) = id {
             described.id = Some(id);
         }
+
         if subject.is_none() {
             let known = self.known(&described, Arc::clone(&text)).await?;
             let name = (self.format.record_name)(&known);
@@ -310,12 +317,14 @@ impl Registry {
         if let Some(subject) = &subject {
             self.find_version(&mut described, subject, &text).await?;
         }
+
         // If the schema is registered under the topic's subject, escalate a failure, because it affects the topic's
         // regular messages. Any other schema indicates a stray message, which may be skipped.
         let schema = match self.known(&described, text).await {
             Err(error) if described.version.is_some() => Err(error.into_blocking()),
             outcome => outcome,
         }?;
+
         let mut reader = None;
         if let Some(subject) = &subject {
             reader = self.reader(subject).await.map_err(RegistryError::into_blocking)?;
@@ -324,6 +333,7 @@ impl Registry {
                 checked.map_err(RegistryError::into_blocking)?;
             }
         }
+
         Ok(LookupResult {
             ttl: reader.as_ref().and(self.settings.latest_ttl),
             reader: reader.filter(|reader| reader.schema != schema.schema),
@@ -387,7 +397,8 @@ impl Registry {
     }
 
     fn check_type(&self, text: &SchemaText) -> Result<(), RegistryError> {
-        let (found, wanted) = (text.schema_type, self.format.schema_type);
+        let found = text.schema_type;
+        let wanted = self.format.schema_type;
         if found != wanted {
             return Err(RegistryError::Unfit(format!(
                 "the schema is of type {}, but this converter is for {}",
@@ -411,6 +422,7 @@ impl Registry {
             schema: text,
             version: described.version,
         };
+
         let mut all = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(same) = all.get(&known.id) {
             if let Some(same) = same.iter().find(|same| ***same == known) {
@@ -457,10 +469,12 @@ impl Registry {
         if self.has_no_associations.load(Ordering::Relaxed) {
             return Ok(None);
         }
+
         let cache = || self.associated.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(subject) = cache().get(topic) {
             return Ok(subject.clone());
         }
+
         let mut subjects = match self.api.associated(topic, cluster, self.settings.role).await {
             Ok(subjects) => subjects,
             // Fail instead of using the fallback subject, where consumers would not look for the schema.
@@ -479,6 +493,7 @@ impl Registry {
                 "Multiple associated subjects found for topic {topic}"
             )));
         }
+
         let subject = subjects.pop();
         cache().insert(Arc::clone(topic), subject.clone());
         Ok(subject)

@@ -230,6 +230,7 @@ impl RegistrySerde {
     pub fn resolve(&mut self, topic: &str, headers: &[RawHeader], bytes: &Bytes) -> Result<Resolved<'_>> {
         let invalid =
             |problem: &str| ConnectorError::data(format!("Error deserializing schema ID: {problem}"));
+
         if let Some(framing) = &self.apicurio {
             let (id, start) = framing.read(headers, bytes).map_err(invalid)?;
             return Ok(Resolved {
@@ -239,6 +240,7 @@ impl RegistrySerde {
                 message_indexes: Vec::new(),
             });
         }
+
         let prefix = self.prefix(headers, bytes).map_err(invalid)?;
         let key = Key::Id(prefix.id);
         if !self.recent.select(topic, key) {
@@ -248,6 +250,7 @@ impl RegistrySerde {
             };
             self.select_or_queue(request, key)?;
         }
+
         let answer = self.recent.selected();
         Ok(Resolved {
             schema: &answer.schema,
@@ -293,6 +296,7 @@ impl RegistrySerde {
                 (request, outcome)
             })
             .buffer_unordered(MAX_CONCURRENT_LOOKUPS);
+
         let mut unavailable = None;
         let mut any_resolved = false;
         while let Some((request, outcome)) = answers.next().await {
@@ -310,6 +314,7 @@ impl RegistrySerde {
                     },
                 }),
             };
+
             any_resolved = true;
             self.pending.swap_remove(&request);
             let cached = CachedLookup {
@@ -318,6 +323,7 @@ impl RegistrySerde {
             };
             self.cached.insert(request, cached);
         }
+
         match unavailable {
             // Fail only if no lookup completed. If some did, their records can proceed, and the unresolved lookup is
             // retried when its record is reached.
@@ -358,6 +364,7 @@ impl RegistrySerde {
                 return Ok(());
             }
         }
+
         // If the queue is full, drop the request. It is queued again when the record is retried.
         if self.pending.len() < MAX_PENDING_LOOKUPS {
             self.pending.insert(request);

@@ -47,12 +47,14 @@ impl RuleSet {
             Mode::Upgrade => (of_versions, "UPGRADE", "UPDOWN"),
             Mode::Downgrade => (of_versions, "DOWNGRADE", "UPDOWN"),
         };
+
         let applies = |rule: &&Rule| {
             rule.disabled != Some(true) && [only, both].contains(&rule.mode.as_deref().unwrap_or(both))
         };
         let Some(rule) = lists.into_iter().flatten().flatten().find(applies) else {
             return Ok(());
         };
+
         let name = rule.name.as_deref().unwrap_or_default();
         Err(RegistryError::Blocking(match mode {
             Mode::Write | Mode::Read => format!(

@@ -9,7 +9,7 @@ use crate::client::RegistryError;
 use crate::schema::{KnownSchema, SchemaText};
 use crate::wire::SchemaId;
 
-/// Far more than a connector's tables need, which is a few each.
+/// The maximum number of schemas. A connector needs far fewer: a few for each of its tables.
 const MAX_SCHEMAS: i32 = 100_000;
 /// The first twelve bytes of every GUID. The other four are the ID.
 const GUID_PREFIX: &[u8; 12] = b"towpath-temp";

@@ -111,6 +111,7 @@ fn settings(parsed: &ParsedConfig, role: ConverterRole) -> Result<Settings> {
         parsed.optional_string("subject.name.strategy.kafka.cluster.id"),
     )
     .map_err(|problem| ConnectorError::config(format!("`{strategy_key}`: {problem}")))?;
+
     let latest = latest(parsed)?;
     let id_in_header = match class(parsed, &own("schema.id.serializer")) {
         "PrefixSchemaIdSerializer" => false,
@@ -122,6 +123,7 @@ fn settings(parsed: &ParsedConfig, role: ConverterRole) -> Result<Settings> {
             ));
         }
     };
+
     Ok(Settings {
         role,
         subjects,
@@ -234,8 +236,10 @@ fn connection(config: &ConfigMap, parsed: &ParsedConfig) -> Result<Connection> {
     let (urls, users) = login::take_users(parsed.list("schema.registry.url"))?;
     let host = parsed.string("proxy.host");
     let port = parsed.long("proxy.port");
+
     let headers = config.with_prefix("request.header.");
     let headers = headers.iter().filter_map(|(name, value)| Some((name, value?)));
+
     let login = Login::read(config, parsed, users)?;
     let pool = filled(parsed, "bearer.auth.identity.pool.id").or(login.identity_pool());
     let of_bearers = [
@@ -245,6 +249,7 @@ fn connection(config: &ConfigMap, parsed: &ParsedConfig) -> Result<Connection> {
     let of_bearers = of_bearers
         .into_iter()
         .filter_map(|(name, value)| Some((name, value?)));
+
     Ok(Connection {
         urls,
         headers: of_bearers

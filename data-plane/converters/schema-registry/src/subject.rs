@@ -119,7 +119,9 @@ mod tests {
             Strategy::Plain(naming) => naming.subject("orders", role, record),
             Strategy::Associated { fallback, .. } => fallback.unwrap().subject("orders", role, record),
         };
-        let (key, value) = (ConverterRole::Key, ConverterRole::Value);
+
+        let key = ConverterRole::Key;
+        let value = ConverterRole::Value;
         let record = Some("com.shop.Order");
         for (class, role, expected) in [
             ("TopicNameStrategy", value, "orders-value"),
@@ -132,6 +134,7 @@ mod tests {
                 expected
             );
         }
+
         assert_eq!(
             subject("RecordNameStrategy", key, None).unwrap_err(),
             "In configuration key.subject.name.strategy = io.confluent.kafka.serializers.subject.RecordNameStrategy, \

@@ -47,6 +47,7 @@ impl Prefix {
             }
             _ => return Err("Unknown magic byte! The message does not begin with a schema id"),
         };
+
         let message_indexes = match schema_type {
             SchemaType::Protobuf => read_indexes(&mut rest)?,
             SchemaType::Avro | SchemaType::Json => Vec::new(),

@@ -67,12 +67,14 @@ impl ConfigProviders {
             .unwrap_or_default()
             .split(',')
             .map(str::trim);
+
         let mut providers = IndexMap::new();
         for name in names.filter(|name| !name.is_empty()) {
             let class_key = format!("{PROVIDERS}.{name}.class");
             let Some(class) = config.get(&class_key) else {
                 continue;
             };
+
             let params = config.with_prefix(&format!("{PROVIDERS}.{name}.param."));
             let known = match new_provider(class.trim(), &params, environment)? {
                 Some(known) => Some(known),
@@ -85,6 +87,7 @@ impl ConfigProviders {
             })?;
             providers.insert(name.to_owned(), provider);
         }
+
         Ok(Self { providers })
     }
 

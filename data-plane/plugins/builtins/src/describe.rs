@@ -25,6 +25,7 @@ fn whole_schema(s: &Schema) -> String {
         }
         _ => {}
     }
+
     if s.is_optional() {
         out.push('?');
     }

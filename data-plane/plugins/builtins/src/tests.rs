@@ -37,6 +37,7 @@ fn every_plugin_has_the_same_config_keys_as_in_kafka_connect() {
             keys.push(key);
         }
     }
+
     let plugins = crate::plugins();
     for plugin in &plugins {
         let keys: Vec<String> = (plugin.config_def)().keys().iter().map(columns).collect();
@@ -52,6 +53,7 @@ fn every_plugin_has_the_same_config_keys_as_in_kafka_connect() {
             assert!(!key.documentation.is_empty(), "{} {}", plugin.class, key.name);
         }
     }
+
     for class in expected.keys() {
         assert!(
             plugins.iter().any(|plugin| plugin.class == *class),
@@ -66,6 +68,7 @@ fn converters_are_also_header_converters_and_short_names_resolve() {
     assert_eq!(set.classes(PluginKind::Converter).count(), 9);
     assert_eq!(set.classes(PluginKind::HeaderConverter).count(), 10);
     assert_eq!(set.classes(PluginKind::Predicate).count(), 3);
+
     for (kind, name, class) in [
         (
             PluginKind::Converter,
@@ -95,6 +98,7 @@ fn converters_are_also_header_converters_and_short_names_resolve() {
     ] {
         assert_eq!(set.find(kind, name).unwrap().class, class);
     }
+
     assert!(
         set.find(PluginKind::Transformation, "Value").is_err(),
         "too many are called so"
@@ -121,6 +125,7 @@ fn every_plugin_factory_accepts_a_valid_config() {
     ]
     .into_iter()
     .collect();
+
     for plugin in crate::plugins() {
         let made = match plugin.factory {
             PluginFactory::Converter(new) => new(&config, ConverterRole::Key).map(|made| format!("{made:?}")),

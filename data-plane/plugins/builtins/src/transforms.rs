@@ -88,6 +88,7 @@ pub fn plugins() -> Vec<Plugin> {
         ),
         transform!("ValueToKey", value_to_key::config_def, ValueToKey::new),
     ];
+
     let of_sides = [
         sides!("Cast", cast::config_def, Cast::new),
         sides!("ExtractField", extract_field::config_def, ExtractField::new),
@@ -108,6 +109,7 @@ pub fn plugins() -> Vec<Plugin> {
             TimestampConverter::new
         ),
     ];
+
     plugins.extend(of_sides.into_iter().flatten());
     plugins.extend(predicates::plugins());
     plugins

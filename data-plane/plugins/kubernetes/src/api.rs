@@ -27,7 +27,7 @@ pub(crate) struct Api {
 struct Connection {
     ca: Option<String>,
     client: Client,
-    /// Runs the requests, because callers have no runtime or block the one they have. `None` only during `drop`.
+    /// Runs the requests, because callers either have no runtime or block theirs. `None` only during `drop`.
     runtime: Option<Runtime>,
     handle: Handle,
 }
@@ -51,12 +51,14 @@ impl Api {
         let server = self.settings.server()?;
         let authorization = self.settings.authorization()?;
         let (client, runtime) = self.connect()?;
+
         let mut request = client
             .get(format!("{server}{}", object.url_path()))
             .header(ACCEPT, "application/json");
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
+
         let (sender, receiver) = mpsc::sync_channel(1);
         runtime.spawn(async move { sender.send(send(request).await).is_ok() });
         let response = receiver
@@ -67,6 +69,7 @@ impl Api {
             let message = format!("the Kubernetes API server at {server} {}", failure.description());
             ConnectorError::new(error_kind(failure.is_transient()), message).with_source(cause.without_url())
         })?;
+
         if status != StatusCode::OK {
             return Err(status_error(object, status, &body));
         }

@@ -82,6 +82,7 @@ impl ObjectName {
                 kind.name()
             ))
         };
+
         let (namespace, name) = match path.split_once('/') {
             Some((namespace, name)) => (Some(namespace.to_owned()), name),
             None => (default_namespace(), path),
@@ -89,6 +90,7 @@ impl ObjectName {
         if !is_valid_name(name) {
             return Err(invalid(path));
         }
+
         let namespace = namespace.ok_or_else(|| {
             ConnectorError::config(format!(
                 "cannot read {} `{name}`: the worker has no default namespace; write NAMESPACE/{name}, mount the \
@@ -99,6 +101,7 @@ impl ObjectName {
         if !is_valid_name(&namespace) {
             return Err(invalid(&format!("{namespace}/{name}")));
         }
+
         Ok(Self {
             kind,
             namespace,

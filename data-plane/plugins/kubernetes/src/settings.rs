@@ -39,6 +39,7 @@ impl ApiSettings {
             let scheme = if url.contains("://") { "" } else { "https://" };
             format!("{scheme}{}", url.trim_end_matches('/'))
         });
+
         Self {
             is_in_cluster: master.is_none(),
             server: master.or(in_cluster),

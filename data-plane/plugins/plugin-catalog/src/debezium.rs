@@ -95,6 +95,7 @@ pub fn preferred_converter<'p>(
     if ![CLOUD_EVENTS, EXT_JSON].contains(&writer) || found.is_hosted() || asks_for_native {
         return found;
     }
+
     // The Java CloudEventsConverter can write only the records of a Debezium connector whose jar is installed.
     let class = connector.get(CONNECTOR_CLASS).unwrap_or_default().trim();
     let lacks_its_jar = plugins.find_connector(class).is_ok_and(|connector| {
@@ -102,6 +103,7 @@ pub fn preferred_converter<'p>(
             && connector.kind() == PluginKind::Source
             && find_hosted(plugins, connector.class).is_err()
     });
+
     let jar_of = |class: &str| {
         let mut listed = plugins.list(false).iter();
         listed.rfind(|plugin| plugin.class == class && plugin.is_hosted())

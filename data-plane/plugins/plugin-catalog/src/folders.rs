@@ -5,7 +5,8 @@ use std::sync::{PoisonError, RwLock};
 
 /// The file that makes a folder a plugin in a language other than Java.
 pub const MANIFEST: &str = "towpath-plugin.json";
-/// Ends a loop of symbolic links. Linux follows 40 in one path, and SQLite, which resolves them itself, 200.
+/// The maximum number of symbolic links to follow, which ends a loop. Linux follows 40 in one path, and SQLite, which
+/// resolves them itself, follows 200.
 const MAX_LINKS: usize = 256;
 
 /// The folders of the last scan. They are global because a process has one worker, and they depend on its environment.

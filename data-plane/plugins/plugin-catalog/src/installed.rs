@@ -13,7 +13,8 @@ const INSTALL_ADVICE: &str = "Install it with `towpath plugin install`, or put i
 #[derive(Clone, Debug)]
 pub struct InstalledPlugins {
     usable: PluginSet<InstalledPlugin>,
-    /// These only explain failed lookups, so a broken jar never hides a working one or attracts tasks.
+    /// Load failures are used only to explain failed lookups, so a broken jar never hides a working one or attracts
+    /// tasks.
     pub load_failures: LoadFailures,
 }
 

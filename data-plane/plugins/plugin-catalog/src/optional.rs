@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// The prefix of the variables, which Debezium's image has too.
+/// The prefix of the environment variables. Debezium's image uses the same one.
 const PREFIX: &str = "ENABLE_DEBEZIUM_";
 /// The variable that replaces [`DEFAULT_FOLDER`].
 const FOLDER: &str = "TOWPATH_OPTIONAL_PLUGIN_DIR";
@@ -11,7 +11,7 @@ const DEFAULT_FOLDER: &str = "/usr/local/share/towpath/optional-plugins";
 /// The only variable of Debezium's image with this prefix that adds no plugin.
 const REST_EXTENSION: &str = "KC_REST_EXTENSION";
 
-/// What the variables select.
+/// The optional plugins that the environment variables enable.
 #[derive(Debug, Default)]
 pub struct OptionalPlugins {
     /// The folders to scan, like entries of `plugin.path`.

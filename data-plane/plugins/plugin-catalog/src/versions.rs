@@ -41,6 +41,7 @@ pub fn select<'p>(
     if newest.satisfies(&range) {
         return Ok(newest);
     }
+
     let same_class = || {
         plugins
             .list(false)

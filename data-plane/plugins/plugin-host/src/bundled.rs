@@ -55,6 +55,7 @@ mod tests {
         let list =
             r#"[{"class": "com.example.Mirror", "kind": "source", "version": "1", "location": "mirror"}]"#;
         std::fs::write(host.path().join("bundled/plugins.json"), list).unwrap();
+
         for (lines, expected) in [
             ("", 1),
             ("java.bundled.plugins.enable=false", 0),

@@ -17,7 +17,9 @@ impl CharsetDefaults {
             let mut set = names.iter().filter_map(|name| Some((*name, variable(name)?)));
             set.find(|(_, value)| !value.is_empty())
         };
-        let (mut option, mut variables) = (Some(UTF_8), Vec::new());
+
+        let mut option = Some(UTF_8);
+        let mut variables = Vec::new();
         // The JVM reads these in this order, before its command line. The last value wins, so the default must be first.
         if let Some((name, own)) = first_set(&["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"]) {
             let mut options = OsString::from(format!("{UTF_8} "));
@@ -25,6 +27,7 @@ impl CharsetDefaults {
             variables.push((name, options));
             option = None;
         }
+
         // Only the locale selects the charset of file names. `LC_ALL` overrides `LC_CTYPE`, and is left as it is.
         if first_set(&["LC_CTYPE", "LANG"]).is_none_or(|(_, locale)| locale == "C" || locale == "POSIX") {
             variables.push(("LC_CTYPE", "C.UTF-8".into()));

@@ -150,7 +150,7 @@ async fn next(link: &mut Link) -> Result<FromHost> {
     }
 }
 
-/// Waits for the result of the connector's `start`. The outer error is one of the connection.
+/// Waits for the result of the connector's `start`. The outer error is a connection failure.
 async fn until_started(link: &mut Link, context: &ConnectorContext) -> Result<Result<Started>> {
     loop {
         match next(link).await? {

@@ -24,6 +24,7 @@ fn key(described: DescribedKey) -> ConfigKey {
         "LOW" => Importance::Low,
         _ => Importance::Medium,
     };
+
     key.documentation = described.documentation.unwrap_or_default();
     key.group = described.group;
     key.order_in_group = described.order.unwrap_or(key.order_in_group);

@@ -26,6 +26,7 @@ fn exception(thrown: Thrown) -> ConnectorError {
         ThrownKind::Data => ErrorKind::Data,
         ThrownKind::External => ErrorKind::External,
     };
+
     let Thrown {
         mut causes, stack, ..
     } = thrown;
@@ -39,6 +40,7 @@ fn exception(thrown: Thrown) -> ConnectorError {
             stack,
             place: place.clone(),
         });
+
     // A `PluginException` already prints the source location, so do not repeat it.
     let mut place = place.filter(|_| exception.is_none());
     let mut inner: Option<Box<dyn Error + Send + Sync>> = exception.map(Into::into);
@@ -124,6 +126,7 @@ mod tests {
             message: message.map(str::to_owned),
             at: Some(at.to_owned()),
         };
+
         let error = thrown(Thrown {
             kind: ThrownKind::Retriable,
             fails_task: false,
@@ -138,6 +141,7 @@ mod tests {
                 cause("java.lang.NullPointerException", None, "B.java:2"),
             ],
         });
+
         assert_eq!(error.kind(), ErrorKind::Retriable);
         assert_eq!(
             Chain(&error).to_string(),

@@ -36,6 +36,7 @@ const DEFLATED: u16 = 8;
 pub(crate) fn connectors(jar: &Path) -> io::Result<Vec<(String, HostedKind)>> {
     let mut file = File::open(jar)?;
     let list = list_of_entries(&mut file)?;
+
     let mut found = Vec::new();
     let mut rest = &list[..];
     while let Some((entry, after)) = rest.split_at_checked(ENTRY_BYTES) {
@@ -55,6 +56,7 @@ pub(crate) fn connectors(jar: &Path) -> io::Result<Vec<(String, HostedKind)>> {
             .get(length(28) + length(30) + length(32)..)
             .unwrap_or_default();
     }
+
     Ok(found)
 }
 

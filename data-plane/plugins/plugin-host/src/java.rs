@@ -28,7 +28,8 @@ const QUICK_OPTIONS: &str = "-XX:TieredStopAtLevel=1";
 /// The path of the worker configuration file, which Kafka Connect has on its command line. There is one per process.
 static WORKER_FILE: OnceLock<PathBuf> = OnceLock::new();
 
-/// A snapshot of what Java plugins need apart from their own files, to tell when that is installed or replaced.
+/// A snapshot of what Java plugins need apart from their own files. It is compared to detect an installation or
+/// upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Prerequisites {
     has_java: bool,
@@ -60,11 +61,13 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
     let mut folders = installation::plugin_folders();
     folders.retain(|folder| folder.is_dir());
     let path = &plugin_path::with_folders(configured, &folders);
+
     let mut hosted = Hosted::default();
     manifest::add(path, &mut hosted);
     for entry in plugin_path::entries(configured).filter(|entry| !Path::new(entry).exists()) {
         warn!(entry, "`{PLUGIN_PATH}` names a folder or jar that does not exist");
     }
+
     let host = host_folder(file);
     let mut bundled = match &host {
         Ok(host) if bundled::are_enabled(file) => bundled::plugins(host),
@@ -79,6 +82,7 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
         }
         return hosted;
     }
+
     let asked = host.and_then(|host| {
         Host::discover(program(file, &host, path)).map_err(|error| {
             format!(
@@ -117,6 +121,7 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
             hosted.lacks_java = true;
         }
     }
+
     hosted
 }
 
@@ -125,6 +130,7 @@ pub(crate) fn program(file: &ConfigMap, host: &Path, plugin_path: &str) -> Progr
     let options = file.get(JAVA_OPTIONS).unwrap_or_default();
     let (port_options, options): (Vec<_>, Vec<_>) =
         options.split_whitespace().partition(|option| opens_port(option));
+
     let mut command = vec![java(file).display().to_string()];
     command.extend(OPTIONS.map(str::to_owned));
     let charset = CharsetDefaults::from_environment(|name| std::env::var_os(name));
@@ -133,6 +139,7 @@ pub(crate) fn program(file: &ConfigMap, host: &Path, plugin_path: &str) -> Progr
     let class_path = class_path(host, std::env::var_os("CLASSPATH"));
     command.extend(["-cp".to_owned(), class_path, MAIN_CLASS.to_owned()]);
     command.extend(WORKER_FILE.get().map(|file| file.display().to_string()));
+
     Program {
         command,
         options_end,

@@ -98,6 +98,7 @@ impl Hosted {
             if !listed.insert((plugin.class.clone(), plugin.version.clone(), plugin.kind)) {
                 continue;
             }
+
             let hosted = HostedPlugin {
                 host: Arc::clone(&host),
                 class: plugin.class.as_str().into(),

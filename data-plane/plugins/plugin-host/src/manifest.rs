@@ -41,6 +41,7 @@ fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
             return;
         }
     };
+
     let program = Program {
         options_end: command.len(),
         quick_options: "",
@@ -52,6 +53,7 @@ fn add_folder(folder: &Path, manifest: &[u8], hosted: &mut Hosted) {
         variables: Vec::new(),
         stuck_after: None,
     };
+
     match Host::discover(program) {
         Ok((host, listing)) => hosted.add(host, listing.plugins, Language::Other),
         Err(error) => {

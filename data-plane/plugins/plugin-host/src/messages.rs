@@ -161,7 +161,7 @@ pub(crate) enum ToHost<'a> {
     ReportsFlushed {
         /// How many of the task's reports have their dead letters in Kafka.
         count: u64,
-        /// Why the others never will.
+        /// Why the dead letters of the other reports will never be written.
         failure: Option<String>,
     },
     /// Sent instead of a response when the worker cannot fulfil a plugin's request.

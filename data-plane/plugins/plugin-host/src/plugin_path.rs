@@ -48,8 +48,10 @@ impl Contents {
     /// Also returns the path's entries and the links below them, which may lead elsewhere.
     pub(crate) fn scan(plugin_path: &str) -> (Self, PluginFolders) {
         let mut waiting: BTreeSet<PathBuf> = entries(plugin_path).map(PathBuf::from).collect();
-        let (mut files, mut entered) = (BTreeMap::new(), BTreeSet::new());
-        let mut folders = Vec::from_iter(waiting.clone());
+        let mut files = BTreeMap::new();
+        let mut entered = BTreeSet::new();
+        let mut folders: Vec<_> = waiting.clone().into_iter().collect();
+
         while let Some(path) = waiting.pop_first() {
             if path.is_symlink() {
                 folders.push(path.clone());
@@ -75,6 +77,7 @@ impl Contents {
                 files.insert(path, stamp);
             }
         }
+
         (Self(files), PluginFolders(folders))
     }
 
@@ -115,6 +118,7 @@ mod tests {
         ] {
             symlink(at(target), at(link)).unwrap();
         }
+
         let path = ["missing", "path", "single.jar"].map(|name| at(name).display().to_string());
         assert_eq!(
             Contents::scan(&path.join(" ,, ")).0.jars(),
@@ -139,6 +143,7 @@ mod tests {
         ] {
             symlink(target, at(link)).unwrap();
         }
+
         let (_, folders) = Contents::scan(&format!("{},{}", at("plugins").display(), at("absent").display()));
         for (file, is_code) in [
             ("plugins/out.txt", Some(false)),

@@ -275,9 +275,11 @@ impl Process {
             .command
             .split_first()
             .map_or(("", &[][..]), |(name, rest)| (name, rest));
+
         let folder = SocketFolder::create().map_err(HostError::Socket)?;
         let listener = UnixListener::bind(folder.socket()).map_err(HostError::Socket)?;
         let stream = UnixStream::connect(folder.socket()).map_err(HostError::Socket)?;
+
         let failed = |source| HostError::Start {
             program: name.to_owned(),
             source,
@@ -295,11 +297,13 @@ impl Process {
         if let Some(folder) = &program.folder {
             command.current_dir(folder);
         }
+
         let child = command.spawn();
         // `command` holds copies of the listening socket and the pipe. Close them, or the process's exit would go
         // undetected.
         drop(command);
         let child = child.map_err(failed)?;
+
         let process = Self {
             folder,
             _open: stream.try_clone().map_err(failed)?,
@@ -308,6 +312,7 @@ impl Process {
             pid: child.id(),
             exit: Exit::watch(child, output).map_err(failed)?,
         };
+
         let plugins = handshake(stream, program).map_err(|problem| HostError::Answer {
             program: name.to_owned(),
             problem: process.exit.reason().unwrap_or_else(|| problem.to_string()),

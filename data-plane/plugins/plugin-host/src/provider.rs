@@ -57,6 +57,7 @@ impl ConfigProvider for HostedConfigProvider {
                 link::ask(stream, &question).map_err(failure::unreachable)?
             }
         };
+
         match answer {
             Frame::Message(FromHost::Values { values }) => Ok(values
                 .0

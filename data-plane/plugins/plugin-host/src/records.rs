@@ -83,10 +83,13 @@ mod tests {
         let records = reader.read(Bytes::from_static(LINES)).unwrap();
         let values: Vec<_> = records.iter().map(|record| record.record.value.clone()).collect();
         assert_eq!(values, [Value::from("a"), Value::from("b")]);
-        let (first, second) = (&records[0], &records[1]);
+
+        let first = &records[0];
+        let second = &records[1];
         assert_eq!(first.record.value_schema, Some(Schema::required(Type::String)));
         assert_eq!((first.record.partition, &*first.record.topic), (None, "t"));
         assert_eq!(second.source_offset, Some(OffsetMap::new().with("position", 4)));
+
         let partitions = [first, second].map(|record| record.source_partition.clone().unwrap());
         assert_eq!(
             *partitions[0],

@@ -152,6 +152,7 @@ impl SinkTask for HostedSinkTask {
         if self.pipeline.is_none() {
             self.plugin = self.plugin.for_connector(context.connector(), config);
         }
+
         let wanted = PluginSpec::new(&self.plugin, &name, config);
         let first = ToHost::StartSinkTask {
             wanted,
@@ -160,6 +161,7 @@ impl SinkTask for HostedSinkTask {
             tolerates_errors: context.tolerates_errors(),
             flushes_reports: true,
         };
+
         let mut running = Running {
             link: self.plugin.host.open(&first).await?,
             reports: Reports::new(context.clone()),
@@ -172,6 +174,7 @@ impl SinkTask for HostedSinkTask {
             calls: SinkCalls::Native,
             is_committing: false,
         };
+
         match running.answer().await? {
             FromHost::Started(started) => {
                 running.plain = started.json_records.then(PlainWriter::new).transpose()?;

@@ -156,6 +156,7 @@ impl Running {
     fn take(&mut self, frame: Frame) -> Result<Vec<SourceRecord>> {
         self.is_poll_in_flight = false;
         self.is_batch_announced = false;
+
         let records = match frame {
             Frame::Records(bytes) => self.records.read(bytes)?,
             Frame::Message(FromHost::Records { records }) => {
@@ -165,16 +166,19 @@ impl Running {
             Frame::Message(FromHost::Error(thrown)) => return Err(failure::thrown(thrown)),
             Frame::Message(other) => return Err(failure::unexpected(&other)),
         };
+
         // Transaction boundaries that the connector defines refer to its own batches.
         let records = match self.context.transactions() {
             Some(_) => records,
             None => self.key_changes.regroup(records),
         };
+
         self.is_blocked = false;
         if let Some(last) = records.last() {
             self.is_in_snapshot = last.source_offset.as_ref().is_some_and(is_in_snapshot);
         }
         self.taken += records.len() as u64;
+
         // Do not poll ahead of placeholders: the JVM still needs the task's objects, which the next poll may reuse.
         let is_held = |source: &SourceRecord| held_number(&source.record).is_some();
         if self.replay == Replay::PollsAhead && !records.iter().any(is_held) {
@@ -191,6 +195,7 @@ impl SourceTask for HostedSourceTask {
         if self.pipeline.is_none() {
             self.plugin = self.plugin.for_connector(context.connector(), config);
         }
+
         let wanted = PluginSpec::new(&self.plugin, &name, config);
         let first = ToHost::StartSourceTask {
             wanted,
@@ -199,6 +204,7 @@ impl SourceTask for HostedSourceTask {
             is_exactly_once: context.is_exactly_once(),
             polls_ahead: poll_ahead_setting(config) == Some(true),
         };
+
         let link = self.plugin.host.open(&first).await?;
         let mut running = Running {
             link,
@@ -215,6 +221,7 @@ impl SourceTask for HostedSourceTask {
             is_batch_announced: false,
             committed: HashMap::new(),
         };
+
         match running.next().await? {
             Frame::Message(FromHost::Started(started)) => {
                 running.replay = Replay::new(&self.plugin.class, config, &started);

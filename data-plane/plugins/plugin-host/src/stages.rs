@@ -44,6 +44,7 @@ impl StageHost for HostedPlugin {
         let owner = plan.owner;
         let link = PipelineLink::new(plan);
         let name = format!("{}-{}", owner.connector, owner.task);
+
         let mut start = BytesMut::new();
         let message = ToHost::StartStages {
             wanted: PluginSpec::new(self, &name, &ConfigMap::new()),
@@ -56,6 +57,7 @@ impl StageHost for HostedPlugin {
             retries: plan.retries,
         };
         link::put_message(&mut start, &message);
+
         let mut stages = JvmStages {
             plugin: self.for_connector(owner.connector, owner.config),
             link,
@@ -65,6 +67,7 @@ impl StageHost for HostedPlugin {
             begins_batch: false,
             has_held: false,
         };
+
         if let Some(first) = plan.stages.iter().find(|spec| spec.placement == Placement::Jvm) {
             let connection = stages
                 .connect()
@@ -103,10 +106,12 @@ impl JvmStages {
             Some(connection) => connection,
             None => self.connect().map_err(|(_, cause)| unreachable_process(&cause))?,
         };
+
         let begins_batch = std::mem::take(&mut self.begins_batch);
         let RoundTrips { writer, outgoing, .. } = &mut connection;
         link::put_message(outgoing, &ToHost::Process { stage, begins_batch });
         link::put_records(outgoing, |target| writer.write(records.iter().copied(), target));
+
         let (next_stages, failures) = match connection.exchange() {
             Ok(Frame::Message(FromHost::Processed {
                 next_stages,
@@ -119,6 +124,7 @@ impl JvmStages {
             Ok(other) => return Err(failure::unexpected(&other)),
             Err(cause) => return Ok(Err(cause)),
         };
+
         let processed = match connection.exchange() {
             Ok(Frame::Records(bytes)) => connection
                 .reader
@@ -127,6 +133,7 @@ impl JvmStages {
             Ok(other) => return Err(failure::unexpected(&other)),
             Err(cause) => return Ok(Err(cause)),
         };
+
         self.connection = Some(connection);
         self.has_held |= processed
             .iter()
@@ -145,7 +152,8 @@ fn results(
     failures: Vec<(usize, Thrown)>,
     records: Vec<towpath_connect::SourceRecord>,
 ) -> Result<Vec<StageResult>> {
-    let (mut records, mut failures) = (records.into_iter(), failures.into_iter().peekable());
+    let mut records = records.into_iter();
+    let mut failures = failures.into_iter().peekable();
     let results = next_stages.into_iter().enumerate().map(|(index, stage)| {
         let Some(stage) = stage else {
             return Ok(StageResult::Dropped);

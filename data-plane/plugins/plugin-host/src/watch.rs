@@ -37,7 +37,7 @@ struct Snapshot {
 }
 
 impl Snapshot {
-    /// Also publishes the folders that connectors must not write to.
+    /// Takes a snapshot of the plugin files. Also publishes the folders that connectors must not write to.
     fn take(file: &ConfigMap) -> Self {
         let (contents, mut folders) = Contents::scan(&search_path(file));
         folders.0.extend(java::library_folders(file));

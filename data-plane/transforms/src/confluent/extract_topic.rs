@@ -54,6 +54,7 @@ impl ExtractTopic {
         let parsed = config_def().parse(config)?;
         let field = parsed.string(FIELD);
         let is_path = parsed.string(FORMAT).eq_ignore_ascii_case("JSON_PATH");
+
         let refused = |problem: &str| {
             ConnectorError::config(format!(
                 "Invalid value {field} for configuration {FIELD}: {problem}"
@@ -79,6 +80,7 @@ impl ExtractTopic {
             }
             Origin::Side(side) => Place::Field(side, field.to_owned()),
         };
+
         Ok(Self {
             place,
             skips_missing: parsed.boolean(SKIP),

@@ -34,13 +34,15 @@ impl Transform for GzipDecompress {
 }
 
 fn decompress(name: &str, compressed: &[u8]) -> Result<Vec<u8>> {
-    let (limit, mut out) = (MAX_MB << 20, Vec::new());
+    let limit = MAX_MB << 20;
+    let mut out = Vec::new();
     MultiGzDecoder::new(compressed)
         .take(limit as u64 + 1)
         .read_to_end(&mut out)
         .map_err(|cause| {
             ConnectorError::data(format!("the {name} is not valid gzip data")).with_source(cause)
         })?;
+
     if out.len() > limit {
         return Err(ConnectorError::data(format!(
             "the {name} is larger than {MAX_MB} MB when decompressed; send smaller records"

@@ -37,6 +37,7 @@ pub(super) fn config_def() -> ConfigDef {
             .high()
             .doc("The fields that may hold the timestamp. The first one that is present is used."),
     ]);
+
     def.warn_with(|config| {
         let message = "this key is not set, so topics are named with `yyyyMMdd`, and Confluent's transform may use \
                        `yyyy.MM.dd`; set it to keep the names of existing topics";
@@ -78,6 +79,7 @@ impl MessageTimestampRouter {
                 value.java_class()
             )));
         };
+
         let found = self
             .keys
             .iter()

@@ -53,6 +53,7 @@ fn filter_with_a_plain_path_tests_for_field_presence() {
         let config = [&config[..], &[("missing.or.null.behavior", missing)]].concat();
         apply("Filter$Key", &config, record(&value, &json!({}))).map(|kept| kept.is_some())
     };
+
     assert!(keep(json!({ "after": { "topic_name": "t" } }), "fail").unwrap());
     for value in [
         json!({ "after": { "topic_name": null } }),
@@ -63,6 +64,7 @@ fn filter_with_a_plain_path_tests_for_field_presence() {
         let error = keep(value, "fail").unwrap_err();
         assert!(error.message().contains("missing or null"), "{error}");
     }
+
     let refused = apply(
         "Filter$Key",
         &[("filter.condition", "$[a]"), ("filter.type", "include")],
@@ -82,6 +84,7 @@ fn extract_topic_reads_the_topic_from_key_value_or_header() {
         record.headers.add("h", None, Value::Int8(7));
         apply(class, config, record).map(|record| record.unwrap().topic.as_ref().to_owned())
     };
+
     let skip = ("skip.missing.or.null", "true");
     assert_eq!(of("ExtractTopic$Key", &[], json!("k"), json!({})).unwrap(), "k");
     assert_eq!(
@@ -98,6 +101,7 @@ fn extract_topic_reads_the_topic_from_key_value_or_header() {
         of("ExtractTopic$Header", &[("field", "h")], json!(1), json!(1)).unwrap(),
         "7"
     );
+
     let path = [("field", r#"$["f1"]["f3"]"#), ("field.format", "JSON_PATH")];
     assert_eq!(
         of(
@@ -109,6 +113,7 @@ fn extract_topic_reads_the_topic_from_key_value_or_header() {
         .unwrap(),
         "x"
     );
+
     for (class, field) in [("ExtractTopic$Value", "f3"), ("ExtractTopic$Header", "none")] {
         for value in [json!({ "f3": null }), json!({})] {
             assert_eq!(
@@ -118,6 +123,7 @@ fn extract_topic_reads_the_topic_from_key_value_or_header() {
             assert!(of(class, &[("field", field)], json!(1), value).is_err());
         }
     }
+
     let error = of(
         "ExtractTopic$Value",
         &[("field", "n"), skip],
@@ -129,6 +135,7 @@ fn extract_topic_reads_the_topic_from_key_value_or_header() {
         error.message(),
         "the new topic name for a record from topic \"bar\" is not a string but java.lang.Long"
     );
+
     for config in [&[][..], &[("field", "h"), ("field.format", "json_path")]] {
         assert!(
             of("ExtractTopic$Header", config, json!(1), json!(1)).is_err(),
@@ -275,11 +282,13 @@ fn gzip_bytes_are_decompressed_up_to_a_limit() {
         let record = ConnectRecord::of_value("t".into(), None, value);
         apply("GzipDecompress$Value", &[], record).map(|record| record.unwrap().value)
     };
+
     assert_eq!(
         decompressed(Value::Bytes(gzip(b"hello").into())).unwrap(),
         Value::Bytes("hello".into())
     );
     assert_eq!(decompressed(Value::Null).unwrap(), Value::Null);
+
     for (value, reason) in [
         ("text".into(), "ByteArrayConverter"),
         (Value::Bytes("plain".into()), "not valid gzip"),

@@ -55,7 +55,8 @@ fn variants(pattern: &str) -> Result<Vec<String>, String> {
 
 /// Reads up to the `]` that ends the current section, and returns the section's variants.
 fn section(chars: &mut Chars<'_>) -> Vec<String> {
-    let (mut variants, mut is_quoted) = (vec![String::new()], false);
+    let mut variants = vec![String::new()];
+    let mut is_quoted = false;
     while let Some(next) = chars.next() {
         is_quoted ^= next == '\'';
         let endings = match next {
@@ -70,6 +71,7 @@ fn section(chars: &mut Chars<'_>) -> Vec<String> {
             }
             _ => vec![next.to_string()],
         };
+
         let extended = variants
             .iter()
             .flat_map(|start| endings.iter().map(move |end| format!("{start}{end}")));

@@ -23,7 +23,7 @@ struct BinaryDataConverter {
 pub(super) fn plugins() -> [Plugin; 2] {
     let plugin = |factory| Plugin {
         class: "io.debezium.converters.BinaryDataConverter",
-        // As a class of its own, this would make the short name of Kafka's `ByteArrayConverter` ambiguous.
+        // As a separate plugin class, this name would make the short name of Kafka's `ByteArrayConverter` ambiguous.
         aliases: &["io.debezium.converters.ByteArrayConverter"],
         version: env!("CARGO_PKG_VERSION"),
         config_def,

@@ -27,7 +27,8 @@ const SCHEMA_NAME_ADJUSTMENT: &str = "schema.name.adjustment.mode";
 const CACHE_SIZE: &str = "logical.table.cache.size";
 const NEW_CACHE_SIZE: &str = "logical.destination.cache.size";
 const PURPOSE: &str = "Updating schema";
-/// With fewer cached routes than interleaved tables, nearly every record would get a new schema.
+/// The minimum size of the route cache. With fewer cached routes than interleaved tables, nearly every record would get
+/// a new schema.
 const LEAST_ROUTES: usize = 2048;
 
 #[derive(Debug)]
@@ -165,6 +166,7 @@ impl ByLogicalTableRouter {
                 "{KEY_FIELD_REPLACEMENT} must be non-empty if {KEY_FIELD_REGEX} is set."
             )));
         }
+
         let tables = (!regex.is_empty())
             .then(|| Replacement::new(regex, replacement))
             .transpose()?;
@@ -172,6 +174,7 @@ impl ByLogicalTableRouter {
             name: parsed.string(KEY_FIELD_NAME).into(),
             tables,
         });
+
         Ok(Self {
             topics: Replacement::new(parsed.string(TOPIC_REGEX), parsed.string(TOPIC_REPLACEMENT))?,
             table_field,
@@ -208,12 +211,14 @@ impl Transform for ByLogicalTableRouter {
             }
             self.routes.insert(Arc::clone(&record.topic), route);
         }
+
         let Some(route) = self.routes.get_mut(&record.topic) else {
             return Err(ConnectorError::bug("a route that was just made is not there"));
         };
         let Some(topic) = route.topic.clone() else {
             return Ok(Some(record));
         };
+
         let name = |suffix: &str| self.adjustment.adjust(&format!("{topic}{suffix}"));
         // Events from a table without a primary key have a null key.
         if record.key.is_null() {
@@ -228,6 +233,7 @@ impl Transform for ByLogicalTableRouter {
             record.key = Value::Struct(Struct::of(Arc::clone(&schema), values)?);
             record.key_schema = Some(schema);
         }
+
         if !record.value.is_null() && envelope::is_change_event(&record) {
             let event = require_struct(std::mem::take(&mut record.value), PURPOSE)?;
             let make = |old: &SchemaRef| envelope_schema(old, name(".Value"), name(envelope::SUFFIX));
@@ -235,6 +241,7 @@ impl Transform for ByLogicalTableRouter {
             record.value = Value::Struct(rebuilt(event, &schema, self.replaces_nulls)?);
             record.value_schema = Some(schema);
         }
+
         record.topic = topic;
         Ok(Some(record))
     }

@@ -54,6 +54,7 @@ impl DecodeMessageContent {
                 "the content of a logical decoding message is not binary; set `binary.handling.mode=bytes`",
             ));
         };
+
         let undecodable = |problem: String| {
             ConnectorError::data(format!(
                 "cannot decode the content of a logical decoding message: {problem}; skip such messages with \
@@ -62,6 +63,7 @@ impl DecodeMessageContent {
         };
         let json = json_payload::read(&String::from_utf8_lossy(content)).map_err(undecodable)?;
         let row = json_payload::schema(None, &json, self.keeps_nulls).map_err(undecodable)?;
+
         let old = Arc::clone(event.schema());
         if !Schema::same_option(self.message_schema.as_ref(), Some(&old)) {
             self.message_schema = Some(Arc::clone(&old));
@@ -70,6 +72,7 @@ impl DecodeMessageContent {
         let schema = self
             .envelopes
             .get_or_make(&row, |row| envelope_schema(&old, row))?;
+
         let kept = old.fields().iter().zip(event.into_values());
         let kept = kept.filter(|(field, _)| &*field.name != MESSAGE);
         let mut values: Vec<Value> = kept
@@ -102,7 +105,8 @@ impl Transform for DecodeMessageContent {
             return Ok(Some(record));
         }
         let event = self.decode(require_struct(std::mem::take(&mut record.value), PURPOSE)?)?;
-        (record.key_schema, record.key) = (None, Value::Null);
+        record.key_schema = None;
+        record.key = Value::Null;
         record.value_schema = Some(Arc::clone(event.schema()));
         record.value = Value::Struct(event);
         Ok(Some(record))

@@ -75,6 +75,7 @@ impl EventRouter {
             .field(column)
             .ok_or_else(|| ConnectorError::data(format!("Unable to find payload field {column} in event")))?;
         let value = row.get_at(field.index);
+
         if let (true, Value::String(text)) = (self.settings.payload.is_expanded, value) {
             let keeps_nulls = self.settings.payload.keeps_nulls;
             let document = json_payload::read(text);
@@ -96,6 +97,7 @@ impl EventRouter {
                 Err(_) => {}
             }
         }
+
         Ok((Arc::clone(&field.schema), value.clone()))
     }
 
@@ -146,6 +148,7 @@ impl EventRouter {
         if let Some(span_context) = &mut self.span_context {
             span_context.propagate(row, &mut record.headers);
         }
+
         let columns = &self.settings.columns;
         let topic = envelope::text(row, &columns.route)?.ok_or_else(|| {
             ConnectorError::data(format!(
@@ -153,6 +156,7 @@ impl EventRouter {
                 columns.route
             ))
         })?;
+
         record.timestamp = self.timestamp(event, row)?;
         add_header(&mut record.headers, "id", row, &columns.id)?;
         record.partition = self.place_columns(row, &mut record.headers)?;
@@ -162,6 +166,7 @@ impl EventRouter {
             .field(&columns.key)
             .map(|field| Arc::clone(&field.schema));
         record.topic = Topic::from(topic);
+
         let is_empty = payload.is_null() || payload.as_str().is_some_and(|text| text.trim().is_empty());
         (record.value_schema, record.value) = if is_empty && self.settings.payload.makes_tombstones {
             (None, Value::Null)
@@ -171,6 +176,7 @@ impl EventRouter {
         } else {
             (Some(schema), payload)
         };
+
         Ok(record)
     }
 }

@@ -75,6 +75,7 @@ impl ExtractChangedRecordState {
                 .map(|field| Value::from(&*field.name))
                 .collect())
         })?;
+
         let has_same_schema = Arc::ptr_eq(before.schema(), after.schema());
         let mut lists = [Vec::new(), Vec::new()];
         for (field, name) in after.schema().fields().iter().zip(names) {
@@ -90,11 +91,13 @@ impl ExtractChangedRecordState {
                     is_equal(&before.values()[old.index], &after.values()[field.index])
                 }
             });
+
             let list = usize::from(is_unchanged);
             if self.headers[list].is_some() {
                 lists[list].push(name.clone());
             }
         }
+
         if !has_same_schema {
             let old = before.schema().fields().iter();
             let dropped = old.filter(|field| after.schema().field(&field.name).is_none());
@@ -135,8 +138,10 @@ impl Transform for ExtractChangedRecordState {
         if record.value.is_null() || !envelope::is_change_event(&record) {
             return Ok(Some(record));
         }
+
         let event = as_struct(&record.value)?;
-        let (after, before) = (event.get(AFTER)?, event.get(BEFORE)?);
+        let after = event.get(AFTER)?;
+        let before = event.get(BEFORE)?;
         let lists = if !after.is_null() && !before.is_null() {
             self.compare(as_struct(before)?, as_struct(after)?)?
         } else if self.needs_both_rows {
@@ -144,6 +149,7 @@ impl Transform for ExtractChangedRecordState {
         } else {
             [Vec::new(), Vec::new()]
         };
+
         for (header, list) in self.headers.iter().zip(lists) {
             if let Some((name, schema)) = header {
                 record

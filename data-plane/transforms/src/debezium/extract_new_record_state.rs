@@ -126,12 +126,15 @@ impl Transform for ExtractNewRecordState {
         let Some(schema) = record.value_schema.take() else {
             return Ok(Some(record));
         };
+
         let event = require_struct(std::mem::take(&mut record.value), "source field insertion")?;
-        let (additions, rewrites) = (&self.additions, self.deletes.delete == Delete::Rewrite);
+        let additions = &self.additions;
+        let rewrites = self.deletes.delete == Delete::Rewrite;
         let make = |schema: &_| Plan::new(schema, additions, rewrites).map(Arc::new);
         let plan = Arc::clone(self.plans.get_or_make(&schema, make)?);
         plan.add_headers(&event, &mut record.headers);
         let added: Vec<Value> = plan.fields.iter().map(|place| place.value(&event)).collect();
+
         let mut values = event.into_values();
         let after = std::mem::take(&mut values[plan.after.index]);
         let before = std::mem::take(&mut values[plan.before.index]);
@@ -140,6 +143,7 @@ impl Transform for ExtractNewRecordState {
             // A truncate event has no row.
             return Ok(None);
         }
+
         let event = Event {
             deleted: rewrites.then_some(if is_deleted { "true" } else { "false" }),
             added: &added,
@@ -149,6 +153,7 @@ impl Transform for ExtractNewRecordState {
         } else {
             Some(self.row(&plan.after, after, &event, record)?)
         };
+
         match (record, &mut self.dropped_fields) {
             (Some(record), Some(dropped)) => {
                 // In a delete event, never drop the fields from `add.fields`: they count as added after the drop.

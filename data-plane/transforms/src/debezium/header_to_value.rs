@@ -81,7 +81,8 @@ fn listed<'c>(config: &'c ConfigMap, key: &str) -> Vec<&'c str> {
 }
 
 fn count_mismatch(config: &ConfigMap) -> Option<String> {
-    let (headers, fields) = (listed(config, HEADERS).len(), listed(config, FIELDS).len());
+    let headers = listed(config, HEADERS).len();
+    let fields = listed(config, FIELDS).len();
     (headers != fields && headers.min(fields) > 0).then(|| {
         format!("`{HEADERS}` lists {headers} and `{FIELDS}` lists {fields}; list one field for each header")
     })
@@ -149,6 +150,7 @@ impl HeaderToValue {
             self.values.push(header.value.clone());
             Ok(())
         };
+
         if self.uses_configured_order {
             for (index, mapping) in self.mappings.iter().enumerate() {
                 if let Some(header) = headers.iter().rfind(|header| *header.key == mapping.header) {
@@ -157,6 +159,7 @@ impl HeaderToValue {
             }
             return Ok(());
         }
+
         for header in headers {
             if let Some(index) = self
                 .mappings

@@ -70,6 +70,7 @@ fn schema_of(
     let Some(first) = samples.first() else {
         return Ok(keeps_nulls.then(|| Schema::optional(Type::Bytes)));
     };
+
     let mut kind = kind(first)?;
     for sample in &samples {
         kind = common(kind, self::kind(sample)?)
@@ -84,6 +85,7 @@ fn schema_of(
     {
         return Err("an array has fractions and an integer that is too large for a double".to_owned());
     }
+
     match kind {
         Type::Array => {
             let elements: Vec<&Json> = samples
@@ -105,6 +107,7 @@ fn schema_of(
             for (field, value) in samples.iter().filter_map(|object| object.as_object()).flatten() {
                 fields.entry(field).or_default().push(value);
             }
+
             let mut builder = SchemaBuilder::new_struct();
             if let Some(name) = name {
                 builder = builder.name(name);

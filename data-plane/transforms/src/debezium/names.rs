@@ -8,7 +8,7 @@ pub(super) fn key(name: &str) -> ConfigKey {
     ConfigKey::list(name).valid(Validator::Custom(check)).high()
 }
 
-/// As in Debezium, the list may end with a comma.
+/// Validates a list of names. As in Debezium, the list may end with a comma.
 fn check(key: &str, value: &ConfigValue) -> Result<(), String> {
     if let ConfigValue::List(names) = value {
         let count = names.iter().take_while(|name| !name.is_empty()).count();

@@ -44,7 +44,8 @@ pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new().define_all(keys).warn_with(unknown_function)
 }
 
-/// An unknown function is not an error, because Debezium accepts it, and existing connectors must keep their partitions.
+/// Warns about an unknown hash function. It is not an error, because Debezium accepts it, and existing connectors must
+/// keep their partitions.
 fn unknown_function(config: &ConfigMap) -> Vec<ConfigWarning> {
     let unknown = config
         .get(FUNCTION)

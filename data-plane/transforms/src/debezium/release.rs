@@ -37,6 +37,7 @@ mod tests {
         let text = |name: &str| json!({"field": name, "type": "string", "optional": true});
         let mut note = text("note");
         note["default"] = json!("none");
+
         let columns = json!([
             text("id"),
             text("aggregatetype"),
@@ -47,6 +48,7 @@ mod tests {
         let row = |name| json!({"field": name, "type": "struct", "optional": true, "fields": columns});
         let fields = json!([row("before"), row("after"), text("op"), {"field": "ts_ms", "type": "int64"}]);
         let schema = json!({"type": "struct", "name": "t.Envelope", "fields": fields});
+
         let row = json!({"id": "1", "aggregatetype": "a", "aggregateid": "1", "payload": "{}", "note": null});
         let (before, after) = if op == "d" {
             (row, Json::Null)
@@ -55,13 +57,15 @@ mod tests {
         };
         let event = json!({"before": before, "after": after, "op": op, "ts_ms": 1});
         let record = Text::new(json!({"event": schema})).record(&json!({"value": ["event", event]}));
+
         let config: ConfigMap = config.iter().copied().collect();
         transform(&format!("io.debezium.transforms.{class}"), &config)?.apply(record, RecordOrigin::Source)
     }
 
     #[test]
     fn delete_handling_default_and_legacy_keys_change_in_version_3_2() {
-        let (mode, old_mode) = ("delete.tombstone.handling.mode", "delete.handling.mode");
+        let mode = "delete.tombstone.handling.mode";
+        let old_mode = "delete.handling.mode";
         for (version, setting, is_kept) in [
             ("", None, true),
             ("3.1.3.Final", None, false),

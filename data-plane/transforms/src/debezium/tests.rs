@@ -35,6 +35,7 @@ fn event(before: Json, after: Json) -> ConnectRecord {
         {"field": "point", "type": "struct", "optional": true,
             "fields": [{"field": "x", "type": "int32"}, {"field": "wkb", "type": "bytes"}]},
     ]);
+
     let row = |name| json!({"field": name, "type": "struct", "optional": true, "fields": columns});
     let source = json!({"field": "source", "type": "struct",
         "fields": [{"field": "table", "type": "string"}, {"field": "ts_ms", "type": "int64"}]});
@@ -42,6 +43,7 @@ fn event(before: Json, after: Json) -> ConnectRecord {
         json!({"type": "struct", "name": "t.Envelope", "fields": [row("before"), row("after"), source]});
     let value = json!({"before": before, "after": after, "source": {"table": "orders", "ts_ms": 0}});
     let mut record = Text::new(json!({"event": schema})).record(&json!({"value": ["event", value]}));
+
     for name in ["b", "a"] {
         record
             .headers

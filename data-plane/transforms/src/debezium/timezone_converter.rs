@@ -39,6 +39,7 @@ pub(super) fn config_def() -> ConfigDef {
             .valid(Validator::Custom(rules::check))
             .high()
     };
+
     let keys = [
         ConfigKey::string(TIMEZONE)
             .valid(Validator::Custom(check_zone))
@@ -114,6 +115,7 @@ fn convert(part: Struct, selection: &mut Selection, zone: Zone, replaces_nulls: 
     if fields.is_empty() {
         return Ok(part);
     }
+
     let schema = Arc::clone(part.schema());
     let mut values = part.into_values();
     for &(index, temporal) in fields {

@@ -78,6 +78,7 @@ impl Condition {
             }
             joined
         };
+
         let is_unknown = match self {
             Self::Or(conditions) => return join(conditions, true),
             Self::And(conditions) => return join(conditions, false),
@@ -118,6 +119,7 @@ impl Operator {
         if self == Self::NotIn {
             return !Self::In.compare(left, right);
         }
+
         // A missing value is not equal to, less than or greater than anything.
         let (Some(left), Some(right)) = (left, right) else {
             return false;

@@ -261,6 +261,7 @@ impl<'t> Reader<'t> {
         if self.eat("[") {
             return self.list(depth);
         }
+
         let word = self.until(|c| c.is_whitespace() || ")],=<>!&|".contains(c));
         match word {
             "null" => return Ok(Value::Null),
@@ -318,6 +319,7 @@ impl<'t> Reader<'t> {
             }
         }
         self.rest = rest.as_str();
+
         let flags = self.until(|c| !c.is_ascii_alphabetic());
         if !flags.is_empty() {
             text = format!("(?{flags}){text}");

@@ -66,6 +66,7 @@ fn unsupported_json_path_syntax_gets_a_specific_error() {
     ] {
         assert_eq!(JsonPath::parse(path).unwrap_err(), problem, "{path}");
     }
+
     let deep = format!("$[?({}@.a{})]", "(".repeat(100_000), ")".repeat(100_000));
     assert_eq!(
         JsonPath::parse(&deep).unwrap_err(),

@@ -125,6 +125,7 @@ impl Converter for ExtJsonConverter {
                 return Err(unwritable_schema(topic, ConnectorError::data(cause)));
             }
         };
+
         let json = self.json.as_mut().ok_or_else(no_delegates)?;
         let text = self
             .schema_texts
@@ -132,6 +133,7 @@ impl Converter for ExtJsonConverter {
         let id = self.registry.writer_schema(topic, None, text)?.id.to_string();
         let payload = json.without_schemas.from_connect(topic, Some(schema), value)?;
         let payload = payload.unwrap_or_default();
+
         let parts: [&[u8]; 5] = [b"{\"schemaId\":", id.as_bytes(), b",\"payload\":", &payload, b"}"];
         self.out.clear();
         for part in parts {
@@ -151,8 +153,10 @@ impl Converter for ExtJsonConverter {
                  `schemaId` and a `payload`; read it with the converter that wrote it"
             )));
         };
+
         let known = self.registry.apicurio_schema(topic, message.schema_id)?;
-        let (schema, payload) = (&*known.schema.text, message.payload.get());
+        let schema = &*known.schema.text;
+        let payload = message.payload.get();
         let envelope = ["{\"schema\":", schema, ",\"payload\":", payload, "}"].concat();
         let json = self.json.as_mut().ok_or_else(no_delegates)?;
         json.with_schemas.to_connect(topic, Some(&envelope.into()))

@@ -44,7 +44,7 @@ const AVRO_2: [Supported; 4] = [
     (HEADERS, &["true", "false"]),
 ];
 
-/// Other values are rejected only in a new connector, because a stored one may already run with them.
+/// Other values of these keys are rejected only in a new connector, because a stored one may already run with them.
 const AVRO_2_LOOKUP: [Supported; 2] = [(DEREFERENCE, &["true"]), (RESOLVER, &[DEFAULT_RESOLVER])];
 
 const AVRO_3: [Supported; 4] = [
@@ -195,6 +195,7 @@ pub(super) fn define_avro(def: ConfigDef) -> ConfigDef {
             .low()
             .doc("Only `true` is supported: nested records are registered as part of their schema."),
     ]);
+
     let resolver = UnsupportedKey::ignored(
         RESOLVER,
         "the native converter looks up schemas itself, and may write other schema IDs than this class",

@@ -36,7 +36,7 @@ fn only_advisory(config: &ConfigMap) -> ConfigWarning {
 fn apicurio_2_url_of_an_earlier_connector_gives_a_warning_until_its_format_is_chosen() {
     let earlier = ("behavior.version", "1");
     let warning = only_advisory(&config(V2, &[earlier]));
-    let [_, path, _, setting, _] = Vec::from_iter(warning.message.split('`')).try_into().unwrap();
+    let [_, path, _, setting, _] = warning.message.split('`').collect::<Vec<_>>().try_into().unwrap();
     for (settled, is_confluent) in [
         (config(&format!("http://registry{path}"), &[earlier]), true),
         (config(V2, &[earlier, setting.split_once('=').unwrap()]), false),
@@ -135,12 +135,14 @@ fn apicurio_keys_that_change_the_schema_or_serializer_are_reported() {
             assert_eq!(rejected_keys(&def, &config(V3, &[(key, "other")])), [key]);
         }
     }
+
     for key in [serializer, "apicurio.registry.headers.value.globalId.name"] {
         assert_eq!(
             rejected_keys(&config_def(), &config(V2, &[(key, "other")])),
             [key]
         );
     }
+
     let default = (serializer, "io.apicurio.registry.serde.avro.AvroKafkaSerializer");
     for url in [V2, V3] {
         assert_eq!(config_def().warnings(&config(url, &[default])), []);
@@ -156,7 +158,8 @@ fn apicurio_keys_that_change_the_schema_or_serializer_are_reported() {
 #[test]
 fn apicurio_login_keys_of_both_releases_are_translated() {
     for prefix in ["apicurio.auth", "apicurio.registry.auth"] {
-        let (user, password) = (format!("{prefix}.username"), format!("{prefix}.password"));
+        let user = format!("{prefix}.username");
+        let password = format!("{prefix}.password");
         let translate = |keys: &[(&str, &str)]| {
             let config = config(V2, keys);
             to_confluent(&config, &config_def().parse(&config).unwrap(), None)

@@ -37,6 +37,7 @@ pub(crate) fn compile(
     if anything::is_anything(reader) {
         return Ok(schemaless(settings));
     }
+
     let version = version.filter(|_| settings.dialect == Dialect::Confluent);
     let schema = to_connect::connect_schema(reader, version, settings)?;
     let compiler = Compiler {
@@ -47,6 +48,7 @@ pub(crate) fn compile(
         steps: Cell::new(0),
     };
     let step = compiler.step(&writer.root, &reader.root, &schema, 0)?;
+
     Ok(Reader {
         schema: Some(schema),
         step,
@@ -92,6 +94,7 @@ impl Compiler<'_> {
                 "the Avro schema is too big: nested deeper than {MAX_DEPTH} levels, or of more than {MAX_STEPS} types"
             )));
         }
+
         if let Kind::Union(types) = &writer.kind {
             let step = |node: &Node| match self.step(node, reader, schema, depth + 1) {
                 Err(error) if self.tolerant => Ok(Step::Impossible(error.message().into())),
@@ -99,6 +102,7 @@ impl Compiler<'_> {
             };
             return Ok(Step::Union(types.iter().map(step).collect::<Result<_>>()?));
         }
+
         let Kind::Union(types) = &reader.kind else {
             return self.single(writer, reader, schema, depth);
         };
@@ -109,6 +113,7 @@ impl Compiler<'_> {
         if !matches!(union_form(types, self.settings), Union::Struct) {
             return self.single(writer, &types[index], schema, depth);
         }
+
         // The null branch has no field in the union's struct, so do not count it in the field index.
         let nulls = types.iter().take(index).filter(|node| node.is(Primitive::Null));
         let field = index - nulls.count();
@@ -137,7 +142,8 @@ impl Compiler<'_> {
         match (&writer.kind, &reader.kind) {
             (Kind::Primitive(writer), Kind::Primitive(reader)) => is_promoted(*writer, *reader),
             (Kind::Named(writer), Kind::Named(reader)) => {
-                let (writer, reader) = (&self.writer.types[*writer], &self.reader.types[*reader]);
+                let writer = &self.writer.types[*writer];
+                let reader = &self.reader.types[*reader];
                 names::parts(&writer.name).1 == names::parts(&reader.name).1
                     && std::mem::discriminant(&writer.shape) == std::mem::discriminant(&reader.shape)
             }
@@ -186,7 +192,8 @@ impl Compiler<'_> {
                 Ok(Step::Map(Box::new(Elements { step, min_bytes })))
             }
             (Kind::Named(writer), Kind::Named(reader)) => {
-                let (writer, reader) = (&self.writer.types[*writer], &self.reader.types[*reader]);
+                let writer = &self.writer.types[*writer];
+                let reader = &self.reader.types[*reader];
                 match (&writer.shape, &reader.shape) {
                     (Shape::Record(_), Shape::Record(_)) if schema.kind() != Type::Struct => {
                         Ok(Step::Impossible(recursion::TOO_DEEP.into()))
@@ -236,6 +243,7 @@ impl Compiler<'_> {
             let names = std::iter::once(&*field.name).chain(field.aliases.iter().map(String::as_str));
             names.for_each(|name| _ = by_name.entry(name).or_insert(index));
         }
+
         for (turn, field) in old.iter().enumerate() {
             let called_so =
                 |new: &Field| new.name == field.name || new.aliases.iter().any(|name| **name == *field.name);
@@ -246,6 +254,7 @@ impl Compiler<'_> {
                 continue;
             };
             is_read[index] = true;
+
             let step = self
                 .step(
                     &field.node,
@@ -258,10 +267,12 @@ impl Compiler<'_> {
                 })?;
             parts.push(Part::Field { index, step });
         }
+
         let missing = is_read.iter().enumerate().filter(|(_, is_read)| !**is_read);
         let defaults =
             missing.map(|(index, _)| Ok((index, self.default(&new[index], &schema.fields()[index].schema)?)));
         let defaults: Vec<_> = defaults.collect::<Result<_>>()?;
+
         let in_turn =
             |(turn, part): (usize, &Part)| matches!(part, Part::Field { index, .. } if *index == turn);
         let added: usize = defaults.iter().map(|(_, default)| default.count()).sum();

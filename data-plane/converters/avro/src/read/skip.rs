@@ -33,6 +33,7 @@ impl Skip {
                 "a value is nested deeper than {MAX_DEPTH} levels"
             )));
         }
+
         // Nested empty records consume no input, so charge each value against the budget.
         input.charge_values(1)?;
         match &node.kind {

@@ -119,6 +119,7 @@ impl Parser {
         let own_space = take_text(&mut object, "namespace");
         let name: Arc<str> = names::full(&name, own_space.as_deref().unwrap_or(space)).into();
         let doc = take_text(&mut object, "doc");
+
         // Register the type before parsing its fields, which may refer to it.
         let (index, before) = self.types.insert_full(
             Arc::clone(&name),
@@ -132,6 +133,7 @@ impl Parser {
         if before.is_some() {
             return Err(invalid_schema(format!("Can't redefine: {name}")));
         }
+
         let shape = match kind {
             "enum" => enum_shape(&mut object, &name)?,
             "fixed" => fixed_shape(&object, &name)?,

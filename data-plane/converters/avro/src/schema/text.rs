@@ -55,6 +55,7 @@ impl Printer<'_> {
             return Json::from(if same_space { name } else { full });
         }
         self.written[index] = true;
+
         let kind = match named.shape {
             Shape::Record(_) => "record",
             Shape::Enum { .. } => "enum",
@@ -65,6 +66,7 @@ impl Printer<'_> {
             members.push(("namespace", own_space.into()));
         }
         members.extend(named.doc.as_deref().map(|doc| ("doc", doc.into())));
+
         match &named.shape {
             Shape::Record(fields) => {
                 let fields = fields.iter().map(|field| self.field(field, own_space));

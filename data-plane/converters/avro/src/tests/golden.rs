@@ -70,11 +70,13 @@ fn schemas_and_bytes_are_those_of_the_java_converter() {
         };
         let settings = settings(config);
         let SchemaAndValue { schema, value } = from_json(value);
+
         let text = match &schema {
             Some(schema) => from_connect::avro_schema(schema, &settings).map(|avro| schema::to_text(&avro)),
             None => Ok(anything::TEXT.to_owned()),
         };
         differences.extend(compare(name, text, rest[0], |found, wanted| found == wanted));
+
         // The converter handles nulls itself and writes no bytes for them.
         let Some(bytes) = rest.get(1).filter(|bytes| **bytes != "null") else {
             continue;

@@ -57,12 +57,14 @@ fn container(inner: impl Strategy<Value = Pair> + Clone) -> impl Strategy<Value 
         };
         (schema, value)
     });
+
     let array = (inner.clone(), 0..4_usize).prop_map(|((schema, value), count)| {
         (
             SchemaBuilder::array(schema).build().unwrap(),
             Value::Array(vec![value; count]),
         )
     });
+
     let map = (inner.clone(), any::<bool>(), 0..4_i32).prop_map(|((schema, value), by_text, count)| {
         let key = |n: i32| {
             if by_text {
@@ -80,6 +82,7 @@ fn container(inner: impl Strategy<Value = Pair> + Clone) -> impl Strategy<Value 
             Value::Map(map),
         )
     });
+
     let record = proptest::collection::vec(inner, 0..5).prop_map(|fields| {
         let (schemas, values): (Vec<_>, Vec<_>) = fields.into_iter().unzip();
         let fields = schemas.into_iter().enumerate();
@@ -90,6 +93,7 @@ fn container(inner: impl Strategy<Value = Pair> + Clone) -> impl Strategy<Value 
         let value = Struct::of(Arc::clone(&schema), values).unwrap();
         (schema, Value::Struct(value))
     });
+
     prop_oneof![optional, array, map, record]
 }
 

@@ -78,7 +78,8 @@ fn integer_is_promoted_to_float_or_double_only_without_precision_loss() {
 
 #[test]
 fn date_or_time_is_rejected_if_the_registered_type_has_another_unit() {
-    let (date, time) = (logical::date().build().unwrap(), logical::time().build().unwrap());
+    let date = logical::date().build().unwrap();
+    let time = logical::time().build().unwrap();
     for (schema, registered) in [
         (&date, r#"{"type":"long","logicalType":"timestamp-millis"}"#),
         (
@@ -90,6 +91,7 @@ fn date_or_time_is_rejected_if_the_registered_type_has_another_unit() {
         let error = write(schema, &Value::Instant(0), registered).unwrap_err();
         assert!(error.contains("another unit"), "{registered}: {error}");
     }
+
     let written = write(
         &date,
         &Value::Instant(86_400_000),

@@ -74,6 +74,7 @@ impl Compiler<'_> {
         let Kind::Union(types) = &node.kind else {
             return self.single(connect, node);
         };
+
         let null = types.iter().position(|node| node.is(Primitive::Null)).map(place);
         if connect_names::is_union(connect) {
             let member = |field: &towpath_connect::Field| {
@@ -87,6 +88,7 @@ impl Compiler<'_> {
                 ignore_default: self.settings.ignore_default_for_null,
             })));
         }
+
         let (index, step) = self.member(connect, types)?;
         Ok(Step::Choice(Box::new(Choice {
             null,
@@ -132,6 +134,7 @@ impl Compiler<'_> {
                 "values of {connect} have another unit and would be misread as the Avro type {unit}"
             )));
         }
+
         Ok(match (connect.name(), connect.kind()) {
             (Some(logical::DECIMAL), _) => return self.decimal(connect, node),
             (Some(logical::DATE), _) => Step::Date,
@@ -300,6 +303,7 @@ impl Compiler<'_> {
             ))
         };
         let default = field.default.as_ref().ok_or_else(missing)?;
+
         let mut out = Vec::new();
         if let Kind::Union(types) = &field.node.kind
             && default.is_null()
@@ -308,12 +312,14 @@ impl Compiler<'_> {
             output::count(&mut out, null.ok_or_else(missing)?);
             return Ok(out);
         }
+
         let avro = AvroSchema {
             root: field.node.clone(),
             types: self.avro.types.clone(),
         };
         let schema = to_connect::connect_schema(&avro, None, self.settings)?;
         let value = default_value::from_json(&schema, default, self.settings).ok_or_else(missing)?;
+
         let compiler = Compiler { avro: &avro, ..*self };
         let step = compiler.step(&schema, &avro.root)?;
         step.write(&value, &mut out).map_err(ValueError::into_error)?;
@@ -375,6 +381,7 @@ impl Compiler<'_> {
         if recursion::is_placeholder(connect) && matches!(named.shape, Shape::Record(_)) {
             return Likeness::Same;
         }
+
         let own_name = match connect_names::enum_parameter(connect, self.settings) {
             Some(parameter) => connect.parameter(parameter).map(Into::into),
             None => connect
@@ -385,6 +392,7 @@ impl Compiler<'_> {
             Some(name) => name == named.name.as_ref(),
             None => named.name.starts_with(DEFAULT_RECORD),
         };
+
         let fits = match &named.shape {
             Shape::Record(_) => connect.kind() == Type::Struct && !connect_names::is_union(connect),
             Shape::Enum { .. } => connect.kind() == Type::String,

@@ -40,6 +40,7 @@ pub(super) fn sources<'f>(
                 places.entry(key(name)).or_insert(place);
             }
         }
+
         unplaced.retain(|field| {
             match places.get(&key(&names::of_field(&field.name, settings.scrub_names))) {
                 Some(&place) if sources[place].is_none() => sources[place] = Some(*field),
@@ -48,6 +49,7 @@ pub(super) fn sources<'f>(
             false
         });
     }
+
     match (unplaced.first(), sources.iter().position(Option::is_none)) {
         (Some(dropped), Some(place)) => Err(ConnectorError::data(format!(
             "the registered schema has no field for `{}`, and the records have none for its field `{}`; add an alias to \

@@ -65,6 +65,7 @@ impl Documents {
                 .map_err(|cause| ConnectorError::data(format!("{what} is not valid JSON")).with_source(cause))
         };
         let root = parse("the JSON Schema", text)?;
+
         let nowhere = Url::parse(DEFAULT_BASE_URI)
             .map_err(|cause| ConnectorError::bug("no base address").with_source(cause))?;
         let base = base_within(&nowhere, &root);
@@ -80,6 +81,7 @@ impl Documents {
             })?;
             documents.push((address, document));
         }
+
         let mut named = HashMap::new();
         for (document, (base, json)) in documents.iter().enumerate() {
             let pointer = String::new();
@@ -208,6 +210,7 @@ fn collect_named(json: &Json, outside: &Url, position: &mut Position, named: &mu
     if base != *outside {
         named.entry(base.clone()).or_insert_with(|| position.clone());
     }
+
     let anchors = [
         text(json, "$anchor"),
         text(json, "$id").and_then(|id| id.strip_prefix('#')),
@@ -218,6 +221,7 @@ fn collect_named(json: &Json, outside: &Url, position: &mut Position, named: &mu
             .entry(with_anchor(&base, anchor))
             .or_insert_with(|| position.clone());
     }
+
     let length = position.pointer.len();
     let mut part = |name: &str, json: &Json| {
         if json.is_object() || json.is_array() {

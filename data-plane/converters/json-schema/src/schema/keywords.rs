@@ -190,6 +190,7 @@ impl<'d> Loader<'_, 'd> {
                 ));
             }
         }
+
         let mut parts = self.parts()?;
         let node = match parts.len() {
             0 => Node::Anything,
@@ -224,6 +225,7 @@ impl<'d> Loader<'_, 'd> {
             }
             parts.push(("$ref", referred));
         }
+
         if let Some(values) = self.get("enum").and_then(Json::as_array) {
             parts.push(("enum", Node::Enum(values.iter().collect())));
         }
@@ -245,6 +247,7 @@ impl<'d> Loader<'_, 'd> {
             parts.push(("const", Node::Const(value)));
         }
         self.typed_parts(&mut parts)?;
+
         if self.dialect == Dialect::Modern {
             let members = self.place.json.as_object().map_or(0, serde_json::Map::len);
             java_order::sort(&mut parts, java_order::grown(members), |(keyword, _)| keyword);
@@ -288,6 +291,7 @@ impl<'d> Loader<'_, 'd> {
             }
             _ => {}
         }
+
         let is_typed = |names: &[&str]| names.iter().any(|name| types.contains(name));
         let format: &[&str] = match self.dialect {
             Dialect::Modern => &[],
@@ -309,6 +313,7 @@ impl<'d> Loader<'_, 'd> {
             ),
             (false, conditions, Node::Unusable("if")),
         ];
+
         for (is_known, keywords, node) in others {
             let keyword = keywords.iter().find(|keyword| self.get(keyword).is_some());
             if let Some(keyword) = keyword.filter(|_| !is_known) {

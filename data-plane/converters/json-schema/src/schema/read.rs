@@ -190,6 +190,7 @@ impl<'d> SchemaReader<'d> {
             builder = builder.name(names::ONE_OF);
             format!("{}.field.", names::ONE_OF)
         };
+
         let mut index = 0;
         for part in parts {
             if matches!(part.node, Node::Null) {
@@ -301,6 +302,7 @@ fn finish(mut builder: SchemaBuilder, loaded: &Loaded<'_>, used: Use) -> Result<
         let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         builder = builder.parameter(name.as_str(), value);
     }
+
     let schema = builder.build()?;
     let can_be =
         |default: &&Json| !default.is_null() && (schema.kind() != Type::String || default.is_string());
@@ -308,6 +310,7 @@ fn finish(mut builder: SchemaBuilder, loaded: &Loaded<'_>, used: Use) -> Result<
     if default.is_none() && !used.optional {
         return Ok(schema);
     }
+
     let mut builder = SchemaBuilder::like(&schema);
     if let Some(default) = default {
         let text = ByteString::from(default.to_string());

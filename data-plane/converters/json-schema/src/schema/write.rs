@@ -120,11 +120,13 @@ impl SchemaWriter<'_> {
             Type::Struct if variant::is_variant(schema) => Object::default(),
             Type::Struct => Object::with_type("object"),
         };
+
         let is_object = schema.kind() == Type::Struct && !variant::is_variant(schema);
         if is_object && !self.settings.additional_properties {
             object.member("additionalProperties", "false");
         }
         self.attributes(&mut object, schema, place.index)?;
+
         match schema.kind() {
             Type::Boolean => object.member("type", "\"boolean\""),
             Type::Array => object.member(
@@ -219,6 +221,7 @@ impl SchemaWriter<'_> {
             Writer::new(&mut out, self.settings).value(schema, default)?;
             object.member("default", &default_text(&String::from_utf8_lossy(out.as_bytes())));
         }
+
         if let Some(index) = index {
             object.member(names::INDEX, &index.to_string());
         }

@@ -93,6 +93,7 @@ fn described(schema: &SchemaRef) -> Json {
         kind => kind.name().to_lowercase(),
     };
     let mut out = json!({"type": kind, "optional": schema.is_optional()});
+
     if let Some(name) = schema.name() {
         out["name"] = json!(name);
     }
@@ -108,6 +109,7 @@ fn described(schema: &SchemaRef) -> Json {
     if let Some(default) = schema.default_value() {
         out["default"] = envelope(schema, default)["payload"].clone();
     }
+
     let part = |part: Option<&SchemaRef>| part.map(described);
     match schema.kind() {
         Type::Array => out["items"] = json!(part(schema.value_schema())),
@@ -141,6 +143,7 @@ fn foreign_schemas_and_values_are_read_as_confluents_converter_reads_them() {
             }
             (None, error) => (None, None, error.map(str::to_owned)),
         };
+
         // Towpath rejects a value of the wrong type, whereas Confluent's converter replaces it.
         let is_refused = here
             .2
@@ -151,6 +154,7 @@ fn foreign_schemas_and_values_are_read_as_confluents_converter_reads_them() {
             differences.push(format!("{number}: {case}\n  here {here:?}"));
         }
     }
+
     assert!(
         differences.is_empty(),
         "{} differ:\n{}",
@@ -168,17 +172,20 @@ fn read_case(case: &Json) -> (Option<Json>, Option<Json>, Option<String>) {
         .flatten()
         .map(|(name, text)| (name.as_str(), text.as_str().unwrap()))
         .collect();
+
     let version = case
         .get("version")
         .and_then(Json::as_i64)
         .map(|version| i32::try_from(version).unwrap());
     let schema = Documents::parse(text(case, "read").unwrap(), references.into_iter())
         .and_then(|documents| crate::schema::read::read(&documents, version, &settings));
+
     let schema = match schema {
         Ok(schema) => schema,
         Err(error) => return (None, None, Some(error_text(&error))),
     };
     let shape = Some(without_order(described(&schema)));
+
     let Some(payload) = text(case, "payload") else {
         return (shape, None, None);
     };
@@ -186,6 +193,7 @@ fn read_case(case: &Json) -> (Option<Json>, Option<Json>, Option<String>) {
         Ok(value) => value,
         Err(error) => return (shape, None, Some(error)),
     };
+
     match envelopes().from_connect("t", Some(&schema), &value) {
         Ok(bytes) => {
             let envelope: Json = serde_json::from_slice(&bytes.unwrap()).unwrap();

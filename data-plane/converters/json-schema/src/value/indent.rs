@@ -6,6 +6,7 @@ pub(crate) fn indent(text: &[u8]) -> Vec<u8> {
     let mut open = Vec::new();
     let mut in_string = false;
     let mut bytes = text.iter().copied().peekable();
+
     while let Some(byte) = bytes.next() {
         match byte {
             b'\\' if in_string => {

@@ -92,6 +92,7 @@ impl ValueReader<'_, '_> {
         {
             return Ok(value);
         }
+
         let start = self.cursor.position();
         if let Some(value) = read_scalar(self.cursor, schema, kind)? {
             if value.as_integer().is_some()
@@ -109,6 +110,7 @@ impl ValueReader<'_, '_> {
             }
             return Ok(value);
         }
+
         match schema.kind() {
             Type::Array => self.array(schema, kind),
             Type::Map if names::is_object_map(schema) => self.object(schema, kind),
@@ -126,6 +128,7 @@ impl ValueReader<'_, '_> {
         if recursion::is_placeholder(schema) {
             return Err(data(recursion::TOO_DEEP.to_owned()));
         }
+
         // Read a number or boolean as its text instead of losing it. Such a value comes from a numeric enum, or from a
         // producer that ignored its schema.
         if schema.kind() == Type::String && matches!(kind, Kind::Number | Kind::Boolean) {
@@ -136,6 +139,7 @@ impl ValueReader<'_, '_> {
         if self.wrong_type == WrongType::Replaced {
             return Ok(None);
         }
+
         // JSON cannot express NaN or infinity, so converters write them as strings.
         let text = (kind == Kind::String).then(|| self.cursor.text()).transpose()?;
         let text = text.filter(|text| matches!(&**text, "NaN" | "Infinity" | "-Infinity"));
@@ -231,9 +235,11 @@ impl ValueReader<'_, '_> {
                 kind.name()
             )));
         }
+
         let key_schema = schema.key_schema().ok_or_else(untyped)?;
         let value_schema = schema.value_schema().ok_or_else(untyped)?;
-        let (mut key, mut value) = (None, None);
+        let mut key = None;
+        let mut value = None;
         let mut length = 0;
         if !self.cursor.open(b'}', 0)? {
             loop {
@@ -248,6 +254,7 @@ impl ValueReader<'_, '_> {
                 }
             }
         }
+
         if length != 2 {
             return Err(data(format!(
                 "Found invalid map entry, expected length 2 but found :{length}"
@@ -280,10 +287,12 @@ impl ValueReader<'_, '_> {
                 kind.name()
             )));
         }
+
         let fields = schema.fields();
         self.cursor.make_room(fields.len())?;
         let mut values = vec![Value::Null; fields.len()];
         let mut others = AdditionalProperties::new(schema);
+
         // The fields that were read as null because their JSON value was not a string. These must not get their
         // defaults.
         let mut wrong = Vec::new();
@@ -314,6 +323,7 @@ impl ValueReader<'_, '_> {
                 }
             }
         }
+
         others.put(&mut values);
         for (value, field) in values.iter_mut().zip(fields) {
             if value.is_null() && !wrong.contains(&field.index) {

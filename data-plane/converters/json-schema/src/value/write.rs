@@ -86,6 +86,7 @@ impl<'a> Writer<'a> {
                 }
             };
         }
+
         if let Some(name) = schema.name()
             && self
                 .out
@@ -93,6 +94,7 @@ impl<'a> Writer<'a> {
         {
             return Ok(());
         }
+
         match (schema.kind(), value) {
             (Type::Array, Value::Array(elements)) => self.array(schema.value_schema(), elements),
             (Type::Map, Value::Map(map)) if names::is_object_map(schema) => self.object(schema, map),
@@ -172,12 +174,14 @@ impl<'a> Writer<'a> {
         if !std::ptr::eq(own, schema) && own != schema {
             return Err(ConnectorError::data("Mismatching schema."));
         }
+
         if names::is_union(schema) {
             return self.chosen(schema, value);
         }
         if variant::is_variant(schema) {
             return variant::append(self.out, value);
         }
+
         self.out.push(b"{");
         let mut is_first = true;
         for (field, value) in schema.fields().iter().zip(value.values()) {
@@ -188,6 +192,7 @@ impl<'a> Writer<'a> {
                 self.additional(value, &mut is_first)?;
                 continue;
             }
+
             self.comma(!is_first);
             is_first = false;
             self.out.string(&field.name);

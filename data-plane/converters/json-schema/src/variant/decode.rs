@@ -116,6 +116,7 @@ impl<'v> Decoder<'_, 'v> {
         let offset_width = usize::from(info & 0b11) + 1;
         let id_width = usize::from(info >> 2 & 0b11) + 1;
         let count_width = if info >> 4 & 1 == 1 { 4 } else { 1 };
+
         let parts = || {
             let count = integer(bytes, 0, count_width)?;
             let (ids, rest) = bytes
@@ -124,6 +125,7 @@ impl<'v> Decoder<'_, 'v> {
             Some((ids, Parts::read(rest, offset_width, count)?))
         };
         let (ids, parts) = parts().ok_or_else(damaged)?;
+
         self.out.push(b"{");
         for index in 0..parts.count {
             self.comma(index);

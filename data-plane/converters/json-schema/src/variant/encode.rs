@@ -77,28 +77,33 @@ impl Encoder {
             members.insert(id, Member { id, start, end });
             Ok(())
         })?;
+
         let mut members: Vec<Member> = members.into_values().collect();
         members.sort_by(|a, b| {
             self.names[a.id]
                 .encode_utf16()
                 .cmp(self.names[b.id].encode_utf16())
         });
+
         let size = members.iter().map(|member| member.end - member.start).sum();
         let id_width = width(members.iter().map(|member| member.id).max().unwrap_or_default());
         let offset_width = width(size);
         let count_width = count_width(members.len());
         let large = u8::from(count_width > 1);
+
         out.push(basic::OBJECT | (offset_width - 1) << 2 | (id_width - 1) << 4 | large << 6);
         integer(members.len(), count_width, out)?;
         for member in &members {
             integer(member.id, id_width, out)?;
         }
+
         let mut offset = 0;
         for member in &members {
             integer(offset, offset_width, out)?;
             offset += member.end - member.start;
         }
         integer(size, offset_width, out)?;
+
         for member in &members {
             out.extend_from_slice(data.get(member.start..member.end).unwrap_or_default());
         }
@@ -197,18 +202,21 @@ fn decimal(number: &Decimal, out: &mut Vec<u8>) -> Read<()> {
             "a number has more than {MAX_DIGITS} digits, which a Variant cannot hold"
         ))
     };
+
     let in_reach = number.scale() >= -38;
     let whole = (number.scale() < 0 && in_reach).then(|| Decimal::new(number.truncated(), 0));
     let number = whole.as_ref().unwrap_or(number);
     let scale = u8::try_from(number.scale()).map_err(|_| too_long())?;
     let digits = number.unscaled().magnitude().to_string().len();
     let bytes = number.unscaled().to_signed_bytes_le();
+
     let (kind, width) = match digits {
         0..=9 => (primitive::DECIMAL4, 4),
         10..=18 => (primitive::DECIMAL8, 8),
         19..=MAX_DIGITS => (primitive::DECIMAL16, 16),
         _ => return Err(too_long().into()),
     };
+
     out.push(header(kind));
     out.push(scale);
     let sign = if bytes.last().is_some_and(|&byte| byte >= 0x80) {

@@ -46,6 +46,7 @@ fn escape(text: &str) -> Option<String> {
             rest = next;
             continue;
         }
+
         let word = std::str::from_utf8(word).ok()?;
         let is_type = word.contains('.') && is_identifier(unqualified(word)) && word.parse::<f64>().is_err();
         if is_type || previous_word == "package" {
@@ -53,7 +54,8 @@ fn escape(text: &str) -> Option<String> {
         } else {
             out.extend(word.bytes());
         }
-        (previous_word, rest) = (word, after_word);
+        previous_word = word;
+        rest = after_word;
     }
     String::from_utf8(out).ok()
 }

@@ -46,6 +46,7 @@ fn message(def: &MessageDef, full_name: &str) -> Result<()> {
             &format!("\"{name}\" is already defined in \"{full_name}\"."),
         ))
     };
+
     def.oneofs.iter().try_for_each(|name| symbol(name))?;
     for nested in &def.messages {
         symbol(&nested.name)?;
@@ -64,6 +65,7 @@ fn message(def: &MessageDef, full_name: &str) -> Result<()> {
     for field in &def.fields {
         symbol(&field.name)?;
     }
+
     numbers(def, full_name)?;
     def.messages
         .iter()
@@ -83,6 +85,7 @@ fn numbers(def: &MessageDef, full_name: &str) -> Result<()> {
                 &format!("Field numbers cannot be greater than {MAX_NUMBER}."),
             ));
         }
+
         if let Some(other) = taken.insert(field.number, &field.name) {
             let number = field.number;
             return Err(invalid(

@@ -40,6 +40,7 @@ fn message(f: &mut Formatter<'_>, message_def: &MessageDef, depth: usize) -> fmt
     indent(f, depth)?;
     write!(f, "message {} {{", message_def.name)?;
     let mut first = true;
+
     let in_oneof = |field: &&FieldDef| matches!(field.label, Label::OneOf(_));
     if !message_def.fields.iter().all(|field| in_oneof(&field)) {
         gap(f, &mut first, depth)?;
@@ -47,6 +48,7 @@ fn message(f: &mut Formatter<'_>, message_def: &MessageDef, depth: usize) -> fmt
     for field_def in message_def.fields.iter().filter(|field| !in_oneof(field)) {
         field(f, field_def, depth + 1)?;
     }
+
     if message_def.fields.iter().any(|field| in_oneof(&field)) {
         gap(f, &mut first, depth)?;
     }
@@ -67,6 +69,7 @@ fn message(f: &mut Formatter<'_>, message_def: &MessageDef, depth: usize) -> fmt
         indent(f, depth + 1)?;
         f.write_str("}\n")?;
     }
+
     if !message_def.messages.is_empty() || !message_def.enums.is_empty() {
         gap(f, &mut first, depth)?;
     }
@@ -76,6 +79,7 @@ fn message(f: &mut Formatter<'_>, message_def: &MessageDef, depth: usize) -> fmt
     for nested in &message_def.enums {
         enumeration(f, nested, depth + 1)?;
     }
+
     if !first {
         indent(f, depth)?;
     }
@@ -100,6 +104,7 @@ fn params(f: &mut Formatter<'_>, params: &[(&str, String)], depth: usize) -> fmt
     writeln!(f, " [({FIELD_META}) = {{")?;
     indent(f, depth + 1)?;
     f.write_str("params: [\n")?;
+
     for (index, (key, value)) in params.iter().enumerate() {
         indent(f, depth + 2)?;
         f.write_str("{\n")?;
@@ -108,6 +113,7 @@ fn params(f: &mut Formatter<'_>, params: &[(&str, String)], depth: usize) -> fmt
         // Write `value` before `key` for these two parameters, as the Java converter does. The registry compares texts.
         let value_first = matches!(*key, "precision" | "scale");
         let [one, other] = if value_first { [1, 0] } else { [0, 1] };
+
         indent(f, depth + 3)?;
         writeln!(f, "{}: {},", pair[one].0, pair[one].1)?;
         indent(f, depth + 3)?;
@@ -115,6 +121,7 @@ fn params(f: &mut Formatter<'_>, params: &[(&str, String)], depth: usize) -> fmt
         indent(f, depth + 2)?;
         f.write_str(if index + 1 < params.len() { "},\n" } else { "}\n" })?;
     }
+
     indent(f, depth + 1)?;
     f.write_str("]\n")?;
     indent(f, depth)?;

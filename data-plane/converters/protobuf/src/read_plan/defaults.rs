@@ -24,6 +24,7 @@ impl Builder<'_, '_> {
         if field.label() == Label::Repeated {
             return Value::Array(Vec::new());
         }
+
         let can_be_absent = match value {
             ValueReader::Scalar(_) | ValueReader::Enum(_) => {
                 field.proto3_optional()
@@ -35,6 +36,7 @@ impl Builder<'_, '_> {
         if field.label() == Label::Required || (can_be_absent && !self.settings.struct_for_nulls) {
             return Value::Null;
         }
+
         let declared = field.default_value.as_deref();
         declared
             .and_then(|text| parse(value, text))
@@ -113,6 +115,7 @@ fn unescape(text: &str) -> Bytes {
             continue;
         };
         rest = after;
+
         match (escaped, after) {
             (b'0'..=b'3', [b @ b'0'..=b'7', c @ b'0'..=b'7', after @ ..]) => {
                 out.push((escaped - b'0') << 6 | (b - b'0') << 3 | (c - b'0'));

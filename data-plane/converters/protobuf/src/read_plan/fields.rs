@@ -37,6 +37,7 @@ impl<'f> Builder<'_, 'f> {
         if field.r#type == Some(ProtoType::Group.into()) {
             return Ok(None);
         }
+
         let (builder, mut value) = self.value(message, owner, field)?;
         let Some(mut builder) = builder else {
             return Ok(Some(Typed { schema: None, value }));
@@ -56,6 +57,7 @@ impl<'f> Builder<'_, 'f> {
         } else if !self.settings.wrapper_for_nullables {
             builder = builder.optional();
         }
+
         let schema = builder.parameter(TAG, field.number().to_string()).build()?;
         if let ValueReader::Message(of_values, _) = &mut value {
             let element = schema.value_schema().unwrap_or(&schema);
@@ -104,6 +106,7 @@ impl<'f> Builder<'_, 'f> {
             };
             return Ok((Some(builder.optional()), ValueReader::WellKnown(known)));
         }
+
         let unwraps = self.settings.wrapper_for_nullables || self.settings.wrapper_for_raw_primitives;
         if let Some(scalar) = Scalar::in_wrapper(name).filter(|_| unwraps) {
             let reader = ScalarReader {
@@ -114,9 +117,11 @@ impl<'f> Builder<'_, 'f> {
             let builder = SchemaBuilder::new(reader.kind).optional();
             return Ok((Some(builder), ValueReader::Wrapper(reader)));
         }
+
         let Some(nested) = self.message(name)? else {
             return Ok((None, ValueReader::TooDeep(self.max_recursion)));
         };
+
         let is_repeated = field.label() == Label::Repeated;
         if is_repeated && is_entry(def) {
             if let [key, value] = nested.schema.fields() {
@@ -140,6 +145,7 @@ impl<'f> Builder<'_, 'f> {
             // The map's value type exceeds the recursion limit.
             return Ok((None, ValueReader::TooDeep(self.max_recursion)));
         }
+
         let mut schema = SchemaBuilder::like(&nested.schema).optional();
         if let Some(done) = self.done.get_mut(name) {
             let own = (!is_repeated).then(|| field.number());
@@ -173,6 +179,7 @@ impl<'f> Builder<'_, 'f> {
             .name(shown)
             .parameter(parameter, def.name())
             .optional();
+
         let mut symbols = Vec::with_capacity(def.value.len());
         for value in &def.value {
             builder = builder.parameter(
@@ -183,6 +190,7 @@ impl<'f> Builder<'_, 'f> {
         }
         symbols.sort_by_key(|(number, _)| *number);
         symbols.dedup_by_key(|(number, _)| *number);
+
         let reader = EnumReader {
             name: def.name().to_owned(),
             symbols,
@@ -210,11 +218,13 @@ fn scalar_value(
         },
         kind => kind,
     };
+
     let mut builder = SchemaBuilder::new(kind);
     let is_usual = matches!(scalar, Scalar::Int32 | Scalar::Int64);
     if matches!(kind, Type::Int32 | Type::Int64) && !is_usual {
         builder = builder.parameter(TYPE, scalar.name());
     }
+
     let reader = ScalarReader {
         scalar,
         kind,

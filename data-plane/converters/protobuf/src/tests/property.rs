@@ -102,6 +102,7 @@ fn pair() -> impl Strategy<Value = (SchemaRef, Value)> {
         (-62_135_596_800_000..253_402_300_799_999_i64)
             .prop_map(move |millis| (named(logical::timestamp()), Value::Instant(millis))),
     ];
+
     leaf.prop_recursive(4, 40, 6, |inner| {
         // Protobuf has no nested lists, and a map of lists is read back as a list of entries.
         let is_list = |schema: &SchemaRef| matches!(schema.kind(), Type::Array | Type::Map);

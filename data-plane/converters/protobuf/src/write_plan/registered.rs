@@ -23,6 +23,7 @@ impl MessageWriter {
         let Some(Symbol::Message(message, file)) = symbols.get(name) else {
             return Ok(self);
         };
+
         let counterparts = self.counterparts(message);
         check_required_fields(message, &counterparts, name)?;
         let oneofs = self.fields.iter().zip(&counterparts);
@@ -32,6 +33,7 @@ impl MessageWriter {
                 Source::Member(..) => None,
             })
             .collect();
+
         for (field, known) in self.fields.iter_mut().zip(counterparts) {
             let Some(known) = known else {
                 check_number_is_free(field, message, name)?;
@@ -49,6 +51,7 @@ impl MessageWriter {
             }
             field.adapt(symbols, name, known)?;
         }
+
         self.fields.sort_by_key(|field| field.number);
         Ok(self)
     }

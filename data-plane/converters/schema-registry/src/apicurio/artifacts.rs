@@ -76,6 +76,7 @@ impl Artifacts<'_> {
                 None,
             ),
         };
+
         let schema = found.map_err(|error| LookupError {
             attempt: Some(format!("Error {doing} of artifact \"{artifact}\"")),
             error: error.into_write_error(),
@@ -194,6 +195,7 @@ impl Artifacts<'_> {
             IdKind::Content => "contentIds",
         };
         let mut current = self.fetch(&["ids", collection, &id.number.to_string()]).await?;
+
         // A depth-first search. Each entry is a schema and the name of the reference that it is waiting for.
         let mut waiting: Vec<(Fetched, String)> = Vec::new();
         let mut seen = HashSet::new();
@@ -206,7 +208,8 @@ impl Artifacts<'_> {
                     )));
                 }
                 let group = reference.group_id.as_deref().unwrap_or(DEFAULT_GROUP);
-                let (artifact, version) = (reference.artifact_id.as_str(), reference.version.as_str());
+                let artifact = reference.artifact_id.as_str();
+                let version = reference.version.as_str();
                 let inner = self
                     .fetch(&["groups", group, "artifacts", artifact, "versions", version])
                     .await?;

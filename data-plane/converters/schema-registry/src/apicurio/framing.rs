@@ -76,6 +76,7 @@ impl Framing {
         {
             return Ok((id, 0));
         }
+
         let Some((&MAGIC_BYTE, rest)) = bytes.split_first() else {
             return Err(if self.format.uses_headers {
                 NO_ID
@@ -83,6 +84,7 @@ impl Framing {
                 NO_PREFIX
             });
         };
+
         let (number, size) = match self.format.id_size {
             IdSize::FourBytes => (i32::from_be_bytes(*rest.first_chunk().ok_or(TRUNCATED)?), 4),
             IdSize::EightBytes => (read_long(rest).ok_or(NOT_EIGHT_BYTES)?, 8),
@@ -148,7 +150,8 @@ mod tests {
             let size = [IdSize::FourBytes, IdSize::EightBytes][random.random_range(0..2)];
             let framing = framing(kind, size, random.random());
             let number = random.random_range(0..=i32::MAX);
-            let (mut headers, mut bytes) = (Vec::new(), Vec::new());
+            let mut headers = Vec::new();
+            let mut bytes = Vec::new();
             framing.write(
                 number,
                 random.random_bool(0.5).then_some(&mut headers),

@@ -99,6 +99,7 @@ impl RegistryError {
                 format!("status {status}{gap}{text}")
             }
         };
+
         // Confluent's client retries the same statuses.
         if matches!(status.as_u16(), 408 | 429 | 500 | 502 | 503 | 504) {
             return Self::Unavailable {
@@ -107,6 +108,7 @@ impl RegistryError {
                 source: None,
             };
         }
+
         let detail = if LOGIN.contains(&status) {
             format!("{detail}; check `basic.auth.*` or `bearer.auth.*` and the user's permissions")
         } else {

@@ -87,6 +87,7 @@ fn ignored_while_registering(config: &ConfigMap) -> Vec<ConfigWarning> {
     if is("auto.register.schemas", "false") {
         return Vec::new();
     }
+
     // `ConfigSchemaIdDeserializer` uses `use.schema.id` or `use.schema.guid` for reading, so do not warn about them.
     let reads_by_id = ["key.schema.id.deserializer", "value.schema.id.deserializer"]
         .iter()
@@ -101,6 +102,7 @@ fn ignored_while_registering(config: &ConfigMap) -> Vec<ConfigWarning> {
         ),
         ("use.schema.guid", is_set("use.schema.guid") && !reads_by_id),
     ];
+
     let message = "this key has no effect on writing while the converter registers schemas; set \
                    `auto.register.schemas=false` too, which changes nothing in a sink";
     let ignored = keys.into_iter().filter(|(_, is_ignored)| *is_ignored);
@@ -121,6 +123,7 @@ fn credentials_without_source(config: &ConfigMap) -> Vec<ConfigWarning> {
             &["OAUTHBEARER", "SASL_OAUTHBEARER_INHERIT"],
         ),
     ];
+
     let plain = without_prefixes(config);
     let mut warnings = Vec::new();
     for (name, source, values) in NEEDS {

@@ -57,6 +57,7 @@ impl KafkaLogin {
             "bearer.auth.scope",
             "proxy.host",
         ];
+
         let has = |part: &str| {
             let is_filled = |value: Option<&str>| value.is_some_and(|value| !value.trim().is_empty());
             config
@@ -67,6 +68,7 @@ impl KafkaLogin {
         if uses_registry_tls || OVERRIDES.into_iter().any(has) {
             return Ok(None);
         }
+
         let login = TokenLogin::client_credentials(url, jaas)
             .map_err(|error| ConnectorError::config(format!("`{}` {}", error.key, error.message)))?;
         Ok(Some(Self {
@@ -170,6 +172,7 @@ impl OAuth {
         const KAFKA_ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
         const CLIENT: &str = "bearer.auth.client.id";
         const SECRET: &str = "bearer.auth.client.secret";
+
         let missing = |key: &str, inherited: &str| {
             ConnectorError::config(match kafka {
                 None => format!("`{key}` must be set, as `{BEARER}` is OAUTHBEARER"),
@@ -178,6 +181,7 @@ impl OAuth {
                 }
             })
         };
+
         let option = |name| kafka.and_then(|login| login.option(name));
         let endpoint = filled(parsed, ENDPOINT).or(kafka.and(filled(parsed, KAFKA_ENDPOINT)));
         let endpoint = endpoint.ok_or_else(|| missing(ENDPOINT, KAFKA_ENDPOINT))?;
@@ -186,6 +190,7 @@ impl OAuth {
         let secret = secret(parsed, SECRET).or(option("clientSecret"));
         let secret = secret.ok_or_else(|| missing(SECRET, "clientSecret"))?;
         let scope = parsed.optional_string("bearer.auth.scope").or(option("scope"));
+
         let url = Url::parse(endpoint).map_err(|cause| {
             ConnectorError::config(format!("the token endpoint (`{ENDPOINT}`) is not a URL"))
                 .with_source(cause)

@@ -39,7 +39,9 @@ fn each_credentials_source_builds_its_authorization_header() {
         authorization(&[("schema.registry.url", "http://alice:secret@registry:8081/path")]),
         basic
     );
-    let (source, jaas) = ("basic.auth.credentials.source", "sasl.jaas.config");
+
+    let source = "basic.auth.credentials.source";
+    let jaas = "sasl.jaas.config";
     for entry in [
         ("basic.auth.user.info", "alice:secret"),
         ("schema.registry.basic.auth.user.info", "alice:secret"),
@@ -48,6 +50,7 @@ fn each_credentials_source_builds_its_authorization_header() {
     }
     let login = "PlainLoginModule required username=\"alice\" password=\"secret\";";
     assert_eq!(authorization(&[(source, "SASL_INHERIT"), (jaas, login)]), basic);
+
     let source = "bearer.auth.credentials.source";
     assert_eq!(
         authorization(&[(source, "STATIC_TOKEN"), ("bearer.auth.token", "abc")]).as_deref(),
@@ -196,6 +199,7 @@ fn settings_without_effect_get_a_warning() {
             .into_iter();
         warnings.map(|warning| warning.key).collect::<Vec<_>>()
     };
+
     let latest = ("use.latest.version", "true");
     let user = ("basic.auth.user.info", "alice:secret");
     for entry in [
@@ -209,6 +213,7 @@ fn settings_without_effect_get_a_warning() {
     ] {
         assert_eq!(warned(&[entry]), [entry.0]);
     }
+
     let effective = [
         latest,
         ("auto.register.schemas", "false"),

@@ -159,11 +159,14 @@ fn secrets_may_have_a_byte_order_mark_or_be_utf_16() {
     };
     std::fs::write(files.path("secrets.properties"), "\u{feff}user=äpp\n").unwrap();
     std::fs::write(files.path("token"), utf_16("\u{feff}äbc")).unwrap();
-    let (secrets, directory) = (files.text("secrets.properties"), files.text(""));
+
+    let secrets = files.text("secrets.properties");
+    let directory = files.text("");
     let providers = providers(&[]).unwrap();
     let resolved = |value: String| resolve(&providers, &value).unwrap();
     assert_eq!(resolved(format!("${{file:{secrets}:user}}")), "äpp");
     assert_eq!(resolved(format!("${{dir:{directory}:token}}")), "äbc");
+
     std::fs::write(files.path("token"), b"\xff\x01\x02").unwrap();
     assert!(
         resolve(&providers, &format!("${{dir:{directory}:token}}")).is_err(),
@@ -182,10 +185,12 @@ fn only_files_below_allowed_paths_are_read() {
         ("config.providers.file.param.allowed.paths", inner.as_str()),
     ];
     let providers = providers(&params).unwrap();
+
     assert_eq!(
         resolve(&providers, &format!("${{dir:{inner}:token}}")).unwrap(),
         "inner"
     );
+
     let outer = files.text("");
     for refused in [
         format!("${{dir:{outer}:token}}"),

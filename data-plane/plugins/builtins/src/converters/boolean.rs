@@ -40,6 +40,7 @@ impl Converter for BooleanConverter {
                 schema.kind()
             )));
         }
+
         match value {
             Value::Null => Ok(None),
             Value::Boolean(false) => Ok(Some(Bytes::from_static(&[0]))),

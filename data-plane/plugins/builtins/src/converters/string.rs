@@ -49,7 +49,7 @@ pub(super) fn config_def() -> ConfigDef {
         })
 }
 
-/// Java has more character sets. With one of those, `errors.tolerance=all` would skip every record.
+/// Warns about a character set that only Java supports. With one, `errors.tolerance=all` would skip every record.
 fn unsupported_charset(config: &ConfigMap) -> Vec<ConfigWarning> {
     let name = config.get(ENCODING).map(str::trim);
     let is_unsupported =

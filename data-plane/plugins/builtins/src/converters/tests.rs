@@ -50,6 +50,7 @@ fn string_converter_writes_javas_text() {
         ("a".into(), Value::Int32(1)),
         ("b".into(), Value::Array(vec!["x".into()])),
     ];
+
     for (value, expected) in [
         (Value::Null, None),
         ("é".into(), Some("é")),
@@ -111,6 +112,7 @@ fn string_converter_supports_the_standard_java_charsets() {
             "{encoding}"
         );
     }
+
     let mut utf16 = new(StringConverter::new, &[("converter.encoding", "UTF-16")]);
     assert_eq!(
         read(&mut utf16, Some(b"\xff\xfea\0")),
@@ -120,6 +122,7 @@ fn string_converter_supports_the_standard_java_charsets() {
         read(&mut utf16, Some(b"\0a\0")),
         Ok(of(Type::String, "a\u{fffd}".into()))
     );
+
     let mut ascii = new(StringConverter::new, &[("converter.encoding", "US-ASCII")]);
     assert_eq!(
         read(&mut ascii, Some(b"a\xe9")),
@@ -151,12 +154,14 @@ fn byte_array_converter_passes_bytes_through() {
         );
         assert_eq!(write(&mut converter, schema, &Value::Null), Ok(None));
     }
+
     assert_eq!(read(&mut converter, None), Ok(of(Type::Bytes, Value::Null)));
     assert_eq!(read(&mut converter, Some(b"")), Ok(of(Type::Bytes, bytes(b""))));
     assert_eq!(
         read(&mut converter, Some(b"\0\xff")),
         Ok(of(Type::Bytes, bytes(b"\0\xff")))
     );
+
     assert_eq!(
         write(&mut converter, Some(&Schema::required(Type::String)), &"x".into()),
         Err("Invalid schema type for ByteArrayConverter: STRING".to_owned())
@@ -245,12 +250,14 @@ fn boolean_converter_writes_one_byte() {
     }
     assert_eq!(write(&mut converter, None, &Value::Null), Ok(None));
     assert_eq!(read(&mut converter, None), Ok(of(Type::Boolean, Value::Null)));
+
     for bad in [&[2][..], &[], &[0, 0]] {
         assert_eq!(
             read(&mut converter, Some(bad)),
             Err("Failed to deserialize boolean: ".to_owned())
         );
     }
+
     assert_eq!(
         write(
             &mut converter,

@@ -73,10 +73,12 @@ impl Cast {
         if let Spec::Whole(target) = spec {
             return Ok((Some(after), cast(Some(&schema), value, *target, &mut self.text)?));
         }
+
         let mut values = require_struct(value, PURPOSE)?.into_values();
         if self.replace_null_with_default {
             super::replace_nulls(schema.fields(), &mut values);
         }
+
         for &(index, target) in &plan.fields {
             let before = std::mem::take(&mut values[index]);
             let value = cast(
@@ -88,6 +90,7 @@ impl Cast {
             check(&after.fields()[index], &value)?;
             values[index] = value;
         }
+
         super::check_required(after.fields(), &values)?;
         let value = Struct::of(SchemaRef::clone(&after), values)?;
         Ok((Some(after), Value::Struct(value)))
@@ -156,6 +159,7 @@ fn plan(schema: &SchemaRef, spec: &Spec) -> Result<Arc<Plan>> {
     if schema.kind() != Type::Struct {
         return Err(ConnectorError::data("Cannot list fields on non-struct type"));
     }
+
     let mut builder =
         SchemaBuilder::copy_basics(schema, SchemaBuilder::new_struct()).with_optional(schema.is_optional());
     let mut targets = Vec::new();
@@ -169,6 +173,7 @@ fn plan(schema: &SchemaRef, spec: &Spec) -> Result<Arc<Plan>> {
         };
         builder = builder.field(Arc::clone(&field.name), field_schema);
     }
+
     Ok(Arc::new(Plan {
         schema: builder.build()?,
         fields: targets,

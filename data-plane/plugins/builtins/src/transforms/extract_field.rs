@@ -74,6 +74,7 @@ impl ExtractField {
             Value::Null => Value::Null,
             other => Value::Struct(require_struct(other, PURPOSE)?),
         };
+
         let mut schema = schema;
         for (index, step) in self.steps.iter().enumerate() {
             if schema.kind() != Type::Struct {
@@ -82,6 +83,7 @@ impl ExtractField {
             let field = schema
                 .field(step)
                 .ok_or_else(|| ConnectorError::data(format!("Unknown field: {}", self.field)))?;
+
             if let Value::Struct(parent) = value {
                 value = parent.into_values().swap_remove(field.index);
                 let is_last = index + 1 == self.steps.len();

@@ -148,6 +148,7 @@ impl Names {
             if let Some(problem) = unsupported {
                 return Err(ConnectorError::data(problem));
             }
+
             let key = if prefix.is_empty() {
                 key
             } else {

@@ -73,12 +73,14 @@ pub(super) fn config_def() -> ConfigDef {
 impl HeaderFrom {
     pub(super) fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
-        let (fields, headers) = (parsed.list(FIELDS), parsed.list(HEADERS));
+        let fields = parsed.list(FIELDS);
+        let headers = parsed.list(HEADERS);
         if fields.len() != headers.len() {
             return Err(ConnectorError::config(
                 "'fields' config must have the same number of elements as 'headers' config.",
             ));
         }
+
         let sources = fields
             .iter()
             .zip(headers)
@@ -89,6 +91,7 @@ impl HeaderFrom {
                 is_needed_again: fields[index + 1..].contains(field),
             })
             .collect();
+
         Ok(Self {
             side,
             sources,
@@ -110,6 +113,7 @@ impl HeaderFrom {
         let value = require_struct(value, self.operation.purpose())?;
         let sources = &self.sources;
         let plan = self.plans.get_or_make(&schema, |schema| plan(schema, sources))?;
+
         let mut values = value.into_values();
         for (source, &index) in sources.iter().zip(&plan.sources) {
             let field_schema = &schema.fields()[index].schema;
@@ -120,10 +124,12 @@ impl HeaderFrom {
             let field_schema = SchemaRef::clone(field_schema);
             headers.add_checked(Arc::clone(&source.header), Some(field_schema), content)?;
         }
+
         if self.operation == Operation::Copy {
             let value = Struct::of(SchemaRef::clone(&schema), values)?;
             return Ok((Some(schema), Value::Struct(value)));
         }
+
         let mut values = plan
             .kept
             .iter()
@@ -190,6 +196,7 @@ fn plan(schema: &SchemaRef, sources: &[Source]) -> Result<Arc<Plan>> {
         ))),
     };
     let sources = sources.iter().map(index).collect::<Result<Vec<usize>>>()?;
+
     let mut builder = SchemaBuilder::copy_basics(schema, SchemaBuilder::new_struct());
     let mut kept = Vec::new();
     for field in schema
@@ -200,6 +207,7 @@ fn plan(schema: &SchemaRef, sources: &[Source]) -> Result<Arc<Plan>> {
         builder = builder.field(Arc::clone(&field.name), SchemaRef::clone(&field.schema));
         kept.push(field.index);
     }
+
     Ok(Arc::new(Plan {
         sources,
         schema: builder.build()?,

@@ -71,6 +71,7 @@ pub(super) fn config_def() -> ConfigDef {
 impl InsertField {
     pub(super) fn new(side: Side, config: &ConfigMap) -> Result<Self> {
         let parsed = config_def().parse(config)?;
+
         let mut contents = vec![
             (TOPIC, Content::Topic),
             (PARTITION, Content::Partition),
@@ -85,6 +86,7 @@ impl InsertField {
             })?;
             contents.push((STATIC, Content::Static(text.into())));
         }
+
         let insertions: Vec<Insertion> = contents
             .into_iter()
             .filter_map(|(key, content)| Some(Insertion::new(parsed.optional_string(key)?, content)))
@@ -92,6 +94,7 @@ impl InsertField {
         if insertions.is_empty() {
             return Err(ConnectorError::config("No field insertion configured"));
         }
+
         Ok(Self {
             side,
             insertions,

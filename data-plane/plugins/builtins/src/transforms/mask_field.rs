@@ -197,6 +197,7 @@ impl Replacement {
             })
         };
         let a_number = || number("a number");
+
         Ok(match value {
             Value::String(_) => Value::String(self.text.clone()),
             Value::Int8(_) => Value::Int8(a_number()?.integer as i8),

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use indexmap::IndexMap;
 use towpath_connect::{Result, SchemaRef};
 
-/// The number of schemas in use from which the cache is cleared. The records of a whole database interleave the schemas of all its tables.
+/// The number of schemas in use at which the cache is cleared. It is high because the records of a whole database
+/// interleave the schemas of all its tables.
 const LIMIT: usize = 2048;
 /// How many of the newest entries are compared by value with a schema at an unknown address.
 const COMPARED: usize = 16;
@@ -65,7 +66,8 @@ impl<T: Clone> SchemaCache<T> {
             Some(index) => self.entries[index].1.clone(),
             None => make(schema)?,
         };
-        // Some sources build a new schema for every record. Those that no record has any more must not fill the cache.
+        // Some sources build a new schema for every record. Schemas that no record uses any more must not fill
+        // the cache.
         if self.entries.len() >= self.next_sweep {
             let mut older = self.entries.len() - COMPARED;
             self.entries.retain(|_, (schema, _)| {
@@ -101,8 +103,9 @@ mod tests {
 
     #[test]
     fn interleaved_and_rebuilt_schemas_are_derived_once() {
-        let (mut cache, mut made) = (SchemaCache::new(), 0);
-        let tables = Vec::from_iter((0..200).map(table));
+        let mut cache = SchemaCache::new();
+        let mut made = 0;
+        let tables: Vec<_> = (0..200).map(table).collect();
         let interleaved = tables.iter().cloned().cycle().take(600);
         for schema in interleaved.chain((0..5000).map(|number| table(200 + number % 3))) {
             let make = |schema: &SchemaRef| {

@@ -37,7 +37,8 @@ impl Side {
     #[inline(always)]
     pub(super) fn put(self, record: &mut ConnectRecord, schema: Option<SchemaRef>, value: Value) {
         let side = self.get_mut(record);
-        (*side.0, *side.1) = (schema, value);
+        *side.0 = schema;
+        *side.1 = value;
     }
 
     /// Sets this side of the record to a struct of `values`, with `schema` as its schema.

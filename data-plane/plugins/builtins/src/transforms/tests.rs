@@ -87,6 +87,7 @@ fn typed(value: Value) -> Value {
         Value::String(text) if text.starts_with('#') => text,
         other => return other,
     };
+
     match text.split_once(':').unwrap_or((&text, "")) {
         ("#i8", n) => Value::Int8(n.parse().unwrap()),
         ("#i16", n) => Value::Int16(n.parse().unwrap()),
@@ -105,7 +106,8 @@ fn typed(value: Value) -> Value {
 
 /// Builds the record for an `R` line, with the test value in the key or the value, depending on the class.
 fn record(line: &[&str], class: &str) -> (ConnectRecord, RecordOrigin) {
-    let (flags, json) = (line[1], line[2]);
+    let flags = line[1];
+    let json = line[2];
     let (schema, value) = read(json);
     let other = (Some(Schema::required(Type::String)), Value::from("other"));
     let ((key_schema, key), (value_schema, value)) = if class.ends_with("$Key") {
@@ -113,6 +115,7 @@ fn record(line: &[&str], class: &str) -> (ConnectRecord, RecordOrigin) {
     } else {
         (other, (schema, value))
     };
+
     let mut record = ConnectRecord {
         key_schema,
         key,
@@ -124,12 +127,14 @@ fn record(line: &[&str], class: &str) -> (ConnectRecord, RecordOrigin) {
         },
         ..ConnectRecord::of_value("t".into(), value_schema, value)
     };
+
     let text = Some(Schema::required(Type::String));
     record.headers.add("h", text, "x".into());
     record
         .headers
         .add("g", Some(Schema::required(Type::Int32)), Value::Int32(5));
     record.headers.add("h", None, Value::Null);
+
     let origin = if flags.contains("source") {
         RecordOrigin::Source
     } else {
@@ -213,7 +218,10 @@ fn records_are_changed_as_kafka_connect_does() {
     let records: HashMap<&str, Vec<&str>> = lines("R").map(|line| (line[0], line)).collect();
     let mut wrong = Vec::new();
     for line in lines("T") {
-        let (class, config, name, expected) = (line[0], line[1], line[2], line[3]);
+        let class = line[0];
+        let config = line[1];
+        let name = line[2];
+        let expected = line[3];
         let got = match made(class, config) {
             Err(error) => vec![format!("CONFIG ERROR {}", error.message())],
             // Apply the transform twice, so that the second run uses the schema cache.
@@ -230,6 +238,7 @@ fn records_are_changed_as_kafka_connect_does() {
             ));
         }
     }
+
     assert!(wrong.is_empty(), "{} differ:\n{}", wrong.len(), wrong.join("\n"));
 }
 
@@ -237,7 +246,11 @@ fn records_are_changed_as_kafka_connect_does() {
 fn configurations_are_checked_as_kafka_connect_does() {
     let mut wrong = Vec::new();
     for line in lines("V") {
-        let (class, text, expected, thrown) = (line[0], line[1], line[2], line[3]);
+        let class = line[0];
+        let text = line[1];
+        let expected = line[2];
+        let thrown = line[3];
+
         let mut errors: Vec<String> = (found(class).config_def)()
             .validate(&config(text))
             .into_iter()
@@ -247,6 +260,7 @@ fn configurations_are_checked_as_kafka_connect_does() {
         errors.sort();
         let mut of_java: Vec<&str> = expected.split(" ; ").filter(|&error| error != "ok").collect();
         of_java.sort_unstable();
+
         let got = configured(class, text);
         // Java throws only the first error.
         let is_same = got.starts_with(thrown) || agree(thrown, &got);
@@ -256,6 +270,7 @@ fn configurations_are_checked_as_kafka_connect_does() {
             ));
         }
     }
+
     assert!(wrong.is_empty(), "{} differ:\n{}", wrong.len(), wrong.join("\n"));
 }
 

@@ -86,6 +86,7 @@ impl TimestampConverter {
             let converted = self.conversion.convert(form, value)?;
             return Ok((Some(self.conversion.schemas.get(schema.is_optional())), converted));
         };
+
         let value = match value {
             Value::Null => None,
             other => Some(require_struct(other, PURPOSE)?),
@@ -97,6 +98,7 @@ impl TimestampConverter {
         let Some(value) = value else {
             return Ok((Some(SchemaRef::clone(&plan.schema)), Value::Null));
         };
+
         let mut values = value.into_values();
         if self.replace_null_with_default {
             super::replace_nulls(schema.fields(), &mut values);
@@ -108,6 +110,7 @@ impl TimestampConverter {
             validate::named(&validate::Place::Field(&field.name), &field.schema, &converted)?;
             values[index] = converted;
         }
+
         super::check_required(plan.schema.fields(), &values)?;
         let value = Struct::of(SchemaRef::clone(&plan.schema), values)?;
         Ok((Some(SchemaRef::clone(&plan.schema)), Value::Struct(value)))
@@ -157,6 +160,7 @@ fn conversion(parsed: &ParsedConfig) -> Result<Conversion> {
             "TimestampConverter requires format option to be specified when using string timestamps",
         ));
     }
+
     let format = if pattern.is_empty() {
         None
     } else {
@@ -167,6 +171,7 @@ fn conversion(parsed: &ParsedConfig) -> Result<Conversion> {
             ))
         })?)
     };
+
     Ok(Conversion {
         target,
         pattern: pattern.to_owned(),

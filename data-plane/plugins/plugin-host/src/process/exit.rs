@@ -25,6 +25,7 @@ impl Exit {
             reason: watch::Sender::new(None),
             child: Arc::new(Mutex::new(child)),
         };
+
         let watched = exit.clone();
         let watch = move || {
             let exit_reason = log::forward(output);
@@ -43,6 +44,7 @@ impl Exit {
                 (None, Err(error)) => format!("its exit status is unknown: {error}"),
             });
         };
+
         std::thread::Builder::new()
             .name("plugins".to_owned())
             .spawn(watch)?;

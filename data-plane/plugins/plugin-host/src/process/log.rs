@@ -54,12 +54,14 @@ pub(super) fn forward(output: impl Read) -> Option<String> {
     let mut reader = BufReader::new(output);
     let mut last: Option<Entry> = None;
     let mut line = Vec::new();
+
     loop {
         line.clear();
         match reader.read_until(b'\n', &mut line) {
             Ok(1..) => {}
             Ok(0) | Err(_) => return exit_reason,
         }
+
         let text = String::from_utf8_lossy(&line);
         let text = text.trim_end();
         if let Ok(line) = serde_json::from_str::<JavaLine>(text) {
@@ -67,6 +69,7 @@ pub(super) fn forward(output: impl Read) -> Option<String> {
             line.write();
             continue;
         }
+
         if let Some((_, reason)) = text.split_once(EXIT_REASON_PREFIX) {
             exit_reason = Some(reason.to_owned());
         }
@@ -83,6 +86,7 @@ pub(super) fn forward(output: impl Read) -> Option<String> {
             (None, Some(_)) => {}
             (None, None) => last = Some(printed(text)),
         }
+
         // Treat the entry as complete when no further output is buffered.
         if reader.buffer().is_empty()
             && let Some(entry) = last.take()

@@ -102,7 +102,8 @@ pub(crate) fn configure(file: &ConfigMap) -> Duration {
 }
 
 pub(super) fn start(socket: &Path, exit: Exit, limit: Duration) -> io::Result<()> {
-    let (mut stream, socket) = (UnixStream::connect(socket)?, socket.to_owned());
+    let mut stream = UnixStream::connect(socket)?;
+    let socket = socket.to_owned();
     let monitor = move || {
         match ping_until_closed(&mut stream, &socket, limit) {
             Err(LinkError::Broken(error)) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -118,6 +119,7 @@ pub(super) fn start(socket: &Path, exit: Exit, limit: Duration) -> io::Result<()
         shared().metrics.remove(&socket);
         shared().mbeans.remove(&socket);
     };
+
     std::thread::Builder::new()
         .name("plugin-monitor".to_owned())
         .spawn(monitor)

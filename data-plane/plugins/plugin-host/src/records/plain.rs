@@ -96,11 +96,13 @@ impl PlainWriter {
                 return Ok(serde_json::Value::Null);
             };
             serde_json::from_slice(&text).map_err(|cause| {
-                let (topic, offset) = (sink.original_topic(), sink.original_offset());
+                let topic = sink.original_topic();
+                let offset = sink.original_offset();
                 let what = format!("the record at offset {offset} of topic \"{topic}\" has no JSON form");
                 ConnectorError::data(what).with_source(cause)
             })
         };
+
         let mut headers = Vec::new();
         for header in record.headers.iter() {
             headers.push((&*header.key, json(header.schema.as_ref(), &header.value)?));

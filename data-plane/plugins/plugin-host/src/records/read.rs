@@ -40,15 +40,18 @@ impl SourceRecordReader {
         if flags & FORGET_SCHEMAS != 0 {
             self.schemas.clear();
         }
+
         for _ in 0..input.count()? {
             let schema = self.schema_definition(&mut input)?;
             self.schemas.push(schema);
         }
+
         let count = input.count()?;
         // Check the count before allocating, because a failed allocation would abort the worker.
         if count > input.bytes.len() / MIN_RECORD_BYTES {
             return Err(malformed());
         }
+
         let mut records = Vec::with_capacity(count);
         for _ in 0..count {
             let mut source = self.record(&mut input)?;
@@ -68,14 +71,17 @@ impl SourceRecordReader {
         let timestamp = input.long()?;
         let (key_schema, key) = self.with_schema(input)?;
         let (value_schema, value) = self.with_schema(input)?;
+
         let mut headers = Headers::new();
         for _ in 0..input.count()? {
             let name = input.text()?;
             let (schema, value) = self.with_schema(input)?;
             headers.add(&*name, schema, value);
         }
+
         let source_partition = self.source_partition(input)?;
         let source_offset = offset(self.value(input, 0)?)?;
+
         Ok(SourceRecord {
             record: ConnectRecord {
                 topic,
@@ -147,12 +153,14 @@ impl SourceRecordReader {
         let doc = input.optional_text()?;
         let has_version = input.byte()? != 0;
         let version = input.int()?;
+
         let mut parameters = Vec::new();
         for _ in 0..input.count()? {
             parameters.push((input.text()?, input.text()?));
         }
         let default = self.value(input, 0)?;
         let inner = input.count()?;
+
         let is_plain = name.is_none() && doc.is_none() && !has_version && parameters.is_empty();
         if kind.is_primitive() && is_plain && default.is_null() {
             // Use the shared instances of plain primitive schemas, which can be compared by pointer.
@@ -162,6 +170,7 @@ impl SourceRecordReader {
                 Schema::required(kind)
             });
         }
+
         let mut builder = match kind {
             Type::Array => SchemaBuilder::untyped(kind, None, self.schema(input)?),
             Type::Map => SchemaBuilder::untyped(kind, self.schema(input)?, self.schema(input)?),
@@ -173,6 +182,7 @@ impl SourceRecordReader {
                 builder = builder.field(&*input.text()?, schema);
             }
         }
+
         if let Some(name) = name {
             builder = builder.name(&*name);
         }
@@ -243,6 +253,7 @@ fn offset(value: Value) -> Result<Option<OffsetMap>> {
         Value::Map(entries) => entries,
         _ => return Err(malformed()),
     };
+
     let mut offset = OffsetMap::new();
     for (key, value) in entries {
         let Value::String(key) = key else {
@@ -263,6 +274,7 @@ fn offset(value: Value) -> Result<Option<OffsetMap>> {
                 ))
             })?),
         };
+
         offset.insert(&*key, value);
     }
     Ok(Some(offset))

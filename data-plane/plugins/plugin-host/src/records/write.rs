@@ -46,6 +46,7 @@ impl SinkRecordWriter {
         target: &mut BytesMut,
     ) {
         let count = batch.len();
+
         let forgets = self.schemas.known.len() > MAX_SCHEMAS;
         if forgets {
             self.schemas = Schemas::default();
@@ -53,6 +54,7 @@ impl SinkRecordWriter {
         self.schemas.new.clear();
         self.schemas.new_count = 0;
         self.records.clear();
+
         for record in batch {
             let held = held_number(&record.record);
             if held.is_some() {
@@ -66,6 +68,7 @@ impl SinkRecordWriter {
                 self.records.put_i64(held.unwrap_or(0));
             }
         }
+
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         target.put_u8(flag(forgets, FORGET_SCHEMAS) | flag(self.has_held_numbers, HAS_HELD_NUMBERS));
         target.put_u32(self.schemas.new_count);
@@ -75,10 +78,12 @@ impl SinkRecordWriter {
     }
 
     fn record(&mut self, sink: &SinkRecord, record: &ConnectRecord) {
-        let (schemas, out) = (&mut self.schemas, &mut self.records);
+        let schemas = &mut self.schemas;
+        let out = &mut self.records;
         put_bytes(out, record.topic.as_bytes());
         out.put_i32(record.partition.unwrap_or_else(|| sink.original_partition()));
         out.put_i64(record.timestamp.unwrap_or(NO_TIMESTAMP));
+
         let mut put = |out: &mut BytesMut, schema: Option<&SchemaRef>, value: &Value| {
             out.put_u32(schema.map_or(0, |schema| schemas.number(schema)));
             schemas.value(out, value);
@@ -90,6 +95,7 @@ impl SinkRecordWriter {
             put_bytes(out, header.key.as_bytes());
             put(out, header.schema.as_ref(), &header.value);
         }
+
         put_bytes(out, sink.original_topic().as_bytes());
         out.put_i32(sink.original_partition());
         out.put_i64(sink.original_offset());

@@ -147,7 +147,7 @@ fn size_of_original(original: &OriginalRecord) -> usize {
     RECORD_OVERHEAD_BYTES + parts.flatten().map(Bytes::len).sum::<usize>()
 }
 
-/// Text that is not Base64 is kept as it is, so that the dead letter still has it.
+/// Decodes a reported record. Text that is not Base64 is kept as it is, so that the dead letter still has it.
 fn decode(content: ReportedContent) -> Arc<OriginalRecord> {
     let bytes = |text: String| BASE64.decode(&text).map_or_else(|_| text.into(), Bytes::from);
     let header = |(name, value): (String, Option<String>)| (name.into(), value.map(bytes));

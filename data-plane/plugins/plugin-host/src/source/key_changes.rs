@@ -3,7 +3,7 @@
 //! Debezium turns an update of a primary key into a delete, a tombstone and a create, which all have the offset after
 //! the update. A task that restarted from the offset of the first two would lose the row.
 //!
-//! This precedes all transforms, including those in Java: the placeholder of a polled record has its headers.
+//! Regrouping precedes all transforms, including those in Java, because a polled record's placeholder has its headers.
 
 use towpath_connect::SourceRecord;
 

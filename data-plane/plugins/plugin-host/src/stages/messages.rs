@@ -75,6 +75,7 @@ impl<'a> DescribedStage<'a> {
                 Placement::Worker => Config::default(),
             },
         };
+
         Self {
             role: spec.stage.name().to_ascii_lowercase(),
             placement: match spec.placement {

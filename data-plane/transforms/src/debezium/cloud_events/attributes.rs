@@ -11,10 +11,10 @@ use super::metadata::{ID, Metadata, TRACEPARENT, TYPE};
 use crate::debezium::envelope::{AFTER, BEFORE, OPERATION, SOURCE, TIMESTAMP};
 
 const TRANSACTION_FIELDS: [&str; 3] = ["id", "total_order", "data_collection_order"];
-/// Enough for a PostgreSQL event's `id` with its `sequence`, which is the longest.
+/// The capacity reserved for an `id`. It fits a PostgreSQL event's `id` with its `sequence`, which is the longest.
 const USUAL_ID_BYTES: usize = 96;
 
-/// What differs between the events of Debezium's connectors.
+/// The properties in which the events of Debezium's connectors differ.
 #[derive(Debug)]
 pub(super) struct Connector {
     /// The value of `source.connector`.
@@ -123,6 +123,7 @@ impl Attributes {
         } else {
             "application/json"
         };
+
         let mut values = vec![
             metadata.id.map_or_else(|| connector.id(source), Ok)?,
             Value::string(format!("/debezium/{}/{server}", connector.name)),
@@ -134,6 +135,7 @@ impl Attributes {
         let (schema_uri, data) = avro.map(|avro| (avro.schema_uri, avro.bytes)).unzip();
         values.extend(schema_uri.map(Value::string));
         values.extend(metadata.traceparent);
+
         if settings.has_extensions {
             values.push(metadata.operation);
             values.extend((0..source.values().len()).map(|index| extension_value(source.get_at(index))));
@@ -160,6 +162,7 @@ fn attributes_schema(settings: &Settings, source: &Schema) -> Result<SchemaRef> 
     let mut builder = names.fold(SchemaBuilder::new_struct(), |builder, name| {
         builder.field(name, Schema::required(Type::String))
     });
+
     if settings.has_extensions {
         builder = builder.field(extension_name("", OPERATION), Schema::required(Type::String));
         for field in source.fields() {
@@ -171,6 +174,7 @@ fn attributes_schema(settings: &Settings, source: &Schema) -> Result<SchemaRef> 
             builder = builder.field(extension_name("tx", field), Schema::optional(Type::String));
         }
     }
+
     if is_avro {
         builder = builder.field(DATA, Schema::required(Type::Bytes));
     }

@@ -100,6 +100,7 @@ pub(super) fn config_def() -> ConfigDef {
             .low()
             .doc("`none` selects the native converter even if Debezium's jar is installed. Towpath only."),
     ];
+
     ConfigDef::new()
         .define_all(own)
         .define_all(json_keys())
@@ -208,6 +209,7 @@ impl Origins {
             traceparent: change,
             data_name: change,
         };
+
         for item in &items[1..] {
             let (name, word) = item.split_once(':').unwrap_or((item, ""));
             let origin = match name {

@@ -27,7 +27,7 @@ pub(super) struct Metadata<'a> {
     pub(super) data_name: Option<Value>,
 }
 
-/// Has one parser per header, so that each parser sees the same schema in consecutive records.
+/// Reads the metadata with one parser per header, so that each parser sees the same schema in consecutive records.
 #[derive(Debug)]
 pub(super) struct MetadataReader {
     source: Header,
@@ -74,7 +74,8 @@ impl MetadataReader {
         value: &'a Struct,
         headers: &[RawHeader],
     ) -> Result<Metadata<'a>> {
-        let (mut operation, mut transaction) = (Value::Null, None);
+        let mut operation = Value::Null;
+        let mut transaction = None;
         let source = if settings.origins.change == Origin::Header {
             if settings.has_extensions {
                 operation = self.operation.text(headers)?;
@@ -90,6 +91,7 @@ impl MetadataReader {
             }
             value.get(SOURCE)?.as_struct().map(Cow::Borrowed)
         };
+
         let text = |header: &mut Header, is_used: bool| is_used.then(|| header.text(headers)).transpose();
         Ok(Metadata {
             source: source.ok_or_else(|| {

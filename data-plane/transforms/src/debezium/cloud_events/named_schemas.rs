@@ -11,7 +11,8 @@ pub(super) const MAX_SCHEMAS: usize = 1000;
 
 #[derive(Debug, Default)]
 pub(super) struct NamedSchemas {
-    /// By the address of the input schema. The entry keeps that schema alive, so the address is not reused.
+    /// The derived schemas, by the address of the input schema. The entry keeps that schema alive, so the address is
+    /// not reused.
     by_input: HashMap<usize, (SchemaRef, HashMap<String, SchemaRef>)>,
     count: usize,
 }

@@ -65,6 +65,7 @@ impl Reader {
         if REQUIRED.iter().any(|name| event.get(name).is_none()) {
             return Err(unreadable(INCOMPLETE));
         }
+
         if let Some(data) = data {
             let read = self
                 .data_json
@@ -76,6 +77,7 @@ impl Reader {
             };
             event.insert(DATA.into(), value);
         }
+
         Ok(SchemaAndValue {
             schema: None,
             value: Value::Map(event),
@@ -94,6 +96,7 @@ impl Reader {
         };
         let written = Arc::clone(event.schema());
         check_schema(settings, &written)?;
+
         let mut values = event.into_values();
         let slot = written.field(DATA).map(|field| &mut values[field.index]);
         let Some(slot) = slot else {
@@ -102,9 +105,11 @@ impl Reader {
         let Value::Bytes(data) = &*slot else {
             return Err(unreadable("`data` does not hold bytes"));
         };
+
         let data = avro.read(&data_topic(topic), data)?;
         let data_schema = data.schema.ok_or_else(|| unreadable("`data` has no schema"))?;
         *slot = data.value;
+
         let schema = self.decoded_schema(&written, &data_schema)?;
         Ok(SchemaAndValue {
             value: Value::Struct(Struct::of(Arc::clone(&schema), values)?),
@@ -133,7 +138,9 @@ fn split(text: &ByteString) -> Result<(Map, Option<&str>), ReadError> {
     if cursor.kind()? != Kind::Object {
         return Err(unreadable(NOT_JSON).into());
     }
-    let (mut attributes, mut data) = (Vec::new(), None);
+
+    let mut attributes = Vec::new();
+    let mut data = None;
     cursor.object::<ReadError>(|cursor, name| {
         if name == DATA && cursor.kind()? != Kind::Null {
             let start = cursor.position();

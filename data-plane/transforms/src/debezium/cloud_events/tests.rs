@@ -111,11 +111,13 @@ fn cloud_events_are_written_and_read_as_by_debezium() {
                 Ok(converter) => write(converter, &table, record).map_err(|error| error.to_string()),
                 Err(error) => Err(error.clone()),
             };
+
             if let Some(expected) = case["error"].as_str() {
                 let error = written.expect_err(&what);
                 assert!(error.contains(expected), "{what}: {error}");
                 continue;
             }
+
             let written = written.expect(&what);
             assert_eq!(written.as_deref(), case["written"].as_str(), "{what}");
             if let Some(expected) = case.get("read") {
@@ -137,7 +139,9 @@ fn cloud_events_converter_rejects_rows_that_would_become_tombstones() {
     unexpanded["value"] = json!(["text", "{}"]);
     let mut plain_headers = table["records"]["outbox"].clone();
     plain_headers["headers"][0][1] = json!(["text", "Struct{}"]);
-    let (by_value, by_header) = (json!({}), json!({"metadata.source": "header"}));
+    let by_value = json!({});
+    let by_header = json!({"metadata.source": "header"});
+
     for (config, record, advice) in [
         (
             &by_value,

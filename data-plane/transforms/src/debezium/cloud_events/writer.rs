@@ -16,7 +16,7 @@ use super::named_schemas::{NamedSchemas, struct_of};
 use crate::debezium::envelope;
 
 const HEARTBEAT: &str = "io.debezium.connector.common.Heartbeat";
-/// The ends of the schema names of Debezium's other records that hold no row data.
+/// The schema name suffixes of Debezium's other records that hold no row data.
 const BOOKKEEPING: [&str; 3] = [".TransactionMetadataValue", ".SchemaChangeValue", ".Notification"];
 
 #[derive(Clone, Copy, Debug)]
@@ -67,11 +67,13 @@ impl Writer {
         let Some(change) = self.change(settings, record)? else {
             return Ok(None);
         };
+
         let topic = record.topic;
         let metadata = self.metadata.read(settings, change, record.headers)?;
         let connector = Connector::from_source(&metadata.source)?;
         let (data_schema, data) = self.data(settings, connector, &metadata, change)?;
         let mut schema = self.attributes.schema(settings, &metadata.source)?;
+
         let Some(avro) = avro else {
             let values = self.attributes.values(settings, connector, metadata, None)?;
             let attributes = write_json(
@@ -82,6 +84,7 @@ impl Writer {
             let data = write_json(&mut self.data_json, &data_schema, &data)?;
             return Ok(Some(self.join(&attributes, &data)));
         };
+
         let bytes = if settings.is_avro_event {
             schema = self.avro_event_schema(settings, &schema, &metadata.source)?;
             avro.write(&data_topic(topic), &data_schema, &data)?
@@ -92,6 +95,7 @@ impl Writer {
             schema_uri: avro.schema_uri(&bytes)?,
             bytes: Value::Bytes(bytes),
         };
+
         let values = self
             .attributes
             .values(settings, connector, metadata, Some(data))?;
@@ -108,6 +112,7 @@ impl Writer {
         if let Some(message) = &settings.write_error {
             return Err(ConnectorError::config(message));
         }
+
         let name = record.schema.and_then(|schema| schema.name()).unwrap_or_default();
         let uses_headers = settings.origins.change == Origin::Header;
         let is_change = if uses_headers {
@@ -121,6 +126,7 @@ impl Writer {
         if let Some(change) = record.value.as_struct().filter(|_| is_change) {
             return Ok(Some(change));
         }
+
         if name.starts_with("io.debezium.") && BOOKKEEPING.iter().any(|end| name.ends_with(end)) {
             if !std::mem::replace(&mut self.has_warned, true) {
                 tracing::warn!(
@@ -130,6 +136,7 @@ impl Writer {
             }
             return Ok(None);
         }
+
         // Debezium writes null for a record that is not a change, which loses it and turns it into a tombstone.
         let problem = match (uses_headers, is_change) {
             (_, true) => "the value is not a struct; for an outbox, set `table.expand.json.payload=true`",
@@ -154,7 +161,8 @@ impl Writer {
         change: &Struct,
     ) -> Result<(SchemaRef, Value)> {
         let name = metadata.data_name.as_ref().and_then(Value::as_str);
-        let (input, name) = (change.schema(), name.unwrap_or(connector.data_name));
+        let input = change.schema();
+        let name = name.unwrap_or(connector.data_name);
         let is_envelope = settings.origins.change == Origin::Value;
         let (schema, values) = if let Some(fields) = connector.data_fields.filter(|_| is_envelope) {
             let values = fields
@@ -170,6 +178,7 @@ impl Writer {
                 change.values().to_vec(),
             )
         };
+
         let data = struct_value(&schema, values)?;
         Ok((schema, data))
     }

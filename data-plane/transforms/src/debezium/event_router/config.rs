@@ -241,6 +241,7 @@ impl Settings {
             ("replacement", parsed.string(ROUTE_REPLACEMENT)),
         ];
         let on_update = choice::parse(&ON_UPDATE, parsed.string(INVALID_OPERATION));
+
         Ok(Self {
             columns: columns(&parsed),
             additional_fields: additional_fields

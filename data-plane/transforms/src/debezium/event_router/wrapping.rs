@@ -67,6 +67,7 @@ impl Wrapping {
                 }
             }
         }
+
         if self.schemas.len() >= LIMIT {
             self.schemas.clear();
         }
@@ -81,6 +82,7 @@ impl Wrapping {
         if !Schema::same(&known.row, row.schema()) {
             *known = new();
         }
+
         let columns = &self.columns;
         let make = |payload: &SchemaRef| value_schema(payload, columns, row.schema(), topic, version);
         let schema = known.values.get_or_make(schema, make)?;
@@ -110,6 +112,7 @@ fn value_schema(
         Some(Err(name)) => format!("{topic}.{name}"),
         None => topic.to_owned(),
     };
+
     let mut builder = SchemaBuilder::new_struct()
         .name(name)
         .field(PAYLOAD, Arc::clone(payload));

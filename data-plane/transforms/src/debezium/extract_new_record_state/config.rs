@@ -139,6 +139,7 @@ pub(super) fn parse(config: &ConfigMap) -> Result<ExtractNewRecordState> {
     let of_source = parsed.list(ADD_SOURCE_FIELDS).iter();
     let of_source: Vec<String> = of_source.map(|field| format!("source.{field}:{field}")).collect();
     fields.extend(Reference::list(ADD_SOURCE_FIELDS, &of_source, PREFIX)?);
+
     let mut headers = Reference::list(
         ADD_HEADERS,
         parsed.list(ADD_HEADERS),
@@ -147,6 +148,7 @@ pub(super) fn parse(config: &ConfigMap) -> Result<ExtractNewRecordState> {
     if parsed.boolean(OPERATION_HEADER) {
         headers.extend(Reference::list(OPERATION_HEADER, &["op".to_owned()], PREFIX)?);
     }
+
     let route_by_field = parsed.string(ROUTE_BY_FIELD);
     Ok(ExtractNewRecordState {
         deletes: Deletes::from_config(&parsed, release::is_before(config, 3, 2)),

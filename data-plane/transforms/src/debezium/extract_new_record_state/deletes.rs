@@ -56,6 +56,7 @@ impl Deletes {
         if let Some(deletes) = choice::parse(&MODES, today) {
             return deletes;
         }
+
         let is_set = |key| *config.value(key) != ConfigValue::Null;
         let has_legacy_key = is_set(DELETE_HANDLING) || is_set(DROP_TOMBSTONES) || is_set(DROP_DELETES);
         if !is_before_3_2.unwrap_or(has_legacy_key) {
@@ -67,6 +68,7 @@ impl Deletes {
                  Debezium 3, `{DELETE_TOMBSTONE_HANDLING}` replaces both"
             );
         }
+
         let without_mode = if is_set(DROP_DELETES) && !config.boolean(DROP_DELETES) {
             Delete::Null
         } else {

@@ -84,6 +84,7 @@ impl DroppedFields {
         let (Some(schema), false) = (schema, value.is_null()) else {
             return Ok(record);
         };
+
         let is_dropped = |name: &&String| {
             let field = schema.field(name);
             !self.keeps_schema_compatible || field.is_some_and(|field| field.schema.is_optional())
@@ -92,6 +93,7 @@ impl DroppedFields {
         if listed.is_empty() {
             return Ok(record);
         }
+
         let dropped = self
             .replace_field(side, listed.join(","))?
             .apply(record, origin)?;

@@ -61,12 +61,14 @@ impl Plan {
                 added.push((&reference.new_name, schema));
             }
         }
+
         let mut headers = Vec::new();
         for reference in &additions.headers {
             if let Some((place, schema)) = find(envelope, reference)? {
                 headers.push((Arc::clone(&reference.new_name), schema, place));
             }
         }
+
         let row = |name| -> Result<Row> {
             let field = required_field(envelope, name)?;
             let mut builder = SchemaBuilder::copy_basics(&field.schema, SchemaBuilder::new_struct());
@@ -85,6 +87,7 @@ impl Plan {
                 schema: builder.build()?,
             })
         };
+
         Ok(Self {
             before: row(BEFORE)?,
             after: row(AFTER)?,
@@ -128,6 +131,7 @@ fn find(envelope: &Schema, reference: &Reference) -> Result<Option<(Place, Schem
             inner.or_else(|| of_envelope(&reference.field))
         }
     };
+
     found
         .map(|(place, field)| Ok((place, optional(&field.schema)?)))
         .transpose()

@@ -38,6 +38,7 @@ impl Reference {
         if alias.is_some_and(|alias| alias.contains(':')) {
             return None;
         }
+
         let (parent, field) = match path.split_once('.') {
             // As in Debezium, further path segments are ignored.
             Some((parent, rest)) => (Some(parent), rest.split('.').next().unwrap_or(rest)),
@@ -48,6 +49,7 @@ impl Reference {
             (None, true, Some(parent)) => format!("{prefix}{parent}_{field}"),
             (None, _, _) => format!("{prefix}{field}"),
         };
+
         Some(Self {
             parent: parent.map(str::to_owned),
             field: field.to_owned(),

@@ -55,6 +55,7 @@ impl Plan {
                 fields.push((&target.path[depth], Arc::clone(target.schema)));
             }
         }
+
         let mut children: Vec<Child> = Vec::new();
         for target in &nested {
             let name = target.path[depth].as_str();
@@ -71,7 +72,12 @@ impl Plan {
                     parent.kind()
                 )));
             }
-            let below = Vec::from_iter(nested.iter().copied().filter(|other| other.path[depth] == name));
+
+            let below: Vec<_> = nested
+                .iter()
+                .copied()
+                .filter(|other| other.path[depth] == name)
+                .collect();
             let plan = Self::at_depth(parent, &below, depth + 1, creates_parents)?;
             let field = (name, Arc::clone(&plan.schema));
             match existing {
@@ -81,6 +87,7 @@ impl Plan {
             let is_new = existing.is_none();
             children.push(Child { index, is_new, plan });
         }
+
         // Debezium makes every extended struct required. A null one stays optional, so that converters accept it.
         let is_null = targets
             .iter()
@@ -92,6 +99,7 @@ impl Plan {
         for (name, schema) in fields {
             builder = builder.field(name, schema);
         }
+
         Ok(Self {
             schema: builder.build()?,
             fields: own

@@ -1,4 +1,4 @@
-//! The hash functions of PartitionRouting. They decide where existing topics have their records, so no result may change.
+//! The hash functions of PartitionRouting. They decide the partitions of existing records, so no result may change.
 
 use towpath_connect::{Decimal, Schema, Value};
 
@@ -23,8 +23,8 @@ impl HashFunction {
     }
 }
 
-/// Java's `hashCode`. That of a `byte[]` or a struct depends on object identity, so bytes are hashed as a `ByteBuffer`,
-/// and a struct as the list of its values.
+/// Java's `hashCode`. The hash of a `byte[]` or a struct depends on object identity, so bytes are hashed as a
+/// `ByteBuffer`, and a struct as the list of its values.
 fn hash_code(value: &Value) -> i32 {
     match value {
         Value::Null => 0,
@@ -89,6 +89,7 @@ fn murmur(bytes: &[u8]) -> i32 {
             };
             words[index / 8] ^= wide << (index % 8 * 8);
         }
+
         let scramble = |lane: usize| {
             let word = words[lane].wrapping_mul(factors[lane]);
             word.rotate_left(23).wrapping_mul(factors[1 - lane])
@@ -99,6 +100,7 @@ fn murmur(bytes: &[u8]) -> i32 {
         state = [step(first, 3, 0x52dc_e729), step(second, 3, 0x3849_5ab5)];
         factors = [step(factors[0], 5, 0x7b7d_159c), step(factors[1], 5, 0x6bce_6396)];
     }
+
     let second = state[1] ^ bytes.len() as u64;
     let first = state[0].wrapping_add(second);
     high_half(avalanche(first).wrapping_add(avalanche(second.wrapping_add(first))))

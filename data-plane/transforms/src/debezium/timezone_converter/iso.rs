@@ -16,16 +16,19 @@ const CAPACITY: usize = "2000-01-01T00:00:00.000000000+00:00".len();
 pub(super) fn parse_timestamp(text: &str) -> Option<(Wall, i64)> {
     let (date, time) = text.split_once(['T', 't'])?;
     let mut parts = date.rsplitn(3, '-');
-    let (day, month) = (two_digits(parts.next()?, 31)?, two_digits(parts.next()?, 12)?);
+    let day = two_digits(parts.next()?, 31)?;
+    let month = two_digits(parts.next()?, 12)?;
     let year = parts.next()?;
     if !(4..=MAX_DIGITS).contains(&year.trim_start_matches(['+', '-']).len()) || month == 0 {
         return None;
     }
+
     let midnight = days_from_civil(year.parse().ok()?, month, day) * SECONDS_PER_DAY;
     // A day that the month does not have rolls over to another month.
     if Wall(Moment::new(midnight, 0)).civil().day != day {
         return None;
     }
+
     let (time, offset) = parse_time(time)?;
     let local = Moment::new(midnight + time.0.seconds(), time.0.nanos().into());
     Some((Wall(local), offset))
@@ -38,13 +41,16 @@ pub(super) fn parse_time(text: &str) -> Option<(Wall, i64)> {
         "Z" | "z" => 0,
         _ => parse_offset(offset).filter(|seconds| seconds.abs() <= MAX_OFFSET)?,
     };
+
     let (time, fraction) = time.split_once('.').unwrap_or((time, ""));
     let mut parts = time.splitn(3, ':');
-    let (hour, minute) = (two_digits(parts.next()?, 24)?, two_digits(parts.next()?, 59)?);
+    let hour = two_digits(parts.next()?, 24)?;
+    let minute = two_digits(parts.next()?, 59)?;
     let second = parts.next().map_or(Some(0), |second| two_digits(second, 59))?;
     if fraction.len() > MAX_DIGITS || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let digits = fraction.bytes().chain(std::iter::repeat(b'0')).take(MAX_DIGITS);
     let nanos = digits.fold(0, |nanos, digit| nanos * 10 + i64::from(digit - b'0'));
     let time = Moment::new((hour * 3600 + minute * 60 + second).into(), nanos);
@@ -90,10 +96,12 @@ fn write_time(out: &mut String, time: &Civil, offset: i64) -> fmt::Result {
         write!(out, ".{:09}", time.nanos)?;
         out.truncate(out.trim_end_matches('0').len());
     }
+
     if offset == 0 {
         return out.write_char('Z');
     }
-    let (sign, seconds) = (if offset < 0 { '-' } else { '+' }, offset.abs());
+    let sign = if offset < 0 { '-' } else { '+' };
+    let seconds = offset.abs();
     write!(out, "{sign}{:02}:{:02}", seconds / 3600, seconds / 60 % 60)?;
     if seconds % 60 != 0 {
         write!(out, ":{:02}", seconds % 60)?;

@@ -81,8 +81,10 @@ impl Rules {
             if is_prefix(name)
                 && let Some(next) = words.next()
             {
-                (prefix, name) = (name, next);
+                prefix = name;
+                name = next;
             }
+
             // As in Debezium, a prefix that is not in lower case matches both topics and tables.
             let names = match prefix {
                 TOPIC => &mut rules.topics,
@@ -95,6 +97,7 @@ impl Rules {
             });
             fields[index].extend(words.next());
         }
+
         let excludes = include.is_empty();
         let has_epochs = release::is_before(config, 3, 4) != Some(true);
         let selections = fields.iter().map(|fields| match (fields.is_empty(), excludes) {
@@ -103,6 +106,7 @@ impl Rules {
             (false, _) => select(fields, excludes, has_epochs),
         });
         rules.selections = selections.collect();
+
         // Before 3.0.5, `include.list` restricts only the tables that it names.
         if excludes || release::is_before_patch(config, (3, 0, 5)) {
             rules.unmatched = all_columns();

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use towpath_json::Text;
 
-/// An envelope with a shorter start is cheaper to write in full.
+/// The minimum size of a reused envelope start. An envelope with a shorter start is cheaper to write in full.
 pub(super) const LEAST_START_BYTES: usize = 2048;
 /// The number of free buffers that are kept for each one in use. An idle converter therefore keeps none.
 const FREE_PER_USED: usize = 4;
-/// A larger envelope gains little, and its buffer would hold much memory.
+/// The maximum size of a reused buffer. A larger envelope gains little, and its buffer would hold much memory.
 const MAX_KEPT_BYTES: usize = 128 << 10;
 /// The room for the payload in a new buffer, in addition to the size of the last one.
 const SLACK_BYTES: usize = 128;
@@ -23,7 +23,7 @@ pub(super) struct Buffers {
 
 #[derive(Debug, Default)]
 struct Pool {
-    /// The last one is the most likely to be in a CPU's cache.
+    /// The unused buffers. The last one is the most likely to be in a CPU's cache.
     free: Vec<Buffer>,
     used: usize,
 }
@@ -31,7 +31,7 @@ struct Pool {
 #[derive(Debug, Default)]
 struct Buffer {
     text: Text,
-    /// What `text` starts with. Keeping it alive makes its address unique.
+    /// The envelope start that `text` begins with. Keeping it alive makes its address unique.
     start: Option<Arc<[u8]>>,
 }
 
@@ -56,6 +56,7 @@ impl Buffers {
         pool.used += 1;
         let buffer = pool.free.pop().unwrap_or_default();
         drop(pool);
+
         let pool = Arc::clone(&self.pool);
         let mut used = Used { buffer, pool };
         let Buffer { text, start: known } = &mut used.buffer;
@@ -70,13 +71,15 @@ impl Buffers {
             bytes.extend_from_slice(start);
             *known = Some(Arc::clone(start));
         }
+
         finish(text)?;
         let bytes = text.as_mut();
         self.last_payload_bytes = bytes.len() - start.len();
-        // The producer's buffer limit counts only the length.
+        // Release excess capacity, because the producer's buffer limit counts only the length.
         if bytes.capacity() > 2 * bytes.len() {
             bytes.shrink_to_fit();
         }
+
         Ok(Bytes::from_owner(used))
     }
 }
@@ -113,15 +116,19 @@ mod tests {
 
     #[test]
     fn reused_buffer_has_the_right_start_and_none_of_its_old_payload() {
-        let (mut buffers, long) = (Buffers::default(), |letter| Arc::from([letter; 200]));
-        let (a, b): (Arc<[u8]>, Arc<[u8]>) = (long(b'a'), long(b'b'));
+        let mut buffers = Buffers::default();
+        let long = |letter| Arc::from([letter; 200]);
+        let a: Arc<[u8]> = long(b'a');
+        let b: Arc<[u8]> = long(b'b');
         let in_flight = write(&mut buffers, &a, "kept");
         let address = write(&mut buffers, &a, "a long payload").as_ptr();
+
         for (start, payload) in [(&a, "short"), (&b, ""), (&b, "x"), (&a, "y")] {
             let written = write(&mut buffers, start, payload);
             assert_eq!(written, [start, payload.as_bytes()].concat());
             assert_eq!(written.as_ptr(), address);
         }
+
         assert!(buffers.write(&a, |_| Err(())).is_err());
         assert_eq!(in_flight, [&*a, b"kept"].concat());
         drop(in_flight);

@@ -78,6 +78,7 @@ impl<'c, 'a> Directed<'c, 'a> {
             unexpected_nulls += inner.unexpected_nulls;
             Ok(())
         };
+
         match kind {
             Kind::Array => self.cursor.array::<ReadError>(element)?,
             // Kafka Connect accepts an object's values as the elements of an array.
@@ -88,6 +89,7 @@ impl<'c, 'a> Directed<'c, 'a> {
                 }
             }
         }
+
         self.unexpected_nulls += unexpected_nulls;
         Ok(Value::Array(elements))
     }
@@ -143,6 +145,7 @@ impl<'c, 'a> Directed<'c, 'a> {
                 kind.name()
             )));
         }
+
         let mut length = 0;
         self.cursor
             .at(self.cursor.position())
@@ -155,6 +158,7 @@ impl<'c, 'a> Directed<'c, 'a> {
                 "Found invalid map entry, expected length 2 but found :{length}"
             )));
         }
+
         self.cursor.open(b']', 0)?;
         let key = self.value(schema.key_schema())?;
         self.cursor.closed(b']')?;
@@ -170,6 +174,7 @@ impl<'c, 'a> Directed<'c, 'a> {
                 kind.name()
             )));
         }
+
         self.cursor.make_room(schema.fields().len())?;
         let start = self.cursor.position();
         let mut fields = FieldsFound::new(schema);
@@ -192,12 +197,14 @@ impl<'c, 'a> Directed<'c, 'a> {
                 }
             }
         }
+
         fields.fill(schema.fields().len());
         for index in 0..fields.values.len() {
             if fields.is_missing(index) {
                 fields.values[index] = self.null(&schema.fields()[index].schema)?;
             }
         }
+
         Ok(Value::Struct(Struct::of(
             SchemaRef::clone(schema),
             fields.values,
@@ -208,7 +215,8 @@ impl<'c, 'a> Directed<'c, 'a> {
     /// in the schema's order, and so reports that one.
     #[cold]
     fn earlier_error(&self, start: usize, fields: &mut FieldsFound<'_>, failed: usize) -> Option<ReadError> {
-        let (schema, mut cursor) = (fields.schema, self.cursor.at(start));
+        let schema = fields.schema;
+        let mut cursor = self.cursor.at(start);
         let mut positions = vec![None; schema.fields().len()];
         let scanned = cursor.object(|cursor, name| {
             if let Some(field) = schema.field(&name) {
@@ -217,6 +225,7 @@ impl<'c, 'a> Directed<'c, 'a> {
             cursor.skip()
         });
         scanned.ok()?;
+
         fields.fill(failed);
         (0..failed)
             .filter(|&index| fields.is_missing(index))

@@ -69,11 +69,13 @@ impl Reader {
         if !matches!(self.form, Form::Envelope) {
             return None;
         }
+
         self.prefixes.select(topic);
         let prefix = self.prefixes.current()?;
         if !bytes.starts_with(&prefix.text) {
             return None;
         }
+
         let text = ByteString::try_from(bytes.slice(prefix.text.len()..)).ok()?;
         // `text` starts in the middle of the message, so `at(0)` undoes the skipping of a byte order mark.
         let payload = Cursor::new(&text).at(0);
@@ -87,6 +89,7 @@ impl Reader {
             Some(value) => value,
             None => self.payload(&mut payload.clone(), schema)?,
         };
+
         Some(SchemaAndValue {
             schema: schema.cloned(),
             value,
@@ -141,7 +144,10 @@ impl Reader {
         } else {
             cursor.kind()?
         };
-        let (mut schema_at, mut payload_at, mut others) = (None, None, false);
+
+        let mut schema_at = None;
+        let mut payload_at = None;
+        let mut others = false;
         match kind {
             Kind::Missing => {}
             Kind::Object => cursor.object::<ReadError>(|cursor, name| {
@@ -157,9 +163,11 @@ impl Reader {
                 cursor.check_root_ended(kind)?;
             }
         }
+
         let (Some(schema_at), Some(payload_at), false) = (schema_at, payload_at, others) else {
             return Err(no_envelope(self.role).into());
         };
+
         let mut schema_cursor = cursor.at(schema_at);
         schema_cursor.skip_blanks();
         let schema = self.schema(&mut schema_cursor)?;
@@ -174,12 +182,14 @@ impl Reader {
             cursor.advance(length);
             return Ok(Some(schema));
         }
+
         let start = cursor.position();
         cursor.skip()?;
         let text = cursor.since(start);
         if let Some(schema) = self.schemas.get(text) {
             return Ok(Some(schema));
         }
+
         // Read a copy, because a default value would keep the message's whole fetch buffer in the cache. Only an error
         // needs the original, for its position.
         let replace = self.replace_null_with_default;

@@ -104,6 +104,7 @@ impl StructLayout {
                 }
             }
         }
+
         if !cursor.eat_text(b"}") {
             return None;
         }

@@ -71,6 +71,7 @@ fn append_schema(out: &mut Text, schema: &SchemaRef, field: Option<&str>, settin
     out.push(b"{\"type\":");
     out.string(type_name(schema.kind()));
     append_parts(out, schema, settings)?;
+
     out.push(b",\"optional\":");
     out.push(if schema.is_optional() { b"true" } else { b"false" });
     if let Some(name) = schema.name() {
@@ -85,6 +86,7 @@ fn append_schema(out: &mut Text, schema: &SchemaRef, field: Option<&str>, settin
         out.push(b",\"doc\":");
         out.string(doc);
     }
+
     append_parameters(out, schema);
     if let Some(default) = schema.default_value() {
         out.push(b",\"default\":");
@@ -94,6 +96,7 @@ fn append_schema(out: &mut Text, schema: &SchemaRef, field: Option<&str>, settin
         out.push(b",\"field\":");
         out.string(field);
     }
+
     out.push(b"}");
     Ok(())
 }
@@ -175,14 +178,17 @@ mod tests {
     fn schema_cache_frees_replaced_schemas_and_keeps_those_in_use() {
         let settings = Settings::parse(&ConfigMap::default(), ConverterRole::Value).unwrap();
         let schema = |kind| SchemaBuilder::new(kind).build().unwrap();
-        let (mut texts, in_use) = (SchemaTexts::new(1000), schema(Type::Int8));
+        let mut texts = SchemaTexts::new(1000);
+        let in_use = schema(Type::Int8);
         let text = Arc::clone(texts.start(&in_use, &settings).unwrap());
+
         let mut replaced = Vec::new();
         for _ in 0..500 {
             let schema = schema(Type::String);
             texts.start(&schema, &settings).unwrap();
             replaced.push(Arc::downgrade(&schema));
         }
+
         assert!(replaced.iter().filter(|schema| schema.strong_count() > 0).count() < 10);
         assert!(Arc::ptr_eq(texts.start(&in_use, &settings).unwrap(), &text));
     }

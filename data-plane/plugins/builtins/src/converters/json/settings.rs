@@ -61,6 +61,7 @@ impl Settings {
         let parsed = crate::converters::parse(&config_def(), config, role)?;
         let numeric = parsed.string(DECIMAL_FORMAT).eq_ignore_ascii_case("NUMERIC");
         let schemas_cache_size = parsed.count(SCHEMAS_CACHE_SIZE).max(1);
+
         Ok(Self {
             schemas_enable: parsed.boolean(SCHEMAS_ENABLE),
             schemas_cache_size,

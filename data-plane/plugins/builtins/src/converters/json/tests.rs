@@ -33,13 +33,17 @@ fn user_supplied_converter_type_is_ignored() {
 #[test]
 fn schemas_of_many_interleaved_topics_are_parsed_once_unless_the_cache_size_is_set() {
     let read_all = |converter: &mut JsonConverter, version: u8| {
-        Vec::from_iter((0..2000).map(|topic| {
-            let fields = r#""type":"struct","fields":[{"type":"int32","field":"a"}]"#;
-            let text = format!(r#"{{"schema":{{{fields},"name":"{topic}.{version}"}},"payload":{{"a":1}}}}"#);
-            let read = converter.to_connect(&topic.to_string(), Some(&text.into()));
-            read.unwrap().schema.unwrap()
-        }))
+        (0..2000)
+            .map(|topic| {
+                let fields = r#""type":"struct","fields":[{"type":"int32","field":"a"}]"#;
+                let text =
+                    format!(r#"{{"schema":{{{fields},"name":"{topic}.{version}"}},"payload":{{"a":1}}}}"#);
+                let read = converter.to_connect(&topic.to_string(), Some(&text.into()));
+                read.unwrap().schema.unwrap()
+            })
+            .collect::<Vec<_>>()
     };
+
     for (config, cached) in [(&[][..], 2000), (&[("schemas.cache.size", "100")], 100)] {
         let mut converter = converter(config);
         let [old, first, second] = [1, 2, 2].map(|version| read_all(&mut converter, version));

@@ -183,9 +183,11 @@ impl Parser<'_> {
             if self.tokens.take(",") {
                 return None;
             }
+
             let element = self.embedded(depth)?;
             common.merge(element.schema);
             elements.push(element.value);
+
             let after_element = self.tokens.mark();
             if self.tokens.take("]") {
                 self.tokens.rewind(after_element);
@@ -198,7 +200,8 @@ impl Parser<'_> {
 
     fn map(&mut self, depth: usize) -> Option<Typed> {
         let mut entries = Map::new();
-        let (mut keys, mut values) = (Common::default(), Common::default());
+        let mut keys = Common::default();
+        let mut values = Common::default();
         while self.tokens.has_next() {
             if self.tokens.take("}") {
                 return typed_map(entries, keys.schema(), values.schema());
@@ -206,6 +209,7 @@ impl Parser<'_> {
             if self.tokens.take(",") {
                 return None;
             }
+
             let key = self.embedded(depth)?;
             if key.value.is_null() || !self.tokens.take(":") {
                 return None;

@@ -95,6 +95,7 @@ fn values_are_written_as_kafka_connect_does() {
     inner.put("a", Value::Int32(1)).unwrap();
     let decimal = |text: &str| Value::Decimal(text.parse().unwrap());
     let bytes = || Value::Bytes(Bytes::from_static(&[1, 2]));
+
     for (value, expected) in [
         ("abc".into(), "abc"),
         ("a\"b\\".into(), "a\"b\\"),

@@ -18,6 +18,7 @@ pub(super) fn cast(schema: Option<&Schema>, value: Value, target: Type, text: &m
     if value.is_null() {
         return Ok(value);
     }
+
     // Cast an integer beyond 64 bits via its text, so that an out-of-range value is rejected, not truncated.
     let value = match big_integer(&value) {
         Some(number) if schema.is_none() && target != Type::Boolean => {
@@ -25,6 +26,7 @@ pub(super) fn cast(schema: Option<&Schema>, value: Value, target: Type, text: &m
         }
         _ => value,
     };
+
     let kind = schema.map(Schema::kind).or_else(|| value.natural_type()).ok_or_else(|| {
         ConnectorError::data(format!(
             "Cast transformation was passed a value of type class {} which is not supported by Connect's data API",
@@ -37,6 +39,7 @@ pub(super) fn cast(schema: Option<&Schema>, value: Value, target: Type, text: &m
              FLOAT32, FLOAT64, BOOLEAN, STRING, BYTES]"
         )));
     }
+
     if target == Type::String {
         if let Value::String(_) = value {
             return Ok(value);
@@ -46,6 +49,7 @@ pub(super) fn cast(schema: Option<&Schema>, value: Value, target: Type, text: &m
         append_text(text, schema, &value);
         return Ok(Value::from(text.as_str()));
     }
+
     to_number_or_boolean(&encoded(schema, value)?, target)
 }
 

@@ -28,7 +28,8 @@ impl Spec {
         let ConfigValue::List(mappings) = value else {
             return Err(nothing());
         };
-        let (mut whole, mut fields) = (None, IndexMap::new());
+        let mut whole = None;
+        let mut fields = IndexMap::new();
         for mapping in mappings {
             // Trailing colons are ignored.
             let parts: Vec<&str> = mapping.trim_end_matches(':').split(':').collect();
@@ -44,6 +45,7 @@ impl Spec {
                 }
             }
         }
+
         match whole {
             Some(_) if mappings.len() > 1 => Err(format!(
                 "Cast transformations that specify a type to cast the entire value to may only specify a single cast in \

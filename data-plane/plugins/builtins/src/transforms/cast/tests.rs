@@ -86,6 +86,7 @@ fn specs_are_checked_as_kafka_connect_does() {
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+
     let errors: Vec<String> = config_def()
         .validate(&ConfigMap::new())
         .into_iter()
@@ -144,6 +145,7 @@ fn whole_value_cast_keeps_the_schema_attributes() {
     let named = "name=org.apache.kafka.connect.data";
     let of_type =
         |schema: &SchemaRef, value: Value, target: &str| run(&[("spec", target)], Some(schema), &value);
+
     assert_eq!(
         of_type(&attributes, Value::Int32(7), "string"),
         "STRING?/name=n/version=2/doc=d/parameters={p=v}/default=\"42\" \"7\""
@@ -172,6 +174,7 @@ fn whole_value_cast_keeps_the_schema_attributes() {
         of_type(&build(logical::time()), Value::Instant(52_494_346), "float64"),
         format!("FLOAT64/{named}.Time/version=1 f64:5.2494346E7")
     );
+
     let decimal = build(logical::decimal(2));
     let value = Value::Decimal("1.50".parse().unwrap());
     for (target, expected) in [
@@ -193,6 +196,7 @@ fn unsupported_cast_is_rejected_with_kafka_connect_messages() {
         "supported types are [INT8, INT16, INT32, INT64, FLOAT32, FLOAT64, BOOLEAN, STRING, BYTES]";
     let with_default = build(logical::decimal(2).default_value(Value::Decimal("1.25".parse().unwrap())));
     let text_default = build(SchemaBuilder::new(Type::String).default_value("x".into()));
+
     for (schema, value, expected) in [
         (
             Some(array),
@@ -225,6 +229,7 @@ fn unsupported_cast_is_rejected_with_kafka_connect_messages() {
             format!("ERROR {expected}")
         );
     }
+
     assert_eq!(
         run(&[("spec", "a:int8")], None, &Value::Int32(5)),
         "ERROR Only Map objects supported in absence of schema for [cast types], found: java.lang.Integer"

@@ -17,6 +17,7 @@ pub(super) fn parse(path: &str) -> Result<Vec<String>> {
                 None => (rest.to_owned(), None),
             },
         };
+
         steps.push(
             step.strip_prefix("\\`")
                 .map_or_else(|| step.clone(), |name| format!("`{name}")),

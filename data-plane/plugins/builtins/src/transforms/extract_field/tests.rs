@@ -23,6 +23,7 @@ fn row() -> (SchemaRef, Value) {
         .field("d", with_default)
         .build()
         .unwrap();
+
     let inner = Struct::of(inner, vec![Value::Int32(1), "x".into()]).unwrap();
     let values = vec![Value::Struct(inner), Value::Int8(2), Value::Null];
     (
@@ -71,6 +72,7 @@ fn a_field_is_extracted_by_name_or_path() {
              {position} to escape it"
         ))
     };
+
     for (field, version, of_struct, of_map) in [
         ("a", "V1", Ok(INNER), Ok(INNER_MAP)),
         ("a", "v2", Ok(INNER), Ok(INNER_MAP)),

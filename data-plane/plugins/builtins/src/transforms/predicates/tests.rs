@@ -60,6 +60,7 @@ fn invalid_config_is_rejected_with_kafka_connect_messages() {
         let config = key_and_value.map_or_else(ConfigMap::new, |value| config(NAME, value));
         assert_eq!(message(HasHeaderKey::new(&config).map(|_| ())), expected);
     }
+
     for (value, expected) in [
         (
             None,

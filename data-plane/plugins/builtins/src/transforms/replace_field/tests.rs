@@ -21,6 +21,7 @@ fn apply(transform: &mut ReplaceField, schema: Option<SchemaRef>, value: Value) 
         record.key_schema.clone(),
         record.headers.clone(),
     );
+
     let record = transform.apply(record, RecordOrigin::Source)?.unwrap();
     assert_eq!(
         (record.topic.as_ref(), record.partition, record.timestamp),
@@ -156,6 +157,7 @@ fn null_field_follows_replace_null_with_default() {
         .build()
         .unwrap();
     let null = || Value::Struct(Struct::new(SchemaRef::clone(&schema)).unwrap());
+
     for (config, expected) in [
         (&[][..], Value::Int64(7)),
         (&[("replace.null.with.default", "true")], Value::Int64(7)),

@@ -74,6 +74,7 @@ fn unix_timestamps_are_truncated_to_the_configured_precision() {
             Value::Instant(back)
         );
     }
+
     assert_eq!(unix("seconds", "unix", Value::Instant(-1)), Value::Int64(0));
     assert_eq!(
         unix("microseconds", "Timestamp", Value::Int64(-1999)),
@@ -168,6 +169,7 @@ fn whole_value_conversion_uses_the_plain_schema_of_the_target_type() {
             "{target}"
         );
     }
+
     let mut converter = converter(&[("target.type", "string"), ("format", "yyyy")]);
     let optional = logical::timestamp().optional().build().unwrap();
     let converted = convert(&mut converter, Some(optional), Value::Instant(MILLIS)).unwrap();
@@ -201,6 +203,7 @@ fn converted_field_keeps_only_optionality_and_struct_keeps_its_attributes() {
         vec![Value::Int32(1), Value::Int64(MILLIS)],
     )
     .unwrap();
+
     let mut converter = converter(&[("field", "ts"), ("target.type", "Timestamp")]);
     let (after, value) = convert(&mut converter, Some(schema), Value::Struct(row)).unwrap();
     assert_eq!(
@@ -325,6 +328,7 @@ fn non_timestamp_value_is_rejected_with_kafka_connect_messages() {
     ] {
         assert_eq!(result.unwrap_err().message(), expected);
     }
+
     let mut converter = converter(&[("target.type", "Timestamp"), ("format", "yyyy")]);
     for (schema, value, expected) in [
         (
@@ -375,6 +379,7 @@ fn invalid_config_is_rejected_with_kafka_connect_messages() {
         )
     };
     let missing = "Missing required configuration \"target.type\" which has no default value.";
+
     for (config, expected) in [
         (&[("target.type", "string")][..], blank.to_owned()),
         (&[("target.type", "string"), ("format", "  ")], blank.to_owned()),

@@ -27,7 +27,7 @@ const LOW_BITS: [&str; 14] = [
     r#"{"schema":{"type":"int64","name":"org.apache.kafka.connect.data.Timestamp"},"payload":99999999999999999999}"#,
 ];
 
-/// Kafka Connect reads this as 0.
+/// An input whose value Kafka Connect reads as 0.
 const NOT_A_NUMBER: &str = r#"{"schema":{"type":"double"},"payload":"NaN"}"#;
 
 fn answer(config: &str, text: &str) -> String {
@@ -103,6 +103,7 @@ fn special_floats_keep_their_values_in_fields_and_defaults() {
             let text = format!(
                 r#"{{"schema":{{"type":"struct","fields":{fields}}},"payload":{{"a":{literal},"b":null}}}}"#
             );
+
             // The second read uses the cached schema and the fast paths.
             for _ in 0..2 {
                 let read = read(&mut converter, &text);
@@ -166,6 +167,7 @@ fn a_learned_layout_does_not_change_results_or_errors() {
         ("true", start, "}")
     };
     let envelopes = ["int32", "int64", "double", "boolean", "string"].map(envelope);
+
     for (schemas, start, end) in envelopes.into_iter().chain([("false", String::new(), "")]) {
         let message = |a, b| Bytes::from(format!(r#"{start}{{"a":{a},"b":{b}}}{end}"#));
         for literal in literals.split_whitespace() {

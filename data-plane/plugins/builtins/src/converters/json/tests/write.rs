@@ -55,6 +55,7 @@ const MISSING: &str = "Conversion error: null value for field that is required a
 fn null_serialization_follows_the_schema_and_config() {
     assert_eq!(write(ON, None, &Value::Null), Ok(None));
     assert_eq!(write(OFF, None, &Value::Null), Ok(None));
+
     let optional = Schema::optional(Type::Int32);
     let enveloped = r#"{"schema":{"type":"int32","optional":true},"payload":null}"#;
     assert_eq!(text(ON, Some(&optional), &Value::Null), enveloped);
@@ -63,6 +64,7 @@ fn null_serialization_follows_the_schema_and_config() {
         write(OFF, Some(&Schema::required(Type::Int32)), &Value::Null),
         Err(MISSING.to_owned())
     );
+
     let required = int32_with_default(false);
     let optional = int32_with_default(true);
     assert_eq!(
@@ -108,6 +110,7 @@ fn primitive_values_are_serialized_as_in_java() {
     for (value, expected) in floats {
         assert_eq!(text(OFF, None, &Value::Float64(value)), expected);
     }
+
     for (value, expected) in [
         (1.5, "1.5"),
         (0.1, "0.1"),
@@ -116,6 +119,7 @@ fn primitive_values_are_serialized_as_in_java() {
     ] {
         assert_eq!(text(OFF, None, &Value::Float32(value)), expected);
     }
+
     for (value, expected) in [
         (Value::Int8(-1), "-1"),
         (Value::Int16(300), "300"),
@@ -165,6 +169,7 @@ fn maps_are_objects_when_all_their_keys_are_text() {
     let mixed = map(vec![("a".into(), Value::Int32(1)), (Value::Int32(2), "x".into())]);
     assert_eq!(text(OFF, None, &mixed), r#"[["a",1],[2,"x"]]"#);
     assert_eq!(text(OFF, None, &entry(Value::Null)), "[[null,1]]");
+
     let numbered = SchemaBuilder::map(Schema::required(Type::Int32), Schema::required(Type::String))
         .build()
         .unwrap();
@@ -172,6 +177,7 @@ fn maps_are_objects_when_all_their_keys_are_text() {
         text(ON, Some(&numbered), &map(vec![(Value::Int32(1), "x".into())])),
         r#"{"schema":{"type":"map","keys":{"type":"int32","optional":false},"values":{"type":"string","optional":false},"optional":false},"payload":[[1,"x"]]}"#
     );
+
     let named = SchemaBuilder::map(Schema::optional(Type::String), Schema::optional(Type::Int32))
         .build()
         .unwrap();
@@ -197,6 +203,7 @@ fn arrays_hold_nulls_only_when_their_elements_are_optional() {
         write(ON, Some(&array(Schema::required(Type::Int32))), &value),
         Err(MISSING.to_owned())
     );
+
     let anything = Value::Array(vec![
         Value::Int32(1),
         Value::Null,
@@ -204,6 +211,7 @@ fn arrays_hold_nulls_only_when_their_elements_are_optional() {
         Value::Boolean(true),
     ]);
     assert_eq!(text(OFF, None, &anything), r#"[1,null,"x",true]"#);
+
     let untyped = SchemaBuilder::untyped(Type::Array, None, None).build().unwrap();
     assert_eq!(
         text(ON, Some(&untyped), &value),
@@ -277,6 +285,7 @@ fn logical_values_are_written_as_their_encodings() {
     ] {
         assert_eq!(text(config, Some(&schema), &value), expected);
     }
+
     assert_eq!(
         text(
             ON,
@@ -303,6 +312,7 @@ fn every_attribute_of_a_schema_is_written_in_order() {
         text(ON, Some(&schema), &Value::Int8(1)),
         r#"{"schema":{"type":"int8","optional":true,"name":"n\"q","version":3,"doc":"d","parameters":{"b":"1","a":"é"},"default":5},"payload":1}"#
     );
+
     for (kind, name) in [
         (Type::Int16, "int16"),
         (Type::Float32, "float"),
@@ -344,6 +354,7 @@ fn schema_mismatch_is_rejected_with_kafka_connect_messages() {
     let of_int32 = schema(SchemaBuilder::array(int32()));
     let map_schema = schema(SchemaBuilder::map(int32(), int32()));
     let other = schema(SchemaBuilder::new_struct().field("a", int32()));
+
     for (schema, value, expected) in [
         (
             Some(int32()),
