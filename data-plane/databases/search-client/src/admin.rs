@@ -72,6 +72,7 @@ impl Admin {
             timeout: TIMEOUT,
             trace: None,
         };
+
         let mut retries = Retries::new(self.max_retries, self.retry_backoff);
         loop {
             let answer = self.client.send(request).await;
@@ -79,6 +80,7 @@ impl Admin {
             if (200..=299).contains(&answer.status) {
                 return Ok(answer);
             }
+
             let error = EngineError::from_body(&answer.body);
             if matches!(answer.status, 429 | 502..=504) || error.is_full_disk() {
                 return Err(ConnectorError::retriable(format!(
@@ -89,6 +91,7 @@ impl Admin {
             if !(500..=599).contains(&answer.status) {
                 return Ok(answer);
             }
+
             let Some(wait) = retries.next_wait(RetryCause::ServerError) else {
                 return Err(rejection_error("preparing or reading an index", &answer));
             };

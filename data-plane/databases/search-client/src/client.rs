@@ -23,7 +23,7 @@ use crate::config::Connection;
 use crate::login::Login;
 use crate::reason::{EngineError, TOO_MANY_FIELDS};
 
-/// Users set the level under the connector's name.
+/// The log target. It has the connector's name, because users set the level under that name.
 const LOGGER: &str = "towpath_elasticsearch::client";
 
 #[derive(Clone, Copy, Debug)]
@@ -113,6 +113,7 @@ impl Client {
     pub async fn send_to(&self, url: &Url, request: Request<'_>) -> Result<HttpResponse, TransportError> {
         let address = format!("{}{}", url.as_str().trim_end_matches('/'), request.path);
         let mut address = Url::parse(&address).map_err(|_| TransportError::no_address())?;
+
         let (kind, body) = match request.body {
             Body::None => ("", &[][..]),
             Body::Json(body) => ("application/json", body),
@@ -120,11 +121,13 @@ impl Client {
         };
         let is_compressed = self.compression && !body.is_empty();
         let body = if is_compressed { gzip(body) } else { body.to_vec() };
+
         let headers = self.login.headers(request.method, &mut address, &body).await;
         let headers = headers.map_err(|error| TransportError::Login {
             message: format!("cannot sign the request for AWS: {error}"),
             is_transient: error.is_transient,
         })?;
+
         let mut builder = self
             .http
             .request(request.method.clone(), address)
@@ -136,11 +139,13 @@ impl Client {
         if !body.is_empty() {
             builder = builder.header(CONTENT_TYPE, kind).body(body);
         }
+
         let failure = |error| TransportError::from_reqwest(shown(url), error);
         let sent = towpath_http_client::send(builder, request.trace).await;
         let response = sent.map_err(failure)?;
         let mut status = response.status().as_u16();
         let body = response.bytes().await.map_err(failure)?.to_vec();
+
         if status == 403 {
             let error = EngineError::from_body(&body);
             // Amazon OpenSearch Service reports throttling with status 403 as well as 429.
@@ -155,6 +160,7 @@ impl Client {
                 });
             }
         }
+
         Ok(HttpResponse {
             status,
             body,

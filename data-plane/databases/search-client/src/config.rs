@@ -58,12 +58,14 @@ pub fn read_connection(flavour: Flavour, config: &ConfigMap, parsed: &ParsedConf
             credentials: credentials(parsed, "proxy.username", "proxy.password"),
         }),
     };
+
     let milliseconds = |key: &str| parsed.duration_ms(key);
     // In the Java connectors, a timeout of 0 means none. Here it falls back to `flush.timeout.ms`.
     let or_flush_timeout = |key: &str| match milliseconds(key) {
         Duration::ZERO => milliseconds("flush.timeout.ms"),
         limit => limit,
     };
+
     Ok(Connection {
         urls: parsed
             .list("connection.url")

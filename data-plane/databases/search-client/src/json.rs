@@ -41,6 +41,7 @@ fn check(cursor: &mut Cursor<'_>, depth: usize, is_in_arrays: bool) -> Result<()
     if depth > MAX_DEPTH || (is_in_arrays && depth > MAX_LEADING_ARRAYS) {
         return Err(cursor.error("nested too deeply"));
     }
+
     match cursor.kind()? {
         Kind::Object => {
             let mut names = HashSet::new();

@@ -70,6 +70,7 @@ impl Login {
                 "cannot be combined with the `aws.*` keys; remove one login",
             ));
         }
+
         let region =
             get(REGION).ok_or_else(|| SettingError::new(REGION, "must be set to sign requests for AWS"))?;
         let service = match value(config, SERVICE) {
@@ -83,6 +84,7 @@ impl Login {
                 ));
             }
         };
+
         for key in [towpath_copy::keys::ORDERED, "change.events.unwrap"] {
             if service == AOSS && get(key).is_some_and(|text| text.eq_ignore_ascii_case("true")) {
                 let problem =
@@ -90,6 +92,7 @@ impl Login {
                 return Err(SettingError::new(key, problem));
             }
         }
+
         let seconds = value(config, SESSION_SECONDS).unwrap_or("3600").parse::<u32>();
         let Ok(seconds @ 900..=43_200) = seconds else {
             return Err(SettingError::new(
@@ -97,6 +100,7 @@ impl Login {
                 "must be between 900 and 43200",
             ));
         };
+
         let settings = aws::Settings {
             region: Some(region),
             access_key_id: get(KEY_ID),
@@ -179,6 +183,7 @@ pub fn warnings(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWarning> {
             format!("`{USER}` takes precedence over this key; remove one login"),
         ));
     }
+
     for (key, needed) in [
         (SERVICE, REGION),
         (EXTERNAL_ID, ROLE),

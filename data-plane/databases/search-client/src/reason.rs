@@ -151,10 +151,12 @@ fn without_data(reason: &str) -> String {
     if reason.starts_with("Validation Failed: 1: this action would add") {
         return reason.to_owned();
     }
+
     let ends = BEFORE_DATA.iter().filter_map(|marker| reason.find(marker));
     let about = reason
         .get(..ends.min().unwrap_or(reason.len()))
         .unwrap_or_default();
+
     let mut shown = String::with_capacity(about.len());
     let mut rest = about;
     while let Some((before, quote, after)) = next_quote(rest) {

@@ -12,7 +12,7 @@ use tracing::{debug, warn};
 use crate::admin::Admin;
 use crate::requests::{self, parsed, path};
 
-/// Users set the level under the connector's name.
+/// The logger's name. Users set its level under the connector's name.
 const LOGGER: &str = "towpath_elasticsearch::scroll";
 pub const SCROLL_FIX: &str = "in OpenSearch, grant the cluster permission `indices:data/read/scroll*`";
 pub const SCROLL_PATH: &str = "/_search/scroll";
@@ -57,7 +57,7 @@ struct Total {
 pub struct Hit {
     #[serde(rename = "_id")]
     pub id: String,
-    /// 0 without [`Scroll::with_versions`].
+    /// The document's version. It is 0 without [`Scroll::with_versions`].
     #[serde(rename = "_version", default)]
     pub version: i64,
     #[serde(rename = "_routing")]
@@ -134,6 +134,7 @@ impl Scroll {
             None => self.first_page().await?,
         };
         self.id = page.scroll_id.or(self.id.take());
+
         let total = *self.total.get_or_insert(page.hits.total.value);
         let shards = page.shards;
         let hits = page.hits.hits;
@@ -146,6 +147,7 @@ impl Scroll {
                 self.index
             )));
         }
+
         self.returned += hits.len();
         Ok(hits)
     }
@@ -179,6 +181,7 @@ impl Scroll {
             );
             ConnectorError::new(cause.kind(), message).with_source(cause)
         })?;
+
         let search = path(&self.index, "/_search?allow_partial_search_results=false");
         let query = self.query.clone().unwrap_or_else(|| json!({ "match_all": {} }));
         let mut body = json!({ "size": SAMPLE_DOCUMENTS, "query": query });
@@ -188,12 +191,14 @@ impl Scroll {
         if self.omits_source {
             body["_source"] = false.into();
         }
+
         let answer = self.admin.search(&search, Some(&body)).await?;
         let sample: Page = parsed(&answer, "scanning", &self.index)?;
         // If the sample already has all matches, as for most lookups, no scroll is needed.
         if self.query.is_some() && sample.hits.total.value == sample.hits.hits.len() {
             return Ok(sample);
         }
+
         let sources = sample.hits.hits.iter().filter_map(|hit| hit.source.as_deref());
         let largest = sources.map(|source| source.get().len()).fold(1, usize::max);
         let mut size = (PAGE_BYTES / largest).clamp(1, MAX_PAGE_DOCUMENTS);

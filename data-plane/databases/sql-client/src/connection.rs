@@ -21,7 +21,7 @@ pub struct Connection {
     pub url: JdbcUrl,
     pub user: Option<String>,
     pub password: Option<Password>,
-    /// An error is reported by validation, and by every attempt to connect.
+    /// The IAM login, if any. An error is reported by validation, and by every attempt to connect.
     iam: Result<Option<IamLogin>, PropertyError>,
     pub properties: Properties,
     pub isolation: Isolation,
@@ -90,6 +90,7 @@ pub fn connection(parsed: &ParsedConfig, config: &ConfigMap) -> Option<Connectio
     for (name, value) in &url.parameters {
         properties.set(name, value);
     }
+
     let own = [
         keys::URL,
         keys::USER,
@@ -103,6 +104,7 @@ pub fn connection(parsed: &ParsedConfig, config: &ConfigMap) -> Option<Connectio
             properties.set(name, value);
         }
     }
+
     let user_in_url = properties.take("user").or_else(|| url.user.clone());
     let password_in_url = properties
         .take("password")
@@ -118,6 +120,7 @@ pub fn connection(parsed: &ParsedConfig, config: &ConfigMap) -> Option<Connectio
         empty => password_in_url.or(empty),
     };
     let user = user.or(user_in_url).filter(|user| !user.is_empty());
+
     Some(Connection {
         iam: login::take_iam(&mut properties, &url, user.as_deref(), password.as_ref()),
         user,

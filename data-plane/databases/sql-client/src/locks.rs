@@ -9,11 +9,11 @@ const MYSQL_LOCK_WAIT_TIMEOUT: u16 = 1205;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockWait {
-    /// New queries of the table queue behind the waiting statement.
+    /// A table alteration. New queries of the table queue behind the waiting statement.
     Alteration,
     /// An alteration that has to outlast the table's running queries.
     LongAlteration { seconds: u32 },
-    /// Only the task's other tables wait.
+    /// A write of rows. Only the task's other tables wait for it.
     Write,
     /// The server's own limit, for writes that a retry would duplicate.
     WriteWithoutRollback,
@@ -43,12 +43,15 @@ impl LockWait {
             (Self::Write, false) => "3",
             (Self::WriteWithoutRollback, _) => "DEFAULT",
         };
+
         let configured = connection.properties.get(property).unwrap_or_default();
         let words = configured.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let unset = variables
             .iter()
             .filter(|name| !words.clone().any(|word| word.eq_ignore_ascii_case(name)));
-        Vec::from_iter(unset.map(|name| format!("SET {scope} {name} = {limit}; "))).concat()
+        unset
+            .map(|name| format!("SET {scope} {name} = {limit}; "))
+            .collect()
     }
 }
 

@@ -68,6 +68,7 @@ impl MySqlClient {
                 Err(error) => last_error = Some(error),
             }
         }
+
         let error = last_error.unwrap_or_else(|| std::io::Error::other("the URL names no host").into());
         Err(errors::while_connecting(
             error,
@@ -176,6 +177,7 @@ async fn connect(opts: Opts, connection: &Connection) -> Result<(Conn, Opts), my
         Ok(conn) => return Ok((conn, opts)),
         Err(error) => error,
     };
+
     let has_none = matches!(
         error,
         mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer)
@@ -184,6 +186,7 @@ async fn connect(opts: Opts, connection: &Connection) -> Result<(Conn, Opts), my
     if !is_preferred || !(has_none || tls::openssl_error(&error).is_some()) {
         return Err(error);
     }
+
     if !has_none {
         tracing::warn!(
             target: LOGGER, database = %connection.url, error = %Chain(&error),

@@ -170,11 +170,13 @@ impl PostgresClient {
         if watchdog.is_lost() {
             return watchdog.abandon((client, driver));
         }
+
         if is_reading {
             cancel(&client, tls, &display_url).await;
             // Abort the I/O task, which would otherwise drain the remaining rows before closing.
             driver.abort_all();
         }
+
         drop(client);
         let ended = async { while driver.join_next().await.is_some() {} };
         if timeout(CLOSE_TIMEOUT, ended).await.is_err() {

@@ -20,7 +20,7 @@ impl DbError {
     }
 }
 
-/// The task must reconnect before it retries.
+/// Returns the error for a read-only database. The task must reconnect before it retries.
 pub fn wait_error(attempt: &str) -> ConnectorError {
     ConnectorError::retriable(format!(
         "{attempt}: the database is read-only; promote it if it is a standby, or name the primary in `connection.url`"

@@ -78,6 +78,7 @@ pub fn parse(name: &str, database: Database, current: Option<&str>) -> Result<Ta
         container: container.map(str::to_owned),
         name: name.to_owned(),
     };
+
     let parts = split(name, database);
     if parts.iter().any(|part| part.is_empty()) {
         return Err(format!(
@@ -85,6 +86,7 @@ pub fn parse(name: &str, database: Database, current: Option<&str>) -> Result<Ta
              with a `RegexRouter`"
         ));
     }
+
     match (database, &parts[..]) {
         (_, [name]) => Ok(table(None, name)),
         (Database::Sqlite, [container, name]) if SQLITE_DATABASES.contains(container) => {

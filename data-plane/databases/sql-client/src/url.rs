@@ -150,6 +150,7 @@ fn parse_network(database: Database, rest: &str, default_port: u16) -> Result<Jd
     if authority.contains(':') && name.split_once('@').is_some_and(|(_, rest)| rest.contains('/')) {
         return Err(UrlError::SlashInPassword);
     }
+
     let (login, hosts) = match authority.rsplit_once('@') {
         Some((login, hosts)) => (Some(login), hosts),
         None => (None, authority),
@@ -161,6 +162,7 @@ fn parse_network(database: Database, rest: &str, default_port: u16) -> Result<Jd
         },
         None => (None, None),
     };
+
     Ok(JdbcUrl {
         database,
         is_mariadb: false,

@@ -81,6 +81,7 @@ pub fn check_connection(parsed: &ParsedConfig, config: &ConfigMap, problems: &mu
             ),
         ));
     }
+
     let url = JdbcUrl::parse(parsed.string(keys::URL));
     if let Err(error) = &url {
         problems.push((keys::URL, error.to_string()));
@@ -105,6 +106,7 @@ fn database(parsed: &ParsedConfig, database: Database, problems: &mut Vec<KeyErr
             ),
         ));
     }
+
     let isolation = Isolation::from_config(parsed);
     let is_known = match isolation {
         Isolation::SqlServerSnapshot => false,

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use crate::url::Host;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// A longer connect timeout replaces it.
+/// The timeout for a probe. A longer connect timeout replaces it.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long an abandoned connection stays open. Linux retransmits for about as long.
 const LINGER_TIMEOUT: Duration = Duration::from_mins(15);
@@ -136,7 +136,7 @@ mod tests {
     use super::ProbeResult::{Denied, Responded, Unreachable};
     use super::*;
 
-    /// Repeats its outcomes. `None` never responds.
+    /// A probe that repeats a list of outcomes. `None` never responds.
     struct Script(&'static [Option<ProbeResult>], AtomicUsize);
 
     #[async_trait]

@@ -47,6 +47,7 @@ impl Cache {
         if let Some(cached) = latest.as_ref().filter(|cached| !cached.needs_renewal()) {
             return Ok(cached.credential.clone());
         }
+
         let (credential, lifetime) = match fetch.await {
             Ok(found) if found.expires_in.is_none() => (found, MAX_AGE),
             Ok(found) => (found, RENEWAL_PAUSE),
@@ -61,6 +62,7 @@ impl Cache {
                 (old.credential, RENEWAL_PAUSE)
             }
         };
+
         *latest = Some(Cached {
             credential: credential.clone(),
             fresh_until: Instant::now() + lifetime,

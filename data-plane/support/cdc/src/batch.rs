@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use towpath_connect::{ConnectRecord, OffsetMap, SourceRecord, SourceTaskContext};
 
-/// The most input that one batch takes, so that wide rows do not multiply the memory use by `max.batch.size`.
+/// The maximum input of one batch, so that wide rows do not multiply the memory use by `max.batch.size`.
 const MAX_BYTES: usize = 2 << 20;
 
-/// The most records that stay in the CPU's cache until they are serialized.
+/// The maximum number of records that stay in the CPU's cache until they are serialized.
 const CACHED_RECORDS: usize = 256;
 
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 
 use towpath_connect::ConfigMap;
 
-/// The most entries of an address list that are used.
+/// The maximum number of entries of an address list that are used.
 const MAX_ADDRESSES: usize = 16;
 const LOOPBACK_HOSTS: [&str; 2] = ["127.0.0.1", "::1"];
 

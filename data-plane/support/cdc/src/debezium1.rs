@@ -1,5 +1,5 @@
 //! The keys of Debezium 1 that later releases renamed or removed. Debezium 3 ignores them, and working configurations
-//! often still have one, so such a key rejects a connector only if ignoring it is not an option.
+//! often still have one, so a connector with such a key is rejected only if the key cannot be ignored.
 
 use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{ConfigDef, ConfigMap, UnsupportedKey};
@@ -22,7 +22,8 @@ pub fn filter_keys(kind: &str) -> [UnsupportedKey; 2] {
 /// Rejects a new connector that has `KIND.whitelist` or `KIND.blacklist` without its replacement.
 pub fn ignored_filters(config: &ConfigMap, kind: &str) -> Vec<ConfigWarning> {
     let check = |(old, new)| {
-        let (old, new) = (format!("{kind}.{old}"), format!("{kind}.{new}.list"));
+        let old = format!("{kind}.{old}");
+        let new = format!("{kind}.{new}.list");
         lacks_replacement(
             config,
             &old,
@@ -67,6 +68,7 @@ pub(crate) fn define(definition: ConfigDef) -> ConfigDef {
         )
         .unless(&["v2"]),
     ];
+
     let keys = keys.into_iter().chain(FILTERS.into_iter().flat_map(filter_keys));
     keys.fold(definition, ConfigDef::unsupported).warn_with(errors)
 }

@@ -117,6 +117,7 @@ impl Emitter {
                 context_headers.add(format!("__debezium.context.{name}"), schema, Value::String(value));
             }
         }
+
         Ok(Self {
             transactions: settings
                 .has_transaction_metadata
@@ -186,6 +187,7 @@ impl Emitter {
                 ..Event::of_row(Operation::Update, after, source)
             },
         };
+
         self.push(layout, event, batch)
     }
 
@@ -279,6 +281,7 @@ impl Emitter {
         if self.skips(operation) && !(self.keeps_key_changes && event.other_key.is_some()) {
             return Ok(());
         }
+
         let transaction = match &mut self.transactions {
             Some(transactions) if operation != Operation::Read => transactions.count(&layout.name)?,
             _ => Value::Null,
@@ -287,6 +290,7 @@ impl Emitter {
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         let now_ns = i64::try_from(now.as_nanos()).unwrap_or(i64::MAX);
+
         let envelope = vec![
             event.before,
             event.after,
@@ -310,12 +314,14 @@ impl Emitter {
             timestamp: None,
             headers: self.headers(layout, event.other_key),
         };
+
         let tombstone = (operation == Operation::Delete && self.has_tombstones).then(|| ConnectRecord {
             key_schema: record.key_schema.clone(),
             key: record.key.clone(),
             headers: record.headers.clone(),
             ..ConnectRecord::of_value(record.topic.clone(), None, Value::Null)
         });
+
         batch.push(record);
         if let Some(tombstone) = tombstone {
             batch.push(tombstone);

@@ -30,8 +30,10 @@ impl FailureMode {
         index: usize,
         error: &dyn Display,
     ) -> Result<Value> {
-        let (table, column) = (&table.id, &table.columns[index]);
-        let (name, kind) = (&column.name, &column.type_name);
+        let column = &table.columns[index];
+        let table = &table.id;
+        let name = &column.name;
+        let kind = &column.type_name;
         let schema = column.schema.as_ref();
         let may_be_null =
             schema.is_none_or(|schema| schema.is_optional() || schema.default_value().is_some());
@@ -42,6 +44,7 @@ impl FailureMode {
                  mode for the type, exclude the column, or skip such rows with `event.processing.failure.handling.mode=warn`"
             )));
         }
+
         if self == Self::Warn {
             tracing::warn!(%table, column = name, %error, "a value cannot be converted, so it becomes null");
         }

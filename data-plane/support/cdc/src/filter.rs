@@ -30,6 +30,7 @@ impl Patterns {
                 _ => expressions.push(String::new()),
             }
         }
+
         let expressions = expressions
             .iter()
             .map(|text| text.trim())
@@ -61,10 +62,10 @@ impl Patterns {
     pub fn of_names(names: &[String]) -> Result<Self, SettingError> {
         // Code points keep commas, backslashes and trailing spaces literal in the list.
         let escape = |character: char| format!(r"\x{{{:x}}}", u32::from(character));
-        let exact = |name: &String| format!("(?-i){}", String::from_iter(name.chars().map(escape)));
+        let exact = |name: &String| format!("(?-i){}", name.chars().map(escape).collect::<String>());
         Self::parse(
             "data-collections",
-            &Vec::from_iter(names.iter().map(exact)).join(","),
+            &names.iter().map(exact).collect::<Vec<_>>().join(","),
         )
     }
 
@@ -98,11 +99,10 @@ impl Selection {
     /// # Errors
     /// If both keys are set, or an expression is invalid.
     pub fn read<F>(values: &Values<'_, F>, name: &str) -> Result<Self, SettingError> {
-        let (include, exclude) = (format!("{name}.include.list"), format!("{name}.exclude.list"));
-        let (included, excluded) = (
-            Patterns::read(values, &include)?,
-            Patterns::read(values, &exclude)?,
-        );
+        let include = format!("{name}.include.list");
+        let exclude = format!("{name}.exclude.list");
+        let included = Patterns::read(values, &include)?;
+        let excluded = Patterns::read(values, &exclude)?;
         if !included.is_empty() && !excluded.is_empty() {
             return Err(SettingError::new(
                 &exclude,

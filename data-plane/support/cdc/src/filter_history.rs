@@ -21,13 +21,13 @@ const KNOWN_TABLES: &str = "towpath_known_tables";
 const EMPTY_SNAPSHOT: &str = "towpath_empty_snapshot";
 /// Longer filters are not stored, because every offset commit would repeat them.
 const MAX_FILTER_BYTES: usize = 16 << 10;
-/// The most added tables that are checked for rows and remembered.
+/// The maximum number of added tables that are checked for rows and remembered.
 pub(crate) const MAX_ADDED_TABLES: usize = 1000;
 
 #[derive(Debug, Default)]
 pub struct FilterHistory {
     connector: String,
-    /// Has the available tables. `None` if they are not stored.
+    /// The server's findings, which list the available tables. `None` if those are not stored.
     server: Option<ServerFindings>,
     /// The current filters as JSON. `None` if they are not stored.
     filters: Option<OffsetValue>,
@@ -63,6 +63,7 @@ impl FilterHistory {
                 ..Self::default()
             };
         }
+
         let keys =
             [namespace, "table"].map(|name| ["include", "exclude"].map(|kind| format!("{name}.{kind}.list")));
         let entry = |key: &String| Some((key.clone(), config.get(key)?.trim().to_owned()));
@@ -71,6 +72,7 @@ impl FilterHistory {
         // Without filters, every table is captured, so none can be added.
         let json = serde_json::to_string(&current).ok();
         let json = json.filter(|json| !current.is_empty() && json.len() <= MAX_FILTER_BYTES);
+
         let mut history = Self {
             connector: connector.to_owned(),
             server: Some(server.clone()),
@@ -78,6 +80,7 @@ impl FilterHistory {
             is_snapshot_empty: server.has_no_table(),
             ..Self::default()
         };
+
         let Some(stored) = stored else { return history };
         let earlier =
             field::<BTreeMap<String, String>>(stored, FILTERS).filter(|earlier| *earlier != current);
@@ -87,6 +90,7 @@ impl FilterHistory {
             Progress::mark(settings.modes.release, stored);
             return history;
         }
+
         history.is_snapshot_empty = was_empty;
         // An unfinished snapshot continues with the current filters.
         if Progress::from_offset(stored).is_none() {
@@ -180,11 +184,12 @@ impl FilterHistory {
 
     /// Reports the unread tables that still exist, until a snapshot has read them.
     pub fn finding(&self, requests: &Requests, server: &ServerFindings) -> Option<Finding> {
-        let mut names = Vec::from_iter(requests.unread.iter().cloned());
+        let mut names: Vec<_> = requests.unread.iter().cloned().collect();
         names.retain(|name| !server.lacks_table(name) && !self.undecided.contains_key(name));
         if names.is_empty() {
             return None;
         }
+
         let message = format!(
             "the existing rows of {} have not been read, for example because they were not captured during the initial \
              snapshot",
@@ -194,12 +199,18 @@ impl FilterHistory {
             Finding::new(FindingKind::NeedsBackfill, Severity::Degraded, &message, fix)
                 .with_tracked_gaps("unread", names.iter().map(|name| requests.unread_gap(name)))
         };
+
         let being_read = requests.tables_being_read();
         let unrequested = names.iter().filter(|name| !being_read.contains(name));
-        let tables = Vec::from_iter(unrequested.take(MAX_LISTED).map(|name| shell_word(name))).join(" ");
+        let tables = unrequested
+            .take(MAX_LISTED)
+            .map(|name| shell_word(name))
+            .collect::<Vec<_>>()
+            .join(" ");
         if tables.is_empty() {
             return Some(finding("keep the connector running until its backfill has ended").being_repaired());
         }
+
         let connector = shell_word(&self.connector);
         Some(finding(&format!(
             "run `kcctl backfill {connector} {tables}`; for a table without a key, first set `message.key.columns`, or \

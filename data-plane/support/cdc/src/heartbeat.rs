@@ -22,10 +22,12 @@ impl Heartbeats {
     /// # Errors
     /// If a schema cannot be built.
     pub fn new(settings: &CommonSettings) -> Result<Option<Self>> {
-        let (naming, interval) = (&settings.naming, settings.heartbeat_interval);
+        let naming = &settings.naming;
+        let interval = settings.heartbeat_interval;
         if interval.is_zero() {
             return Ok(None);
         }
+
         let schema = |name, field, kind| {
             let name = naming
                 .schemas
@@ -36,6 +38,7 @@ impl Heartbeats {
                 .field(field, Schema::required(kind))
                 .build()
         };
+
         Ok(Some(Self {
             topic: naming.heartbeat_topic.clone(),
             key: Struct::of(

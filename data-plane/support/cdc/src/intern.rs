@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use bytestring::ByteString;
 
-/// The most names that are kept until the process ends. Further ones are reference-counted.
+/// The maximum number of names that are kept until the process ends. Further ones are reference-counted.
 const MAX_NAMES: usize = 4096;
 /// The length of the longest name that is kept, which is that of the longest topic name.
 const MAX_BYTES: usize = 249;

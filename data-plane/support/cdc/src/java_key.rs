@@ -45,6 +45,7 @@ pub fn encode(types: &[JavaType], values: &[String]) -> Option<String> {
     let mut out = Vec::from(HEADER);
     put_class(&mut out, TAG_ARRAY, &[ARRAY])?;
     out.extend(u32::try_from(values.len()).ok()?.to_be_bytes());
+
     for (index, text) in values.iter().enumerate() {
         match types.get(index)? {
             JavaType::Integer => {
@@ -66,6 +67,7 @@ pub fn encode(types: &[JavaType], values: &[String]) -> Option<String> {
             }
         }
     }
+
     Some(hex(&out))
 }
 

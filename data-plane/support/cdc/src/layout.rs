@@ -63,7 +63,9 @@ impl Layout {
         let named =
             |suffix| SchemaBuilder::new_struct().name(naming.schemas.adjust(&format!("{topic}.{suffix}")));
         let mut is_used = vec![false; table.columns.len()];
-        let (mut key, mut key_columns) = (named("Key"), Vec::new());
+
+        let mut key = named("Key");
+        let mut key_columns = Vec::new();
         for index in settings.filters.key_of(table) {
             let column = &table.columns[index];
             let Some(schema) = &column.schema else {
@@ -81,7 +83,9 @@ impl Layout {
             key = key.field(*name, Schema::required(Type::String));
         }
         let has_key = !key_columns.is_empty() || key_field.is_some();
-        let (mut row, mut fields) = (named("Value").optional(), Vec::new());
+
+        let mut row = named("Value").optional();
+        let mut fields = Vec::new();
         for (index, column) in table.columns.iter().enumerate() {
             if !settings.filters.admits_column(&table.id, &column.name) {
                 continue;
@@ -104,6 +108,7 @@ impl Layout {
             fields.push((index, mask));
             is_used[index] = true;
         }
+
         let row_schema = row.build()?;
         Ok(Self {
             name: table.id.to_string().into(),
@@ -140,11 +145,14 @@ impl Layout {
     #[inline]
     pub fn row(&self, mut values: Vec<Value>) -> Result<Row> {
         if values.len() != self.is_used.len() {
-            let (name, found, wanted) = (&self.name, values.len(), self.is_used.len());
+            let name = &self.name;
+            let found = values.len();
+            let wanted = self.is_used.len();
             return Err(ConnectorError::bug(format!(
                 "a row of {name} has {found} values for {wanted} columns"
             )));
         }
+
         let key = match &self.key_schema {
             Some(schema) => {
                 let key = self.key_columns.iter().map(|&index| values[index].clone());
@@ -153,6 +161,7 @@ impl Layout {
             }
             None => Value::Null,
         };
+
         if !self.is_complete {
             let field = |(index, mask): &(usize, Option<Mask>)| match (mem::take(&mut values[*index]), mask) {
                 (value, Some(mask)) => mask.apply(value),

@@ -144,6 +144,7 @@ impl Rule {
                 .parse::<usize>()
                 .ok()
         };
+
         Ok(Some(if key == "column.propagate.source.type" {
             Self::PropagateColumn
         } else if key == "datatype.propagate.source.type" {
@@ -189,6 +190,7 @@ impl Rule {
                 column.is_character.then_some(mask),
             )
         };
+
         match self {
             Self::Truncate(limit) if length.is_some_and(|length| length <= *limit) => (schema, None),
             Self::Truncate(limit) => (

@@ -15,7 +15,7 @@ use crate::status::Status;
 
 /// The key for additional labels.
 pub(crate) const TAGS_KEY: &str = "custom.metric.tags";
-/// The most tables whose rows are exported one by one, as for a Java plugin.
+/// The maximum number of tables whose row counts are exported individually, as for a Java plugin.
 const MAX_TABLE_SERIES: usize = 1000;
 
 /// The totals since the task started.
@@ -36,7 +36,7 @@ pub struct EventCounts {
     pub unchanged: u64,
     /// The changes that could not be converted and were skipped.
     pub erroneous: u64,
-    /// The same for the rows of snapshots.
+    /// The rows of snapshots that could not be converted and were skipped.
     pub erroneous_rows: u64,
     pub transactions: u64,
 }
@@ -143,7 +143,8 @@ impl Metrics {
     /// Sets the bytes of log after the confirmed position, and those that the database retains. `None` means unknown.
     pub fn set_backlog(&self, lag_bytes: Option<u64>, retained_bytes: Option<u64>) {
         let mut state = self.state();
-        (state.lag_bytes, state.retained_bytes) = (lag_bytes, retained_bytes);
+        state.lag_bytes = lag_bytes;
+        state.retained_bytes = retained_bytes;
     }
 
     /// Notes that a snapshot starts or resumes with these tables, after `tables_done` others.
@@ -247,6 +248,7 @@ impl Metrics {
         let duration = snapshot.map(|snapshot| snapshot.ended.unwrap_or_else(Instant::now) - snapshot.began);
         let has_ended = snapshot.map(|snapshot| snapshot.ended.is_some());
         let is_aborted = snapshot.is_some_and(|snapshot| snapshot.is_aborted);
+
         let attributes = [
             ("TotalNumberOfEventsSeen", number(state.events.read)),
             ("TotalNumberOfReadEventsSeen", number(state.events.read)),
@@ -279,6 +281,7 @@ impl Metrics {
                 number(duration.unwrap_or_default().as_secs()),
             ),
         ];
+
         let mut mbean = self.mbean("snapshot", &attributes);
         let tables = state.snapshot.into_iter().flat_map(|snapshot| snapshot.tables);
         let scanned = tables.map(|(name, rows)| ("RowsScanned", Some(name), number(rows)));

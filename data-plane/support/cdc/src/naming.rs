@@ -31,13 +31,16 @@ pub struct Naming {
 impl Naming {
     pub(crate) fn read<F>(values: &Values<'_, F>, namespace: &str) -> Result<Self, SettingError> {
         let part = |key| check_topic_part(key, values.text(key));
-        let (prefix, delimiter) = (part("topic.prefix")?, part("topic.delimiter")?);
+        let prefix = part("topic.prefix")?;
+        let delimiter = part("topic.delimiter")?;
         let heartbeat_topic = match part("topic.heartbeat.name")? {
             "" => [part("topic.heartbeat.prefix")?, prefix].join(delimiter),
             name => name.to_owned(),
         };
         let adjustment = |key| Adjustment::named(&values.word(key));
-        let (strategy, namespaces) = (Strategy::read(values, namespace)?, values.list(NAMESPACES));
+
+        let strategy = Strategy::read(values, namespace)?;
+        let namespaces = values.list(NAMESPACES);
         let is_default =
             strategy.has_namespace && !strategy.escapes && strategy.route.is_none() && delimiter == ".";
         if values.flag(UNIQUE) && !is_default {
@@ -49,6 +52,7 @@ impl Naming {
         if !values.flag(UNIQUE) && !namespaces.is_empty() {
             return Err(SettingError::new(NAMESPACES, format!("needs `{UNIQUE}=true`")));
         }
+
         Ok(Self {
             prefix: prefix.to_owned(),
             delimiter: delimiter.to_owned(),
@@ -127,7 +131,8 @@ pub fn check_shared_topics<'a>(
     tables: impl IntoIterator<Item = &'a TableId>,
     findings: &mut Findings,
 ) {
-    let (naming, strategy) = (&settings.naming, &settings.naming.strategy);
+    let naming = &settings.naming;
+    let strategy = &settings.naming.strategy;
     let (effect, fix) = match &strategy.route {
         _ if strategy.has_namespace && strategy.route.is_none() => return,
         _ if settings.auto_backfill.is_some() => (
@@ -141,12 +146,14 @@ pub fn check_shared_topics<'a>(
             "remove this key to include the schema or database in topic names",
         ),
     };
+
     let mut by_topic = BTreeMap::<_, Vec<_>>::new();
     for id in tables {
         by_topic.entry(naming.topic(id)).or_default().push(id.to_string());
     }
     let shared = by_topic.into_values().filter(|names| names.len() > 1);
     let names: Vec<String> = shared.flatten().collect();
+
     if !names.is_empty() {
         let names = listed(&names);
         findings.warning(

@@ -44,7 +44,7 @@ impl NotificationSettings {
 pub enum Scan {
     Waiting,
     Started,
-    /// With the number of rows.
+    /// The table has been read. Holds the number of rows.
     Completed(u64),
 }
 
@@ -71,6 +71,7 @@ impl Notifier {
             let schema = SchemaBuilder::new_struct().name(format!("io.debezium.connector.common.{name}"));
             schema.version(1).field("id", text())
         };
+
         Ok(Self {
             settings: settings.notifications.clone(),
             connector_name: settings.naming.prefix.clone(),
@@ -100,7 +101,7 @@ impl Notifier {
         self.send(None, "Initial Snapshot", kind, &[]);
     }
 
-    /// Reports the tables of that snapshot whose state has changed since the last call.
+    /// Reports the tables of the initial or blocking snapshot whose state has changed since the last call.
     pub fn tables(&mut self, tables: &[(&str, Scan)]) {
         let names = || tables.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(",");
         if self.reports_resolved && self.scans.is_empty() && !tables.is_empty() {
@@ -111,6 +112,7 @@ impl Notifier {
                 &[("data_collections", &names())],
             );
         }
+
         self.scans.resize(tables.len(), Scan::Waiting);
         for (index, &(name, scan)) in tables.iter().enumerate() {
             let reported = std::mem::replace(&mut self.scans[index], scan);
@@ -155,7 +157,8 @@ impl Notifier {
         }
         if self.settings.topic.is_some() {
             let entries = data.into_iter().map(|(name, value)| (name.into(), value.into()));
-            let (id, now) = (Value::string(id), Value::Int64(towpath_clock::now_ms()));
+            let id = Value::string(id);
+            let now = Value::Int64(towpath_clock::now_ms());
             let data = Value::Map(Map::of_distinct(entries.collect()));
             self.unsent
                 .push((id.clone(), vec![id, kind.into(), aggregate.into(), data, now]));

@@ -23,7 +23,7 @@ pub struct Polls {
 }
 
 impl Polls {
-    /// Also returns the stored offset.
+    /// Creates the state of a starting task, and also returns the stored offset.
     ///
     /// # Errors
     /// If the offset store is unavailable.

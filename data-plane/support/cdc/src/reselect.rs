@@ -33,6 +33,7 @@ impl Reselect {
                 ));
             }
         };
+
         let mut options = values.given.with_prefix(&format!("{KEY}.{name}."));
         if options.is_empty() {
             options = values.given.with_prefix(&format!("{name}."));
@@ -44,6 +45,7 @@ impl Reselect {
                 format!("has `{name}`, but `{KEY}.{name}.type` is not `{CLASS}`; {NEEDS_JAVA}"),
             ));
         }
+
         let is = |key: &str, word: &str| text(key).eq_ignore_ascii_case(word);
         Ok(Some(Self {
             included: Patterns::parse(KEY, text("reselect.columns.include.list"))?,

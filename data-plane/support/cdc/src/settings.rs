@@ -77,9 +77,9 @@ pub struct SnapshotMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SnapshotWhen {
     Never,
-    /// If there is no offset.
+    /// A snapshot is taken if there is no offset.
     Initially,
-    /// Whenever the task starts.
+    /// A snapshot is taken whenever the task starts.
     Always,
 }
 
@@ -99,7 +99,8 @@ impl CommonSettings {
     /// If a value is invalid, or needs the Java connector.
     pub fn read<F>(values: &Values<'_, F>, namespace: &str) -> Result<Self, SettingError> {
         let (release, version) = Release::parse(values.text(RELEASE_KEY))?;
-        let (snapshot, skipped_operations) = (SnapshotSettings::read(values)?, skipped_operations(values)?);
+        let snapshot = SnapshotSettings::read(values)?;
+        let skipped_operations = skipped_operations(values)?;
         Ok(Self {
             naming: Naming::read(values, namespace)?,
             filters: Filters::read(values, namespace)?,
@@ -266,6 +267,7 @@ fn snapshot_mode<F>(values: &Values<'_, F>) -> Result<SnapshotMode, SettingError
             return Err(SettingError::unknown_value(KEY, known));
         }
     };
+
     Ok(SnapshotMode {
         when,
         streams,

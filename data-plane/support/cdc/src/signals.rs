@@ -134,7 +134,7 @@ pub enum Action {
     Cancel(Cancellation),
     /// The request of `kcctl resync`. Without tables, it applies to all.
     Resync(Vec<String>),
-    /// Without tables, it applies to all.
+    /// Stops the snapshot of the tables in the scope, or of all tables if it names none.
     Stop(Scope),
     Pause,
     Resume,
@@ -149,7 +149,7 @@ pub struct Backfill {
 
 #[derive(Debug, Deserialize)]
 pub struct Cancellation {
-    /// Empty for all tables.
+    /// The tables, or an empty list for all tables.
     pub tables: Vec<String>,
 }
 
@@ -166,7 +166,7 @@ pub struct Scope {
     data_collections: Vec<String>,
     r#type: Option<String>,
     additional_conditions: Vec<Condition>,
-    /// The older form, which applies to every table.
+    /// The older form of a condition, which applies to every table.
     additional_condition: Option<String>,
     pub surrogate_key: Option<String>,
 }
@@ -212,6 +212,7 @@ impl Signal {
                 .map(Option::unwrap_or_default)
                 .map_err(invalid)
         };
+
         Ok(match self.kind.as_str() {
             "execute-snapshot" => {
                 let scope = scope()?;
@@ -282,9 +283,11 @@ impl Scope {
     }
 }
 
-/// An entry is a name, with or without double quotes, or else a regular expression.
+/// Returns the names that an entry selects. An entry is a name, with or without double quotes, or else a regular
+/// expression.
 fn matching<'a>(entry: &str, names: &'a [String]) -> Vec<&'a String> {
-    let (entry, unquoted) = (entry.trim(), entry.trim().replace('"', ""));
+    let entry = entry.trim();
+    let unquoted = entry.replace('"', "");
     if let Some(name) = names.iter().find(|name| **name == unquoted) {
         return vec![name];
     }

@@ -63,6 +63,7 @@ impl SourceBlock {
             .parameter("allowed", markers)
             .default_value("false".into())
             .optional();
+
         let mut schema = SchemaBuilder::new_struct()
             .name(format!("io.debezium.connector.{connector}.Source"))
             .field("version", Schema::required(Type::String))
@@ -80,6 +81,7 @@ impl SourceBlock {
         for (name, field) in fields {
             schema = schema.field(*name, field.clone());
         }
+
         Ok(Self {
             schema: schema.build()?,
             version: intern(&settings.version),

@@ -18,7 +18,7 @@ use crate::{Batch, CommonSettings, Emitter, Heartbeats, Metrics, Notifier, Sourc
 
 /// How long a skipped change degrades the connector. Afterwards, it is a notice until the task restarts.
 const RECENT_SKIP: Duration = Duration::from_secs(10);
-/// The same once skips recur within this time, so that sporadic ones do not make the verdict flap.
+/// Replaces `RECENT_SKIP` once skips recur within this time, so that sporadic ones do not make the verdict flap.
 const RECURRING_SKIP: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
@@ -79,12 +79,14 @@ impl CommonState {
                 "the task runs without Kafka; remove `kafka` from `signal.enabled.channels`",
             )
         })?;
+
         let position = match stored {
             Some(stored) => self.requests.restore_topic_position(stored)?,
             None => None,
         };
         self.signal_topic = Some(SignalTopic::open(topic, signals.poll_interval, &**logs, position).await?);
         self.requests.awaits_topic = true;
+
         // The previous task may have ended between storing the offset and committing it to the consumer group.
         if let Some(stored) = stored {
             self.commit_signals(stored);
@@ -212,6 +214,7 @@ impl CommonState {
         if is_in_snapshot && outcome.as_ref().is_err_and(is_permanent) {
             self.notifier.snapshot("ABORTED");
         }
+
         let skipped = self.emitter.counts.erroneous + self.emitter.counts.erroneous_rows;
         if skipped > self.skipped {
             let period = match self.last_skip {
@@ -219,8 +222,10 @@ impl CommonState {
                 Some((at, _)) if at.elapsed() < RECURRING_SKIP => RECURRING_SKIP,
                 Some(_) | None => RECENT_SKIP,
             };
-            (self.skipped, self.last_skip) = (skipped, Some((Instant::now(), period)));
+            self.skipped = skipped;
+            self.last_skip = Some((Instant::now(), period));
         }
+
         self.metrics.set_events(self.emitter.counts, time_us / 1000);
         outcome.and(self.notifier.flush(batch))
     }

@@ -12,7 +12,7 @@ const KEEPALIVE_MARGIN: Duration = Duration::from_secs(2);
 /// The state of the requested and automatic reads.
 #[derive(Debug, Default)]
 pub(crate) struct Reads {
-    /// Also true for a signal that has not been carried out.
+    /// Whether a read is pending, or a signal has not been executed yet.
     pub(crate) is_pending: bool,
     /// The rows read so far of each table that is queued.
     pub(crate) rows: BTreeMap<String, u64>,
@@ -20,7 +20,7 @@ pub(crate) struct Reads {
     pub(crate) withheld: BTreeMap<String, String>,
 }
 
-/// A read ends only with its poll, because the position of its last row is unknown before.
+/// A source's status. A read ends only when its poll does, because the position of its last row is unknown until then.
 #[derive(Debug, Default)]
 pub(crate) struct Status {
     /// `None` unless `auto.backfill` has listed the tables.
@@ -96,16 +96,18 @@ impl Status {
         }
     }
 
-    /// `snapshot` has the rows that the latest snapshot has read.
+    /// Returns the status of each table. `snapshot` has the rows that the latest snapshot has read.
     pub(crate) fn tables(&self, snapshot: &BTreeMap<String, u64>) -> Vec<CapturedTable> {
         let Reads { rows, withheld, .. } = &*self.reads;
-        let mut names = BTreeSet::from_iter(rows.keys().chain(withheld.keys()));
+        let mut names: BTreeSet<_> = rows.keys().chain(withheld.keys()).collect();
         match &self.captured {
             Some(captured) => names.extend(captured),
             None => names.extend(snapshot.keys().chain(self.ended.keys())),
         }
+
         let table = |name: &String| {
-            let (queued, ended) = (rows.get(name), self.ended.get(name).copied());
+            let queued = rows.get(name);
+            let ended = self.ended.get(name).copied();
             let in_snapshot = snapshot.get(name).filter(|_| ended.is_none());
             let settled_at = self.settled_at.filter(|_| queued.is_none());
             CapturedTable {
@@ -141,7 +143,8 @@ mod tests {
 
     #[test]
     fn read_ends_at_the_position_after_its_last_poll() {
-        let (mut status, mut requests) = (Status::default(), Requests::default());
+        let mut status = Status::default();
+        let mut requests = Requests::default();
         status.captured = Some(["a.t", "a.u"].map(str::to_owned).into());
         let mut poll = |requests: &Requests, is_settled| {
             let before = status.summary().loaded_at;
@@ -155,6 +158,7 @@ mod tests {
                 tables[1].loaded_at,
             ]
         };
+
         assert_eq!(poll(&requests, false), [None; 3]);
         assert_eq!(poll(&requests, true), [Some(20); 3]);
         assert_eq!(poll(&requests, true), [Some(20); 3]);

@@ -40,7 +40,7 @@ impl Table {
 pub struct Column {
     pub name: String,
     /// The field's schema, with optionality, default and comment. `None` if the type has no mapping, in which case the
-    /// column is left out of records.
+    /// column is omitted from records.
     pub schema: Option<SchemaRef>,
     /// The type's name, as `column.propagate.source.type` shows it (before conversion to upper case).
     pub type_name: String,

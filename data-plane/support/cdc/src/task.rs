@@ -23,7 +23,7 @@ pub trait Running: Send + Sized + 'static {
     /// Selects among the connector classes that share this code.
     type Class: Copy + Send;
 
-    /// Every change after this returns must be captured.
+    /// Starts the capture. Every change after this returns must be captured.
     async fn start(
         class: Self::Class,
         context: &SourceTaskContext,

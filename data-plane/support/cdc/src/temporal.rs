@@ -131,9 +131,12 @@ impl Reader<'_> {
     /// Reads between one and `limit` digits.
     #[inline]
     pub fn number(&mut self, limit: usize) -> Option<i64> {
-        let (mut number, mut count) = (0, 0);
+        let mut number = 0;
+        let mut count = 0;
         while let ([digit @ b'0'..=b'9', rest @ ..], true) = (self.0, count < limit) {
-            (number, count, self.0) = (number * 10 + i64::from(digit - b'0'), count + 1, rest);
+            number = number * 10 + i64::from(digit - b'0');
+            count += 1;
+            self.0 = rest;
         }
         (count > 0).then_some(number)
     }
@@ -170,6 +173,7 @@ pub fn iso(days: Option<i64>, micros: Option<i64>, digits: usize) -> Value {
         bytes: [0; 40],
         len: 0,
     };
+
     if let Some(days) = days {
         let (year, month, day) = civil_from_days(days);
         match year {
@@ -182,8 +186,10 @@ pub fn iso(days: Option<i64>, micros: Option<i64>, digits: usize) -> Value {
         text.pair(b'-', month.unsigned_abs());
         text.pair(b'-', day.unsigned_abs());
     }
+
     if let Some(micros) = micros {
-        let (seconds, fraction) = ((micros / SECOND).unsigned_abs(), (micros % SECOND).unsigned_abs());
+        let seconds = (micros / SECOND).unsigned_abs();
+        let fraction = (micros % SECOND).unsigned_abs();
         if days.is_some() {
             text.push(b'T');
         }
@@ -203,6 +209,7 @@ pub fn iso(days: Option<i64>, micros: Option<i64>, digits: usize) -> Value {
             text.len -= if digits > 0 { 6 - digits.min(6) } else { zeros() };
         }
     }
+
     text.push(b'Z');
     // A vector without spare capacity becomes `Bytes` without a second allocation.
     ByteString::try_from(text.bytes[..text.len].to_vec()).map_or(Value::Null, Value::String)

@@ -139,7 +139,8 @@ impl Fixture {
         let values = self
             .source
             .begin("shop".into(), 1_234_567, Marker::Streamed, Value::Null);
-        let (source, emitter) = (self.source.finish(values).unwrap(), &mut self.state.emitter);
+        let source = self.source.finish(values).unwrap();
+        let emitter = &mut self.state.emitter;
         emitter
             .emit(&self.layout, change, source, &mut self.batch)
             .unwrap();

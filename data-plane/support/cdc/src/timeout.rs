@@ -11,7 +11,7 @@ use crate::TableId;
 
 #[derive(Clone, Debug)]
 pub struct QueryTimeout {
-    /// Zero for none.
+    /// The timeout, or zero for none.
     limit: Duration,
     server: String,
 }
@@ -24,7 +24,8 @@ impl QueryTimeout {
         }
     }
 
-    /// The server's own limit, or zero for none. It is shorter, because the client's could also mean a lost connection.
+    /// Returns the limit for the server to enforce, or zero for none. It is shorter than the client's, whose expiry could
+    /// also mean a lost connection.
     pub fn for_statements(&self) -> Duration {
         self.limit / 5 * 4
     }

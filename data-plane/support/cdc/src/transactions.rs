@@ -60,6 +60,7 @@ impl Transactions {
                 .name(naming.schemas.adjust(&name))
                 .version(1)
         };
+
         let count_schema = SchemaBuilder::new_struct()
             .optional()
             .name("event.collection")
@@ -76,6 +77,7 @@ impl Transactions {
                 SchemaBuilder::array(count_schema.clone()).optional().build()?,
             )
             .field("ts_ms", Schema::required(Type::Int64));
+
         Ok(Self {
             topic: naming.transaction_topic.clone(),
             key_schema: named("Key").field("id", Schema::required(Type::String)).build()?,

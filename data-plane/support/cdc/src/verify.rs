@@ -67,13 +67,17 @@ pub fn unique_index(
         let reason = format!("its key column `{}` allows null; {FIX}", column.name);
         return Err(incomparable(&table.id, &reason));
     }
+
     let key_column = |name: &String| {
         let mut columns = layout.key_columns().iter().copied();
         columns.find(|&index| table.columns[index].name == *name)
     };
     let columns = |names: &Vec<String>| names.iter().map(key_column).collect::<Option<Vec<_>>>();
     indexes.iter().find_map(columns).ok_or_else(|| {
-        let names = Vec::from_iter(key().map(|column| column.name.as_str())).join(", ");
+        let names = key()
+            .map(|column| column.name.as_str())
+            .collect::<Vec<_>>()
+            .join(", ");
         incomparable(
             &table.id,
             &format!("no index makes its key ({names}) unique; {FIX}"),

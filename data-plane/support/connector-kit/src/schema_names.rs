@@ -40,6 +40,7 @@ impl Adjustment {
         if self == Self::None {
             return name.to_owned();
         }
+
         let mut out = String::with_capacity(name.len());
         // Iterate over UTF-16 code units like Java, so a character above U+FFFF counts twice.
         for (index, unit) in name.encode_utf16().enumerate() {

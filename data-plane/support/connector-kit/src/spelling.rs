@@ -75,7 +75,8 @@ fn trim_fraction(time: &str) -> Option<&str> {
 
 /// Converts JSON from the server's notation to that of changes, which has no white space outside of strings.
 fn compact_json(text: &str) -> String {
-    let (mut compact, mut rest) = (String::with_capacity(text.len()), text);
+    let mut compact = String::with_capacity(text.len());
+    let mut rest = text;
     let ends_number = |letter: char| !matches!(letter, '0'..='9' | '.' | 'e' | 'E' | '+' | '-');
     loop {
         let mut letters = rest.chars();
@@ -141,9 +142,11 @@ fn exact_digits(text: &str) -> Option<String> {
 /// Formats a finite double with all of its exact digits.
 fn expand(number: f64) -> String {
     // Each binary digit after the point needs one decimal digit.
-    let (mut rest, mut digits) = (number, 0_usize);
+    let mut rest = number;
+    let mut digits = 0_usize;
     while rest.fract() != 0.0 {
-        (rest, digits) = (rest * 2.0, digits + 1);
+        rest *= 2.0;
+        digits += 1;
     }
     format!("{number:.digits$}")
 }
@@ -154,10 +157,8 @@ mod tests {
 
     #[test]
     fn normalization_changes_only_insignificant_characters() {
-        let (json, time) = (
-            Some("io.debezium.data.Json"),
-            Some("io.debezium.time.ZonedTimestamp"),
-        );
+        let json = Some("io.debezium.data.Json");
+        let time = Some("io.debezium.time.ZonedTimestamp");
         for (logical_type, text, expected) in [
             (json, r#"{"a b": ["\" ", "\\", 1]}"#, r#"{"a b":["\" ","\\",1]}"#),
             (

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use towpath_connect::error::Chain;
 use towpath_connect::{Finding, FindingKind, Severity};
 
-/// Three checks fit into the 15 seconds for which an incomplete copy may be healthy.
+/// The interval between checks. Three checks fit into the 15 seconds for which an incomplete copy may be healthy.
 const INTERVAL: Duration = Duration::from_secs(3);
-/// A single failure may be an idle connection that the server has closed.
+/// The number of consecutive failures that is reported. A single one may be an idle connection that the server closed.
 const REPORTED_FAILURES: u32 = 2;
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl TargetCheck {
         Instant::now() >= self.due_at
     }
 
-    /// Call this for a new assignment, because a scheduled run can be shorter than the interval.
+    /// Makes the check due now. Call this for a new assignment, because a scheduled run can be shorter than the interval.
     pub fn make_due(&mut self) {
         self.due_at = Instant::now();
     }

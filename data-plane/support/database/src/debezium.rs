@@ -56,6 +56,7 @@ pub fn iam_login(
         key: format!("database.{name}"),
         message: error.message,
     };
+
     let user = required(properties, "user")?.to_owned();
     let account = Account {
         hosts,
@@ -63,6 +64,7 @@ pub fn iam_login(
         has_password: properties.get("password").is_some(),
     };
     let login = IamLogin::take(properties, account).map_err(|error| invalid("user", error))?;
+
     if login.is_some() {
         *tls_mode =
             IamLogin::tls_mode(*tls_mode, tls_property).map_err(|error| invalid(tls_property, error))?;

@@ -52,6 +52,7 @@ impl IamLogin {
         let Some((switch, _)) = switch.filter(|_| !account.has_password) else {
             return Ok(None);
         };
+
         let mut take =
             |name: &str| Some(properties.take(name)?.trim().to_owned()).filter(|value| !value.is_empty());
         let settings = aws::Settings {
@@ -62,7 +63,9 @@ impl IamLogin {
             external_id: take("iamExternalId").map(Password::new),
             ..aws::Settings::default()
         };
-        let (signed_host, signed_port) = (take("iamHost"), take("iamDefaultPort"));
+        let signed_host = take("iamHost");
+        let signed_port = take("iamDefaultPort");
+
         if take(switch).is_some_and(|list| list.contains(',')) {
             return Err(PropertyError::new(
                 switch,
@@ -76,6 +79,7 @@ impl IamLogin {
                 "is not supported; use `iamRoleArn`, or set `AWS_PROFILE` for the worker",
             ));
         }
+
         let (&[(host, port)], Some(user)) = (account.hosts, account.user) else {
             return Err(PropertyError::new(
                 switch,
@@ -87,6 +91,7 @@ impl IamLogin {
         let port = port.map_err(|_| PropertyError::new("iamDefaultPort", "must be a port number"))?;
         // The server that receives a token could use it at the endpoint that it is signed for.
         hosts::check(Some(host), Some(port)).map_err(|error| PropertyError::new("iamHost", error))?;
+
         let identity = Identity::new(settings, host).map_err(|error| match error {
             IdentityError::Region => PropertyError::new("iamRegion", error),
             IdentityError::IncompleteKey => {

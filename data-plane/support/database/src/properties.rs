@@ -41,7 +41,8 @@ impl std::fmt::Debug for Properties {
 impl Properties {
     /// Sets a property, replacing any earlier value.
     pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
-        let (name, value) = (name.into(), value.into());
+        let name = name.into();
+        let value = value.into();
         match self
             .entries
             .iter_mut()

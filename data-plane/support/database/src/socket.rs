@@ -70,15 +70,18 @@ pub async fn handshake(
             .verify_hostname(mode == TlsMode::VerifyHost)
             .into_ssl(host_name)
     });
+
     // Without the buffer, OpenSSL makes two system calls for each record.
     let socket = BufReader::with_capacity(READ_BYTES, socket);
     let mut stream = session
         .and_then(|session| SslStream::new(session, socket))
         .map_err(|error| HandshakeError::Failed(error.to_string()))?;
+
     let Err(error) = Pin::new(&mut stream).connect().await else {
         return Ok(stream);
     };
-    let (verdict, message) = (stream.ssl().verify_result(), error.to_string());
+    let verdict = stream.ssl().verify_result();
+    let message = error.to_string();
     if tls::is_certificate_error(&error) && verdict != X509VerifyResult::OK {
         Err(HandshakeError::Untrusted(verdict))
     } else if error.ssl_error().is_some() && !message.contains("unexpected eof") {

@@ -180,6 +180,7 @@ async fn identity(settings: &TlsSettings) -> Result<Option<Identity>, PropertyEr
         }
         return Ok(None);
     };
+
     let bytes = key_store.bytes().await?;
     let refused = |error| key_store.refused(&error);
     let (key, chain) = match &settings.certificate {
@@ -196,6 +197,7 @@ async fn identity(settings: &TlsSettings) -> Result<Option<Identity>, PropertyEr
             (found.key, found.chain)
         }
     };
+
     let key = PKey::private_key_from_der(key.secret_der()).map_err(unusable("the client's key"))?;
     let mut chain = parsed(&chain).map_err(unusable("the client's certificate"))?;
     if chain.is_empty() {

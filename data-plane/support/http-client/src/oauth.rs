@@ -138,7 +138,7 @@ impl TokenRequest {
         let form = self.form.iter().map(|(name, value)| (name, value.expose()));
         let mut request = client
             .post(self.url.clone())
-            .form(&Vec::from_iter(form))
+            .form(&form.collect::<Vec<_>>())
             .headers(self.headers.clone());
         if let Some(timeout) = self.timeout {
             request = request.timeout(timeout);

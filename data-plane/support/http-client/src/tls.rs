@@ -41,6 +41,7 @@ impl Tls {
         let unusable_key =
             |cause: &dyn fmt::Display| unusable("ssl.keystore.key", "ssl.keystore.location", cause);
         let java = |key: &str| JavaOptions::from_env().ssl_setting(key);
+
         let trust_store = match trusted_authorities(&get)? {
             None => trusted_authorities(java).map_err(|error| in_kafka_opts("trustStore", error))?,
             own => own,
@@ -49,10 +50,12 @@ impl Tls {
             None => client_identity(java).map_err(|error| in_kafka_opts("keyStore", error))?,
             own => own,
         };
+
         let trust_store = trust_store.map(|store| store.into_iter().map(CertificateDer::from).collect());
         let verifier = Verifier::new(trust_store, verification)
             .map_err(|cause| unusable("ssl.truststore.certificates", "ssl.truststore.location", &cause))?;
         let builder = verifier.into_client_builder();
+
         let mut config = match key_store {
             None => builder.with_no_client_auth(),
             Some(pem) => {

@@ -23,6 +23,7 @@ pub async fn send(builder: RequestBuilder, trace: Option<RequestTrace<'_>>) -> r
     let Some(trace) = trace else {
         return builder.send().await;
     };
+
     let (client, request) = builder.build_split();
     let mut request = request?;
     let mut span = start_span(&request, trace);
@@ -34,6 +35,7 @@ pub async fn send(builder: RequestBuilder, trace: Option<RequestTrace<'_>>) -> r
             }
         }
     }
+
     let outcome = client.execute(request).await;
     match &outcome {
         Ok(response) => {
@@ -48,7 +50,8 @@ pub async fn send(builder: RequestBuilder, trace: Option<RequestTrace<'_>>) -> r
 }
 
 fn start_span(request: &Request, trace: RequestTrace<'_>) -> Box<dyn ClientSpan> {
-    let (method, url) = (request.method().as_str(), request.url());
+    let method = request.method().as_str();
+    let url = request.url();
     let mut span = trace.records.client_span(method);
     span.set_text("http.request.method", method);
     if let Some(host) = url.host_str() {
@@ -57,6 +60,7 @@ fn start_span(request: &Request, trace: RequestTrace<'_>) -> Box<dyn ClientSpan>
     if let Some(port) = url.port_or_known_default() {
         span.set_number("server.port", port.into());
     }
+
     // The path and query can contain a secret or record data.
     let origin = url.origin().ascii_serialization();
     span.set_text("url.full", &format!("{origin}/REDACTED"));

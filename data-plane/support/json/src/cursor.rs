@@ -181,6 +181,7 @@ impl<'a> Cursor<'a> {
             self.word(if is_nan { "NaN" } else { "Infinity" })?;
             return Ok(Number::new(self.since(start), false));
         }
+
         self.digits()?;
         let mut integral = true;
         if self.peek() == Some(b'.') {
@@ -194,6 +195,7 @@ impl<'a> Cursor<'a> {
             self.at += usize::from(matches!(self.peek(), Some(b'+' | b'-')));
             self.digits()?;
         }
+
         match self.peek() {
             Some(byte) if !is_blank(byte) && !matches!(byte, b',' | b']' | b'}') => {
                 Err(self.error("unexpected character after a number"))
@@ -305,7 +307,8 @@ impl<'a> Cursor<'a> {
     #[inline]
     pub fn eat_member_name(&mut self, name: &str) -> bool {
         self.skip_blanks();
-        let (start, end) = (self.at + 1, self.at + 1 + name.len());
+        let start = self.at + 1;
+        let end = self.at + 1 + name.len();
         let found = self.peek() == Some(b'"')
             && self.bytes.get(start..end) == Some(name.as_bytes())
             && self.bytes.get(end..end + 2) == Some(b"\":")
@@ -378,6 +381,7 @@ impl<'a> Cursor<'a> {
                     None
                 }
             };
+
             if let Some(bracket) = container
                 && !self.open(bracket, open.len())?
             {
@@ -385,6 +389,7 @@ impl<'a> Cursor<'a> {
                 self.skip_name(bracket)?;
                 continue;
             }
+
             loop {
                 let Some(&bracket) = open.last() else {
                     return Ok(());

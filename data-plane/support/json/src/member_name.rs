@@ -53,8 +53,10 @@ mod tests {
                 .unwrap();
             let values = names.iter().map(|name| Value::from(name.as_str())).collect();
             let value = Value::Struct(Struct::of(schema.clone(), values).unwrap());
+
             let mut out = Text::default();
             Format::LENIENT.write(&mut out, Some(&schema), &value).unwrap();
+
             let member = |name: &String| format!("{0}:{0}", serde_json::Value::from(name.as_str()));
             let members: Vec<String> = names.iter().map(member).collect();
             assert_eq!(

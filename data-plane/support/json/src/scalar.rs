@@ -24,6 +24,7 @@ pub fn read_scalar(cursor: &mut Cursor<'_>, schema: &Schema, kind: Kind) -> Read
     if let Some(value) = logical(cursor, schema, kind)? {
         return Ok(Some(value));
     }
+
     Ok(Some(match schema.kind() {
         Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => integer(cursor, schema.kind(), kind)?,
         Type::Float32 => Value::Float32(match kind {

@@ -117,6 +117,7 @@ fn close(cursor: &mut Cursor<'_>, open: &mut Vec<Open>, value: Value) -> Result<
                 }
             }
         }
+
         value = match open.pop() {
             Some(Open::Array(elements)) => Value::Array(elements),
             Some(Open::Object(members, _)) => Value::Map(Map::from_entries(members)),

@@ -6,7 +6,7 @@ use crate::scan::{Ends, STRIDE, run_length};
 
 /// The maximum capacity that the buffer keeps between records.
 const KEPT_BYTES: usize = 64 * 1024;
-/// What [`Text::reserve`] adds for the rest of a record.
+/// The extra capacity that [`Text::reserve`] adds for the rest of a record.
 const FOLLOWING_BYTES: usize = 512;
 
 /// A buffer of JSON text.
@@ -37,7 +37,7 @@ impl Text {
     #[inline]
     pub(crate) fn reserve(&mut self, bytes: usize) {
         if self.bytes.capacity() - self.bytes.len() < bytes {
-            // At least an eighth, so that many pieces take linear time.
+            // Grow by at least an eighth, so that many pieces take linear time.
             self.bytes
                 .reserve_exact((bytes + FOLLOWING_BYTES).max(self.bytes.len() / 8));
         }
@@ -54,7 +54,8 @@ impl Text {
     ) -> Option<()> {
         // The strides are fixed, so that the processor can scan the next one while it copies this one. A window has
         // twice their length, which lets every copy have one size.
-        let (mut stride, mut written) = (0, 0);
+        let mut stride = 0;
+        let mut written = 0;
         while let Some(window) = bytes[stride..].first_chunk::<{ 2 * STRIDE }>() {
             let mut found = ends.stride_mask(window.first_chunk()?);
             while found != 0 {
@@ -65,6 +66,7 @@ impl Text {
                     written = index + replace(self, index)?;
                 }
             }
+
             let end = stride + STRIDE;
             if written < end {
                 self.push_start::<STRIDE>(window[written - stride..].first_chunk()?, end - written);
@@ -72,6 +74,7 @@ impl Text {
             }
             stride = end;
         }
+
         loop {
             let index = written + run_length(&bytes[written..], ends);
             self.push_short(&bytes[written..index]);

@@ -145,6 +145,7 @@ impl Writer<'_> {
         {
             return Ok(());
         }
+
         match (schema.kind(), value) {
             (Type::Array, Value::Array(elements)) => self.array(part(schema.value_schema()), elements),
             (Type::Map, Value::Map(map)) => self.map(Some(schema), map),
@@ -324,6 +325,7 @@ impl Writer<'_> {
             .zip(value.values())
             .filter(|((field, _), _)| skip.is_none_or(|skip| *skip != *field.name));
         let is_jackson = self.format.notation == Notation::Jackson;
+
         for (index, ((field, prepared), value)) in kept.enumerate() {
             // A prepared name has the comma of its position among all fields.
             if skip.is_some() || !member_name::append(self.out, prepared) {
@@ -421,6 +423,7 @@ mod tests {
             .unwrap();
         let values = vec![Value::Array(vec![Value::Null]), Value::Null, Value::Null];
         let value = Value::Struct(Struct::of(schema.clone(), values).unwrap());
+
         for (use_default, expected) in [
             (true, r#"{"tags":[null],"note":"x","id":null}"#),
             (false, r#"{"tags":[null],"note":null,"id":null}"#),

@@ -80,6 +80,7 @@ impl Text {
                 value.java_class()
             )))
         };
+
         match (name, value) {
             (logical::DECIMAL, Value::Decimal(number)) => match decimals {
                 DecimalFormat::Numeric => self.number(number),

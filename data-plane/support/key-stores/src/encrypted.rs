@@ -36,6 +36,7 @@ pub(crate) fn decrypt(der: &[u8], password: Option<&str>) -> Result<PrivateKeyDe
     let algorithm = info.encryption_algorithm;
     let parameters = algorithm.parameters.to_der().map_err(damaged)?;
     let data = info.encrypted_data.as_bytes();
+
     let key = if algorithm.oid == PBES2 {
         let parameters = pkcs5::pbes2::Parameters::from_der(&parameters);
         let parameters = parameters.map_err(|_| KeyStoreError::Encryption("PBES2".to_owned()))?;
@@ -49,6 +50,7 @@ pub(crate) fn decrypt(der: &[u8], password: Option<&str>) -> Result<PrivateKeyDe
             other => return Err(KeyStoreError::Encryption(other.to_string())),
         }
     };
+
     // Decrypting with a wrong password can produce valid padding by chance, so also check that the key parses.
     let key = key.filter(|key| p12_keystore::PrivateKey::from_der(key).is_ok());
     key.map(|key| PrivateKeyDer::Pkcs8(key.into()))

@@ -26,6 +26,7 @@ impl Login {
         {
             return Err("must have a control flag such as `required` after the login module");
         }
+
         let mut options = Vec::new();
         loop {
             match tokens.next()? {
@@ -41,6 +42,7 @@ impl Login {
                 Token::Nothing => return Err("must end in `;`"),
             }
         }
+
         match tokens.next()? {
             Token::Nothing => Ok(Self { module, options }),
             Token::Word(_) | Token::Equals | Token::End => Err("must have exactly one login module"),

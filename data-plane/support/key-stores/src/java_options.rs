@@ -87,6 +87,7 @@ fn find_entry(file: &str, name: &str) -> Option<String> {
     // The text since the last brace, without comments.
     let mut text = String::new();
     let mut is_wanted = false;
+
     while let Some(c) = chars.next() {
         match c {
             '"' | '\'' => {

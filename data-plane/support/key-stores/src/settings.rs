@@ -45,6 +45,7 @@ pub fn client_identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Opti
         store: get("ssl.keystore.password"),
         key: get("ssl.key.password"),
     };
+
     let (source, key, chain) = match (get(KEY), get(CHAIN), get(PATH)) {
         (Some(key), Some(chain), _) => {
             let key = private_key(key.as_bytes(), passwords.key).map_err(|error| (KEY, error.to_string()))?;
@@ -58,6 +59,7 @@ pub fn client_identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Opti
         }
         (_, _, None) => return Ok(None),
     };
+
     if let Some(own) = chain.first() {
         ParsedCertificate::try_from(own).map_err(|error| {
             let hint = "it must be an X.509 version 3 certificate: pass `-extfile` to `openssl x509 -req`";
@@ -67,6 +69,7 @@ pub fn client_identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Opti
             )
         })?;
     }
+
     Ok(Some(format!(
         "{}\n{}",
         key_to_pem(&key),

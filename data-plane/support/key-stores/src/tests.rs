@@ -46,7 +46,8 @@ fn truststore_of_any_format_yields_its_ca_certificate() {
 
 #[test]
 fn keystore_of_any_format_yields_its_key_and_chain() {
-    let (own, authority) = (certificate("client.pem"), certificate("authority.pem"));
+    let own = certificate("client.pem");
+    let authority = certificate("authority.pem");
     let pem = [file("client.key"), file("client.pem"), file("authority.pem")].concat();
     let other = Passwords {
         key: Some("other-secret"),
@@ -88,6 +89,7 @@ fn private_key_is_decrypted_with_each_supported_encryption_scheme() {
             "{name}"
         );
     }
+
     assert_eq!(
         private_key(client_key().secret_der(), None).unwrap(),
         client_key()

@@ -30,6 +30,7 @@ impl Assertion {
         if !["RS256", "ES256"].contains(&algorithm.as_str()) {
             return Err(Finding::new(ALGORITHM, "must be `RS256` or `ES256`"));
         }
+
         let missing = || {
             Finding::new(
                 KEY_FILE,
@@ -41,6 +42,7 @@ impl Assertion {
             Some((name.to_owned(), value.to_owned()))
         };
         let seconds = |key| options.parsed(key, "a number of seconds");
+
         Ok(Self {
             algorithm,
             key_file: options.file(KEY_FILE)?.ok_or_else(missing)?,
@@ -55,7 +57,8 @@ impl Assertion {
         })
     }
 
-    /// As in Kafka, the template takes precedence over the configured claims, and the generated values over both.
+    /// Creates a signed assertion. As in Kafka, the template takes precedence over the configured claims, and the
+    /// generated values over both.
     pub(crate) fn sign(&self) -> Result<String, LoginError> {
         let mut header = json!({});
         let mut claims: Json = self.claims.iter().cloned().collect();
@@ -68,6 +71,7 @@ impl Assertion {
                 }
             }
         }
+
         let now = towpath_clock::now_ms() / 1000;
         header["alg"] = self.algorithm.as_str().into();
         header["typ"] = "JWT".into();
@@ -77,6 +81,7 @@ impl Assertion {
         if self.has_id {
             claims["jti"] = uuid::Uuid::new_v4().to_string().into();
         }
+
         let key = private_key(&read_file(&self.key_file)?, self.passphrase.as_deref())
             .map_err(|cause| LoginError::permanent(format!("`{KEY_FILE}` {cause}")))?;
         jwt::sign(&header, &claims, key.secret_der())

@@ -20,7 +20,7 @@ pub use reqsign_aws_v4::Credential;
 pub use reqsign_core::time::Timestamp;
 pub use sigv4::{rds_token, signature};
 
-/// Keeps the large futures of the providers out of those of the callers.
+/// A boxed future, which keeps the providers' large futures out of the callers' futures.
 type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, LoginError>> + Send + 'a>>;
 
 #[derive(Clone, Debug, Default)]
@@ -72,7 +72,7 @@ impl Identity {
         Self::with_environment(settings, host, Context::new().with_env(OsEnv))
     }
 
-    /// Does not check the tenant.
+    /// Like [`Self::new`], but takes the environment and does not check the tenant.
     pub(crate) fn with_environment(
         settings: Settings,
         host: &str,
@@ -119,6 +119,7 @@ impl Identity {
         let exposed = |secret: Option<Password>| secret.map(|secret| secret.expose().to_owned());
         let key = settings.access_key_id.zip(exposed(settings.secret_access_key));
         let session_token = exposed(settings.session_token);
+
         let lookup = Lookup::new(&self.0.environment);
         let (found, advice) = match (settings.role_arn, key) {
             (None, Some((access_key_id, secret_access_key))) => {
@@ -149,6 +150,7 @@ impl Identity {
                 (lookup.find(&source, role.provider(&lookup)).await, advice)
             }
         };
+
         found.map_err(|error| LoginError::new(format!("{error}; {advice}"), error.is_transient))
     }
 }

@@ -28,7 +28,7 @@ const MAX_RETRY: Duration = Duration::from_secs(10);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long after an outage a client may still report that a broker rejected the expired token.
 const AFTER_OUTAGE_MS: i64 = 60_000;
-/// How long after its expiry a token that was replaced in time may still reach a slow broker.
+/// How long after its expiry a token that was replaced in time may still arrive at a slow broker.
 const AFTER_EXPIRY_MS: i64 = 5000;
 
 static LOGINS: Mutex<Vec<Arc<Tokens>>> = Mutex::new(Vec::new());
@@ -72,6 +72,7 @@ impl Tokens {
             lock(&known.state).used_at = Instant::now();
             return Arc::clone(known);
         }
+
         let tokens = Arc::new(Self {
             source: source.clone(),
             state: Mutex::new(State {
@@ -86,6 +87,7 @@ impl Tokens {
             fetched: Notify::new(),
             woken: Notify::new(),
         });
+
         match Arc::clone(&tokens).start() {
             Ok(()) => logins.push(Arc::clone(&tokens)),
             Err(cause) => {
@@ -173,6 +175,7 @@ impl Tokens {
         let environment = Context::new().with_env(OsEnv);
         let mut identity = Identity::default();
         let mut backoff = Backoff::new(FIRST_RETRY, MAX_RETRY);
+
         while !self.retire_if_idle() {
             let due_in_ms = lock(&self.state).due_at_ms - towpath_clock::now_ms();
             if due_in_ms > 0 {
@@ -180,6 +183,7 @@ impl Tokens {
                 timeout(wait, self.woken.notified()).await.ok();
                 continue;
             }
+
             let fetch = timeout(
                 FETCH_TIMEOUT,
                 Box::pin(self.source.fetch(&environment, &mut identity)),
@@ -187,6 +191,7 @@ impl Tokens {
             let outcome = fetch
                 .await
                 .unwrap_or_else(|_| Err(LoginError::transient("the token request timed out")));
+
             let now_ms = towpath_clock::now_ms();
             let wait_ms = match &outcome {
                 // Brokers ask for a re-authentication after about 90% of the token's lifetime.
@@ -219,6 +224,7 @@ impl Tokens {
         let login = self.source.name();
         let mut state = lock(&self.state);
         let is_token = outcome.is_ok();
+
         match outcome {
             Ok(token) => {
                 let now_ms = towpath_clock::now_ms();
@@ -239,6 +245,7 @@ impl Tokens {
                 state.error = Some(error);
             }
         }
+
         state.due_at_ms = due_at_ms;
         if let Some(current) = state.current().filter(|current| is_token || current.is_err()) {
             state.listeners.values().for_each(|listener| listener(current));

@@ -169,6 +169,7 @@ impl Endpoint {
             &Proxy::Environment,
             [self.connect_timeout, self.read_timeout],
         )?;
+
         let form = self.form.iter().map(|(name, value)| Ok((name, value.resolve()?)));
         let mut request = client
             .post(url.clone())
@@ -179,6 +180,7 @@ impl Endpoint {
         if let Some((id, secret)) = &self.basic {
             request = request.header(AUTHORIZATION, Credentials::new(id, secret).basic_header());
         }
+
         let response: Json =
             serde_json::from_slice(&requests::send(&url, request).await?).unwrap_or_default();
         let field = |name: &str| {

@@ -55,6 +55,7 @@ pub(crate) async fn fetch(environment: &Context) -> Result<Token, LoginError> {
     let account = Account::find(environment)?;
     let now_ms = towpath_clock::now_ms();
     let (token, response) = Box::pin(account.access_token(environment, now_ms)).await?;
+
     let principal = match (
         variable(environment, PRINCIPAL_VARIABLE),
         account.impersonations.last(),
@@ -63,7 +64,9 @@ pub(crate) async fn fetch(environment: &Context) -> Result<Token, LoginError> {
         (None, Some(impersonation)) => impersonation.account.clone(),
         (None, None) => account.credentials.email(&response).await?,
     };
-    let (access_token, expiry) = (token.value.expose(), token.expires_at_ms / 1000);
+
+    let access_token = token.value.expose();
+    let expiry = token.expires_at_ms / 1000;
     let header = json!({"typ": "JWT", "alg": "GOOG_OAUTH2_TOKEN"});
     let claims = json!({"exp": expiry, "iat": now_ms / 1000, "scope": "kafka", "sub": principal});
     let parts = [header.to_string(), claims.to_string(), access_token.to_owned()];
@@ -137,6 +140,7 @@ impl Account {
                 )));
             }
         };
+
         if file["type"] == IMPERSONATED || file[impersonation::URL].is_string() {
             account.impersonations.push(Impersonation::parse(file)?);
         }

@@ -60,6 +60,7 @@ pub(crate) fn read_endpoint(options: &mut Options<'_>, url: &Url) -> Result<Sour
     if options.class(RETRIEVER) == Some("FileJwtRetriever") {
         return Err(Finding::new(URL, "must be a `file:` URL for `FileJwtRetriever`"));
     }
+
     let mut endpoint = Endpoint::new(url, options, "", |options, name| {
         options.option_or_empty(name).map(str::to_owned)
     })?;
@@ -71,6 +72,7 @@ pub(crate) fn read_endpoint(options: &mut Options<'_>, url: &Url) -> Result<Sour
             *timeout = Duration::from_millis(ms.into());
         }
     }
+
     let has_issuer = options.setting("sasl.oauthbearer.assertion.claim.iss").is_some();
     let scope = setting_or_option(options, SCOPE, "scope");
     if options.class(RETRIEVER) == Some("JwtBearerJwtRetriever") {
@@ -87,6 +89,7 @@ pub(crate) fn read_endpoint(options: &mut Options<'_>, url: &Url) -> Result<Sour
     } else {
         return client_secret(options, endpoint, scope);
     }
+
     if let Some(scope) = scope {
         endpoint.push("scope", Value::Text(scope));
     }
@@ -103,6 +106,7 @@ fn client_secret(
     let (id, secret) = id
         .zip(secret)
         .ok_or_else(|| Finding::new(JAAS, "must have the options `clientId` and `clientSecret`"))?;
+
     let is_encoded = options.flag("sasl.oauthbearer.header.urlencode")?;
     let encode = |text: String| {
         if is_encoded {
@@ -113,6 +117,7 @@ fn client_secret(
     };
     endpoint.basic = Some((encode(id), encode(secret)));
     endpoint.push("grant_type", Value::text("client_credentials"));
+
     // Kafka puts the scope into the form as it is, so it may be encoded already, or append fields such as `&audience=`.
     let fields = scope.map(|scope| format!("scope={}", encode(scope)));
     for (name, value) in form_urlencoded::parse(fields.unwrap_or_default().as_bytes()) {

@@ -41,6 +41,7 @@ pub(crate) fn read(options: &mut Options<'_>, prefers_broker_region: bool) -> Re
         let rest = "is not supported: remove it, and set `AWS_ENDPOINT_URL_STS` to the FIPS endpoint";
         return Err(Finding::option(FIPS, rest));
     }
+
     let profile = options.option("awsProfileName");
     let role = options.option("awsRoleArn").map(|arn| {
         let key = options.option("awsRoleAccessKeyId");
@@ -58,6 +59,7 @@ pub(crate) fn read(options: &mut Options<'_>, prefers_broker_region: bool) -> Re
             session_token: options.option("awsRoleSessionToken"),
         }
     });
+
     if profile.is_some() && role.is_some() {
         let rest = "is used only if the profile of `awsProfileName` has no credentials";
         options.warn(Finding::option("awsRoleArn", rest));
@@ -104,6 +106,7 @@ impl Msk {
                 None => {}
             }
         }
+
         let found = lookup.find("the default chain", DefaultChain::default()).await;
         let credential = found.map_err(|error| rejected.clone().unwrap_or(error))?;
         if let Some(error) = rejected {

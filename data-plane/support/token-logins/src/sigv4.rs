@@ -27,14 +27,19 @@ impl Signer<'_> {
     /// # Errors
     /// If the credentials cannot be sent in a header.
     pub fn sign(&self, method: &Method, url: &mut Url, body: Option<&[u8]>) -> Result<HeaderMap, LoginError> {
-        let mut pairs = Vec::from_iter(
-            url.query_pairs()
-                .map(|(name, value)| [encode(&name), encode(&value)]),
-        );
+        let mut pairs: Vec<_> = url
+            .query_pairs()
+            .map(|(name, value)| [encode(&name), encode(&value)])
+            .collect();
         pairs.sort();
-        let query = Vec::from_iter(pairs.iter().map(|pair| pair.join("="))).join("&");
+        let query = pairs
+            .iter()
+            .map(|pair| pair.join("="))
+            .collect::<Vec<_>>()
+            .join("&");
         url.set_query((!query.is_empty()).then_some(query.as_str()));
-        let path = Vec::from_iter(url.path().split('/').map(encode)).join("/");
+
+        let path = url.path().split('/').map(encode).collect::<Vec<_>>().join("/");
         let hash = hex_sha256(body.unwrap_or_default());
         let mut headers = BTreeMap::from([
             ("host", url[Position::BeforeHost..Position::AfterPort].to_owned()),
@@ -47,14 +52,20 @@ impl Signer<'_> {
                 .clone()
                 .map(|token| ("x-amz-security-token", token)),
         );
-        let lines = Vec::from_iter(headers.iter().map(|(name, value)| format!("{name}:{value}"))).join("\n");
-        let names = Vec::from_iter(headers.keys().copied()).join(";");
+
+        let lines = headers
+            .iter()
+            .map(|(name, value)| format!("{name}:{value}"))
+            .collect::<Vec<_>>()
+            .join("\n");
+        let names = headers.keys().copied().collect::<Vec<_>>().join(";");
         let scope = format!(
             "{}/{}/{}/aws4_request",
             self.now.format_date(),
             self.region,
             self.service
         );
+
         let request = format!("{method}\n{path}\n{query}\n{lines}\n\n{names}\n{hash}");
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={}",
@@ -62,6 +73,7 @@ impl Signer<'_> {
             signature(self.credential, &scope, self.now, &request)
         );
         headers.insert("authorization", authorization);
+
         let mut sent = HeaderMap::new();
         for (name, value) in headers {
             let mut value = HeaderValue::try_from(value)
@@ -114,6 +126,7 @@ mod tests {
                 service,
                 now: "2026-12-26T18:46:03Z".parse().unwrap(),
             };
+
             let headers = signer
                 .sign(&method, &mut url.parse().unwrap(), Some(body.as_bytes()))
                 .unwrap();

@@ -14,9 +14,11 @@ pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, Finding> {
             || flag(options, "oauth.tokens.not.jwt")? == Some(true),
         max_ms: seconds(options, "oauth.max.token.expiry.seconds")?.map(|max| i64::from(max) * 1000),
     };
+
     if let Some(token) = text_or_file(options, "oauth.access.token")? {
         return Ok(Source::Stored(Stored { token, lifetime }));
     }
+
     let url = value(options, URL).ok_or_else(|| missing(&format!("`{URL}` or `oauth.access.token`")))?;
     let url = http_url(&url).ok_or_else(|| Finding::option(URL, "must be an `https:` or `http:` URL"))?;
     let mut endpoint = Endpoint::new(&url, options, "oauth.", value_or_empty)?;
@@ -30,6 +32,7 @@ pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, Finding> {
             *timeout = Duration::from_secs(seconds.into());
         }
     }
+
     grant(options, &mut endpoint)?;
     for field in ["scope", "audience"] {
         if let Some(text) = value(options, &format!("oauth.{field}")) {
@@ -44,6 +47,7 @@ fn grant(options: &mut Options<'_>, endpoint: &mut Endpoint) -> Result<(), Findi
     const PASSWORD: &str = "oauth.password.grant.password";
     let id = value(options, "oauth.client.id").ok_or_else(|| missing("`oauth.client.id`"))?;
     endpoint.basic = value(options, "oauth.client.secret").map(|secret| (id.clone(), secret));
+
     if let Some(token) = text_or_file(options, "oauth.refresh.token")? {
         endpoint.push("grant_type", Value::text("refresh_token"));
         endpoint.push("refresh_token", token);

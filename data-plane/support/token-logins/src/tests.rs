@@ -107,7 +107,8 @@ impl Mock {
         let (login, warnings) = self.read(options, settings, variables).unwrap();
         assert_eq!(warnings, []);
         let login = TokenLogin::decode(&login.encode()).unwrap();
-        let (environment, mut identity) = (self.environment(variables), msk::Identity::default());
+        let environment = self.environment(variables);
+        let mut identity = msk::Identity::default();
         Box::pin(login.source.fetch(&environment, &mut identity)).await
     }
 }

@@ -14,7 +14,7 @@ use crate::element::KeyParts;
 use crate::keys::Keys;
 use crate::{ColumnDef, TableDef, data_type};
 
-/// The servers' limit. It bounds the cost of moving a column.
+/// The servers' limit on the number of columns. It bounds the cost of moving a column.
 const MAX_COLUMNS: usize = 4096;
 
 /// Indexes of slots, by column name in lower case.
@@ -27,12 +27,12 @@ struct Slot {
     name: String,
     /// The definition after the clauses that were applied so far. `None` until the column is added.
     definition: Option<ColumnDef>,
-    /// Whether a clause drops, replaces or renames the column. Only one may.
+    /// Whether a clause drops, replaces or renames the column. At most one clause may do so.
     is_claimed: bool,
     is_dropped: bool,
     /// Whether a clause declares the column's type.
     is_declared: bool,
-    /// Of the old columns, this is known only for a generated invisible primary key.
+    /// Whether the column is invisible. Among the old columns, this is known only for a generated invisible primary key.
     is_invisible: bool,
 }
 
@@ -40,7 +40,7 @@ struct Editor {
     slots: Vec<Slot>,
     old_names: Names,
     added_names: Names,
-    /// The names that clauses have declared, even skipped ones. MariaDB's `IF NOT EXISTS` takes them for existing.
+    /// The names that clauses have declared, even skipped ones. MariaDB's `IF NOT EXISTS` treats them as existing.
     declared_names: HashSet<String>,
     new_names: Names,
     order: Vec<usize>,
@@ -74,13 +74,15 @@ impl Editor {
 
     /// Finds or creates the slot that a clause is about. The inner `None` means that the server skips the clause.
     fn bind(&mut self, name: &str, action: &Action, is_conditional: bool) -> Option<Option<usize>> {
-        let (old, added) = (find(&self.old_names, name), find(&self.added_names, name));
+        let old = find(&self.old_names, name);
+        let added = find(&self.added_names, name);
         let is_redeclared = match action {
             Action::Add(column, _) | Action::Replace { column, .. } => {
                 !self.declared_names.insert(column.definition.name.to_lowercase())
             }
             _ => false,
         };
+
         if let Action::Add(..) = action {
             if is_conditional && (old.is_some() || is_redeclared) {
                 return Some(None);
@@ -94,6 +96,7 @@ impl Editor {
             self.added_names.insert(name.to_lowercase(), index);
             return Some(Some(index));
         }
+
         if is_conditional && old.is_none() {
             return Some(None);
         }
@@ -104,6 +107,7 @@ impl Editor {
             // MariaDB lets these clauses name a column that the statement adds.
             _ => old.filter(|index| !is_dropped(index)).or(added)?,
         };
+
         let slot = self.slots.get_mut(index)?;
         match action {
             Action::Add(..) | Action::SetDefault(_) | Action::SetInvisible(_) => return Some(Some(index)),
@@ -151,12 +155,14 @@ impl Editor {
                 _ => None,
             });
         }
+
         for (index, slot) in self.slots.iter().enumerate() {
             if !slot.is_dropped && self.new_names.insert(slot.name.to_lowercase(), index).is_some() {
                 return None;
             }
         }
         (1..=MAX_COLUMNS).contains(&self.new_names.len()).then_some(())?;
+
         let is_kept = |index: &usize| self.slots.get(*index).is_some_and(|slot| !slot.is_dropped);
         self.order.retain(is_kept);
         for (clause, index) in clauses.iter().zip(&bound) {
@@ -186,7 +192,9 @@ impl Editor {
                 new.enum_values = old.enum_values;
             }
         }
-        (slot.definition, slot.is_declared, slot.is_invisible) = (Some(new), true, column.is_invisible);
+        slot.definition = Some(new);
+        slot.is_declared = true;
+        slot.is_invisible = column.is_invisible;
         if column.is_primary_key {
             self.keys.set_primary(vec![index]);
         } else if column.is_unique {
@@ -266,7 +274,7 @@ impl Editor {
 
     fn apply(&mut self, clauses: Vec<Clause>) -> Option<()> {
         let bound = self.lay_out(&clauses)?;
-        // These clauses name indexes of the old definition, wherever they stand.
+        // These clauses name indexes of the old definition, wherever they appear in the statement.
         for clause in &clauses {
             if let Clause::DropIndex(name) | Clause::DropConstraint(name) = clause {
                 self.keys.rename(name, None)?;
@@ -277,6 +285,7 @@ impl Editor {
                 self.keys.rename(name, Some(new))?;
             }
         }
+
         for (clause, index) in clauses.into_iter().zip(bound) {
             match (clause, index) {
                 (Clause::Column { action, .. }, Some(index)) => self.edit(index, action)?,
@@ -292,6 +301,7 @@ impl Editor {
                 _ => {}
             }
         }
+
         for index in self
             .added_names
             .values()
@@ -302,6 +312,7 @@ impl Editor {
                 slot.definition.as_mut()?.is_optional = false;
             }
         }
+
         let definition = |index: usize| self.slots.get(index)?.definition.as_ref();
         self.keys
             .settle(|index| definition(index).is_some_and(|column| !column.can_be_null()));
@@ -331,6 +342,7 @@ pub(crate) fn place(names: Vec<String>, clauses: &[Clause], keeps_first: bool) -
     if keeps_first {
         editor.restore_first_column();
     }
+
     let placed = |&origin: &usize| {
         let actions = clauses
             .iter()
@@ -374,16 +386,19 @@ pub(crate) fn apply(
         conversion,
         ..
     } = alteration;
+
     let mut editor = Editor::new(table);
     editor.apply(clauses)?;
     if table.has_invisible_key && !dialect.is_mariadb {
         editor.restore_first_column();
     }
+
     let conversion = conversion.map(|charset| charset.resolve(database_charset));
     let declared = options.charset.map(|charset| charset.resolve(database_charset));
     let charset = declared
         .or_else(|| conversion.clone())
         .unwrap_or_else(|| table.charset.clone());
+
     let mut columns = Vec::with_capacity(editor.order.len());
     for index in &editor.order {
         let slot = editor.slots.get_mut(*index)?;
@@ -401,6 +416,7 @@ pub(crate) fn apply(
         }
         columns.push(column);
     }
+
     let Editor {
         slots, order, keys, ..
     } = editor;

@@ -33,7 +33,8 @@ pub fn cascading_keys(sql: &str, session: Session<'_>) -> Vec<CascadingKey> {
         let (Statement::CreateTable(child, _) | Statement::AlterTable(child)) = statement else {
             return None;
         };
-        let (mut keys, mut columns) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut columns = Vec::new();
         while !cursor.is_at_end() {
             if cursor.eat("FOREIGN KEY") {
                 cursor.eat("IF NOT EXISTS");
@@ -64,10 +65,13 @@ fn names(cursor: &mut Cursor<'_>) -> Vec<String> {
 }
 
 fn actions<'a>(mut cursor: Cursor<'a>, child: &'a TableId, columns: &[String]) -> Option<Vec<CascadingKey>> {
-    // A parent without a database is in that of the child, not of the session.
+    // A parent without a database name is in the child's database, not in the session's.
     cursor.database = &child.namespace;
-    let (parent, referenced, mut keys) = (cursor.table()?, names(&mut cursor), Vec::new());
+    let parent = cursor.table()?;
+    let referenced = names(&mut cursor);
+    let mut keys = Vec::new();
     cursor.eat_any(&["MATCH FULL", "MATCH PARTIAL", "MATCH SIMPLE"]);
+
     loop {
         let propagation = if cursor.eat("ON DELETE CASCADE") {
             Propagation::DeleteDeletes

@@ -140,6 +140,7 @@ impl Catalog {
         let mut lexer = Lexer::new(sql, dialect);
         let mut database = session.database.to_owned();
         let mut events = Vec::new();
+
         while let Some(tokens) = statement::next_tokens(&mut lexer, &FIRST_WORDS) {
             let mut cursor = Cursor::new(&tokens, &database, dialect);
             let Some(statement) = statement::parse(&mut cursor) else {
@@ -150,6 +151,7 @@ impl Catalog {
             } else {
                 None
             };
+
             let source = Source {
                 sql,
                 tokens: &tokens,

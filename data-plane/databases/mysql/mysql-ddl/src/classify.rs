@@ -1,4 +1,4 @@
-//! What a logged statement is, and which tables it is about.
+//! Classifies a logged statement, and finds the tables that it concerns.
 
 use towpath_cdc::TableId;
 
@@ -33,6 +33,7 @@ pub fn classify(sql: &str) -> StatementKind {
         "COMMIT" => return StatementKind::Commit,
         _ => {}
     }
+
     let dialect = Dialect::any(0);
     let mut lexer = Lexer::new(sql, dialect);
     let tokens: Vec<_> = statement::first_token(&mut lexer)
@@ -40,6 +41,7 @@ pub fn classify(sql: &str) -> StatementKind {
         .chain(lexer.take(2))
         .collect();
     let cursor = Cursor::new(&tokens, "", dialect);
+
     let kinds: [(&[&str], StatementKind); 12] = [
         (&["BEGIN NOT", "LOAD INDEX"], StatementKind::Other),
         (&["BEGIN", "START TRANSACTION"], StatementKind::Begin),
@@ -198,12 +200,14 @@ pub fn rebuilt_tables(sql: &str, session: Session<'_>) -> Vec<TableId> {
     const VERBS: [&str; 7] = [
         "CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE", "OPTIMIZE", "REPAIR",
     ];
+
     let dialect = Dialect::any(session.sql_mode);
     let Some(tokens) = statement::next_tokens(&mut Lexer::new(sql, dialect), &VERBS) else {
         return Vec::new();
     };
     let mut cursor = Cursor::new(&tokens, session.database, dialect);
     let mut tables = mentioned_tables(sql, session);
+
     if cursor.eat_any(&["TRUNCATE", "OPTIMIZE", "REPAIR"]) {
         cursor.eat_any(&["TABLE", "TABLES"]);
         tables.extend(cursor.table());

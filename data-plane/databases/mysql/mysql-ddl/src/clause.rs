@@ -32,7 +32,7 @@ pub(crate) enum Action {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Clause {
-    /// `is_conditional` stands for `IF EXISTS` or `IF NOT EXISTS`.
+    /// An action on a column. `is_conditional` stands for `IF EXISTS` or `IF NOT EXISTS`.
     Column {
         name: String,
         action: Action,
@@ -170,6 +170,7 @@ fn add(cursor: &mut Cursor<'_>, clauses: &mut Vec<Clause>) -> Option<()> {
         clauses.push(element::parse(cursor)?.into());
         return Some(());
     }
+
     cursor.eat("COLUMN");
     let is_conditional = cursor.eat("IF NOT EXISTS");
     if !cursor.is_at("(") {
@@ -177,6 +178,7 @@ fn add(cursor: &mut Cursor<'_>, clauses: &mut Vec<Clause>) -> Option<()> {
         clauses.push(Clause::add(column, place(cursor)?, is_conditional));
         return Some(());
     }
+
     let mut elements = element::parse_list(cursor)?;
     if !cursor.dialect.is_legacy {
         // Debezium's MySQL parser sees the list's indexes before its columns.
@@ -236,6 +238,7 @@ fn drop(cursor: &mut Cursor<'_>) -> Option<Clause> {
             Clause::DropIndex(name)
         });
     }
+
     cursor.eat("COLUMN");
     let is_conditional = cursor.eat("IF EXISTS");
     let name = cursor.column_name()?;
@@ -256,6 +259,7 @@ fn alter(cursor: &mut Cursor<'_>) -> Option<Clause> {
             .eat_any(&["VISIBLE", "INVISIBLE", "IGNORED", "ENFORCED"])
             .then_some(Clause::Other);
     }
+
     cursor.eat("COLUMN");
     let is_conditional = cursor.eat("IF EXISTS");
     let name = cursor.column_name()?;
@@ -313,6 +317,7 @@ fn skip_partition_clause(cursor: &mut Cursor<'_>) -> Option<bool> {
         "REBUILD",
         "REPAIR",
     ];
+
     if cursor.eat_any(&["EXCHANGE PARTITION", "CONVERT PARTITION"]) {
         cursor.name()?;
         cursor.eat_any(&["WITH TABLE", "TO TABLE"]).then_some(())?;
@@ -353,6 +358,7 @@ impl Alteration {
             "SECONDARY_LOAD",
             "SECONDARY_UNLOAD",
         ];
+
         let clause = if cursor.eat("ADD") {
             return add(cursor, &mut self.clauses);
         } else if cursor.eat("CHANGE") {

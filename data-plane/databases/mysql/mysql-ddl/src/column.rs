@@ -20,16 +20,16 @@ pub(crate) struct Column {
     pub(crate) declared_optional: Option<bool>,
     /// Whether the type is `SERIAL`.
     pub(crate) is_serial: bool,
-    /// Whether it has `AS (expression)`.
+    /// Whether the column has `AS (expression)`.
     pub(crate) is_computed: bool,
-    /// Whether it has `AUTO_INCREMENT` or a default other than `NULL`, even one that the model lacks.
+    /// Whether the column has `AUTO_INCREMENT` or a default other than `NULL`, even one that the model lacks.
     pub(crate) fills_rows: bool,
     /// The default, if it is one plain literal.
     pub(crate) constant: Option<Constant>,
     pub(crate) collation: Option<String>,
-    /// The names in its expression, which include those of functions.
+    /// The names in the column's expression, including function names.
     pub(crate) inputs: Vec<String>,
-    /// Whether it has the check with which MariaDB marks a `JSON` column.
+    /// Whether the column has the check with which MariaDB marks a `JSON` column.
     pub(crate) is_checked_json: bool,
     pub(crate) foreign_key: Option<ForeignKey>,
 }
@@ -69,7 +69,8 @@ impl Column {
         Some(())
     }
 
-    /// Debezium's parsers name the same character set differently, depending on where `COLLATE` stands.
+    /// Reads a collation. Debezium's parsers name the same character set differently, depending on the position of
+    /// `COLLATE`.
     fn read_collation(&mut self, cursor: &mut Cursor<'_>, follows_type: bool) -> Option<()> {
         cursor.eat("=");
         let collation = cursor.name_or_string()?;
@@ -122,7 +123,8 @@ impl Column {
                 self.inputs = cursor.since(start).iter().filter_map(Token::name).collect();
             }
         } else if cursor.eat("CHECK") {
-            let (start, calls_function) = (cursor.at, cursor.is_at("( JSON_VALID ("));
+            let start = cursor.at;
+            let calls_function = cursor.is_at("( JSON_VALID (");
             cursor.skip_parentheses()?;
             self.is_checked_json |= calls_function
                 && matches!(cursor.since(start), [_, _, _, argument, _, _] if argument.name().as_ref() == Some(&self.definition.name));
@@ -157,6 +159,7 @@ fn skip_attribute(cursor: &mut Cursor<'_>) -> Option<bool> {
         "SECONDARY_ENGINE_ATTRIBUTE",
         "WITH COMPRESSION_DICTIONARY",
     ];
+
     if cursor.eat("CONSTRAINT") {
         if !cursor.is_at_any(&["CHECK", "REFERENCES"]) {
             cursor.name()?;
@@ -180,6 +183,7 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Column> {
         is_optional: true,
         ..data_type::parse(cursor)?
     };
+
     let is_serial = definition.type_name == "SERIAL";
     let mut column = Column {
         definition,
@@ -190,10 +194,12 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Column> {
         column.definition.type_name = "BIGINT UNSIGNED".to_owned();
         column.set_serial();
     }
+
     column
         .definition
         .type_expression
         .clone_from(&column.definition.type_name);
+
     let mut follows_type = true;
     while column.read_attribute(cursor, follows_type)? || skip_attribute(cursor)? {
         follows_type = false;

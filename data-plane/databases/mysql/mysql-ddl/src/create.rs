@@ -13,14 +13,15 @@ pub(crate) enum Body {
     Definition(Alteration),
 }
 
-/// `CREATE TABLE ... SELECT` is not understood, because the query defines columns. With row logging, the server logs
-/// the complete definition instead.
+/// Parses the body of `CREATE TABLE`. `CREATE TABLE ... SELECT` is not understood, because the query defines columns.
+/// With row logging, the server logs the complete definition instead.
 pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Body> {
     let is_enclosed = cursor.eat("( LIKE");
     if is_enclosed || cursor.eat("LIKE") {
         let original = cursor.table()?;
         return (cursor.eat(")") == is_enclosed && cursor.is_at_end()).then_some(Body::Like(original));
     }
+
     let clauses = element::parse_list(cursor)?
         .into_iter()
         .map(Clause::from)
@@ -32,6 +33,7 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Body> {
     if cursor.eat("PARTITION BY") {
         element::skip_partitioning(cursor)?;
     }
+
     cursor.is_at_end().then(|| {
         Body::Definition(Alteration {
             clauses,

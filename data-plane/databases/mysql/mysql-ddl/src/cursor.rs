@@ -121,7 +121,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// Skips `(`, everything up to the matching `)`, and that.
+    /// Skips a parenthesized group, up to and including the matching `)`.
     pub(crate) fn skip_parentheses(&mut self) -> Option<()> {
         self.expect("(")?;
         let mut depth = 1_usize;

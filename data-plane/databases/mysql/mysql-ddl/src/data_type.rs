@@ -53,17 +53,17 @@ pub(crate) fn is_type(word: &str) -> bool {
 
 /// Reads the first word of a type, and replaces the types that depend on `sql_mode`.
 fn first_word(cursor: &mut Cursor<'_>) -> Option<String> {
-    let (mut is_oracle, mut is_maxdb) = (
-        cursor.dialect.has_oracle_types(),
-        cursor.dialect.has_maxdb_types(),
-    );
+    let mut is_oracle = cursor.dialect.has_oracle_types();
+    let mut is_maxdb = cursor.dialect.has_maxdb_types();
     let mut word = cursor.take(&[Kind::Word])?;
     if cursor.eat(".") {
         word.is_any(&["mariadb_schema", "oracle_schema", "maxdb_schema"])
             .then_some(())?;
-        (is_oracle, is_maxdb) = (word.is("oracle_schema"), word.is("maxdb_schema"));
+        is_oracle = word.is("oracle_schema");
+        is_maxdb = word.is("maxdb_schema");
         word = cursor.take(&[Kind::Word])?;
     }
+
     let word = word.text.to_ascii_uppercase();
     let replacement = match word.as_str() {
         // Debezium always takes `REAL` for 32 bits, and so rounds the values.
@@ -100,7 +100,7 @@ fn more_words(cursor: &mut Cursor<'_>, column: &mut ColumnDef) {
     }
 }
 
-/// The servers drop the fraction of a length. Debezium caps it, as for `BLOB(4294967295)`.
+/// Reads a length or scale. The servers drop its fraction, and Debezium caps it, as for `BLOB(4294967295)`.
 fn dimension(cursor: &mut Cursor<'_>) -> Option<i32> {
     let whole = cursor.take(&[Kind::Number])?.text.split('.').next()?;
     let value: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
@@ -115,6 +115,7 @@ fn dimensions(cursor: &mut Cursor<'_>, column: &mut ColumnDef) -> Option<()> {
         }
         cursor.expect(")")?;
     }
+
     // `BINARY` is exempt from the replacement of 0, because values are padded to its length.
     let keeps_zero = cursor.dialect.is_legacy
         || matches!(
@@ -124,6 +125,7 @@ fn dimensions(cursor: &mut Cursor<'_>, column: &mut ColumnDef) -> Option<()> {
     if column.length == Some(0) && !keeps_zero {
         column.length = Some(10);
     }
+
     match column.jdbc_type {
         jdbc::DECIMAL | jdbc::NUMERIC => {
             column.length = column.length.or(Some(10));
@@ -206,6 +208,7 @@ fn charset(cursor: &mut Cursor<'_>, column: &mut ColumnDef) -> Option<()> {
             break;
         }
     }
+
     // Debezium does not recognize `ENUM BINARY` as an enumeration, and publishes numbers instead of labels.
     let omits_binary = !column.enum_values.is_empty()
         || (cursor.dialect.is_legacy
@@ -227,12 +230,14 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<ColumnDef> {
         jdbc::TINYINT if !cursor.dialect.has_tinyint => jdbc::SMALLINT,
         other => other,
     };
+
     let mut column = ColumnDef {
         type_name,
         jdbc_type,
         ..ColumnDef::default()
     };
     more_words(cursor, &mut column);
+
     match column.type_name.as_str() {
         "ENUM" | "SET" => labels(cursor, &mut column)?,
         "NATIONAL" => return None,
@@ -260,6 +265,8 @@ pub(crate) fn resolve_binary_text(column: &mut ColumnDef) {
         _ if matches!(column.jdbc_type, jdbc::CHAR | jdbc::NCHAR) => (jdbc::BINARY, "BINARY"),
         _ => (jdbc::VARBINARY, "VARBINARY"),
     };
-    (column.jdbc_type, column.charset) = (jdbc_type, None);
-    (column.type_name, column.type_expression) = (name.to_owned(), name.to_owned());
+    column.jdbc_type = jdbc_type;
+    column.charset = None;
+    column.type_name = name.to_owned();
+    column.type_expression = name.to_owned();
 }

@@ -73,7 +73,8 @@ fn string(cursor: &mut Cursor<'_>, introducer: &str) -> DefaultValue {
     })
 }
 
-/// Debezium cuts two characters from the start and one from the end, also of `0x41` and `0b01`.
+/// Converts a hex or bit literal. Debezium cuts two characters from the start and one from the end, even of `0x41`
+/// and `0b01`.
 fn binary(token: &Token<'_>, is_legacy: bool) -> DefaultValue {
     match token.kind {
         Kind::Hex if is_legacy => DefaultValue::Ignored,
@@ -84,11 +85,13 @@ fn binary(token: &Token<'_>, is_legacy: bool) -> DefaultValue {
 
 /// Reads a value that starts with a word: a keyword, a typed literal, a function call or a column.
 fn word(cursor: &mut Cursor<'_>) -> Option<DefaultValue> {
-    let (start, is_legacy) = (cursor.at, cursor.dialect.is_legacy);
+    let start = cursor.at;
+    let is_legacy = cursor.dialect.is_legacy;
     if cursor.eat_any(&["NEXT VALUE FOR", "PREVIOUS VALUE FOR"]) {
         cursor.table()?;
         return Some(DefaultValue::Computed);
     }
+
     let word = cursor.take(&[Kind::Word, Kind::QuotedName])?;
     let next = cursor.peek().map(|token| token.kind);
     if word.kind == Kind::QuotedName && is_legacy && !cursor.is_at_any(&[".", "("]) {
@@ -110,12 +113,14 @@ fn word(cursor: &mut Cursor<'_>) -> Option<DefaultValue> {
             DefaultValue::Literal(value)
         });
     }
+
     while cursor.eat(".") {
         cursor.name()?;
     }
     if cursor.is_at("(") {
         cursor.skip_parentheses()?;
     }
+
     let is_local_time = word.is_any(&["LOCALTIME", "LOCALTIMESTAMP"]);
     Some(
         if word.is_any(&["CURRENT_TIMESTAMP", "NOW"]) || (is_local_time && !is_legacy) {

@@ -34,7 +34,7 @@ impl Dialect {
         }
     }
 
-    /// For a statement from either server.
+    /// Returns a dialect for a statement from either server.
     pub(crate) fn any(sql_mode: u64) -> Self {
         Self {
             is_mariadb: true,

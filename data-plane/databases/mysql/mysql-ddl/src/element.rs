@@ -45,6 +45,7 @@ pub(crate) fn key_parts(cursor: &mut Cursor<'_>) -> Option<KeyParts> {
         if name.is_none() || cursor.is_at("(") {
             cursor.skip_parentheses()?;
         }
+
         let prefix = cursor
             .since(start)
             .get(1)
@@ -74,6 +75,7 @@ fn index(cursor: &mut Cursor<'_>) -> Option<(Option<String>, KeyParts)> {
     if cursor.eat_any(&["USING", "TYPE"]) {
         cursor.name()?;
     }
+
     let parts = key_parts(cursor)?;
     let options = [
         "USING",
@@ -100,18 +102,18 @@ pub(crate) fn reference(cursor: &mut Cursor<'_>, columns: Vec<String>) -> Option
     let database = std::mem::take(&mut cursor.database);
     let parent = cursor.table();
     cursor.database = database;
-    let (mut key, start) = (
-        ForeignKey {
-            columns,
-            parent: parent?,
-            ..ForeignKey::default()
-        },
-        cursor.at,
-    );
+
+    let mut key = ForeignKey {
+        columns,
+        parent: parent?,
+        ..ForeignKey::default()
+    };
+    let start = cursor.at;
     if cursor.is_at("(") {
         cursor.skip_parentheses()?;
         key.parent_columns = cursor.since(start).iter().filter_map(Token::name).collect();
     }
+
     cursor.eat_any(&["MATCH FULL", "MATCH PARTIAL", "MATCH SIMPLE"]);
     loop {
         let reaction = if cursor.eat("ON DELETE") {
@@ -157,6 +159,7 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Element> {
     if !is_at_constraint(cursor) {
         return Some(Element::Column(Box::new(column::parse(cursor)?)));
     }
+
     let mut constraint = None;
     if cursor.eat("CONSTRAINT") {
         cursor.eat("IF NOT EXISTS");
@@ -164,6 +167,7 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Element> {
             constraint = Some(cursor.name()?);
         }
     }
+
     if cursor.eat("PRIMARY KEY") {
         let if_not_exists = cursor.is_at("IF NOT EXISTS");
         return Some(Element::PrimaryKey {
@@ -221,7 +225,7 @@ pub(crate) fn parse_list(cursor: &mut Cursor<'_>) -> Option<Vec<Element>> {
 #[derive(Clone, Debug)]
 pub(crate) enum Charset {
     Named(String),
-    /// `DEFAULT`: that of the database.
+    /// `DEFAULT`: the database's character set.
     Inherited,
 }
 

@@ -36,10 +36,12 @@ impl Keys {
     }
 
     pub(crate) fn set_primary(&mut self, slots: Vec<usize>) {
-        (self.key, self.is_primary, self.is_new) = (slots, true, true);
+        self.key = slots;
+        self.is_primary = true;
+        self.is_new = true;
     }
 
-    /// The clause drops the old key, even if it follows the clause that adds a new one.
+    /// Drops the old primary key, even if the clause follows the one that adds a new key.
     pub(crate) fn drop_primary(&mut self) {
         if !self.is_new {
             self.key.clear();
@@ -75,7 +77,8 @@ impl Keys {
 
     /// The name that the server gives an index without one, unless a non-unique index has taken it.
     pub(crate) fn default_name(&self, first_column: &str) -> String {
-        let (mut name, mut number) = (first_column.to_owned(), 1);
+        let mut name = first_column.to_owned();
+        let mut number = 1;
         while self.position(&name).is_some() {
             number += 1;
             name = format!("{first_column}_{number}");
@@ -83,13 +86,15 @@ impl Keys {
         name
     }
 
-    /// An index whose name is taken is skipped, as `IF NOT EXISTS` does.
+    /// Adds a unique index. An index whose name is taken is skipped, as with `IF NOT EXISTS`.
     pub(crate) fn add_unique(&mut self, name: String, slots: Vec<usize>, can_be_key: bool) {
         if self.position(&name).is_some() {
             return;
         }
         if can_be_key && !self.has_key() {
-            (self.key, self.is_primary, self.is_new) = (slots.clone(), false, true);
+            self.key = slots.clone();
+            self.is_primary = false;
+            self.is_new = true;
         }
         self.unique.push(Index { name, slots });
     }

@@ -61,7 +61,7 @@ pub(crate) struct Lexer<'a> {
     is_versioned: bool,
     /// The end of the last identifier. A dot there separates names, even if digits follow.
     name_end: Option<usize>,
-    /// The end of such a dot.
+    /// The end of the last dot that separated names.
     separator_end: Option<usize>,
 }
 

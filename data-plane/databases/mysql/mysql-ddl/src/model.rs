@@ -75,7 +75,7 @@ pub struct ColumnDef {
     /// The declared words in upper case, without dimensions: `INT UNSIGNED`, `CHARACTER VARYING`.
     pub type_name: String,
     pub type_expression: String,
-    /// In the letter case of the statement.
+    /// The character set, in the letter case of the statement.
     pub charset: Option<String>,
     pub length: Option<i32>,
     pub scale: Option<i32>,

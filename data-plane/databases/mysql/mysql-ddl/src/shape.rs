@@ -21,24 +21,24 @@ pub use crate::unlogged::is_same_name;
 #[derive(Clone, Debug, Default)]
 pub struct Server {
     pub is_mariadb: bool,
-    /// As a number, such as 80402.
+    /// The server version as a number, such as 80402.
     pub version: u32,
     pub collation: String,
     pub engine: String,
-    /// By character set.
+    /// The default collation of each character set.
     pub default_collations: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shape {
     pub columns: Vec<Column>,
-    /// Sorted by kind and name. Indexes on expressions are omitted.
+    /// The indexes, sorted by kind and name. Indexes on expressions are omitted.
     pub indexes: Vec<Index>,
-    /// Sorted by name.
+    /// The foreign keys, sorted by name.
     pub foreign_keys: Vec<ForeignKey>,
-    /// The default for new columns.
+    /// The default collation for new columns.
     pub collation: String,
-    /// In lower case.
+    /// The storage engine, in lower case.
     pub engine: String,
     /// The last ID of a column or a foreign key.
     pub last_id: u32,
@@ -85,7 +85,7 @@ pub enum IndexKind {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
     pub column: String,
-    /// 0 for the whole value.
+    /// The length of the indexed prefix, or 0 for the whole value.
     pub prefix: u32,
     pub is_descending: bool,
 }

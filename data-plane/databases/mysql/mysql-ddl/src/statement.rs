@@ -99,7 +99,9 @@ pub(crate) const FIRST_WORDS: [&str; 7] = ["CREATE", "ALTER", "DROP", "RENAME", 
 
 /// Finds the character set among a database's options. No other option can affect it.
 fn database(cursor: &mut Cursor<'_>, name: String) -> Database {
-    let (mut declared, mut collation, mut has_versioned_charset) = (None, None, false);
+    let mut declared = None;
+    let mut collation = None;
+    let mut has_versioned_charset = false;
     while let Some(token) = cursor.peek() {
         if cursor.eat_charset_keyword() {
             declared = Charset::parse(cursor);
@@ -112,6 +114,7 @@ fn database(cursor: &mut Cursor<'_>, name: String) -> Database {
         }
         has_versioned_charset |= token.is_versioned;
     }
+
     let implied = collation
         .as_ref()
         .and_then(|name| cursor.dialect.charset_of_collation(name));
@@ -148,6 +151,7 @@ fn view(cursor: &mut Cursor<'_>, is_created: bool) -> Option<Statement> {
     if cursor.eat("SQL SECURITY") {
         cursor.name()?;
     }
+
     cursor.expect("VIEW")?;
     cursor.eat("IF NOT EXISTS");
     Some(Statement::View {
@@ -169,6 +173,7 @@ fn create(cursor: &mut Cursor<'_>) -> Option<Statement> {
     } else {
         IfExists::Fail
     };
+
     let is_table = cursor.eat("TABLE");
     if is_table || cursor.eat_any(&["DATABASE", "SCHEMA"]) {
         if cursor.eat("IF NOT EXISTS") {
@@ -180,11 +185,13 @@ fn create(cursor: &mut Cursor<'_>) -> Option<Statement> {
         let name = cursor.name_or_string()?;
         return Some(Statement::CreateDatabase(database(cursor, name), if_exists));
     }
+
     cursor.eat_any(&["ONLINE", "OFFLINE"]);
     if cursor.eat("UNIQUE INDEX") {
         cursor.eat("IF NOT EXISTS");
         let name = if cursor.is_at("ON") { None } else { cursor.name() };
-        let (table, parts) = (indexed_table(cursor)?, element::key_parts(cursor));
+        let table = indexed_table(cursor)?;
+        let parts = element::key_parts(cursor);
         Some(Statement::CreateUniqueIndex(
             table,
             NewIndex {
@@ -255,6 +262,7 @@ fn drop(cursor: &mut Cursor<'_>) -> Option<Statement> {
     cursor.eat_any(&["ONLINE", "OFFLINE"]);
     let object = cursor.advance()?;
     cursor.eat("IF EXISTS");
+
     if object.is_any(&["TABLE", "TABLES"]) {
         let list = cursor.at;
         let is_complete = table_list(cursor, &mut tables);
@@ -276,7 +284,8 @@ fn drop(cursor: &mut Cursor<'_>) -> Option<Statement> {
         table_list(cursor, &mut tables);
         Some(Statement::DropSequences(tables))
     } else if object.is("INDEX") {
-        let (name, table) = (cursor.name()?, indexed_table(cursor)?);
+        let name = cursor.name()?;
+        let table = indexed_table(cursor)?;
         Some(if name.eq_ignore_ascii_case("PRIMARY") {
             Statement::DropPrimaryKey(table)
         } else {
@@ -290,6 +299,7 @@ fn drop(cursor: &mut Cursor<'_>) -> Option<Statement> {
 fn rename(cursor: &mut Cursor<'_>) -> Option<Statement> {
     cursor.eat_any(&["TABLE", "TABLES"]).then_some(())?;
     cursor.eat("IF EXISTS");
+
     let mut list = *cursor;
     let mut renames = Vec::new();
     loop {
@@ -336,7 +346,8 @@ fn set(cursor: &mut Cursor<'_>) -> Statement {
     Statement::Set(variables)
 }
 
-/// Returns `None` for any other statement. The text after that must not be read, since it can be a routine's body.
+/// Parses a statement about tables or databases. Returns `None` for any other statement, after which the text must not
+/// be read, since it can be a routine's body.
 pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Statement> {
     let verb = cursor.advance()?;
     if verb.is("CREATE") {

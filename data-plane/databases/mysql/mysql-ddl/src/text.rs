@@ -8,7 +8,7 @@ use crate::lexer::{Kind, Token, without_quotes};
 /// Words that Debezium's MySQL parser puts in backticks where it takes them for names.
 const QUOTED_WORDS: &str = "AUTO CUME_DIST DENSE_RANK FIRST_VALUE JSON_TABLE LAG LAST_VALUE LEAD MANUAL NTH_VALUE NTILE \
     OFFLINE ONLINE PARALLEL PERCENT_RANK QUALIFY RANK ROW_NUMBER TABLESAMPLE URL VECTOR";
-/// It takes them for names after one of these words, or before a type.
+/// The parser takes [`QUOTED_WORDS`] for names after one of these words, or before a type.
 const WORDS_BEFORE_NAMES: &str = "ADD AFTER ALTER CHANGE CHECK COLUMN CONSTRAINT DATABASE DROP EVENT EXISTS FROM FUNCTION \
     INDEX INTO JOIN KEY LIKE MODIFY ON PARTITION PROCEDURE REFERENCES SCHEMA TABLE TO TRIGGER TRUNCATE USE VIEW";
 

@@ -45,10 +45,12 @@ impl Catalog {
         };
         let tokens = statement::next_tokens(&mut Lexer::new(sql, dialect), &FIRST_WORDS).unwrap_or_default();
         let mut cursor = Cursor::new(&tokens, session.database, dialect);
+
         let has_ignore = cursor.is_at_any(&["ALTER IGNORE", "ALTER ONLINE IGNORE", "ALTER OFFLINE IGNORE"]);
         let all = |tables: Vec<TableId>, change: Unlogged| {
             tables.into_iter().map(|id| (id, change.clone())).collect()
         };
+
         match statement::parse(&mut cursor) {
             // The table may have existed without being in the catalog.
             Some(Statement::CreateTable(id, IfExists::Keep)) => {
@@ -83,7 +85,8 @@ impl Catalog {
 
     /// The changes of an `ALTER TABLE` that renames its table, or that moves partitions or tablespaces.
     fn moved_rows(&self, id: &TableId, cursor: Cursor<'_>) -> Vec<(TableId, Unlogged)> {
-        let (others, mut changes) = (OtherTables::find(cursor), Vec::new());
+        let others = OtherTables::find(cursor);
+        let mut changes = Vec::new();
         if let Some(new_name) = others.new_name.filter(|name| self.key(name) != self.key(id)) {
             changes.extend([(id.clone(), Unlogged::Removed), (new_name, Unlogged::Replaced)]);
         }
@@ -112,6 +115,7 @@ pub(crate) fn repartitioned(id: &TableId, mut cursor: Cursor<'_>) -> Vec<TableId
         "DISCARD TABLESPACE",
         "IMPORT TABLESPACE",
     ];
+
     let mut tables = Vec::new();
     let mut is_reorganized = false;
     while !cursor.is_at_end() {
@@ -159,6 +163,7 @@ fn filled_column<'a>(old: &TableDef, clause: &'a Clause) -> Option<&'a str> {
     else {
         return None;
     };
+
     let previous = find(old, name);
     let (new_name, is_filled) = match action {
         Action::Add(..) if previous.is_some() => (name, !is_conditional),
@@ -186,11 +191,13 @@ fn changed_columns(old: &TableDef, new: &TableDef, clauses: &[Clause], is_strict
         .iter()
         .filter_map(|clause| filled_column(old, clause))
         .collect();
-    // `ON UPDATE` also sets the flag, but only for a time.
+
+    // `ON UPDATE` also sets `is_auto_incremented`, but only for a timestamp column.
     let is_numbered = |column: &ColumnDef| {
         column.is_auto_incremented
             && !matches!(column.jdbc_type, jdbc::TIMESTAMP | jdbc::TIMESTAMP_WITH_TIMEZONE)
     };
+
     let change = |column: &ColumnDef| {
         let conversion = match find(old, &column.name) {
             _ if filled.iter().any(|name| is_same_name(name, &column.name)) => Conversion::Lossy,
@@ -205,6 +212,7 @@ fn changed_columns(old: &TableDef, new: &TableDef, clauses: &[Clause], is_strict
             }
             _ => Conversion::Lossy,
         };
+
         match conversion {
             Conversion::Unchanged => None,
             Conversion::Lossless => Some(Unlogged::Retyped),

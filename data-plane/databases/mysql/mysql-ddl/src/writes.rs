@@ -107,11 +107,12 @@ fn select(mut joined: Vec<Joined>, targets: Option<Vec<String>>) -> Vec<TableId>
     joined.into_iter().map(|joined| joined.table).collect()
 }
 
-/// `None` if the statement is not DML, or is not understood.
+/// Returns the tables that a statement writes, or `None` if it is not DML or is not understood.
 pub(crate) fn written_tables(sql: &str, session: Session<'_>) -> Option<Vec<TableId>> {
     let dialect = Dialect::any(session.sql_mode);
     let tokens = statement::next_tokens(&mut Lexer::new(sql, dialect), &DML_WORDS)?;
     let mut cursor = Cursor::new(&tokens, session.database, dialect);
+
     if cursor.eat("WITH") {
         while !cursor.is_at_any(&["UPDATE", "DELETE"]) {
             if cursor.skip_parentheses().is_none() {
@@ -119,6 +120,7 @@ pub(crate) fn written_tables(sql: &str, session: Session<'_>) -> Option<Vec<Tabl
             }
         }
     }
+
     let verb = cursor.advance()?;
     while cursor.eat_any(&MODIFIERS) {}
     if verb.is("UPDATE") {
@@ -134,6 +136,7 @@ pub(crate) fn written_tables(sql: &str, session: Session<'_>) -> Option<Vec<Tabl
         };
         return Some(select(joined_tables(list, &CONDITION_WORDS), targets));
     }
+
     while verb.is("LOAD") && !cursor.eat("INTO TABLE") {
         cursor.advance()?;
     }

@@ -27,7 +27,8 @@ pub(crate) struct Change {
     pub(crate) kind: Kind,
     pub(crate) id: TableId,
     pub(crate) table: Option<Arc<TableDef>>,
-    /// Only the history shows it. Debezium omits it for `ALTER TABLE ... RENAME`, and so recovers both names.
+    /// The table's previous name, which only the history shows. Debezium omits it for `ALTER TABLE ... RENAME`, and so
+    /// recovers both names.
     previous: Option<TableId>,
 }
 
@@ -41,7 +42,7 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// `catalog` is the one after the statement.
+    /// Encodes the entry. `catalog` is the state after the statement.
     pub(crate) fn to_record(&self, catalog: &Catalog) -> Record {
         let encode = |change: &Change| {
             TableChange::new(
@@ -188,6 +189,7 @@ impl Policy<'_> {
                 .extend(is_stored.then(|| Entry::from_event(event.clone())));
             outcome.published.push(event);
         }
+
         let states = self.states(statement, outcome.stored.len() - first);
         let database = statement.events.iter().find_map(|event| match &event.effect {
             Effect::Database(name) if self.keeps_database(name) => Some(name),
@@ -199,6 +201,7 @@ impl Policy<'_> {
                 statement.sql,
             )));
         }
+
         if let Some(last) = outcome.stored[first..].last_mut() {
             last.states = states;
             last.database = database
@@ -214,6 +217,7 @@ impl Policy<'_> {
             Effect::Lost { .. } | Effect::Undefined { .. } => false,
             _ => true,
         };
+
         let mut tables = Vec::new();
         if stored == statement.events.len()
             && statement
@@ -223,6 +227,7 @@ impl Policy<'_> {
         {
             return tables;
         }
+
         for effect in statement.events.iter().map(|event| &event.effect) {
             match effect {
                 Effect::Truncated(_) => continue,
@@ -233,6 +238,7 @@ impl Policy<'_> {
             }
             tables.extend(table_of(effect).cloned());
         }
+
         tables.sort();
         tables.dedup();
         tables.retain(|id| self.keeps_table(id));
@@ -257,6 +263,7 @@ impl Policy<'_> {
                 )
             }));
         }
+
         let is_captured = |event: &&Event| match &event.effect {
             Effect::Indexed(_) => false,
             effect => table_of(effect).is_none_or(|id| (self.scope.captures)(id)),
@@ -265,6 +272,7 @@ impl Policy<'_> {
         if only_tables && !reported.iter().any(is_captured) {
             return events;
         }
+
         let database = |event: &Event| {
             database_of(&event.effect)
                 .unwrap_or(statement.session.database)

@@ -24,8 +24,10 @@ impl Events {
                 .name(naming.schemas.adjust(name))
                 .version(1)
         };
-        let (required, optional) = (Schema::required, Schema::optional);
+        let required = Schema::required;
+        let optional = Schema::optional;
         let names = SchemaBuilder::array(required(Type::String)).optional().build()?;
+
         let column = named("io.debezium.connector.schema.Column")
             .field("name", required(Type::String))
             .field("jdbcType", required(Type::Int32))
@@ -43,6 +45,7 @@ impl Events {
             .field("defaultValueExpression", optional(Type::String))
             .field("enumValues", names.clone())
             .build()?;
+
         let table = named("io.debezium.connector.schema.Table")
             .field("defaultCharsetName", optional(Type::String))
             .field("primaryKeyColumnNames", names)
@@ -50,11 +53,13 @@ impl Events {
             .field("comment", optional(Type::String))
             .optional()
             .build()?;
+
         let change = named("io.debezium.connector.schema.Change")
             .field("type", required(Type::String))
             .field("id", required(Type::String))
             .field("table", table.clone())
             .build()?;
+
         let package = scope
             .source_schema
             .name()
@@ -68,6 +73,7 @@ impl Events {
             .field("schemaName", optional(Type::String))
             .field("ddl", optional(Type::String))
             .field("tableChanges", SchemaBuilder::array(change.clone()).build()?);
+
         Ok(Self {
             topic: naming.prefix.as_str().into(),
             key: key.build()?,

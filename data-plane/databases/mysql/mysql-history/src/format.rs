@@ -62,7 +62,7 @@ pub(crate) enum Kind {
     Create,
     Alter,
     Drop,
-    /// Only in `towpathTables`.
+    /// The table's definition is unknown. Used only in `towpathTables`.
     Unknown,
 }
 
@@ -214,6 +214,7 @@ impl Table {
             enum_values: Some(column.enum_values.clone()),
         };
         let index = |index: &UniqueIndex| (index.name.clone(), index.columns.clone());
+
         Self {
             default_charset_name: table.charset.clone(),
             comment: table.comment.clone(),
@@ -258,7 +259,8 @@ pub(crate) fn quoted(id: &TableId) -> String {
 
 /// The inverse of [`quoted`]. Old releases of Debezium wrote no quotes.
 fn parse_id(text: &str) -> TableId {
-    let (mut namespace, mut name) = (String::new(), String::new());
+    let mut namespace = String::new();
+    let mut name = String::new();
     let mut is_quoted = false;
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {

@@ -24,7 +24,7 @@ pub(crate) enum Place {
 
 pub(crate) struct Position<'a> {
     fields: &'a OffsetMap,
-    /// Only the sources that the connector admits.
+    /// The GTIDs of only those sources that the connector admits.
     gtids: Option<GtidSet>,
     all_gtids: Option<GtidSet>,
 }
@@ -46,7 +46,8 @@ impl<'a> Position<'a> {
 
     /// The place of a record with this position.
     pub(crate) fn place(&self, offset: &Position<'_>) -> Place {
-        let (record, by_file) = (self.fields, compare_files(self.fields, offset.fields));
+        let record = self.fields;
+        let by_file = compare_files(self.fields, offset.fields);
         let is_settled = is_snapshot(record) || record.get(COMPLETED).is_some();
         let same_transaction = if is_settled {
             Place::Before
@@ -54,12 +55,14 @@ impl<'a> Position<'a> {
             Place::AtOffset
         };
         let before_if = |is_before| if is_before { Place::Before } else { Place::After };
+
         // Sequence numbers cannot order two positions with a setback between them. The files must agree, because a new
         // snapshot or an offset of Debezium starts counting again.
         let [own, reached] = [record, offset.fields].map(|fields| number(fields, GTID_SETBACKS));
         if own != reached && by_file == Some(own.cmp(&reached)) {
             return before_if(own < reached);
         }
+
         match (&self.gtids, &offset.gtids) {
             (Some(recorded), Some(reached)) if !recorded.is_subset_of(reached) => Place::After,
             (Some(recorded), Some(reached)) if !reached.is_subset_of(recorded) => Place::Before,
@@ -107,7 +110,8 @@ pub(crate) fn compare_files(first: &OffsetMap, second: &OffsetMap) -> Option<Ord
 
 /// Compares the numbers, which can have more digits in a later file.
 pub(crate) fn compare_file_names(first: &str, second: &str) -> Option<Ordering> {
-    let (first, second) = (first.rsplit_once('.')?, second.rsplit_once('.')?);
+    let first = first.rsplit_once('.')?;
+    let second = second.rsplit_once('.')?;
     let order = first.1.parse::<u64>().ok()?.cmp(&second.1.parse().ok()?);
     (first.0 == second.0).then_some(order)
 }

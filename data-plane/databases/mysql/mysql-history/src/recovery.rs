@@ -49,6 +49,7 @@ impl<'a> Recovery<'a> {
         if !json.trim_ascii_start().starts_with(b"{") {
             return;
         }
+
         let record: Record = match serde_json::from_slice(json) {
             Ok(record) => record,
             Err(error) => {
@@ -59,6 +60,7 @@ impl<'a> Recovery<'a> {
         if order::text(&record.source, "server") != Some(&self.scope.common.naming.prefix) {
             return;
         }
+
         self.has_records = true;
         match self.place(&record.position) {
             Place::After => self.later_tables.extend(record.changes().map(TableChange::id)),
@@ -158,7 +160,8 @@ fn parse_indexes(record: &Record, catalog: &Catalog, options: &Options) -> Optio
     let ([change], []) = (record.table_changes.as_deref()?, &record.towpath_tables[..]) else {
         return None;
     };
-    let (id, mut parsed) = (change.id(), Catalog::new(options.clone()));
+    let id = change.id();
+    let mut parsed = Catalog::new(options.clone());
     match catalog.get(&id) {
         Some(Known::Table(old)) if old.primary_key.is_empty() || !old.unique_indexes.is_empty() => {
             parsed.insert(TableDef::clone(old));
@@ -214,6 +217,7 @@ fn apply(record: &Record, catalog: &mut Catalog, options: &Options) {
     if record.changes().next().is_none() && !is_void() {
         apply_statement(record, catalog);
     }
+
     let parsed = parse_indexes(record, catalog, options);
     let visible: Vec<_> = record
         .changes()
@@ -221,6 +225,7 @@ fn apply(record: &Record, catalog: &mut Catalog, options: &Options) {
         .map(TableChange::id)
         .filter(|id| has_visible_key(record, id, catalog, options))
         .collect();
+
     for change in record.changes() {
         change.apply(catalog);
     }
@@ -232,6 +237,7 @@ fn apply(record: &Record, catalog: &mut Catalog, options: &Options) {
             });
         }
     }
+
     // The stored key stays, even if the statement now gives another one.
     if let Some(parsed) = parsed
         && let Some(Known::Table(stored)) = catalog.get(&parsed.id)
@@ -244,6 +250,7 @@ fn apply(record: &Record, catalog: &mut Catalog, options: &Options) {
         };
         catalog.insert(table);
     }
+
     if let Some((database, charset)) = &record.towpath_charset {
         catalog.set_database_charset(database, charset);
     }

@@ -1,4 +1,4 @@
-//! Counts how often a name has passed to another table, which tells apart the tables that have had it.
+//! Counts how often a table name has been given to another table, which distinguishes the tables that have had it.
 
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ use crate::scan::{self, Logged};
 /// The renames between one position and the end that the binlog had at the last update.
 #[derive(Debug, Default)]
 pub struct Renames {
-    /// By the new name, in lower case because the server may ignore case.
+    /// The number of renames by new name, in lower case because the server may ignore case.
     counts: HashMap<String, u32>,
     /// Where the next update continues.
     next: Option<Start>,
@@ -33,7 +33,8 @@ impl Renames {
     /// # Errors
     /// If the binlog cannot be read. Nothing is counted then.
     pub async fn update(&mut self, server: &Settings, server_id: u32, start: &Start) -> Result<Vec<TableId>> {
-        let (start, mut targets) = (self.next.as_ref().unwrap_or(start).clone(), Vec::new());
+        let start = self.next.as_ref().unwrap_or(start).clone();
+        let mut targets = Vec::new();
         let connection = Connection::open(server).await?;
         let mut note = |logged: &Logged<'_>| targets.extend(rename_targets(logged.sql, logged.session));
         self.next = Some(scan::statements(connection, server_id, start, &mut note).await?);

@@ -14,7 +14,7 @@ use crate::order::compare_file_names;
 /// The server sends a heartbeat after this long at the end of the binlog.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The most characters of a statement that a reason quotes.
+/// The maximum number of characters of a statement that a reason quotes.
 const QUOTED_CHARACTERS: usize = 300;
 
 /// A statement of the binlog that can be DDL.
@@ -28,8 +28,8 @@ pub(crate) struct Logged<'a> {
 
 type Visitor<'a> = &'a mut (dyn FnMut(&Logged<'_>) + Send);
 
-/// The table of a `CREATE TABLE IF NOT EXISTS` that is known to have found it, and so to have changed nothing. MySQL logs
-/// such a statement too, but from 8.0 not as atomic DDL.
+/// Returns the table of a `CREATE TABLE IF NOT EXISTS` that is known to have changed nothing, because the table existed.
+/// MySQL logs such a statement too, but since 8.0 not as atomic DDL.
 pub(crate) fn existing_table(
     sql: &str,
     session: Session<'_>,
@@ -75,6 +75,7 @@ pub(crate) async fn statements(
             "the server has no binlog; start it with `log_bin`",
         ));
     };
+
     let mut scan = Scan {
         end,
         reached: start.clone(),
@@ -84,6 +85,7 @@ pub(crate) async fn statements(
         connection.close().await;
         return Ok(start);
     }
+
     let request = DumpRequest {
         server_id,
         start,
@@ -93,6 +95,7 @@ pub(crate) async fn statements(
     let mut reader = connection.start_replication(&request).await?;
     let outcome = scan.read(&mut reader, visit).await;
     reader.close().await;
+
     outcome.map(|()| match scan.reached {
         Start::File { .. } => Start::File {
             name: scan.end.file,
@@ -134,6 +137,7 @@ impl Scan {
                     .map_err(|_| ConnectorError::retriable("the server has stopped sending its binlog"))??;
                 continue;
             };
+
             match &event.body {
                 Body::Rotate { file, position } => {
                     file.clone_into(&mut self.file);
@@ -174,6 +178,7 @@ impl Scan {
                 }
                 _ => {}
             }
+
             if !event.is_nested && self.is_end(&self.file, event.next_position) {
                 return Ok(());
             }

@@ -62,7 +62,7 @@ pub struct Applied {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Writers {
     None,
-    /// This connector.
+    /// This connector stored them.
     Own,
     /// Debezium or an earlier release, which store no name.
     Unnamed,
@@ -119,12 +119,13 @@ impl Schemas {
         self.connector = Some(name.to_owned());
     }
 
-    /// Call this before anything is stored.
+    /// Returns who has stored snapshots in the history. Call this before anything is stored.
     ///
     /// # Errors
     /// If the store cannot be read to its end.
     pub async fn writers(&mut self) -> Result<Writers> {
-        let (mut writers, prefix) = (Writers::None, self.scope.common.naming.prefix.as_str());
+        let mut writers = Writers::None;
+        let prefix = self.scope.common.naming.prefix.as_str();
         let mut take = |json: &[u8]| {
             if let Ok(record) = serde_json::from_slice::<Record>(json)
                 && order::text(&record.source, "server") == Some(prefix)
@@ -155,6 +156,7 @@ impl Schemas {
         let Some((mut catalog, replay)) = recovery.finish() else {
             return Ok(false);
         };
+
         // The history stops following these tables here. It has to record that, in case they are captured again.
         stale.extend(catalog.tables().map(|(id, _)| id.clone()));
         stale.retain(|id| !self.policy().keeps_table(id));
@@ -165,13 +167,16 @@ impl Schemas {
                 entries.push(Entry::unknown(id));
             }
         }
+
         self.append(&entries, &catalog, &order::of_definitions(offset), None)
             .await?;
         for id in &stale {
             catalog.remove(id);
         }
+
         info!(tables = catalog.tables().count(), "recovered the schema history");
-        (self.catalog, self.replay) = (catalog, replay);
+        self.catalog = catalog;
+        self.replay = replay;
         Ok(true)
     }
 
@@ -263,6 +268,7 @@ impl Schemas {
         let mut connection = Connection::open(server).await?;
         let shown = server::show_tables(&mut connection, std::slice::from_ref(id), &|_| true).await?;
         let changed = scan::changed_tables(connection, server_id, start).await?;
+
         let key = |id: &TableId| {
             let name = server::qualified(id);
             if self.scope.options.ignores_case {
@@ -277,14 +283,17 @@ impl Schemas {
             (None, None) => return Err(self.unknown_table(id, "the table no longer exists")),
             (None, Some(definition)) => definition,
         };
+
         let table = definition.parse(&self.scope.options, id)?;
         let mut catalog = self.catalog.clone();
         catalog.insert(TableDef::clone(&table));
         let entry = Entry::created(&table, &definition.sql);
         self.append(&[entry], &catalog, &order::of_definitions(offset), None)
             .await?;
+
         info!(table = %id, "read a table's definition from the server");
-        (self.catalog, self.replay) = (catalog, None);
+        self.catalog = catalog;
+        self.replay = None;
         Ok(table)
     }
 
@@ -304,6 +313,7 @@ impl Schemas {
         if self.settings.filter.ignores(sql) || may_have_password(sql, session) {
             return Ok(Applied::default());
         }
+
         let replay = self.replay.as_ref();
         let undone = replay.and_then(|replay| replay.undo(sql, position, &self.scope.options));
         let mut applied = Applied {
@@ -311,6 +321,7 @@ impl Schemas {
             ..Applied::default()
         };
         let mut catalog = undone.as_ref().unwrap_or(&self.catalog).clone();
+
         let events = match scan::existing_table(sql, session, is_atomic_ddl) {
             // The statement's definition can be outdated. If the catalog lacks the table, it is read from the server.
             Some(id) if self.policy().keeps_table(&id) => Vec::new(),
@@ -327,6 +338,7 @@ impl Schemas {
                 });
             }
         }
+
         let statement = Statement {
             sql,
             session,
@@ -337,8 +349,11 @@ impl Schemas {
         self.policy().add(&statement, &mut outcome);
         self.append(&outcome.stored, &catalog, &order::of_statement(position), None)
             .await?;
+
         applied.previous = Some(undone.unwrap_or(std::mem::replace(&mut self.catalog, catalog)));
-        (self.replay, applied.changes) = (None, outcome.published);
+        self.replay = None;
+        applied.changes = outcome.published;
+
         for event in events {
             match event.effect {
                 Effect::Truncated(id) => applied.truncated.extend(self.captured_spelling(id)),
@@ -419,7 +434,8 @@ impl Schemas {
         let following = entries.len().checked_sub(1);
         self.append(entries, &catalog, &order::of_definitions(offset), following)
             .await?;
-        (self.catalog, self.replay) = (catalog, None);
+        self.catalog = catalog;
+        self.replay = None;
         Ok(())
     }
 

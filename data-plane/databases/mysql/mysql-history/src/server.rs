@@ -169,6 +169,7 @@ async fn list_tables(connection: &mut Connection, policy: Policy<'_>) -> Result<
         .iter()
         .map(|name| format!("SHOW FULL TABLES IN {}", quote_identifier(name)))
         .collect();
+
     let mut tables = Vec::new();
     for (database, rows) in databases.iter().zip(connection.query_all(&queries).await?) {
         let is_ignored =
@@ -182,6 +183,7 @@ async fn list_tables(connection: &mut Connection, policy: Policy<'_>) -> Result<
                 continue;
             }
         };
+
         for row in &rows {
             let id = TableId {
                 namespace: (*database).to_owned(),
@@ -196,6 +198,7 @@ async fn list_tables(connection: &mut Connection, policy: Policy<'_>) -> Result<
             tables.extend(is_wanted.then_some(id));
         }
     }
+
     let included = &scope.common.filters.tables.included;
     tables.sort_by_cached_key(|id| {
         let name = id.to_string();
@@ -220,11 +223,13 @@ pub(crate) async fn show_tables(
          sql_mode = IF(FIND_IN_SET('ANSI_QUOTES', @@sql_mode), 'ANSI_QUOTES', '')"
     );
     connection.query(&plain_mode).await?;
+
     let mut queries: Vec<_> = tables
         .iter()
         .map(|id| format!("SHOW CREATE TABLE {}", qualified(id)))
         .collect();
     queries.push("SET sql_mode = @towpath_sql_mode, time_zone = '+00:00'".to_owned());
+
     let definition = |(id, rows): (&TableId, Result<Vec<TextRow>, Error>)| match rows {
         Ok(rows) => {
             // A binary default is not valid UTF-8.
@@ -245,6 +250,7 @@ pub(crate) async fn show_tables(
             Ok(None)
         }
     };
+
     let results = connection.query_all(&queries).await?;
     tables.iter().zip(results).map(definition).collect()
 }

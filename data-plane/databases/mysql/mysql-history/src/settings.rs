@@ -129,7 +129,8 @@ fn debezium1_name(key: &str) -> String {
 }
 
 fn debezium1_keys() -> Vec<UnsupportedKey> {
-    let (producer, consumer) = (format!("{PRODUCER}*"), format!("{CONSUMER}*"));
+    let producer = format!("{PRODUCER}*");
+    let consumer = format!("{CONSUMER}*");
     let mut keys = vec![
         UnsupportedKey::ignored(
             debezium1_name(CLASS),
@@ -140,6 +141,7 @@ fn debezium1_keys() -> Vec<UnsupportedKey> {
         renamed("database.history.store.only.monitored.tables.ddl", ONLY_TABLES),
         renamed("database.history.ddl.filter", DDL_FILTER),
     ];
+
     let others = [
         TOPIC,
         BROKERS,
@@ -228,6 +230,7 @@ fn location<F>(values: &Values<'_, F>, common: &CommonSettings) -> Result<Locati
         value
             .ok_or_else(|| SettingError::new(key, format!("must be set to the {what} of the schema history")))
     };
+
     match values.text(CLASS) {
         KAFKA_CLASS => {}
         FILE_CLASS => return Ok(Location::File(required(FILE, "file")?.into())),
@@ -237,7 +240,9 @@ fn location<F>(values: &Values<'_, F>, common: &CommonSettings) -> Result<Locati
             return Err(SettingError::unknown_class(CLASS, &known));
         }
     }
-    let (topic, prefix) = (required(TOPIC, "topic")?, &common.naming.prefix);
+
+    let topic = required(TOPIC, "topic")?;
+    let prefix = &common.naming.prefix;
     // Without `auto.backfill`, a forgotten key would hide an existing history, and lose the changes before later DDL.
     let has_client_settings = [PRODUCER, CONSUMER]
         .iter()
@@ -249,6 +254,7 @@ fn location<F>(values: &Values<'_, F>, common: &CommonSettings) -> Result<Locati
             consumer: ConfigMap::new(),
         }));
     }
+
     let brokers = required(BROKERS, "brokers")?;
     let name = values
         .optional(NAME)

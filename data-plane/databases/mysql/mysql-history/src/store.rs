@@ -132,6 +132,7 @@ async fn append_lines(path: &Path, values: &[Bytes]) -> io::Result<()> {
         .create(true)
         .open(path)
         .await?;
+
     let mut text = Vec::new();
     // An interrupted write may have left a part of a line, which must not swallow the next record.
     if file.metadata().await?.len() > 0 {
@@ -144,6 +145,7 @@ async fn append_lines(path: &Path, values: &[Bytes]) -> io::Result<()> {
         text.extend_from_slice(value);
         text.push(b'\n');
     }
+
     file.write_all(&text).await?;
     file.flush().await?;
     file.sync_data().await

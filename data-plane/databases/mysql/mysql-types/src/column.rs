@@ -32,7 +32,8 @@ pub fn describe_mariadb(table: &TableDef, options: &TypeOptions) -> Result<Descr
         .iter_mut()
         .filter(|column| column.type_name == "JSON")
     {
-        (column.type_name, column.jdbc_type) = ("LONGTEXT".to_owned(), jdbc::VARCHAR);
+        column.type_name = "LONGTEXT".to_owned();
+        column.jdbc_type = jdbc::VARCHAR;
         column.charset.get_or_insert_with(|| "utf8mb4".to_owned());
     }
     describe(&table, options)
@@ -41,7 +42,8 @@ pub fn describe_mariadb(table: &TableDef, options: &TypeOptions) -> Result<Descr
 /// # Errors
 /// If the primary key names a column that the table does not have.
 pub fn describe(table: &TableDef, options: &TypeOptions) -> Result<Described> {
-    let (mut columns, mut converters) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut converters = Vec::new();
     for column in &table.columns {
         let (kind, storage) = mapping::map(table, column, options);
         let schema = schema(&kind, storage, table, column, options)?;
@@ -56,6 +58,7 @@ pub fn describe(table: &TableDef, options: &TypeOptions) -> Result<Described> {
             is_character: mapping::is_character(column),
         });
     }
+
     let index_of = |name: &String| {
         let lower = name.to_lowercase();
         let index = columns
@@ -69,6 +72,7 @@ pub fn describe(table: &TableDef, options: &TypeOptions) -> Result<Described> {
         })
     };
     let key = table.primary_key.iter().map(index_of).collect::<Result<_>>()?;
+
     let id = table.id.clone();
     Ok(Described {
         table: Table { id, columns, key },
@@ -86,6 +90,7 @@ fn schema(
     let Some(mut field) = builder(kind, column, options)? else {
         return Ok(None);
     };
+
     if column.is_optional {
         field = field.optional();
     }
@@ -117,6 +122,7 @@ fn builder(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> Result<Opt
         }
         data(plain(Type::String), name).parameter("allowed", allowed(column, options))
     };
+
     Ok(Some(match kind {
         Kind::Integer { target, .. } => match target {
             Target::Boolean | Target::ExactBoolean => plain(Type::Boolean),

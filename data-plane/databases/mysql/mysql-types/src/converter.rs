@@ -51,6 +51,7 @@ impl Converter {
             Some(default) => default.clone(),
             None => defaults::zero(&kind, &schema).unwrap_or_default(),
         };
+
         let name = column.type_name.to_ascii_uppercase();
         let (base, _) = split_name(&name);
         let is_large = base == "LONG" || base.ends_with("TEXT") || base.ends_with("BLOB");
@@ -63,6 +64,7 @@ impl Converter {
             _ if is_lossless => Err(ValueError::NoPlaceholder),
             _ => Ok(null.clone()),
         };
+
         Self {
             kind,
             storage,
@@ -263,6 +265,7 @@ impl Converter {
         let Some(text) = cell else {
             return Ok(self.null.clone());
         };
+
         match &self.kind {
             Kind::Integer { target, .. } => number::integer(*target, number::parse_integer(text)?),
             Kind::Text(string::Encoding::Binary) => string::Encoding::Binary.decode(text, buffer),

@@ -21,6 +21,7 @@ pub(crate) fn spell(table: &TableDef, column: &ColumnDef, kind: &Kind, storage: 
         Some((precision, scale)) => format!("{name}({precision},{scale}){sign}"),
         None => format!("{name}{sign}"),
     };
+
     Some(match storage {
         Storage::Integer(1) => format!("tinyint{sign}"),
         Storage::Integer(2) => format!("smallint{sign}"),
@@ -58,6 +59,7 @@ fn string(table: &TableDef, column: &ColumnDef, base: &str) -> String {
         ("binary", "blob")
     };
     let length = column.length.unwrap_or(1);
+
     match base {
         "long" => format!("medium{large}"),
         // The server picks the smallest type that holds so many characters.

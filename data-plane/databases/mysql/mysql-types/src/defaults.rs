@@ -29,6 +29,7 @@ pub(crate) fn parse(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> O
         "false" => "0",
         _ => text,
     };
+
     match kind {
         Kind::Text(_) | Kind::Json | Kind::Enum(_) | Kind::Set(_) | Kind::Inet4 | Kind::Inet6 => {
             Some(literal.into())
@@ -103,7 +104,8 @@ fn round_half_up(number: f64) -> i64 {
 fn rounded(text: &str, scale: u8) -> Option<BigInt> {
     let number: Decimal = text.parse().ok()?;
     let distance = Some(number.scale().abs_diff(scale.into())).filter(|&digits| digits <= MAX_SCALE)?;
-    let (unscaled, power) = (number.unscaled(), BigInt::from(10).pow(distance));
+    let unscaled = number.unscaled();
+    let power = BigInt::from(10).pow(distance);
     Some(match unscaled.sign() {
         _ if number.scale() <= scale.into() => unscaled * power,
         Sign::Minus => (unscaled - &power / 2) / power,
@@ -134,10 +136,14 @@ fn timestamp(text: &str, digits: u8, options: &TypeOptions) -> Option<Value> {
             .map_or(Some(0), |part| part.parse::<u16>().ok())
             .map(i64::from)
     };
-    let (year, month, day) = (next()?, next()?, next()?);
+
+    let year = next()?;
+    let month = next()?;
+    let day = next()?;
     let seconds = next()? * 3600 + next()? * 60 + next()?;
     let fraction: i64 = format!("{:0<6.6}", parts.next().unwrap_or("")).parse().ok()?;
     let micros = seconds * SECOND + fraction;
+
     let days = Civil {
         year,
         month,
@@ -156,6 +162,7 @@ pub(crate) fn zero(kind: &Kind, schema: &SchemaRef) -> Parsed {
         [&[0, 0, 0, 0, 1, geometry_type, 0, 0, 0], &vec![0; zeros][..]].concat()
     };
     let empty = Bytes::new();
+
     match kind {
         Kind::Integer { target, .. } => number::integer(*target, 0),
         Kind::Year { .. } => Ok(Value::Int32(0)),

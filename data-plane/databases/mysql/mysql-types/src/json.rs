@@ -27,12 +27,12 @@ const STRING: u8 = 12;
 /// A value of an SQL type that JSON does not have.
 const OPAQUE: u8 = 15;
 
-/// Whose text a document gets.
+/// The format of a document's text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Notation {
-    /// That of Debezium's stream, which has no spaces and drops the types of opaque values.
+    /// The format of Debezium's stream, which has no spaces and drops the types of opaque values.
     Debezium,
-    /// That of a query, and so of a snapshot.
+    /// The format of a query's result, and so of a snapshot.
     Server,
 }
 
@@ -60,7 +60,7 @@ struct Encoded<'a> {
 }
 
 impl<'a> Encoded<'a> {
-    /// The server reads an empty document as null.
+    /// Returns the root value of a document. The server reads an empty document as null.
     fn from_document(document: &'a [u8]) -> Self {
         let (&tag, data) = document.split_first().unwrap_or((&LITERAL, &[0]));
         Self { tag, data }
@@ -75,7 +75,9 @@ impl<'a> Encoded<'a> {
             LARGE_ARRAY => (false, 4),
             _ => return Ok(None),
         };
-        let (count, size) = (size_at(self.data, 0, width)?, size_at(self.data, width, width)?);
+
+        let count = size_at(self.data, 0, width)?;
+        let size = size_at(self.data, width, width)?;
         let data = self.data.get(..size).filter(|_| count < size);
         let data = data.ok_or(ValueError::Malformed)?;
         Ok(Some(Container {
@@ -108,10 +110,8 @@ impl<'a> Container<'a> {
             return Ok(None);
         }
         let entry = self.key_entry(index);
-        let (offset, length) = (
-            size_at(self.data, entry, self.width)?,
-            size_at(self.data, entry + self.width, 2)?,
-        );
+        let offset = size_at(self.data, entry, self.width)?;
+        let length = size_at(self.data, entry + self.width, 2)?;
         slice(self.data, offset, length).map(Some)
     }
 

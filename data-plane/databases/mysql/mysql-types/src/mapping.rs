@@ -17,7 +17,7 @@ pub(crate) enum Kind {
         is_unsigned: bool,
     },
     Year {
-        /// Whether it is MariaDB's `YEAR(2)`.
+        /// Whether the type is MariaDB's `YEAR(2)`.
         is_short: bool,
     },
     Float32,
@@ -153,6 +153,7 @@ fn map_as_debezium(table: &TableDef, column: &ColumnDef, options: &TypeOptions) 
             base == "SERIAL" || attributes.contains("UNSIGNED") || attributes.contains("ZEROFILL");
         (Kind::Integer { target, is_unsigned }, Storage::Integer(width))
     };
+
     match base {
         "TINYINT" | "INT1" | "BOOL" | "BOOLEAN" => integer(1),
         "SMALLINT" | "INT2" => integer(2),
@@ -171,7 +172,8 @@ fn map_as_debezium(table: &TableDef, column: &ColumnDef, options: &TypeOptions) 
         "DECIMAL" | "DEC" | "NUMERIC" | "FIXED" => {
             // The server reads a precision of zero as the default.
             let precision = small(column.length).filter(|&digits| digits > 0).unwrap_or(10);
-            let (mode, scale) = (options.modes.decimal, small(column.scale).unwrap_or(0));
+            let mode = options.modes.decimal;
+            let scale = small(column.scale).unwrap_or(0);
             let format = DecimalFormat {
                 mode,
                 precision,
@@ -216,7 +218,8 @@ fn integer_target(width: u8, column: &ColumnDef, name: &str, options: &TypeOptio
 }
 
 fn temporal(base: &str, column: &ColumnDef, options: &TypeOptions) -> Option<(Kind, Storage)> {
-    let (mode, digits) = (options.modes.time, small(column.length).unwrap_or(0));
+    let mode = options.modes.time;
+    let digits = small(column.length).unwrap_or(0);
     let unit = Unit::new(mode, digits.into());
     Some(match base {
         "YEAR" => (
@@ -255,6 +258,7 @@ fn other(base: &str, table: &TableDef, column: &ColumnDef, options: &TypeOptions
         }
     };
     let mode = options.modes.binary;
+
     match base {
         "ENUM" => (Kind::Enum(labels()), Storage::Enum),
         "SET" => (Kind::Set(labels()), Storage::Set),

@@ -128,7 +128,9 @@ fn read_groups(
     let whole = precision.checked_sub(scale)?;
     // The first bit is inverted, and a negative number has all bits inverted once more.
     let is_negative = bytes.first()? & 0x80 == 0;
-    let (mask, mut first_bit) = (if is_negative { 0xff } else { 0 }, 0x80);
+    let mask = if is_negative { 0xff } else { 0 };
+    let mut first_bit = 0x80;
+
     let full = repeat_n(
         GROUP_DIGITS,
         usize::from(whole / GROUP_DIGITS + scale / GROUP_DIGITS),
@@ -165,6 +167,7 @@ pub(crate) fn logged_decimal(format: DecimalFormat, bytes: &[u8]) -> Parsed {
             magnitude
         })
     };
+
     match mode {
         DecimalMode::Precise if precision <= I128_DIGITS => {
             Ok(Value::Decimal(Decimal::new(unscaled()?, scale.into())))
@@ -180,7 +183,8 @@ pub(crate) fn logged_decimal(format: DecimalFormat, bytes: &[u8]) -> Parsed {
 /// Formats a stored decimal in plain notation.
 pub(crate) fn decimal_text(precision: u8, scale: u8, bytes: &[u8]) -> Parsed<Vec<u8>> {
     // The extra zero at the start is the whole part if the type has none.
-    let (mut text, mut end) = ([b'0'; 256], 1);
+    let mut text = [b'0'; 256];
+    let mut end = 1;
     let is_negative = read_groups(precision, scale, bytes, |mut group, digits| {
         for digit in text[end..end + digits].iter_mut().rev() {
             *digit = b'0' + (group % 10) as u8;
@@ -189,6 +193,7 @@ pub(crate) fn decimal_text(precision: u8, scale: u8, bytes: &[u8]) -> Parsed<Vec
         end += digits;
     });
     let is_negative = is_negative.ok_or(ValueError::Malformed)?;
+
     let (whole, fraction) = text[..end].split_at(end - usize::from(scale));
     Ok(normalized(Digits {
         is_negative,
@@ -226,6 +231,7 @@ pub(crate) fn parse_decimal(format: DecimalFormat, text: &[u8], buffer: &Bytes) 
     if digits.fraction.len() > scale {
         return Err(ValueError::OutOfRange);
     }
+
     match format.mode {
         DecimalMode::Precise => digits
             .to_decimal(scale)

@@ -7,7 +7,7 @@ use towpath_mysql_wire::column_type::{
     VARCHAR, VARCHAR_COMPRESSED, VECTOR, YEAR,
 };
 
-/// The temporal variants have the number of digits after the seconds.
+/// A storage type. The temporal variants hold the number of digits after the seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Storage {
     /// An integer with this many bytes.

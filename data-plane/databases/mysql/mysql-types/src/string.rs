@@ -82,7 +82,8 @@ pub(crate) fn exact_utf8(text: &[u8], buffer: &Bytes) -> Parsed {
     text.map(Value::String).map_err(|_| ValueError::InvalidText)
 }
 
-/// Labels count from 1. Zero is the empty string, which the server stores for an invalid label.
+/// Returns the label of an `ENUM` value. Labels count from 1. Zero is the empty string, which the server stores for an
+/// invalid label.
 pub(crate) fn enum_label(labels: &[ByteString], bytes: &[u8]) -> Parsed {
     let Some(index) = little_endian(bytes)?.checked_sub(1) else {
         return Ok(Value::String(ByteString::new()));
@@ -98,7 +99,8 @@ pub(crate) fn enum_number(labels: &[ByteString], text: &[u8]) -> Option<usize> {
 }
 
 pub(crate) fn set_labels(labels: &[ByteString], bytes: &[u8]) -> Parsed {
-    let (mut bits, mut text) = (little_endian(bytes)?, String::new());
+    let mut bits = little_endian(bytes)?;
+    let mut text = String::new();
     while bits != 0 {
         let label = labels.get(bits.trailing_zeros() as usize);
         text.push_str(label.ok_or(ValueError::UnknownLabel)?);
@@ -137,12 +139,14 @@ pub(crate) fn inet6(bytes: &[u8]) -> Parsed {
         .iter()
         .map(|&pair| u16::from_be_bytes(pair))
         .collect();
+
     let zeros_at = |start: usize| groups[start..].iter().take_while(|&&group| group == 0).count();
     // `max_by_key` returns the last of equal elements, and the first of the longest runs is wanted.
     let start = (0..groups.len())
         .rev()
         .max_by_key(|&start| zeros_at(start))
         .unwrap_or(0);
+
     let joined = |groups: &[u16]| {
         groups
             .iter()

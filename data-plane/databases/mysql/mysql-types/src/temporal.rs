@@ -45,7 +45,8 @@ impl Civil {
             // The format before MySQL 5.6 is the decimal number YYYYMMDDhhmmss.
             (DATETIME, 8) => {
                 let number = logged_integer(bytes, true)?;
-                let (date, micros) = (number / 1_000_000, decimal_clock(number % 1_000_000));
+                let date = number / 1_000_000;
+                let micros = decimal_clock(number % 1_000_000);
                 Ok(Self {
                     year: date / 10_000,
                     month: date / 100 % 100,
@@ -87,11 +88,9 @@ impl Civil {
     #[inline]
     pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         let mut reader = Reader(text);
-        let (year, month, day) = (
-            reader.number(4)?,
-            reader.pair(b'-')?.into(),
-            reader.pair(b'-')?.into(),
-        );
+        let year = reader.number(4)?;
+        let month = reader.pair(b'-')?.into();
+        let day = reader.pair(b'-')?.into();
         let micros = if reader.skip(b' ') {
             parse_time(reader.0)?
         } else {
@@ -181,7 +180,8 @@ pub(crate) fn logged_time(logged: u8, bytes: &[u8]) -> Parsed<i64> {
         (TIME2, size @ 3..=6) => {
             // The whole cell is one number, with an offset that makes it unsigned.
             let signed = big_endian(bytes) - (1 << (8 * size - 1));
-            let (magnitude, fraction_bits) = (signed.abs(), 8 * (size - 3));
+            let magnitude = signed.abs();
+            let fraction_bits = 8 * (size - 3);
             let fraction = (magnitude & ((1 << fraction_bits) - 1)) * fraction_unit(size - 3);
             Ok(signed.signum() * (packed_clock(magnitude >> fraction_bits) + fraction))
         }
@@ -215,8 +215,10 @@ pub(crate) fn time_text(micros: i64, digits: u8) -> Value {
 
 fn clock_text(micros: i64, digits: u8) -> String {
     let sign = if micros < 0 { "-" } else { "" };
-    let (seconds, fraction) = (micros.abs() / SECOND, micros.abs() % SECOND);
-    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+    let seconds = micros.abs() / SECOND;
+    let fraction = micros.abs() % SECOND;
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
     let mut text = format!("{sign}{hours:02}:{minutes:02}:{:02}.{fraction:06}", seconds % 60);
     let unused = if digits == 0 {
         7

@@ -28,13 +28,13 @@ pub struct TextCodec {
 
 #[derive(Clone, Debug)]
 enum Content {
-    /// The storage decides.
+    /// A value whose format depends only on its `Storage`.
     Typed,
-    /// `None` for an unknown character set.
+    /// Text in this character set, which is `None` if it is unknown.
     Text(Option<Charset>),
     /// The binlog omits the zeros at the end of a `BINARY`, so values are padded to this width.
     Binary(usize),
-    /// `None` for an unclear label.
+    /// The labels of an `ENUM` or a `SET`. An unclear label is `None`.
     Labels(Vec<Option<String>>),
     /// One of MariaDB's types that are logged as `BINARY`.
     Fixed(fn(&[u8]) -> Parsed),
@@ -48,6 +48,7 @@ impl TextCodec {
         };
         let labels = || Content::Labels(column.labels.iter().enumerate().map(label).collect());
         let typed = |storage| (storage, Content::Typed);
+
         let (storage, content) = match column.name.as_str() {
             "enum" => (Storage::Enum, labels()),
             "set" => (Storage::Set, labels()),
@@ -80,6 +81,7 @@ impl TextCodec {
                 .map(Storage::Integer)
                 .map_or((Storage::Geometry, Content::Binary(0)), typed),
         };
+
         Self {
             storage,
             content,
@@ -194,6 +196,7 @@ impl TextCodec {
             }
             _ => cell.into(),
         };
+
         match &self.content {
             Content::Typed => self.typed(logged.kind, cell, out)?,
             Content::Text(charset) => {
@@ -288,7 +291,7 @@ fn binary(bytes: &[u8], width: usize, out: &mut Vec<u8>) {
     let length = 2 + 2 * bytes.len().max(width);
     out.reserve(length);
     out.extend(b"\\x");
-    // In chunks, so that a large value is not held once more.
+    // Work in chunks, to avoid another copy of a large value.
     for chunk in bytes.chunks(1 << 16) {
         out.extend(hex(chunk).as_bytes());
     }

@@ -36,7 +36,7 @@ pub struct Event {
     pub body: Body,
 }
 
-/// What an event says.
+/// The content of an event.
 #[derive(Clone, Debug)]
 pub enum Body {
     /// The following events are from this file. Every stream starts with this event.

@@ -107,7 +107,8 @@ impl Connection {
         }
     }
 
-    /// The session settings come last, so that the user's statements cannot change the format of values.
+    /// Configures a new session. Towpath's settings come last, so that the user's statements cannot change the format of
+    /// values.
     async fn prepare(&mut self, settings: &Settings) -> Result<(), Error> {
         let variables = session_variables(&settings.properties);
         for (key, statements) in [
@@ -125,6 +126,7 @@ impl Connection {
                 })?;
             }
         }
+
         // The version in the greeting can be that of a proxy.
         let version = self
             .query_value("SELECT VERSION() LIMIT 1")
@@ -137,6 +139,7 @@ impl Connection {
         self.server_version = numbers.fold(0, |sum, number| {
             sum * 100 + u32::from(number.parse::<u8>().unwrap_or(0).min(99))
         });
+
         let mut sql = SESSION_SETTINGS.to_owned();
         for (flavor, since, name) in DISABLED_TIMEOUTS {
             if self.flavor == flavor && self.server_version >= since {
@@ -148,6 +151,7 @@ impl Connection {
             sql.push_str(", show_gipk_in_create_table_and_information_schema = ON");
         }
         self.query(&sql).await?;
+
         self.server_identity = match self.query_value(SERVER_IDENTITY).await {
             Err(error) if error.is_transient() => return Err(error),
             identity => identity.ok().flatten(),
@@ -294,7 +298,8 @@ impl Connection {
         let mut cursor = Cursor(packet);
         match (self.phase, packet) {
             (_, [ERROR, ..]) => {
-                (self.phase, self.unanswered) = (Phase::Head, self.unanswered - 1);
+                self.phase = Phase::Head;
+                self.unanswered = self.unanswered - 1;
                 return Err(error::from_packet(packet));
             }
             (Phase::Head, [OK, ..]) => {
@@ -318,6 +323,7 @@ impl Connection {
                 let _marker_and_warnings = cursor.array::<3>()?;
             }
         }
+
         let is_last = cursor.u16()? & MORE_RESULTS == 0;
         self.phase = Phase::Head;
         self.unanswered -= usize::from(is_last);
@@ -340,7 +346,10 @@ impl Connection {
         let Some(identity) = self.server_identity.as_deref() else {
             return;
         };
-        let (settings, address, id) = (&self.settings, self.session.address, self.session.id);
+
+        let settings = &self.settings;
+        let address = self.session.address;
+        let id = self.session.id;
         let request = async {
             let credentials = Box::pin(settings.for_login()).await?;
             let session = login::open_address(&credentials, address).await?;
@@ -355,6 +364,7 @@ impl Connection {
             other.session.transport.queue(0, &[COM_QUIT]);
             other.read_response(None).await
         };
+
         if !matches!(timeout(CLOSE_TIMEOUT, Box::pin(request)).await, Ok(Ok(()))) {
             tracing::debug!("could not cancel a statement on {address}");
         }
@@ -371,13 +381,13 @@ impl Connection {
     }
 }
 
-/// A row can start with the same byte, but is then longer.
+/// Whether this is an EOF packet. A row can start with the same byte, but is then longer.
 #[inline]
 fn is_eof(packet: &[u8]) -> bool {
     packet.first() == Some(&EOF) && packet.len() < 9
 }
 
-/// The name follows the catalog, the database, the table's alias and the table.
+/// Reads the name from a column definition. It follows the catalog, the database, the table's alias and the table.
 fn column_name(mut definition: Cursor<'_>) -> Result<String, DecodeError> {
     for _ in 0..4 {
         definition.packed_bytes()?;

@@ -58,6 +58,7 @@ pub(crate) fn during_login(error: Error, iam: Option<&IamLogin>) -> Error {
             .into_setting("database.user")
             .with_advice(&iam.rejection_advice());
     }
+
     let (key, advice) = match error.code().unwrap_or_default() {
         1045 | 1698 => (
             "database.password",

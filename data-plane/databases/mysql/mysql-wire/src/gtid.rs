@@ -181,7 +181,8 @@ impl GtidSet {
         for field in fields {
             if field.starts_with(|c: char| c.is_ascii_digit()) {
                 let (first, last) = field.split_once('-').unwrap_or((field, field));
-                let (first, last) = (first.parse().ok()?, last.parse().ok()?);
+                let first = first.parse().ok()?;
+                let last = last.parse().ok()?;
                 if first == 0 || first > last || last > MAX_NUMBER {
                     return None;
                 }
@@ -317,8 +318,10 @@ impl GtidSet {
     /// Encodes MySQL's set for a binlog request. The format with tags needs MySQL 8.3, so it is used only if necessary.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let has_tags = self.origins.keys().any(|origin| !origin.tag.is_empty());
-        let (mut bytes, count) = (Vec::new(), self.origins.len() as u64);
+        let mut bytes = Vec::new();
+        let count = self.origins.len() as u64;
         bytes.put_u64_le(if has_tags { 1 << 56 | count << 8 | 1 } else { count });
+
         for (origin, ranges) in &self.origins {
             bytes.put_slice(&origin.uuid.0);
             if has_tags {
@@ -354,7 +357,8 @@ fn subtract_ranges(ranges: &[(u64, u64)], removed: &[(u64, u64)]) -> Ranges {
 
 impl fmt::Display for GtidSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut separator, mut previous) = ("", None);
+        let mut separator = "";
+        let mut previous = None;
         for (origin, ranges) in &self.origins {
             if previous.replace(origin.uuid) != Some(origin.uuid) {
                 write!(f, "{separator}{}", origin.uuid)?;
@@ -367,6 +371,7 @@ impl fmt::Display for GtidSet {
             }
             separator = ",";
         }
+
         for (domain, last) in &self.domains {
             write!(f, "{separator}{domain}-{}-{}", last.server, last.sequence)?;
             separator = ",";

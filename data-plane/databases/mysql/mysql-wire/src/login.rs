@@ -64,6 +64,7 @@ async fn open_once(settings: &Settings) -> Result<Session, Error> {
         }
         Err(error) => return Err(unreachable_server(&error)),
     };
+
     let settings = &Box::pin(settings.for_login()).await?;
     let mut failure = Error::transient("the host name has no address");
     for address in addresses {
@@ -100,6 +101,7 @@ pub(crate) async fn open_address(settings: &Settings, address: SocketAddr) -> Re
         let mut socket = socket.map_err(|error| unreachable_server(&error))?;
         let packet = read_greeting(&mut socket).await?;
         let greeting: HandshakePacket<'_> = ParseBuf(&packet).parse(()).map_err(|_| not_mysql())?;
+
         let mut capabilities = greeting.capabilities() & CAPABILITIES;
         let has_tls = greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL);
         let mut transport = match mode {
@@ -133,6 +135,7 @@ pub(crate) async fn open_address(settings: &Settings, address: SocketAddr) -> Re
                 }
             }
         };
+
         authenticate(&mut transport, settings, &greeting, capabilities).await?;
         return Ok(Session {
             transport,
@@ -160,7 +163,8 @@ async fn read_greeting(socket: &mut TcpStream) -> Result<Bytes, Error> {
 }
 
 async fn request_tls(socket: &mut TcpStream, capabilities: CapabilityFlags) -> Result<(), Error> {
-    let (mut request, mut outbox) = (Vec::new(), BytesMut::new());
+    let mut request = Vec::new();
+    let mut outbox = BytesMut::new();
     SslRequest::new(capabilities, MAX_PACKET_BYTES, UTF8MB4_GENERAL_CI).serialize(&mut request);
     frame(&mut outbox, 1, &request);
     socket
@@ -186,6 +190,7 @@ async fn authenticate(
         nonce: greeting.nonce(),
         awaits_key: false,
     };
+
     let mut response = Vec::new();
     HandshakeResponse::new(
         Some(exchange.start().await?),
@@ -201,6 +206,7 @@ async fn authenticate(
     .serialize(&mut response);
     transport.queue(1 + u8::from(exchange.is_encrypted), &response);
     transport.flush().await?;
+
     loop {
         let packet = transport.next().await?;
         let answer = match &packet[..] {
@@ -306,6 +312,7 @@ impl Exchange<'_> {
         if self.is_encrypted {
             return Ok(self.terminated_password());
         }
+
         let properties = &self.settings.properties;
         if let Some(path) = properties.get("serverRSAPublicKeyFile") {
             let key = tokio::fs::read(path).await;
@@ -314,6 +321,7 @@ impl Exchange<'_> {
             })?;
             return self.encrypt_password(&key).map_err(|error| error.with_key(KEY));
         }
+
         if properties.flag("allowPublicKeyRetrieval") != Some(true) {
             return Err(Error::setting(
                 SSL_MODE,
@@ -322,11 +330,12 @@ impl Exchange<'_> {
                  `database.allowPublicKeyRetrieval=true`",
             ));
         }
+
         self.awaits_key = true;
         Ok(vec![key_request])
     }
 
-    /// Does not use `mysql_common`'s encryption, which panics on a malformed key.
+    /// Encrypts the password with the server's RSA key. `mysql_common`'s encryption would panic on a malformed key.
     fn encrypt_password(&self, pem: &[u8]) -> Result<Vec<u8>, Error> {
         let failed = |error| {
             Error::permanent(format!(

@@ -173,7 +173,9 @@ mod tests {
         for (size, filler) in sizes.into_iter().zip(1..) {
             frame(&mut bytes, 254, &vec![filler; size]);
         }
-        let (mut inbox, mut stream) = (Inbox::default(), &bytes[..]);
+
+        let mut inbox = Inbox::default();
+        let mut stream = &bytes[..];
         for (size, filler) in sizes.into_iter().zip(1_u8..) {
             let packet = loop {
                 match inbox.try_next() {
@@ -183,6 +185,7 @@ mod tests {
             };
             assert!(packet == vec![filler; size], "{size}");
         }
+
         assert!(inbox.is_empty());
         assert!(inbox.fill(&mut stream).await.unwrap_err().is_transient());
     }

@@ -75,6 +75,7 @@ impl Connection {
             Flavor::MariaDb => self.query_value(MARIADB_GTIDS).await?,
             Flavor::MySql => None,
         };
+
         let sql = if flavor == Flavor::MySql && self.server_version() >= 80_200 {
             "SHOW BINARY LOG STATUS"
         } else {
@@ -87,6 +88,7 @@ impl Connection {
         let (Some(file), Some(Ok(position))) = (row.text(0), row.text(1).map(str::parse)) else {
             return Err(DecodeError::Invalid("binlog position").into());
         };
+
         let gtids = if flavor == Flavor::MySql {
             let mode = self.query_value("SELECT @@global.gtid_mode").await?;
             let executed = row.text(4).filter(|_| mode.as_deref() == Some("ON"));
@@ -96,6 +98,7 @@ impl Connection {
         } else {
             None
         };
+
         Ok(Some(LogPosition {
             file: file.to_owned(),
             position,
@@ -120,6 +123,7 @@ impl Connection {
                 "the GTIDs of MySQL and MariaDB are not interchangeable; use the connector for this kind of server",
             ));
         }
+
         self.query(&replica_variables(flavor, request)).await?;
         let mut decoder = Decoder::new(flavor, true).with_queries(request.wants_queries);
         let flags = match flavor {
@@ -130,6 +134,7 @@ impl Connection {
             Flavor::MySql if self.server_version() >= 80_028 => MYSQL_USE_HEARTBEAT_V2,
             _ => 0,
         };
+
         let command = match &request.start {
             Start::Gtids(gtids) if flavor == Flavor::MySql => dump_by_gtids(request.server_id, flags, gtids),
             Start::Gtids(_) => dump_by_file(request.server_id, flags, "", FIRST_POSITION),
@@ -142,6 +147,7 @@ impl Connection {
                 dump_by_file(request.server_id, flags, name, requested.max(FIRST_POSITION))
             }
         };
+
         let mut reader = BinlogReader {
             transport: self.session.transport,
             decoder,
@@ -184,7 +190,8 @@ fn dump_by_file(server_id: u32, flags: u16, name: &str, position: u32) -> Vec<u8
 }
 
 fn dump_by_gtids(server_id: u32, flags: u16, gtids: &GtidSet) -> Vec<u8> {
-    let (mut command, encoded) = (vec![COM_BINLOG_DUMP_GTID], gtids.encode());
+    let mut command = vec![COM_BINLOG_DUMP_GTID];
+    let encoded = gtids.encode();
     command.put_u16_le(flags | MYSQL_THROUGH_GTID);
     command.put_u32_le(server_id);
     // An empty file name.

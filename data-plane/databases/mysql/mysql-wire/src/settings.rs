@@ -57,7 +57,7 @@ const JDBC_ONLY: [&str; 11] = [
     "yearIsDateType",
     "zeroDateTimeBehavior",
 ];
-/// The same, for properties whose feature can be turned off.
+/// Like `JDBC_ONLY`, for properties whose feature can be turned off.
 const JDBC_ONLY_FEATURES: [&str; 2] = ["socketTimeout", "useCompression"];
 
 /// How to reach and log in to a server. It prints as `host:port`.
@@ -91,6 +91,7 @@ impl Settings {
             &mut tls.mode,
             "ssl.mode",
         )?;
+
         // Unlike `get`, `take` keeps surrounding whitespace.
         let password = Password::new(properties.take("password").unwrap_or_default());
         Ok(Self {
@@ -172,6 +173,7 @@ fn tls_settings(config: &ConfigMap, properties: &Properties) -> Result<TlsSettin
         key: key_of(config, error.property.unwrap_or("sslMode")),
         message: error.message,
     })?;
+
     let mode = match properties.get("ssl.mode") {
         Some(word) => options::parse_tls_mode(word).ok_or_else(|| {
             let expected = if is_mariadb {
@@ -184,6 +186,7 @@ fn tls_settings(config: &ConfigMap, properties: &Properties) -> Result<TlsSettin
         None if driver.mode == TlsMode::Off && !is_mariadb => TlsMode::Prefer,
         None => driver.mode,
     };
+
     let authority = tls::store(properties, &[("ssl.truststore", "ssl.truststore.password")]);
     let key = tls::store(properties, &[("ssl.keystore", "ssl.keystore.password")]);
     Ok(TlsSettings {

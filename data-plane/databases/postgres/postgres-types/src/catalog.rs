@@ -57,7 +57,7 @@ impl Catalog {
         Ok(self.types.preload(connection, self.options.is_since_3(6)).await?)
     }
 
-    /// Takes the content of a Type message, which is all that is known of a type that was dropped earlier.
+    /// Records the content of a Type message, which is all that is known of a type that was dropped earlier.
     pub fn announce_type(&mut self, oid: u32, schema: &str, name: &str) {
         self.types.announce(oid, schema, name);
     }
@@ -97,6 +97,7 @@ impl Catalog {
         let current = queries::attributes_of_relation(connection, relation, self.key_choice).await?;
         let attributes = merge(relation, &current);
         self.load_types(connection, attributes.iter().collect()).await?;
+
         let id = TableId {
             namespace: relation.schema.clone(),
             name: relation.name.clone(),
@@ -135,7 +136,9 @@ impl Catalog {
         attributes: &[Attribute],
         origin: Origin,
     ) -> Result<Described, ConnectorError> {
-        let (mut columns, mut converters, mut key) = (Vec::new(), Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut converters = Vec::new();
+        let mut key = Vec::new();
         for (index, attribute) in attributes.iter().enumerate() {
             let pg_type = self.types.resolve(attribute.type_oid);
             let declared = self.types.declared(&pg_type, attribute.modifier);
@@ -147,6 +150,7 @@ impl Catalog {
                 key.insert(key.partition_point(is_before), index);
             }
         }
+
         Ok(Described {
             table: Table { id, columns, key },
             converters,
@@ -177,6 +181,7 @@ fn merge(relation: &Relation, current: &[Attribute]) -> Vec<Attribute> {
             .iter()
             .any(|column| column.is_identity != is_in_key(&column.name));
     let uses_identity = is_key_replaced || is_key_lost && matches!(relation.replica_identity, b'd' | b'i');
+
     let most_dimensions = current.first().map_or(0, |column| column.most_dimensions);
     let mut merged = Vec::with_capacity(relation.columns.len());
     for (position, column) in (0..).zip(&relation.columns) {

@@ -17,7 +17,7 @@ pub(crate) enum Origin {
     Stream,
 }
 
-/// `declared` is the type as DDL spells it, if the field's schema should have that.
+/// Describes a column. `declared` is the type as DDL spells it, if the field's schema should include that.
 pub(crate) fn describe(
     attribute: &Attribute,
     pg_type: &PgType,
@@ -31,6 +31,7 @@ pub(crate) fn describe(
     let mut schema = None;
     let is_lossless = options.modes.keeps_lossy_as_text;
     let origin = if is_lossless { Origin::Snapshot } else { origin };
+
     let kind = match Kind::new(root, size, options) {
         _ if is_lossless => Some(lossless::kind(pg_type, size, attribute.dimensions, options)),
         Some(Kind::Money(DecimalMode::String, _)) if origin == Origin::Snapshot && !options.is_since_3(6) => {
@@ -38,6 +39,7 @@ pub(crate) fn describe(
         }
         kind => kind,
     };
+
     if let Some(kind) = kind {
         let mut field = schemas::builder(&kind, options)?;
         // An old row can lack the value, and so can a change that was logged before `SET NOT NULL`.
@@ -51,6 +53,7 @@ pub(crate) fn describe(
             field = field.parameter(lossless::DECLARED_TYPE, declared);
         }
         let mut field = field.build()?;
+
         let expression = attribute.default.as_deref();
         if let Some(default) =
             expression.and_then(|text| defaults::parse(text, pg_type, &kind, &field, options))
@@ -60,6 +63,7 @@ pub(crate) fn describe(
         schema = Some(field.clone());
         converter = Converter::new(kind, field, is_required, options);
     }
+
     let (length, scale) = reported_size(attribute, pg_type, origin, options);
     let column = Column {
         name: attribute.name.clone(),

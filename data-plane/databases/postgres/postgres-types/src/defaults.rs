@@ -27,6 +27,7 @@ pub(crate) fn parse(
     if matches!(pg_type.class, Class::Enum(_)) {
         return label(expression, &pg_type.name, options).map(Value::string);
     }
+
     let name = pg_type.base_name();
     let computed = computed_default(name).filter(|_| *kind != Kind::Literal)?;
     let text = if is_computed(expression) {
@@ -38,6 +39,7 @@ pub(crate) fn parse(
     } else {
         expression.to_owned()
     };
+
     if name == "bool" {
         return Some(Value::Boolean(text.eq_ignore_ascii_case("true")));
     }
@@ -49,6 +51,7 @@ pub(crate) fn parse(
             .ok()
             .map(|uuid| Value::string(uuid.to_string()));
     }
+
     let text = Bytes::from(text);
     match parse::value(kind, schema, &text, &text) {
         Ok(Value::Struct(_)) => None,

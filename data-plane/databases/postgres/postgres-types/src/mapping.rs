@@ -141,6 +141,7 @@ impl Kind {
         } else {
             Infinities::Legacy
         };
+
         Some(match name {
             "bool" => Self::Boolean,
             "int2" => Self::Int16,

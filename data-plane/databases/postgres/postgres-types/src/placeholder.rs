@@ -82,6 +82,7 @@ pub(crate) fn zero(kind: &Kind, schema: &SchemaRef) -> Result<Value, ValueError>
         Kind::SparseVector => "{}/0",
         Kind::DoubleVector | Kind::FloatVector | Kind::Array { .. } => return Ok(Value::Array(Vec::new())),
     };
+
     parse::value(
         kind,
         schema,

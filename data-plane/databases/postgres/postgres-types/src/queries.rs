@@ -68,7 +68,7 @@ pub(crate) struct Attribute {
     pub(crate) default: Option<String>,
     /// The position in the table's key.
     pub(crate) key_position: Option<u32>,
-    /// The same for all columns of a table.
+    /// The flaw of the table's key. It is the same for all columns of a table.
     pub(crate) key_flaw: Option<KeyFlaw>,
 }
 
@@ -107,7 +107,12 @@ pub async fn tables_with_two_keys(
 ) -> Result<BTreeSet<u32>, Error> {
     let first = attributes(connection, tables, KeyChoice::FirstIndex).await?;
     let identity = attributes(connection, tables, KeyChoice::Identity).await?;
-    let key = |columns: &Vec<Attribute>| Vec::from_iter(columns.iter().map(|column| column.key_position));
+    let key = |columns: &Vec<Attribute>| {
+        columns
+            .iter()
+            .map(|column| column.key_position)
+            .collect::<Vec<_>>()
+    };
     let differs = |oid: &u32| first.get(oid).map(key) != identity.get(oid).map(key);
     Ok(tables.iter().copied().filter(differs).collect())
 }
@@ -177,6 +182,7 @@ async fn attributes_where(
          LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum \
          WHERE c.relkind IN ('r', 'p') AND {condition} ORDER BY c.oid, a.attnum"
     );
+
     let mut tables: HashMap<u32, Vec<Attribute>> = HashMap::new();
     for row in &connection.query(&sql).await? {
         let attributes = tables.entry(number(row, 0)).or_default();
@@ -211,6 +217,7 @@ pub(crate) async fn types(connection: &mut Connection, oids: &[u32]) -> Result<V
          FROM pg_catalog.pg_type t JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace WHERE t.oid = ANY ({})",
         oid_array(oids)
     );
+
     let entry = |row: &Tuple| {
         let type_row = TypeRow {
             name: text(row, 1),

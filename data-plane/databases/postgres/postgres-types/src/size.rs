@@ -35,6 +35,7 @@ impl Size {
             1 => 3,
             _ => digits + 1,
         };
+
         let (length, scale) = match name {
             "bool" | "char" => (1, 0),
             "int2" => (5, 0),

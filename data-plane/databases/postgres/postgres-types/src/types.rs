@@ -141,6 +141,7 @@ impl TypeCache {
             let missing = wanted.iter().filter(|oid| !self.rows.contains_key(oid));
             let missing: Vec<u32> = missing.copied().collect();
             self.rows.extend(queries::types(connection, &missing).await?);
+
             let mut parts = BTreeSet::new();
             for oid in wanted {
                 match self.rows.get(&oid) {
@@ -151,6 +152,7 @@ impl TypeCache {
             }
             wanted = parts;
         }
+
         self.labels
             .extend(queries::labels(connection, &enums, sorts_labels).await?);
         Ok(())
@@ -192,6 +194,7 @@ impl TypeCache {
                 |name| PgType::from_name(name),
             );
         };
+
         let part = |oid| Box::new(self.resolve_at(oid, depth + 1));
         let class = match row.kind {
             b'd' => Class::Domain {
@@ -206,6 +209,7 @@ impl TypeCache {
             kind if kind == b'b' || oid < FIRST_USER_OID => Class::Base,
             _ => Class::Other,
         };
+
         PgType {
             oid,
             name: row.name.clone(),

@@ -139,6 +139,7 @@ impl Connection {
             ),
         };
         let settings = &Box::pin(settings.for_login()).await?;
+
         let mut failure = Error::transient("the host name has no address");
         for address in transport::resolve(host, settings).await? {
             let route = Route {
@@ -148,6 +149,7 @@ impl Connection {
                 tls_mode: settings.tls.mode,
                 has_keepalive: settings.has_keepalive,
             };
+
             let attempt = async {
                 let session = login::open(settings, route, is_replication).await;
                 let session = session.map_err(|error| error::during_login(error, settings.iam.as_ref()))?;
@@ -196,7 +198,8 @@ impl Connection {
         )))
     }
 
-    /// The session settings come last, so that the initial statements cannot change the format of values.
+    /// Runs the initial statements and applies the session settings. The settings come last, so that the initial
+    /// statements cannot change the format of values.
     async fn prepare(mut self, settings: &Settings, purpose: Purpose) -> Result<Self, Error> {
         match purpose {
             Purpose::Trial => self.local_settings = Some(String::new()),
@@ -215,6 +218,7 @@ impl Connection {
                 self.query("IDENTIFY_SYSTEM").await.map_err(explain)?;
             }
         }
+
         let initial = match purpose {
             Purpose::Replication => &[][..],
             Purpose::Queries | Purpose::Trial => &settings.initial_statements,
@@ -236,6 +240,7 @@ impl Connection {
                 }
             })?;
         }
+
         let supported = SESSION_SETTINGS
             .into_iter()
             .filter(|(since, _)| self.server_version() >= *since);
@@ -244,7 +249,8 @@ impl Connection {
         Ok(self)
     }
 
-    /// A pooler invents the process ID of the cancel key, because its client has no fixed server process.
+    /// Whether the connection goes through a pooler. A pooler invents the process ID of the cancel key, because its
+    /// client has no fixed server process.
     async fn is_pooled(&mut self) -> Result<bool, Error> {
         let rows = self.query("SELECT pg_catalog.pg_backend_pid()").await?;
         let process: Option<i32> = rows.first().and_then(|row| row.text(0)?.parse().ok());
@@ -281,7 +287,8 @@ impl Connection {
         self.tag = Some(comment.into());
     }
 
-    /// The statements of one query share a transaction, which a `BEGIN` among them continues.
+    /// Prefixes a query with the `SET LOCAL` statements. The statements of one query share a transaction, which a
+    /// `BEGIN` among them continues.
     fn with_local_settings<'a>(&self, sql: &'a str) -> Cow<'a, str> {
         let Some(local) = self.local_settings.as_ref().filter(|_| !self.is_in_transaction) else {
             return sql.into();
@@ -295,7 +302,7 @@ impl Connection {
         self.query(sql).await.map(drop)
     }
 
-    /// Runs a statement in the open transaction, unless it would end that or cannot be part of one.
+    /// Runs a statement in the open transaction, unless it would end the transaction or cannot be part of one.
     async fn try_statement(&mut self, statement: &str) -> Result<(), Error> {
         if ends_transaction(statement) {
             return Ok(());
@@ -408,7 +415,8 @@ impl Connection {
 
     /// Handles `ReadyForQuery`.
     fn mark_ready(&mut self, frame: &Frame) {
-        (self.is_busy, self.is_in_transaction) = (false, frame.body.first() != Some(&b'I'));
+        self.is_busy = false;
+        self.is_in_transaction = frame.body.first() != Some(&b'I');
     }
 
     /// Handles a message of a query's response other than a row.
@@ -504,7 +512,8 @@ impl Connection {
     }
 }
 
-/// `END` counts only at the start, because it also closes the blocks of a `DO` statement.
+/// Whether a statement ends a transaction. `END` counts only at the start, because it also closes the blocks of a `DO`
+/// statement.
 fn ends_transaction(sql: &str) -> bool {
     sql.split(';').enumerate().any(|(index, part)| {
         let word = part

@@ -44,6 +44,7 @@ pub(crate) fn during_login(error: Error, iam: Option<&IamLogin>) -> Error {
             .with_advice(&iam.rejection_advice())
             .with_advice("replication also needs `rds.iam_auth_for_replication=1` in the parameter group");
     }
+
     // PgBouncer reports all of its errors as protocol violations.
     let is_from_pooler = |words| error.code() == Some("08P01") && error.to_string().contains(words);
     let (key, advice) = match error.code().unwrap_or_default() {
@@ -69,6 +70,7 @@ pub(crate) fn during_login(error: Error, iam: Option<&IamLogin>) -> Error {
         "53300" => return error.with_advice("close other connections, or raise the limit on the server"),
         _ => return error,
     };
+
     error.into_setting(key).with_advice(advice)
 }
 
@@ -85,7 +87,8 @@ pub(crate) struct Report {
 impl Report {
     #[cold]
     pub(crate) fn parse(body: &[u8]) -> Self {
-        let (mut report, mut cursor) = (Self::default(), Cursor(body));
+        let mut report = Self::default();
+        let mut cursor = Cursor(body);
         while let (Ok(field), Ok(text)) = (cursor.u8(), cursor.terminated()) {
             let target = match field {
                 b'V' => &mut report.severity,

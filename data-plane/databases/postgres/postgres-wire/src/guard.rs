@@ -12,11 +12,13 @@ use crate::{Connection, Error, Fetched, Settings};
 
 /// How much later than the scan's own error the guard's report may arrive.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A session that waits to send rows is not idle, so the idle timeout does not release its snapshot.
+/// Sets a timeout for sends. A session that waits to send rows is not idle, so the idle timeout does not release its
+/// snapshot.
 const LIMIT_SENDS: &str = "SELECT pg_catalog.set_config('tcp_user_timeout', '1h', true) \
     WHERE pg_catalog.current_setting('tcp_user_timeout', true) = '0'";
 
-/// The guard's session lasts until the scan's transactions end, even if this value is dropped.
+/// Watches a scan from another session. That session lasts until the scan's transactions end, even if this value is
+/// dropped.
 #[derive(Debug)]
 pub struct Guard {
     has_yielded: watch::Receiver<bool>,
@@ -37,6 +39,7 @@ impl Guard {
     ) -> Self {
         let started = Box::pin(start_session(settings, scans, max_wait, index_window)).await;
         let (report, has_yielded) = watch::channel(false);
+
         let watching = async move {
             match async { finish_session(started?).await }.await {
                 Ok(()) => {}
@@ -50,6 +53,7 @@ impl Guard {
                 ),
             }
         };
+
         let mut task = JoinSet::new();
         task.spawn(watching.in_current_span());
         Self {
@@ -82,16 +86,19 @@ async fn start_session(
     for scan in &mut *scans {
         transactions.push(prepare_scan(scan).await?);
     }
+
     // The guard could take the pool's last session, for which the scan's task would then wait.
     if scans.iter().any(Connection::shares_session) {
         return Err(Error::permanent("the connection leads to a pooler"));
     }
+
     let transactions = transactions.join(",");
     let mut connection = Connection::open(settings).await?;
     let find = format!("SELECT FROM pg_catalog.pg_locks WHERE {TRANSACTION} = ANY ('{{{transactions}}}')");
     if connection.query(&find).await?.is_empty() {
         return Err(Error::permanent("the connections lead to different servers"));
     }
+
     let sql = statement(&transactions, max_wait, index_window, Action::Terminate);
     connection.start_query(&sql).await?;
     Ok(connection)

@@ -6,7 +6,7 @@ use towpath_database::socket;
 
 use crate::error::{self, Error};
 
-/// A type byte, and a length that counts itself.
+/// The size of a message header: a type byte, and a length that includes its own four bytes.
 const HEADER_BYTES: usize = 5;
 
 /// One protocol message.

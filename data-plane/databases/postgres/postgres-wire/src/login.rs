@@ -46,6 +46,7 @@ pub(crate) async fn open(
     } else {
         (encrypted, plain)
     };
+
     let transport = Transport::open(&first).await?;
     let has_alternative =
         first.tls_mode == TlsMode::Prefer && (transport.is_encrypted || settings.prefers_plaintext);
@@ -85,6 +86,7 @@ async fn start(
     );
     parameters.extend(is_replication.then_some(("replication", "database")));
     frontend::startup_message(parameters, &mut transport.outbox).map_err(unencodable)?;
+
     // With TLS 1.3, a server that rejects the client's certificate may close before this write. Its alert says why.
     let sent = transport.flush().await;
     transport.fill().await.and(sent)?;
@@ -92,6 +94,7 @@ async fn start(
         return Err(not_postgres());
     }
     authenticate(&mut transport, settings).await?;
+
     let mut session = Session {
         transport,
         route,
@@ -174,6 +177,7 @@ async fn scram(transport: &mut Transport, settings: &Settings, mechanisms: &[u8]
             .split(|byte| *byte == 0)
             .any(|offer| offer == name.as_bytes())
     };
+
     let hash = transport
         .certificate_hash
         .take()
@@ -189,6 +193,7 @@ async fn scram(transport: &mut Transport, settings: &Settings, mechanisms: &[u8]
         Some(_) => (SCRAM_SHA_256, sasl::ChannelBinding::unrequested()),
         None => (SCRAM_SHA_256, sasl::ChannelBinding::unsupported()),
     };
+
     let failed = |error| Error::permanent(format!("the server's SCRAM response is invalid: {error}"));
     let mut scram = ScramSha256::new(password(settings)?, binding);
     frontend::sasl_initial_response(mechanism, scram.message(), &mut transport.outbox)

@@ -88,11 +88,13 @@ pub(crate) fn decode(mut bytes: Bytes) -> Result<Message, DecodeError> {
     let mut cursor = Cursor(&bytes);
     let kind = cursor.u8()?;
     if matches!(kind, b'I' | b'U' | b'D') {
-        let (relation, tuple_kind) = (cursor.u32()?, cursor.u8()?);
+        let relation = cursor.u32()?;
+        let tuple_kind = cursor.u8()?;
         let header = bytes.len() - cursor.0.len();
         bytes.advance(header);
         return change(kind, relation, tuple_kind, bytes);
     }
+
     let message = match kind {
         b'B' => Message::Begin {
             final_lsn: Lsn(cursor.u64()?),
@@ -100,7 +102,8 @@ pub(crate) fn decode(mut bytes: Bytes) -> Result<Message, DecodeError> {
             xid: cursor.u32()?,
         },
         b'C' => {
-            let (_flags, _commit_lsn) = (cursor.u8()?, cursor.u64()?);
+            let _flags = cursor.u8()?;
+            let _commit_lsn = cursor.u64()?;
             Message::Commit {
                 end_lsn: Lsn(cursor.u64()?),
                 time: time(&mut cursor)?,
@@ -108,6 +111,7 @@ pub(crate) fn decode(mut bytes: Bytes) -> Result<Message, DecodeError> {
         }
         _ => infrequent(kind, &mut cursor, &bytes)?,
     };
+
     cursor.finish()?;
     Ok(message)
 }
@@ -167,7 +171,8 @@ fn infrequent(kind: u8, cursor: &mut Cursor<'_>, buffer: &Bytes) -> Result<Messa
             name: String::from_utf8_lossy(cursor.terminated()?).into_owned(),
         },
         b'T' => {
-            let (count, _options) = (cursor.u32()?, cursor.u8()?);
+            let count = cursor.u32()?;
+            let _options = cursor.u8()?;
             let mut relations = Vec::new();
             for _ in 0..count {
                 relations.push(cursor.u32()?);
@@ -175,7 +180,8 @@ fn infrequent(kind: u8, cursor: &mut Cursor<'_>, buffer: &Bytes) -> Result<Messa
             Message::Truncate { relations }
         }
         b'M' => {
-            let (flags, _lsn) = (cursor.u8()?, cursor.u64()?);
+            let flags = cursor.u8()?;
+            let _lsn = cursor.u64()?;
             let prefix = String::from_utf8_lossy(cursor.terminated()?).into_owned();
             let length = cursor.u32()?;
             Message::Logical {

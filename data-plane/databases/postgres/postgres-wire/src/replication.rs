@@ -36,7 +36,9 @@ impl Received {
     #[inline]
     pub fn decode(mut body: Bytes) -> Result<Self, Error> {
         let mut cursor = Cursor(&body);
-        let (kind, lsn) = (cursor.u8()?, Lsn(cursor.u64()?));
+        let kind = cursor.u8()?;
+        let lsn = Lsn(cursor.u64()?);
+
         match kind {
             b'w' => {
                 let _wal_end_and_send_time = cursor.array::<16>()?;
@@ -48,7 +50,8 @@ impl Received {
                 }
             }
             b'k' => {
-                let (_send_time, wants_reply) = (cursor.u64()?, cursor.u8()? != 0);
+                let _send_time = cursor.u64()?;
+                let wants_reply = cursor.u8()? != 0;
                 Ok(Self::Keepalive {
                     wal_end: lsn,
                     wants_reply,

@@ -68,14 +68,17 @@ impl Settings {
             key: key_of(config, error.property.unwrap_or("sslmode")),
             message: error.message,
         };
+
         let mut tls = pgjdbc::tls(&properties).map_err(invalid)?;
         if tls.mode == TlsMode::Require && has_factory(&properties, &VERIFYING_FACTORIES) {
             tls.mode = TlsMode::VerifyAuthority;
         }
+
         let hosts = parse_hosts(&properties)?;
         let database = required(&properties, "dbname")?.to_owned();
         let addresses: Vec<_> = hosts.iter().map(|host| (host.name.as_str(), host.port)).collect();
         let iam = iam_login(&mut properties, &addresses, &mut tls.mode, "sslmode")?;
+
         Ok(Self {
             hosts,
             database,
@@ -148,6 +151,7 @@ fn parse_hosts(properties: &Properties) -> Result<Vec<Host>, SettingError> {
     let last_port = properties.get("port").map_or(Some(DEFAULT_PORT), parse_port);
     let last_port =
         last_port.ok_or_else(|| SettingError::new("database.port", "must be between 1 and 65535"))?;
+
     let mut entries = required(properties, "hostname")?
         .split(',')
         .map(str::trim)
@@ -159,6 +163,7 @@ fn parse_hosts(properties: &Properties) -> Result<Vec<Host>, SettingError> {
             _ if entries.peek().is_none() => (entry, Some(last_port)),
             _ => (entry, Some(DEFAULT_PORT)),
         };
+
         let name = name.trim_matches(['[', ']']);
         let Some(port) = port.filter(|_| !name.is_empty() && !name.contains(['/', '@', ' ', '\0'])) else {
             return Err(SettingError::new(
@@ -188,6 +193,7 @@ fn warnings(config: &ConfigMap, properties: &Properties) -> Vec<ConfigWarning> {
             format!("has no effect: {reason}"),
         ));
     };
+
     let [supported, _tuning] = pgjdbc::KNOWN;
     for name in properties.unknown_names(&[&CONNECTOR_KEYS, supported, &["tcpKeepAlive", "gssEncMode"]]) {
         // Configurations copied from MySQL often have `database.history.*`, which Debezium ignores too.
@@ -200,6 +206,7 @@ fn warnings(config: &ConfigMap, properties: &Properties) -> Vec<ConfigWarning> {
             );
         }
     }
+
     let is_known_factory =
         has_factory(properties, &VERIFYING_FACTORIES) || has_factory(properties, &OTHER_FACTORIES);
     if properties.get("sslfactory").is_some() && !is_known_factory {

@@ -138,7 +138,8 @@ impl Tuple {
 
     #[inline]
     pub fn cells(&self) -> impl Iterator<Item = Cell<'_>> {
-        let (mut cursor, encoding) = (Cursor(&self.buffer), self.encoding);
+        let mut cursor = Cursor(&self.buffer);
+        let encoding = self.encoding;
         // The buffer was validated, so reading fails only at its end.
         std::iter::from_fn(move || encoding.read(&mut cursor).ok())
     }

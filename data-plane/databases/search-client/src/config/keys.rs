@@ -46,6 +46,7 @@ pub fn batching(def: ConfigDef, flavour: Flavour) -> ConfigDef {
         Flavour::Confluent => 180_000,
         Flavour::OpenSearch => 10_000,
     };
+
     let def = def.define_all([
         int("batch.size", 2000)
             .valid(Validator::Between(1, 1_000_000))

@@ -26,6 +26,7 @@ pub(super) fn take_iam(
         // The AWS wrapper ignores the password, so its users often set a placeholder.
         has_password: !url.is_wrapped && password.is_some_and(|password| !password.expose().is_empty()),
     };
+
     match IamLogin::take(properties, account)? {
         None if url.is_wrapped => Err(PropertyError {
             property: None,

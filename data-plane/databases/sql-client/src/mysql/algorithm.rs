@@ -1,7 +1,7 @@
 //! Keeps `ALTER TABLE` from rebuilding a table in place. Since MySQL 8.0.27, such a rebuild can lose rows while deleted ones
 //! are purged (MySQL bugs 113812 and 115608).
 
-/// MariaDB and earlier versions of MySQL ignore these comments.
+/// The clause for an instant alteration. MariaDB and earlier versions of MySQL ignore such versioned comments.
 const INSTANT: &str = " /*!80027 , ALGORITHM = INSTANT */";
 const COPY: &str = " /*!80027 , ALGORITHM = COPY */";
 

@@ -59,6 +59,7 @@ mod tests {
         ] {
             assert_eq!(mode("mysql", properties), expected, "{properties}");
         }
+
         for (properties, expected) in [
             ("", TlsMode::Off),
             ("useSsl=true", TlsMode::VerifyHost),

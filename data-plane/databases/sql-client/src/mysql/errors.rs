@@ -125,6 +125,7 @@ mod tests {
         ] {
             assert_eq!(while_running(server(code, state), "d").remedy(), remedy, "{code}");
         }
+
         let closed = Error::Driver(DriverError::ConnectionClosed);
         assert_eq!(while_running(closed, "d").remedy(), Remedy::Reconnect);
     }

@@ -80,6 +80,7 @@ pub(crate) async fn opts(connection: &Connection, host: &Host) -> Result<Opts, D
         .login_password()
         .await?
         .map(|password| password.expose().to_owned());
+
     let builder = OptsBuilder::default()
         .ip_or_hostname(host.name.as_str())
         .tcp_port(host.port)
@@ -222,6 +223,7 @@ mod tests {
             let expected = expected.map(|zone| format!("SET SESSION time_zone = '{zone}'"));
             assert_eq!(zone(url), expected, "{url}");
         }
+
         let mut wrong = from_url("jdbc:mariadb://h/db");
         wrong.properties.set("timezone", "a'; DROP");
         let error = session_statements(&wrong).unwrap_err().to_string();

@@ -10,7 +10,8 @@ use crate::url::Host;
 use crate::watchdog::{self, Probe, ProbeResult};
 
 const ACCESS_DENIED: u16 = 1045;
-/// The upper bits of `UUID_SHORT()` are the server's start time. The second query is for servers without that function.
+/// Queries that identify one run of a server. The upper bits of `UUID_SHORT()` are the server's start time. The second
+/// query is for servers without that function.
 pub(super) const IDENTITY_QUERIES: [&str; 2] = [
     "SELECT CONCAT_WS(' ', @@hostname, @@port, @@GLOBAL.server_id, UUID_SHORT() >> 24)",
     "SELECT CONCAT_WS(' ', @@hostname, @@port, @@GLOBAL.server_id)",
@@ -30,7 +31,7 @@ impl Server {
         let opts = OptsBuilder::from_opts(opts)
             .resolved_ips(addresses)
             .init(Vec::<String>::new())
-            // The client would query the server for these two.
+            // Set these two options, which the client would otherwise query from the server.
             .max_allowed_packet(Some(1 << 20))
             .wait_timeout(Some(60));
         Self {

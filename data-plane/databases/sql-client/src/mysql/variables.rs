@@ -23,6 +23,7 @@ pub(super) fn statements(isolation: Isolation, properties: &Properties) -> Vec<S
         // are equivalent here, because each read is its own transaction.
         statements.push("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ".to_owned());
     }
+
     let by_user = properties
         .get("sessionVariables")
         .unwrap_or_default()

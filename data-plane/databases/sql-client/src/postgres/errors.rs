@@ -34,6 +34,7 @@ pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> 
         }
         None => advice_on_client(&error),
     };
+
     let source: BoxError = match std::error::Error::source(&error) {
         // Drop the rest of the source chain, which only repeats the message.
         Some(cause) if tls::openssl_error(&error).is_some() => cause.to_string().into(),

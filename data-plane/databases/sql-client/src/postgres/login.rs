@@ -39,11 +39,13 @@ pub(super) async fn open(
         TlsMode::Off => None,
         _ => Some(options::tls_connector(&settings).await?),
     };
-    let mut hosts = Vec::from_iter(&connection.url.hosts);
+
+    let mut hosts: Vec<_> = connection.url.hosts.iter().collect();
     if connection.properties.flag("loadBalanceHosts") == Some(true) {
         let order = RandomState::new();
         hosts.sort_by_key(|host| order.hash_one((&host.name, host.port)));
     }
+
     let (wanted, otherwise) = options::servers(connection)?;
     let mut last_error = DbError::Setting("`connection.url` names no host".to_owned());
     for kind in std::iter::once(wanted).chain(otherwise) {

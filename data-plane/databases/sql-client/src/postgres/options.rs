@@ -69,6 +69,7 @@ pub(crate) fn config(connection: &Connection, mode: TlsMode) -> Result<Config, D
     if let Some(name) = &connection.url.name {
         config.dbname(name);
     }
+
     config
         .application_name(properties.get("ApplicationName").unwrap_or("towpath"))
         .connect_timeout(pgjdbc::connect_timeout(properties))
@@ -78,6 +79,7 @@ pub(crate) fn config(connection: &Connection, mode: TlsMode) -> Result<Config, D
             TlsMode::Prefer => SslMode::Prefer,
             TlsMode::Require | TlsMode::VerifyAuthority | TlsMode::VerifyHost => SslMode::Require,
         });
+
     if let Some(options) = pgjdbc::server_options(properties) {
         config.options(options);
     }

@@ -91,6 +91,7 @@ fn invalid_url_gives_a_specific_error_without_echoing_the_url() {
     assert_eq!(wrong("jdbc:sqlite::memory:"), UrlError::NoFile);
     assert_eq!(wrong("jdbc:sqlite:file:x?mode=memory"), UrlError::NoFile);
     assert_eq!(wrong("jdbc:mysql://u:%ff@h/db"), UrlError::Encoding);
+
     for url in ["jdbc:mysql://u:a@b/c@h:1/db", "jdbc:postgresql://u:12/c@h/db"] {
         assert_eq!(wrong(url), UrlError::SlashInPassword);
         let fixed = JdbcUrl::parse(&url.replace("/c", "%2Fc")).unwrap();

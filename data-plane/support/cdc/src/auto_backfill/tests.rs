@@ -25,11 +25,13 @@ fn backfill_replaces_a_conditional_read_and_is_not_downgraded() {
 
 #[test]
 fn failed_backfill_is_reported_until_a_reload_succeeds() {
-    let (mut requests, mut notifier) = (Requests::default(), Notifier::new(&settings("")).unwrap());
+    let mut requests = Requests::default();
+    let mut notifier = Notifier::new(&settings("")).unwrap();
     requests.backfill("a.t", "test");
     let error = ConnectorError::config("permission denied");
     requests.fail_table(error.into(), &mut notifier).unwrap();
     assert!(requests.is_withheld("a.t") && !requests.has_work());
+
     requests.reload("a.t", "test");
     assert!(!requests.is_withheld("a.t"));
     assert!(
@@ -37,13 +39,15 @@ fn failed_backfill_is_reported_until_a_reload_succeeds() {
             .unwrap()
             .contains("permission denied")
     );
+
     requests.finish_table("SUCCEEDED", &mut notifier);
     assert_eq!(requests.findings(), []);
 }
 
 #[tokio::test(start_paused = true)]
 async fn failed_read_is_retried_after_a_pause_that_doubles() {
-    let (mut requests, mut notifier) = (Requests::default(), Notifier::new(&settings("")).unwrap());
+    let mut requests = Requests::default();
+    let mut notifier = Notifier::new(&settings("")).unwrap();
     let interval = Duration::from_secs(10);
     for intervals in [1, 2, 4] {
         requests.schedule_reload("a.t", "test");
@@ -80,13 +84,16 @@ async fn delayed_reload_is_reported_with_its_cause_and_is_not_downgraded() {
 
 #[test]
 fn backfill_progress_counts_whole_tables_until_none_is_queued() {
-    let (mut requests, mut notifier) = (Requests::default(), Notifier::new(&settings("")).unwrap());
+    let mut requests = Requests::default();
+    let mut notifier = Notifier::new(&settings("")).unwrap();
     let counts = |requests: &Requests| {
         let progress = requests.backfill_progress()?;
         Some((progress.tables_done, progress.tables, progress.rows_done))
     };
+
     requests.send_one_row("a.one");
     assert_eq!(counts(&requests), None);
+
     requests.backfill("a.t", "test");
     requests.schedule_reload("a.u", "test");
     for (rows, expected) in [(1, (0, 2, 0)), (5, (0, 2, 5)), (3, (1, 2, 8))] {
@@ -95,6 +102,7 @@ fn backfill_progress_counts_whole_tables_until_none_is_queued() {
         requests.finish_table("SUCCEEDED", &mut notifier);
     }
     assert_eq!(counts(&requests), None);
+
     requests.backfill("a.t", "test");
     assert_eq!(counts(&requests), Some((0, 1, 0)));
 }
@@ -190,12 +198,15 @@ fn unread_table_gets_another_occurrence_from_a_new_loss_but_not_from_a_restart()
         namespace: "a".to_owned(),
         name: "t".to_owned(),
     }];
-    let (mut requests, mut offset) = (Requests::default(), OffsetMap::new());
+    let mut requests = Requests::default();
+    let mut offset = OffsetMap::new();
     requests.add_missed(&tables);
     requests.store_fields(&mut offset);
+
     let mut restored = Requests::from_offset(&offset).unwrap();
     restored.add_unread(&tables);
     assert_eq!(restored.unread_gap("a.t"), requests.unread_gap("a.t"));
+
     restored.add_missed(&tables);
     assert_ne!(restored.unread_gap("a.t"), requests.unread_gap("a.t"));
 }

@@ -52,14 +52,17 @@ impl Index {
             .strip_prefix("(?!(?:")
             .and_then(|rest| rest.split_once(")$)"))
         {
-            (excluded, rest) = (Some(self.compile_exclusions(list)?), after);
+            excluded = Some(self.compile_exclusions(list)?);
+            rest = after;
         }
+
         if let Some(name) = literal(rest) {
             if admits(excluded.as_deref(), &name) {
                 self.names.entry(name).or_insert(self.len);
             }
             return Some(());
         }
+
         let [only] = alternatives(rest)?[..] else {
             return None;
         };
@@ -86,7 +89,10 @@ fn admits(excluded: Option<&Index>, name: &str) -> bool {
 
 /// Splits at each `|` outside groups. Returns `None` for any syntax that a glob does not produce.
 fn alternatives(text: &str) -> Option<Vec<&str>> {
-    let (mut parts, mut start, mut rest, mut depth) = (Vec::new(), text, text, 0_usize);
+    let mut parts = Vec::new();
+    let mut start = text;
+    let mut rest = text;
+    let mut depth = 0_usize;
     while !rest.is_empty() {
         let wildcards = ["[^.]*", ".*", ".+", "."];
         rest = if let Some(after) = wildcards.iter().find_map(|wildcard| rest.strip_prefix(wildcard)) {
@@ -107,6 +113,7 @@ fn alternatives(text: &str) -> Option<Vec<&str>> {
             character(rest)?.1
         };
     }
+
     parts.push(start);
     (depth == 0).then_some(parts)
 }
@@ -158,14 +165,18 @@ mod tests {
             "",
         ];
         let names = ["s.a", "s.A", "s.b", "s.ab", "s.ü", "s.a\n", "sxa", "x", "a", ""];
+
         let mut texts = Vec::new();
         for part in parts {
             texts.extend(parts.map(|excluded| format!("(?-i)(?!(?:{excluded})$){part}")));
             texts.extend([format!("(?-i){part}"), part.to_owned()]);
         }
-        let (mut all, mut patterns) = (Index::default(), Vec::new());
+
+        let mut all = Index::default();
+        let mut patterns = Vec::new();
         for text in texts {
-            let (mut one, pattern) = (Index::default(), Pattern::compile(&format!("(?i){text}")));
+            let mut one = Index::default();
+            let pattern = Pattern::compile(&format!("(?i){text}"));
             assert_eq!(one.push(&text).is_ok(), pattern.is_ok(), "{text}");
             let Ok(pattern) = pattern else { continue };
             for name in names {
@@ -178,6 +189,7 @@ mod tests {
             all.push(&text).unwrap();
             patterns.push(pattern);
         }
+
         for name in names {
             let first = patterns.iter().position(|pattern| pattern.is_full_match(name));
             assert_eq!(all.position(name), first, "{name:?}");

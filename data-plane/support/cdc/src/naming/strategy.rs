@@ -36,7 +36,8 @@ pub(super) struct Strategy {
 }
 
 impl Strategy {
-    /// `namespace` is `schema` or `database`. An unknown class is rejected as an unsupported key, not here.
+    /// Reads the strategy. `namespace` is `schema` or `database`. An unknown class is rejected elsewhere, as an
+    /// unsupported key.
     pub(super) fn read<F>(values: &Values<'_, F>, namespace: &str) -> Result<Self, SettingError> {
         let class = standard_class(values.text(STRATEGY));
         let mut strategy = Self {
@@ -48,6 +49,7 @@ impl Strategy {
         if !class.is_some_and(is_regex_class) {
             return Ok(strategy);
         }
+
         let required = |key| {
             SettingError::new(
                 key,
@@ -56,6 +58,7 @@ impl Strategy {
         };
         strategy.route = Some(Rewrite::read(values, REGEX, REPLACEMENT)?.ok_or_else(|| required(REGEX))?);
         let identifier = Rewrite::read(values, KEY_REGEX, KEY_REPLACEMENT)?;
+
         if values.flag(UNIQUENESS) {
             let name = values.optional(KEY_FIELD).ok_or_else(|| required(KEY_FIELD))?;
             strategy.key_field = Some((name.to_owned(), identifier));
@@ -117,6 +120,7 @@ impl Rewrite {
         let replacement = values.optional(replacement_key);
         let replacement = replacement
             .ok_or_else(|| SettingError::new(replacement_key, format!("must be set, because `{key}` is")))?;
+
         let invalid = |error| SettingError::new(key, format!("is not a valid regular expression: {error}"));
         let search = SearchPattern::compile(regex).map_err(invalid)?;
         search.replacement(replacement, &[]).map_err(|error| {
@@ -125,6 +129,7 @@ impl Rewrite {
                 format!("is not a valid replacement for `{key}`: {error}"),
             )
         })?;
+
         Ok(Some(Self {
             whole: Pattern::compile(regex).map_err(invalid)?,
             first: Pattern::compile(&format!("(?:{regex})(?<unmatchedRest>(?s:.*))")).map_err(invalid)?,

@@ -47,7 +47,7 @@ pub struct ChunkRows<R> {
 pub trait ChunkReader<R> {
     fn layout(&self) -> &Layout;
 
-    /// Also returns the size of `row` in bytes.
+    /// Converts a row, and also returns its size in bytes.
     fn convert(&self, row: &R) -> (Result<Row>, usize);
 
     /// Moves the cursor past a row. Rows that share a key are in one chunk, so such a key counts only at its end.
@@ -106,9 +106,12 @@ impl CommonState {
             return self.try_chunk(reader, chunk);
         }
         if self.requests.wants_one_row() {
-            (chunk.rows, chunk.is_last) = (Vec::from_iter(chunk.rows.next()).into_iter(), true);
+            chunk.rows = Vec::from_iter(chunk.rows.next()).into_iter();
+            chunk.is_last = true;
         }
-        let (layout, cursor) = (reader.layout(), &mut self.requests.cursor);
+
+        let layout = reader.layout();
+        let cursor = &mut self.requests.cursor;
         let mut last = None;
         while !batch.is_full()
             && let Some(row) = chunk.rows.next()
@@ -121,6 +124,7 @@ impl CommonState {
             cursor.rows += 1;
             last = Some(row);
         }
+
         let is_done = chunk.rows.as_slice().is_empty();
         if let Some(row) = last {
             reader.advance(cursor, &row, is_done);

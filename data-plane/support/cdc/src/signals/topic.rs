@@ -28,7 +28,8 @@ pub(crate) const GROUP: &str = "signal.kafka.groupId";
 pub(crate) const COMMITS: &str = "signal.kafka.consumer.offset.commit.enabled";
 pub(crate) const CONSUMER: &str = "signal.consumer.";
 const RESET: &str = "auto.offset.reset";
-/// The largest signal, and the size at which a delivery ends. Signals are part of every offset until they are carried out.
+/// The maximum size of a signal, and the size at which a delivery ends. Signals are part of every offset until they
+/// have been executed.
 const MAX_SIGNAL_BYTES: usize = 64 << 10;
 /// How long a stopping task waits for the consumer group to get its position.
 const FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -155,6 +156,7 @@ impl SignalTopic {
         if let Some(id) = stored.as_ref().and_then(|stored| stored.topic_id.clone()) {
             inbox.restore_topic_id(id);
         }
+
         let (sender, deliveries) = mpsc::channel(1);
         let (durable, durable_receiver) = watch::channel(None);
         let (status_sender, status) = watch::channel(Status::default());
@@ -166,6 +168,7 @@ impl SignalTopic {
             durable: durable_receiver,
             status: status_sender,
         };
+
         let mut tasks = JoinSet::new();
         tasks.spawn(reader.run(interval).in_current_span());
         Ok(Self {
@@ -267,6 +270,7 @@ impl Reader {
                 Some(finding.with_key(BROKERS))
             }
         };
+
         self.status
             .send_modify(|status| report(&mut status.read_finding, finding));
         delivery
@@ -274,12 +278,16 @@ impl Reader {
 
     fn deliver(&mut self, batch: InboxBatch) -> Delivery {
         let TopicSettings { topic, key, .. } = &self.settings;
-        let (mut signals, mut bytes) = (Vec::new(), 0);
-        let (mut next, mut has_more) = (batch.next, batch.has_more);
+
+        let mut signals = Vec::new();
+        let mut bytes = 0;
+        let mut next = batch.next;
+        let mut has_more = batch.has_more;
         for record in batch.records {
             let offset = record.offset;
             if bytes >= MAX_SIGNAL_BYTES {
-                (next, has_more) = (offset, true);
+                next = offset;
+                has_more = true;
                 break;
             }
             match (record.key, record.value) {
@@ -302,6 +310,7 @@ impl Reader {
                 ),
             }
         }
+
         self.position = Some(next);
         Delivery {
             signals,
@@ -314,7 +323,7 @@ impl Reader {
         }
     }
 
-    /// A commit that fails is retried after the next read.
+    /// Commits the durable position to the consumer group. A commit that fails is retried after the next read.
     async fn commit(&mut self) {
         let committed = self.status.borrow().committed;
         let durable = *self.durable.borrow_and_update();
@@ -347,7 +356,7 @@ fn describe(error: &ConnectorError) -> String {
     format!("the `kafka` signal channel: {cause}")
 }
 
-/// Unlike the other channels, this one needs no `id`. The error does not quote the record.
+/// Parses a signal. Unlike the other channels, the topic needs no `id`. The error does not quote the record.
 pub(crate) fn parse(value: &[u8], default_id: String) -> Result<Signal, &'static str> {
     #[derive(Deserialize)]
     struct Content {

@@ -10,7 +10,7 @@ use crate::{Marker, Metrics, Notifier, Scan};
 
 /// Converts and emits the rows of a snapshot.
 pub trait RowSink<R> {
-    /// `table` is an index in the tables of [`Parts::new`].
+    /// Emits a row. `table` is an index in the tables of [`Parts::new`].
     ///
     /// # Errors
     /// If the row cannot be converted and may not be skipped.
@@ -60,7 +60,7 @@ struct Part<R> {
     is_done: bool,
 }
 
-/// `R` is a row as the database sends it.
+/// The parts of a snapshot. `R` is a row as the database sends it.
 #[derive(Debug)]
 pub struct Parts<R> {
     tables: Vec<TablePlan>,
@@ -94,6 +94,7 @@ impl<R> Parts<R> {
                 is_done: false,
             }));
         }
+
         Self {
             has_emitted: !progress.done.is_empty() || has_started.contains(&true),
             has_started,
@@ -126,7 +127,7 @@ impl<R> Parts<R> {
     /// Takes the next row of a part.
     ///
     /// # Errors
-    /// Those of `output`.
+    /// Any error from `output`.
     pub(super) fn row(&mut self, index: usize, row: R, output: &mut impl RowSink<R>) -> Result<()> {
         if output.is_skipped(&row) {
             return self.skip(index, row, output);
@@ -149,7 +150,8 @@ impl<R> Parts<R> {
             part.is_followed = true;
         } else {
             self.has_emitted |= self.ended.is_none();
-            (self.has_started[part.table], part.last) = (true, Some(row));
+            self.has_started[part.table] = true;
+            part.last = Some(row);
         }
         Ok(())
     }
@@ -157,7 +159,7 @@ impl<R> Parts<R> {
     /// Notes that a part has no more rows.
     ///
     /// # Errors
-    /// Those of `output`.
+    /// Any error from `output`.
     pub(super) fn end(&mut self, index: usize, output: &mut impl RowSink<R>) -> Result<()> {
         if self.parts[index].next.is_none() {
             self.close(index);
@@ -171,7 +173,7 @@ impl<R> Parts<R> {
     /// Emits the row that an ended part holds back. `is_last` says that the snapshot has no other row.
     ///
     /// # Errors
-    /// Those of `output`.
+    /// Any error from `output`.
     pub(super) fn release_ended(&mut self, is_last: bool, output: &mut impl RowSink<R>) -> Result<()> {
         let Some(index) = self.ended.take() else {
             return Ok(());
@@ -191,7 +193,8 @@ impl<R> Parts<R> {
 
     fn close(&mut self, index: usize) {
         let part = &mut self.parts[index];
-        (part.is_done, part.last) = (true, None);
+        part.is_done = true;
+        part.last = None;
         self.open[part.table] -= 1;
         if self.open[part.table] == 0 {
             let table = &self.tables[part.table];
@@ -219,7 +222,9 @@ impl<R> Parts<R> {
         };
         output.emit(part.table, &row, marker)?;
         self.rows[part.table] += 1;
-        (self.has_emitted, *has_started, part.last) = (true, true, Some(row));
+        self.has_emitted = true;
+        *has_started = true;
+        part.last = Some(row);
         Ok(())
     }
 
@@ -234,15 +239,18 @@ impl<R> Parts<R> {
         if !notifier.is_enabled() {
             return;
         }
+
         let scan = |index: usize| match (self.open[index], self.rows[index]) {
             (0, rows) => Scan::Completed(rows),
             (_, 0) => Scan::Waiting,
             _ => Scan::Started,
         };
         let tables = self.tables.iter().enumerate();
-        notifier.tables(&Vec::from_iter(
-            tables.map(|(index, table)| (&*table.name, scan(index))),
-        ));
+        notifier.tables(
+            &tables
+                .map(|(index, table)| (&*table.name, scan(index)))
+                .collect::<Vec<_>>(),
+        );
     }
 
     /// What has been emitted so far. `key_of` returns the key of a row of the table with that index.
@@ -251,6 +259,7 @@ impl<R> Parts<R> {
             done: self.done.clone(),
             ..Progress::default()
         };
+
         for part in self.parts.iter().filter(|part| !part.is_done) {
             let table = &self.tables[part.table];
             let Some(key) = &table.key else { continue };

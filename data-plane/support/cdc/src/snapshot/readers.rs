@@ -35,7 +35,7 @@ pub trait PartReader<C, R>: RowSink<R> + Send {
     /// Sends the query for a part.
     async fn begin(&mut self, connection: &mut C, table: usize, range: &Range) -> Result<()>;
 
-    /// Does no I/O.
+    /// Returns the next row from the connection's buffer, without I/O.
     fn next_row(&mut self, connection: &mut C, table: usize) -> Result<Received<R>>;
 
     /// Waits for more data from the server. Must be cancel-safe.
@@ -80,12 +80,13 @@ impl<C, R> Readers<C, R> {
     /// some until `deadline`.
     ///
     /// # Errors
-    /// Those of `reader`, and `Retriable` if the server is silent for too long.
+    /// Any error from `reader`, and `Retriable` if the server is silent for too long.
     pub async fn read<P: PartReader<C, R>>(&mut self, reader: &mut P, deadline: Instant) -> Result<bool> {
         // Start with another connection each time, so that a fast one cannot starve the others.
         self.connections.rotate_left(1);
         let linger_until = deadline.min(Instant::now() + LINGER);
         self.wanted = 0;
+
         loop {
             for index in 0..self.connections.len() {
                 self.drain(index, reader).await?;
@@ -93,6 +94,7 @@ impl<C, R> Readers<C, R> {
             if reader.batch().is_full_beyond(self.wanted) {
                 return Ok(false);
             }
+
             let mut fills = Vec::new();
             for (connection, part) in &mut self.connections {
                 if part.is_some() {
@@ -103,7 +105,9 @@ impl<C, R> Readers<C, R> {
                 self.parts.release_ended(true, reader)?;
                 return Ok(true);
             }
-            let (began, first) = (Instant::now(), select_all(fills));
+
+            let began = Instant::now();
+            let first = select_all(fills);
             let filled = if reader.batch().is_empty() {
                 timeout_at(deadline, first).await.ok()
             } else if self.wanted > 0 {
@@ -132,6 +136,7 @@ impl<C, R> Readers<C, R> {
                 *current = Some(part);
                 continue;
             };
+
             match reader.next_row(connection, self.parts.table_of(part))? {
                 Received::Row(row) => {
                     self.parts.row(part, row, reader)?;
@@ -140,7 +145,9 @@ impl<C, R> Readers<C, R> {
                 Received::Nothing => break,
                 Received::End => {}
             }
-            (*current, self.wanted) = (None, LINGER_RECORDS);
+
+            *current = None;
+            self.wanted = LINGER_RECORDS;
             self.parts.end(part, reader)?;
             P::end(connection).await?;
         }

@@ -130,7 +130,8 @@ fn type_propagation_adds_schema_parameters() {
 
 #[test]
 fn unconvertible_value_becomes_null_only_in_an_optional_column_outside_the_key() {
-    let (optional, required) = (Schema::optional(Type::String), Schema::required(Type::String));
+    let optional = Schema::optional(Type::String);
+    let required = Schema::required(Type::String);
     for (mode, schema, key, expected) in [
         (FailureMode::Warn, &optional, 0, Ok(Value::Null)),
         (FailureMode::Skip, &optional, 0, Ok(Value::Null)),
@@ -139,7 +140,8 @@ fn unconvertible_value_becomes_null_only_in_an_optional_column_outside_the_key()
         (FailureMode::Skip, &optional, 1, Err(ErrorKind::Data)),
     ] {
         let mut table = table();
-        (table.columns[1].schema, table.key) = (Some(schema.clone()), vec![key]);
+        table.columns[1].schema = Some(schema.clone());
+        table.key = vec![key];
         let outcome = mode.replace_value(&table, &Fixture::with_table("", &table).layout, 1, &"bad");
         assert_eq!(outcome.map_err(|error| error.kind()), expected);
     }

@@ -16,10 +16,16 @@ fn envelope_schema_has_debeziums_names_and_field_order() {
     let mut fixture = Fixture::new("");
     let record = fixture.emit(fixture.update(1, "b")).remove(0).record;
     assert_eq!(record.key_schema.unwrap().name(), Some("db.s.t.Key"));
+
     let schema = record.value_schema.unwrap();
     assert_eq!(schema.name(), Some("db.s.t.Envelope"));
     assert_eq!(schema.version(), Some(2));
-    let names = Vec::from_iter(schema.fields().iter().map(|field| &*field.name)).join(" ");
+    let names = schema
+        .fields()
+        .iter()
+        .map(|field| &*field.name)
+        .collect::<Vec<_>>()
+        .join(" ");
     assert_eq!(names, "before after source transaction op ts_ms ts_us ts_ns");
     for (field, name) in [
         ("before", "db.s.t.Value"),
@@ -33,8 +39,11 @@ fn envelope_schema_has_debeziums_names_and_field_order() {
 #[test]
 fn before_and_after_fields_depend_on_the_operation() {
     let mut fixture = Fixture::new("skipped.operations=none");
-    let (a, b) = (json!({"id": 1, "v": "a"}), json!({"id": 1, "v": "b"}));
-    let (before, after) = (None, fixture.row(1, "b"));
+    let a = json!({"id": 1, "v": "a"});
+    let b = json!({"id": 1, "v": "b"});
+    let before = None;
+    let after = fixture.row(1, "b");
+
     for (change, expected) in [
         (Change::Read(fixture.row(1, "a")), json!(["r", null, a])),
         (Change::Create(fixture.row(1, "a")), json!(["c", null, a])),
@@ -153,7 +162,8 @@ async fn metrics_separate_snapshot_rows_from_changes() {
 fn failure_handling_mode_skips_only_data_errors() {
     for mode in ["fail", "warn", "skip", "ignore"] {
         let mut fixture = Fixture::new(&format!("event.processing.failure.handling.mode={mode}"));
-        let (emitter, skips) = (&mut fixture.state.emitter, mode != "fail");
+        let emitter = &mut fixture.state.emitter;
+        let skips = mode != "fail";
         let mut read =
             |error| emitter.emit_read(&fixture.layout, Err(error), Value::Null, &mut fixture.batch);
         assert!(read(ConnectorError::bug("bad")).is_err());
@@ -208,14 +218,17 @@ fn transaction_resumes_its_numbering_from_an_offset() {
 
 #[tokio::test(start_paused = true)]
 async fn heartbeat_is_sent_once_per_interval() {
-    let (mut fixture, second) = (Fixture::new("heartbeat.interval.ms=2000"), Duration::from_secs(1));
+    let mut fixture = Fixture::new("heartbeat.interval.ms=2000");
+    let second = Duration::from_secs(1);
     let deadline = Instant::now() + second * 9;
     assert_eq!(Fixture::new("").state.wake_at(deadline), deadline);
     assert_eq!(fixture.state.wake_at(deadline), Instant::now() + second * 2);
+
     for is_due in [false, true, false, true] {
         advance(second).await;
         assert_eq!(fixture.state.beat_if_due(&mut fixture.batch).unwrap(), is_due);
     }
+
     let record = fixture.take().remove(1).record;
     assert_eq!(&*record.topic, "__debezium-heartbeat.db");
     assert_eq!(to_json(&record.key), json!({"serverName": "db"}));

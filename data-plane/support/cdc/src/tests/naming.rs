@@ -58,6 +58,7 @@ fn naming_by_regex_renames_the_schemas_and_identifies_the_table_in_the_key() {
     keyless.key.clear();
     let rewritten =
         r"topic.key.field.name=shard topic.key.field.regex=db\.(.)\.t topic.key.field.replacement=in-$1";
+
     for (more, table, key) in [
         (
             "",
@@ -105,6 +106,7 @@ fn naming_errors_and_warnings_name_their_key() {
             key
         );
     }
+
     assert_eq!(
         warnings(&strategy("Default", "topic.regex=a")),
         ["warning topic.regex"]

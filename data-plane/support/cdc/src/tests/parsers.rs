@@ -56,7 +56,7 @@ proptest! {
 
     #[test]
     fn pattern_list_finds_the_first_equal_entry(names in vec("[ab,]{1,3}", 1..4)) {
-        let escaped = Vec::from_iter(names.iter().map(|name| name.replace(',', r"\,")));
+        let escaped: Vec<_> = names.iter().map(|name| name.replace(',', r"\,")).collect();
         let patterns = Patterns::parse("k", &escaped.join(" , ")).unwrap();
         for name in &names {
             let first = names.iter().position(|other| other == name);
@@ -76,7 +76,7 @@ proptest! {
 
     #[test]
     fn metric_tags_round_trip(tags in btree_map("[a-z]{1,4}", "[a-z0-9]{1,4}", 0..4)) {
-        let entries = Vec::from_iter(tags.iter().map(|(name, value)| format!("{name} = {value}")));
+        let entries: Vec<_> = tags.iter().map(|(name, value)| format!("{name} = {value}")).collect();
         prop_assert_eq!(parse_tags(&entries.join(",")).unwrap(), tags);
     }
 

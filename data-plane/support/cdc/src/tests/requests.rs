@@ -41,7 +41,8 @@ fn reading() -> Fixture {
 
 impl Fixture {
     fn carry_out(&mut self, kind: &str, data: &Json) {
-        let (state, captured) = (&mut self.state, ["s.t", "s.u", "x.a b"].map(str::to_owned));
+        let state = &mut self.state;
+        let captured = ["s.t", "s.u", "x.a b"].map(str::to_owned);
         state.requests.receive(vec![signal(kind, data)]);
         state.requests.carry_out(&captured, "0/1", &mut state.notifier);
     }
@@ -56,13 +57,23 @@ impl Fixture {
 
     /// The types of the notifications since the last call.
     fn notifications(&mut self) -> String {
-        let values = Vec::from_iter(self.take().iter().map(|record| to_json(&record.record.value)));
-        Vec::from_iter(values.iter().filter_map(|value| value["type"].as_str())).join(" ")
+        let values: Vec<_> = self
+            .take()
+            .iter()
+            .map(|record| to_json(&record.record.value))
+            .collect();
+        values
+            .iter()
+            .filter_map(|value| value["type"].as_str())
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     fn emit_chunk(&mut self, ids: Vec<i32>, is_last: bool) -> bool {
-        let (rows, position) = (ids.into_iter(), OffsetMap::new().with("lsn", 1_i64));
-        let (state, mut chunk) = (&mut self.state, ChunkRows { rows, is_last });
+        let rows = ids.into_iter();
+        let position = OffsetMap::new().with("lsn", 1_i64);
+        let state = &mut self.state;
+        let mut chunk = ChunkRows { rows, is_last };
         let outcome = state.emit_chunk(&self.layout, &mut chunk, &Value::Null, position, &mut self.batch);
         outcome.unwrap()
     }
@@ -97,7 +108,7 @@ fn signal_condition_applies_only_to_its_table() {
     let conditions = json!([{"data-collection": "s.u", "filter": "id > 1"}]);
     let fixture = requested(&json!({"data-collections": ["s.*"], "additional-conditions": conditions}));
     let queue = fixture.state.requests.queue;
-    let found = Vec::from_iter(queue.iter().map(|table| table.condition.as_deref()));
+    let found: Vec<_> = queue.iter().map(|table| table.condition.as_deref()).collect();
     assert_eq!(found, [None, Some("id > 1")]);
 }
 
@@ -137,7 +148,8 @@ fn signal_table_row_is_a_signal_unless_it_is_a_watermark() {
 
 #[tokio::test]
 async fn signal_file_is_emptied_only_if_it_has_a_signal() {
-    let (file, mut signals) = (tempfile::NamedTempFile::new().unwrap(), settings("").signals);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut signals = settings("").signals;
     signals.file = Some(file.path().to_owned());
     for (text, count, left) in [("x", 0, "x"), ("x\n{\"id\": \"1\", \"type\": \"log\"}", 1, "")] {
         std::fs::write(&file, text).unwrap();

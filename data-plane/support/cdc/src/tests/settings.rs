@@ -16,7 +16,8 @@ fn table_filters_match_whole_names_in_any_case() {
         ("schema.exclude.list=s", "x.t"),
         (r"schema.include.list=s table.include.list=.*\.t", "s.t"),
     ] {
-        let (filters, mut names) = (settings(entries).filters, vec!["s.t", "s.t2", "x.t"]);
+        let filters = settings(entries).filters;
+        let mut names = vec!["s.t", "s.t2", "x.t"];
         names.retain(|name| filters.admits_table(&id(name)));
         assert_eq!(names.join(" "), expected, "{entries}");
     }

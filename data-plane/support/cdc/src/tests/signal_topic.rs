@@ -93,7 +93,8 @@ impl Kafka {
 }
 
 async fn poll_until(state: &mut CommonState, is_reached: impl Fn(&CommonState) -> bool) {
-    let (signals, deadline) = (settings(KAFKA).signals, Instant::now() + DEADLINE);
+    let signals = settings(KAFKA).signals;
+    let deadline = Instant::now() + DEADLINE;
     while !is_reached(state) {
         assert!(Instant::now() < deadline, "{state:?}");
         timeout(DEADLINE, state.poll_signals(&signals)).await.unwrap();

@@ -82,6 +82,7 @@ fn snapshot(sizes: &[u32], skipped: &[u32], batch_size: usize) -> Database {
         rows: Vec::new(),
         markers: Vec::new(),
     };
+
     let mut progress = Progress::default();
     for _ in 0..100 {
         let plans = (0..).zip(sizes).map(|(id, size)| TablePlan {
@@ -96,6 +97,7 @@ fn snapshot(sizes: &[u32], skipped: &[u32], batch_size: usize) -> Database {
         });
         let parts = Parts::new(plans.collect(), &progress);
         let mut readers = Readers::new(parts, vec![0..=0, 0..=0], &timeout);
+
         for _ in 0..3 {
             database.batch = batch(batch_size);
             let is_complete = readers.read(&mut database, Instant::now()).now_or_never();
@@ -103,6 +105,7 @@ fn snapshot(sizes: &[u32], skipped: &[u32], batch_size: usize) -> Database {
                 return database;
             }
         }
+
         let mut stored = OffsetMap::new();
         let reached = readers.parts.progress(&|_, row| Some(vec![row.to_string()]));
         reached.store(Release::DEFAULT, &[], &mut stored);
@@ -123,7 +126,7 @@ proptest! {
         prop_assert_eq!(last, rows.len().checked_sub(1));
         rows.sort_unstable();
         let all = sizes.iter().enumerate().flat_map(|(table, size)| (1..=*size).map(move |id| (table, id)));
-        prop_assert_eq!(rows, Vec::from_iter(all.filter(|(_, id)| !skipped.contains(id))));
+        prop_assert_eq!(rows, all.filter(|(_, id)| !skipped.contains(id)).collect::<Vec<_>>());
     }
 }
 
@@ -136,7 +139,8 @@ fn snapshot_markers_flag_the_table_and_snapshot_boundaries() {
 
 #[test]
 fn snapshot_mode_and_offset_decide_whether_rows_are_read() {
-    let (streamed, unfinished) = (offset(&json!({"lsn": 1})), offset(&json!({"snapshot": true})));
+    let streamed = offset(&json!({"lsn": 1}));
+    let unfinished = offset(&json!({"snapshot": true}));
     for (mode, expected) in [
         ("initial", [true, false, true]),
         ("initial_only", [true, false, true]),
@@ -175,7 +179,8 @@ fn snapshot_progress_round_trips_through_the_offset() {
         (Release::DEFAULT, json!("INITIAL")),
     ] {
         let stored = json!({"snapshot": mark, "towpath_snapshot_progress": text});
-        let (progress, mut written) = (Progress::from_offset(&offset(&stored)).unwrap(), OffsetMap::new());
+        let progress = Progress::from_offset(&offset(&stored)).unwrap();
+        let mut written = OffsetMap::new();
         assert_eq!(progress.ranges_left(2, "another key"), None);
         progress.store(release, &[], &mut written);
         assert_eq!(json!(written), stored);
@@ -193,7 +198,7 @@ fn settings_select_and_order_the_tables() {
     ] {
         let mut tables = vec![(id("s.a"), 2), (id("s.b"), 1), (id("s.c"), 3)];
         select_tables(&mut tables, &settings(entries), |(id, rows)| (id, *rows));
-        let names = String::from_iter(tables.into_iter().map(|(id, _)| id.name));
+        let names: String = tables.into_iter().map(|(id, _)| id.name).collect();
         assert_eq!(names, expected, "{entries}");
     }
 }

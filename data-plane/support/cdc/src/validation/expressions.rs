@@ -62,6 +62,7 @@ impl Expressions<'_> {
                 findings.warning(SNAPSHOT_LIST, self.describe_unmatched(&unmatched_tables));
             }
         }
+
         let has_columns = !inputs.is_empty() && self.config.iter().any(|(key, _)| names_columns(key));
         findings.captured = Some(inputs);
         has_columns
@@ -77,12 +78,14 @@ impl Expressions<'_> {
         ];
         let is_set = |key: &&str| self.config.get(key).is_some_and(|list| !list.trim().is_empty());
         let key = keys.into_iter().find(is_set).unwrap_or(self.fallback_key);
+
         let message = "no table is captured";
         let fix =
             format!("each expression in `{TABLE_LIST}` must match a whole `{namespace}.table` name {scope}");
         let warning = format!("{message}; {fix}");
         findings.classify(causes::NO_TABLE, key, &warning);
         findings.validation_only(key, warning);
+
         let message = match self.config.get(key).filter(|_| key != self.fallback_key) {
             Some(list) => format!("{message}: `{key}` is {}", quoted(&expressions(key, list))),
             None => message.to_owned(),
@@ -92,7 +95,8 @@ impl Expressions<'_> {
         findings.running_only(finding.with_key(key));
     }
 
-    /// A missing table degrades the connector. A pattern may be meant for future tables, and signals are optional.
+    /// Reports expressions that match no table. A missing table degrades the connector, but a pattern may be meant for
+    /// future tables, and signals are optional.
     fn report_missing(&self, expressions: Vec<String>, findings: &mut Findings) {
         let (names, others): (Vec<_>, Vec<_>) = expressions
             .into_iter()
@@ -115,7 +119,7 @@ impl Expressions<'_> {
         }
     }
 
-    /// An ordered copy loads a table as soon as it appears.
+    /// Returns the advice to run a backfill, unless this is an ordered copy, which loads a table as soon as it appears.
     fn backfill_advice(&self) -> &'static str {
         if self.config.is_ordered_copy() {
             ""
@@ -156,6 +160,7 @@ impl Expressions<'_> {
             let (Ok(Some(rule)), Ok(patterns)) = (Rule::of_key(key), Patterns::parse(key, list)) else {
                 continue;
             };
+
             let mut exposed: BTreeMap<&str, Vec<String>> = BTreeMap::new();
             for table in tables {
                 for (index, column) in table.columns.iter().enumerate() {
@@ -167,6 +172,7 @@ impl Expressions<'_> {
                     }
                 }
             }
+
             for (reason, names) in exposed {
                 // An expression for all columns of a table is usually meant only for those that can be masked.
                 let is_named = expressions(key, list).iter().any(|expression| {
@@ -249,7 +255,7 @@ fn quoted(expressions: &[String]) -> String {
     let quoted = expressions
         .iter()
         .map(|expression| format!("`{}`", expression.trim()));
-    listed(&Vec::from_iter(quoted))
+    listed(&quoted.collect::<Vec<_>>())
 }
 
 fn expressions(key: &str, value: &str) -> Vec<String> {

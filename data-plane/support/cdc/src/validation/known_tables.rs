@@ -13,7 +13,7 @@ use crate::TableId;
 #[derive(Debug)]
 pub struct Available {
     pub table: TableId,
-    /// Stays the same while the same rows of the same table are available.
+    /// A text that stays the same while the same rows of the same table are available.
     pub identity: String,
     pub entry: Option<PublicationEntry>,
 }
@@ -68,7 +68,7 @@ impl KnownTables {
                 .trim_end_matches(':')
                 .to_owned()
         });
-        Vec::from_iter(entries).join(",")
+        entries.collect::<Vec<_>>().join(",")
     }
 
     /// Whether the table has been available without interruption since these tables were listed.
@@ -82,7 +82,7 @@ impl KnownTables {
     }
 }
 
-/// Eight characters, or none for an empty text.
+/// Returns a hash of eight characters, or an empty string for an empty text.
 fn digest(text: &str) -> String {
     if text.is_empty() {
         return String::new();

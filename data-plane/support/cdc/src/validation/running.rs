@@ -144,13 +144,16 @@ impl ServerFindings {
     pub(crate) fn restore_tables(&self, stored: &str) {
         let mut results = self.lock();
         results.available = Some(KnownTables::decode(stored));
-        (results.stored, results.awaits_comparison) = (Some(stored.into()), true);
+        results.stored = Some(stored.into());
+        results.awaits_comparison = true;
     }
 
     /// Makes the first check accept whatever tables are available. Call it before the checks begin.
     pub fn discard_stored_tables(&self) {
         let mut results = self.lock();
-        (results.available, results.stored, results.awaits_comparison) = (None, None, false);
+        results.available = None;
+        results.stored = None;
+        results.awaits_comparison = false;
     }
 
     /// The text for [`Self::restore_tables`].
@@ -321,17 +324,20 @@ impl CheckSchedule {
         if checksum == self.checksum {
             return Ok(());
         }
+
         let mut found = Findings::default();
         checks.check_tables(&mut found).await?;
         found
             .running
             .retain(|finding| finding.kind != FindingKind::Setting);
+
         let mut late = Vec::new();
         for table in self.findings.newly_available(found.available.as_deref()) {
             if checks.has_earlier_rows(&table).await? {
                 late.push((table, self.checked_at));
             }
         }
+
         let mut results = self.findings.lock();
         results.late.extend(late);
         results.available = found.available.as_deref().map(KnownTables::new);

@@ -24,7 +24,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// The number 0 is a snapshot, and the others are changes.
+    /// Creates the stamp with this number. The number 0 is a snapshot, and the others are changes.
     pub(super) fn new(number: u16) -> Self {
         Self {
             marker: if number == 0 {
@@ -47,7 +47,7 @@ pub enum Variation {
     Spelled { read: Value, streamed: Value },
 }
 
-/// By column index, in ascending order.
+/// Variations by column index, in ascending order.
 pub type Variations = Vec<(usize, Variation)>;
 
 pub(super) struct Examples<'a, S: Session> {
@@ -59,30 +59,36 @@ pub(super) struct Examples<'a, S: Session> {
 
 impl<S: Session> Examples<'_, S> {
     pub(super) fn describe(&mut self, row: Option<&S::Row>, variations: Variations) -> Result<SourceTable> {
-        let (table, mut changed) = (self.table, self.table.table().clone());
-        let (layout, columns) = (table.layout(), 0..changed.columns.len());
+        let table = self.table;
+        let mut changed = self.table.table().clone();
+        let layout = table.layout();
+        let columns = 0..changed.columns.len();
         let sample = |index: usize| {
             let found = row.and_then(|row| table.value(index, table.cell(row, index).as_deref()));
             found.unwrap_or_else(|| invent(table, index))
         };
         let mut read: Vec<Value> = columns.map(sample).collect();
         let mut new = read.clone();
+
         for (index, variation) in &variations {
             match variation {
                 Variation::Spelled { read: own, streamed } => {
-                    (read[*index], new[*index]) = (own.clone(), streamed.clone());
+                    read[*index] = own.clone();
+                    new[*index] = streamed.clone();
                 }
                 // Null would look like the absent field.
                 Variation::Omitted if read[*index].is_null() => read[*index] = invent(table, *index),
                 Variation::Omitted => {}
             }
         }
+
         let mut old = new.clone();
         for (index, value) in old.iter_mut().enumerate() {
             if !layout.is_key_column(index) {
                 *value = table.value(index, None).unwrap_or_default();
             }
         }
+
         for (index, variation) in variations.into_iter().rev() {
             if matches!(variation, Variation::Omitted) {
                 changed.columns.remove(index);
@@ -94,8 +100,10 @@ impl<S: Session> Examples<'_, S> {
                 }
             }
         }
+
         let streamed = Layout::new(&changed, self.settings, self.source.schema())?;
-        let (new, old) = (streamed.row(new)?, streamed.row(old)?);
+        let new = streamed.row(new)?;
+        let old = streamed.row(old)?;
         let update = Change::Update {
             before: Some(old.clone()),
             after: new.clone(),
@@ -103,7 +111,9 @@ impl<S: Session> Examples<'_, S> {
         let mut writes = self.events(layout, Change::Read(layout.row(read)?), 0)?;
         writes.extend(self.events(&streamed, Change::Create(new), 1)?);
         writes.extend(self.events(&streamed, update, 2)?);
-        let (described, settings) = (table.table(), self.settings);
+
+        let described = table.table();
+        let settings = self.settings;
         let is_masked = |&index: &usize| {
             let name = &described.columns[index].name;
             settings.mask_signature(&described.id, name).is_some()
@@ -128,6 +138,7 @@ impl<S: Session> Examples<'_, S> {
             transactions.set_label(number.to_string());
             transactions.begin(&number.to_string(), 0)?;
         }
+
         let mut batch = Batch::new(Arc::default(), usize::MAX);
         emitter.emit(
             layout,
@@ -135,7 +146,8 @@ impl<S: Session> Examples<'_, S> {
             self.session.source(self.table, stamp)?,
             &mut batch,
         )?;
-        let mut events = Vec::from_iter(batch.into_records().into_iter().map(|one| one.record));
+
+        let mut events: Vec<_> = batch.into_records().into_iter().map(|one| one.record).collect();
         for event in &mut events {
             if let Value::Struct(envelope) = &mut event.value {
                 envelope.put("ts_ms", Value::Int64(stamp.time_us / 1000))?;
@@ -149,7 +161,8 @@ impl<S: Session> Examples<'_, S> {
 
 /// A value that is not null, and that a sink can store in a column of the same type.
 fn invent<R>(table: &impl KeyedTable<R>, index: usize) -> Value {
-    let (schema, zero) = (table.table().columns[index].schema.as_deref(), table.zero(index));
+    let schema = table.table().columns[index].schema.as_deref();
+    let zero = table.zero(index);
     let is_plain_text = zero.as_str().is_some() && schema.is_some_and(|schema| schema.name().is_none());
     if let Some(text) = example_text(&table.table().columns[index].type_name).filter(|_| is_plain_text) {
         return Value::from(text);

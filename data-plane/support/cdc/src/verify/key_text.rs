@@ -16,7 +16,7 @@ const CONNECT_PREFIX: &str = "org.apache.kafka.connect.data.";
 const TIME_PREFIX: &str = "io.debezium.time.";
 /// A double identifies every decimal with this many digits.
 const DOUBLE_DIGITS: i32 = 15;
-/// PostgreSQL's limit.
+/// The maximum scale of a decimal, which is PostgreSQL's limit.
 const MAX_SCALE: usize = 16_383;
 
 /// The content of a cell, before the database's own spelling.
@@ -104,7 +104,7 @@ fn literals(schema: &Schema, value: &Value) -> Vec<Literal> {
     Vec::from_iter(text.map(Literal::Text))
 }
 
-/// A string is also how `binary.handling.mode`, JSON and a target's key show binary data.
+/// Returns the readings of a string, which is also how `binary.handling.mode`, JSON and a target's key show binary data.
 fn string_literals(kind: Type, text: &str) -> Vec<Literal> {
     let base64 = [STANDARD.decode(text).ok(), URL_SAFE.decode(text).ok()];
     let base64 = base64.into_iter().flatten();
@@ -126,14 +126,15 @@ fn string_literals(kind: Type, text: &str) -> Vec<Literal> {
     }
 }
 
-/// Unlike `Display`, this never has an exponent.
+/// Formats a decimal. Unlike `Display`, this never uses an exponent.
 fn decimal_text(decimal: &Decimal) -> Option<String> {
     let scale = usize::try_from(decimal.scale())
         .ok()
         .filter(|scale| *scale <= MAX_SCALE)?;
     let unscaled = decimal.unscaled().to_string();
     let sign = if unscaled.starts_with('-') { "-" } else { "" };
-    let (digits, width) = (unscaled.trim_start_matches('-'), scale + 1);
+    let digits = unscaled.trim_start_matches('-');
+    let width = scale + 1;
     let padded = format!("{digits:0>width$}");
     let (whole, fraction) = padded.split_at_checked(padded.len() - scale)?;
     let point = if scale > 0 { "." } else { "" };
@@ -151,6 +152,7 @@ fn time_text(logical: &str, value: &Value) -> Option<String> {
         },
         other => other.as_integer()?,
     };
+
     let micros = match logical {
         "Date" => {
             return iso(Some(i32::try_from(number).ok()?.into()), None, 0)
@@ -162,6 +164,7 @@ fn time_text(logical: &str, value: &Value) -> Option<String> {
         "NanoTime" | "NanoTimestamp" => number / 1000,
         _ => return None,
     };
+
     let text = if logical.ends_with("Timestamp") {
         iso(Some(micros.div_euclid(DAY)), Some(micros.rem_euclid(DAY)), 0)
     } else if (0..=DAY).contains(&micros) {
@@ -172,7 +175,7 @@ fn time_text(logical: &str, value: &Value) -> Option<String> {
     text.as_str().map(from_iso)
 }
 
-/// Sessions are in UTC, and MySQL's text has no time zone.
+/// Converts an ISO time to SQL text without a time zone. Sessions are in UTC, and MySQL's text has no time zone.
 fn from_iso(text: &str) -> String {
     let local = ["Z", "+00:00", "+00"]
         .into_iter()

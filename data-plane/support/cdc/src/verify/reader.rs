@@ -139,7 +139,8 @@ struct Scan<R> {
 /// connection may have been idle for hours. A function would need a bound that makes an async closure's future `Send`.
 macro_rules! retry {
     ($session:ident, $attempt:expr) => {{
-        let (began, mut has_failed) = (Instant::now(), false);
+        let began = Instant::now();
+        let mut has_failed = false;
         loop {
             let outcome = $attempt;
             match outcome {
@@ -202,10 +203,12 @@ impl<S: Session> RowReader for CaptureReader<S> {
             let reason = "`snapshot.select.statement.overrides` decides which of its rows were copied; name the other tables";
             return Err(incomparable(id, reason));
         }
+
         let opened = retry!(session, session.open(id).await)?;
         let (table, variations) = content(opened, name)?.ok_or_else(|| altered(name))?;
         let sample = retry!(session, session.fetch(&table, Wanted::AnyRow).await)?;
         let rows = content(sample, name)?.unwrap_or_default();
+
         let mut examples = Examples {
             session,
             table: &table,
@@ -220,6 +223,7 @@ impl<S: Session> RowReader for CaptureReader<S> {
     async fn scan(&mut self, name: &str) -> Result<Vec<SourceRow>> {
         let session = self.session.as_mut().ok_or_else(closed)?;
         let table = self.opened.get_mut(name).ok_or_else(|| unopened(name))?;
+
         self.scan.take_if(|scan| scan.table != name);
         let scan = self.scan.get_or_insert_with(|| Scan {
             table: name.to_owned(),
@@ -229,6 +233,7 @@ impl<S: Session> RowReader for CaptureReader<S> {
                 is_last: false,
             },
         });
+
         while scan.chunk.rows.as_slice().is_empty() && !scan.chunk.is_last {
             let chunk = retry!(session, session.scan(table, &mut scan.cursor).await)?;
             scan.chunk.is_last = matches!(chunk, Chunk::Empty);
@@ -239,6 +244,7 @@ impl<S: Session> RowReader for CaptureReader<S> {
                 scan.chunk = chunk;
             }
         }
+
         let source = session.source(table, Stamp::new(0))?;
         convert(&mut self.emitter, &*table, &mut scan.chunk.rows, &source)
     }
@@ -247,7 +253,10 @@ impl<S: Session> RowReader for CaptureReader<S> {
         let session = self.session.as_mut().ok_or_else(closed)?;
         let table = self.opened.get(name).ok_or_else(|| unopened(name))?;
         let source = session.source(table, Stamp::new(0))?;
-        let (mut found, mut rest, mut size) = (Vec::new(), keys, MAX_QUERY_KEYS);
+
+        let mut found = Vec::new();
+        let mut rest = keys;
+        let mut size = MAX_QUERY_KEYS;
         loop {
             let (wanted, later) = rest.split_at(size.min(rest.len()));
             let chunk = retry!(session, session.fetch(table, Wanted::Keys(wanted)).await)?;
@@ -258,6 +267,7 @@ impl<S: Session> RowReader for CaptureReader<S> {
                     .ok_or_else(|| altered(name))?;
                 continue;
             };
+
             let mut rows = rows.into_iter();
             while !rows.as_slice().is_empty() {
                 found.extend(convert(&mut self.emitter, table, &mut rows, &source)?);
@@ -272,7 +282,9 @@ impl<S: Session> RowReader for CaptureReader<S> {
     async fn deletion(&mut self, name: &str, values: &[Value]) -> Result<Option<Deletion>> {
         let session = self.session.as_mut().ok_or_else(closed)?;
         let table = self.opened.get(name).ok_or_else(|| unopened(name))?;
-        let (columns, key_columns) = (&table.table().columns, table.layout().key_columns());
+
+        let columns = &table.table().columns;
+        let key_columns = table.layout().key_columns();
         let texts = key_columns.iter().enumerate();
         let key: Option<RowKey> = texts
             .map(|(at, &index)| key_text(table, index, values.get(at)?))
@@ -281,6 +293,7 @@ impl<S: Session> RowReader for CaptureReader<S> {
         let Some(row) = deleted_row(table, &key) else {
             return Ok(None);
         };
+
         // A key that the server rejects would fail the query for all other keys too.
         if !(0..key.len()).all(|at| is_known_valid(&columns[key_columns[at]], &key[at])) {
             let wanted = Wanted::Keys(std::slice::from_ref(&key));
@@ -291,6 +304,7 @@ impl<S: Session> RowReader for CaptureReader<S> {
                 Err(error) => return Err(error),
             }
         }
+
         let mut examples = Examples {
             session,
             table,
@@ -369,9 +383,13 @@ fn convert<R>(
     rows: &mut IntoIter<R>,
     source: &Value,
 ) -> Result<Vec<SourceRow>> {
-    let (layout, described) = (table.layout(), table.table());
+    let layout = table.layout();
+    let described = table.table();
     let overhead = ENVELOPE_BYTES + described.columns.len() * size_of::<Value>();
-    let (mut batch, mut keys, mut bytes) = (Batch::new(Arc::default(), usize::MAX), Vec::new(), 0);
+
+    let mut batch = Batch::new(Arc::default(), usize::MAX);
+    let mut keys = Vec::new();
+    let mut bytes = 0;
     while bytes < MAX_EVENT_BYTES
         && let Some(row) = rows.next()
     {
@@ -387,6 +405,7 @@ fn convert<R>(
         );
         bytes += size + overhead;
     }
+
     let events = batch.into_records().into_iter().map(|one| one.record);
     Ok(keys
         .into_iter()

@@ -15,12 +15,12 @@ use super::{KeyedTable, MAX_QUERY_KEYS, deleted_row};
 use crate::{Batch, Change, CommonState, Layout, Row};
 
 const MAX_KEYS: usize = 100_000;
-/// Enough for 20,000 of the longest keys that an index accepts.
+/// The limit on the total size of queued keys. It is enough for 20,000 of the longest keys that an index accepts.
 const MAX_KEY_BYTES: usize = 64 << 20;
 /// How long a read is retried while it waits for a lock or a transaction. Backfills wait meanwhile.
 const READ_DEADLINE: Duration = Duration::from_secs(60);
 
-/// The keys leave the queue when their rows have been emitted, so a reconnect loses none.
+/// The queue of repairs. Keys leave it only when their rows have been emitted, so a reconnect loses none.
 #[derive(Default)]
 pub struct Repairs {
     queue: VecDeque<Repair>,
@@ -28,7 +28,7 @@ pub struct Repairs {
     size: Option<usize>,
     /// When the next keys were first attempted.
     began: Option<Instant>,
-    /// Whether an attempt at them has had a transient error.
+    /// Whether an attempt to read the next keys has had a transient error.
     has_failed: bool,
 }
 
@@ -41,7 +41,7 @@ impl fmt::Debug for Repairs {
 /// The changes for some keys that have not been emitted.
 #[derive(Debug)]
 pub struct Repaired {
-    /// Each with the size of its row in bytes.
+    /// The changes, each with the size of its row in bytes.
     changes: IntoIter<(Change, usize)>,
     key_count: usize,
 }
@@ -102,11 +102,13 @@ impl Repairs {
     /// # Errors
     /// If a row cannot be converted.
     pub fn convert<R>(&self, table: &impl KeyedTable<R>, rows: &[R]) -> Result<Repaired> {
-        let (mut reads, mut changes) = (Vec::new(), Vec::new());
+        let mut reads = Vec::new();
+        let mut changes = Vec::new();
         for row in rows {
             let (converted, bytes) = table.convert(row);
             reads.push((converted?, bytes));
         }
+
         if self.queue.front().is_some_and(|repair| repair.deletes) {
             // Record keys decide, not the query: it finds the row `a` for the key `A`, which is another key in Kafka.
             let identity = |row: &Row| format!("{:?}", row.key.as_struct().map(Struct::values));
@@ -115,6 +117,7 @@ impl Repairs {
             let deleted = deleted.filter(|row| seen.insert(identity(row)));
             changes.extend(deleted.map(|row| (Change::Delete(row), 0)));
         }
+
         changes.extend(reads.into_iter().map(|(row, bytes)| (Change::Read(row), bytes)));
         Ok(Repaired {
             changes: changes.into_iter(),
@@ -144,7 +147,8 @@ impl Repairs {
 
     /// Removes up to `count` keys of the first repair.
     fn advance(&mut self, count: usize) {
-        (self.began, self.has_failed) = (None, false);
+        self.began = None;
+        self.has_failed = false;
         match self.queue.front_mut() {
             Some(repair) if count < repair.keys.len() => drop(repair.keys.drain(..count)),
             Some(_) | None => {

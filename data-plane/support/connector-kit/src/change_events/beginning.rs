@@ -9,7 +9,7 @@ pub fn may_seek_beginning(config: &ConfigMap) -> bool {
     reset.is_some_and(|reset| reset.trim().eq_ignore_ascii_case("earliest"))
 }
 
-/// Call this in `open`. A later seek takes precedence.
+/// Seeks to offset 0. Call this in `open`. A later seek takes precedence.
 pub fn seek_beginning(
     context: &SinkTaskContext,
     partitions: &[TopicPartition],

@@ -12,13 +12,13 @@ const MAX_DESCRIBED: usize = 3;
 pub struct TopicGaps(BTreeMap<Topic, (String, String)>);
 
 impl TopicGaps {
-    /// `topic` is the name in Kafka, before any transform.
+    /// Records a topic's latest gap. `topic` is the name in Kafka, before any transform.
     pub fn add(&mut self, topic: &Topic, description: String, occurrence: impl ToString) {
         self.0
             .insert(topic.clone(), (description, occurrence.to_string()));
     }
 
-    /// The verdict puts the repair commands before `fix`.
+    /// Returns the finding for the gaps, if there are any. The verdict puts the repair commands before `fix`.
     pub fn finding(&self, cause: &'static str, fix: &str) -> Option<Finding> {
         if self.0.is_empty() {
             return None;
@@ -26,7 +26,7 @@ impl TopicGaps {
         let described = self.0.iter().take(MAX_DESCRIBED);
         let described =
             described.map(|(topic, (description, _))| format!("{description} (topic \"{topic}\")"));
-        let message = Vec::from_iter(described).join("; ");
+        let message = described.collect::<Vec<_>>().join("; ");
         let gaps = self.0.iter();
         let gaps =
             gaps.map(|(topic, (_, occurrence))| Gap::new(GapScope::Topic(topic.to_string()), occurrence));

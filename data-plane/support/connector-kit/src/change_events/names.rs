@@ -43,7 +43,8 @@ impl<'r> SourceTable<'r> {
     /// # Errors
     /// Returns the first placeholder for which the event has no value.
     pub fn expand(&self, format: &str) -> Result<String, &'static str> {
-        let (mut name, mut rest) = (String::new(), format);
+        let mut name = String::new();
+        let mut rest = format;
         loop {
             let found = SOURCE_PLACEHOLDERS.into_iter().zip(self.parts());
             let found = found

@@ -11,7 +11,7 @@ use super::{ENVELOPE, SourceTable};
 /// The key field that Debezium's `ByLogicalTableRouter` adds to the tables that it merges.
 pub const MERGED_TABLE_FIELD: &str = "__dbz__physicalTableIdentifier";
 
-/// What a sink's configuration says about the way from topics to targets.
+/// What a sink's configuration says about how topics are routed to targets.
 #[derive(Clone, Copy, Debug)]
 pub struct Routing {
     /// What messages call a target, such as `table` or `index`.
@@ -78,6 +78,7 @@ impl<T: Clone + Eq + Hash> Sources<T> {
         if !routing.has_several_tasks || routing.has_single_source {
             return Ok(());
         }
+
         let topic = record.original_topic();
         let (Some(count), Some(topics)) = (
             context.partition_count(topic).await?,
@@ -85,6 +86,7 @@ impl<T: Clone + Eq + Hash> Sources<T> {
         ) else {
             return Ok(());
         };
+
         for other in topics {
             self.last_partitions.entry(other).or_default();
         }
@@ -113,7 +115,8 @@ impl<T: Clone + Eq + Hash> Sources<T> {
     /// # Errors
     /// Explains why the event may be out of order or may affect the rows of another source table.
     pub fn verify(&self, record: &SinkRecord, target: &T, routing: Routing) -> Result<(), String> {
-        let (topic, noun) = (record.original_topic(), routing.noun);
+        let topic = record.original_topic();
+        let noun = routing.noun;
         let last_partition = self.last_partitions.get(topic).copied().unwrap_or_default();
         if last_partition.max(record.original_partition()) > 0 {
             return Err(format!(
@@ -123,6 +126,7 @@ impl<T: Clone + Eq + Hash> Sources<T> {
         if self.is_merged(target) {
             return Err(format!("the {noun} also has the rows of another source table"));
         }
+
         let doubt = if routing.has_single_source {
             return Ok(());
         } else if routing.has_several_tasks && !self.confirmed.contains(topic) {
@@ -140,7 +144,8 @@ impl<T: Clone + Eq + Hash> Sources<T> {
 
     /// Whether the topic is named after the event's source table, and no other topic leads to the same target.
     fn has_own_target(&self, record: &SinkRecord, routing: Routing) -> bool {
-        let (topic, routed) = (record.original_topic(), &record.record.topic);
+        let topic = record.original_topic();
+        let routed = &record.record.topic;
         let Some(source) = SourceTable::from_record(&record.record) else {
             return false;
         };
@@ -167,6 +172,7 @@ fn omits_namespace(record: &SinkRecord, source: SourceTable<'_>) -> bool {
     else {
         return false;
     };
+
     let sanitized = |name: &str| {
         name.replace(
             |letter: char| !letter.is_ascii_alphanumeric() && letter != '.',

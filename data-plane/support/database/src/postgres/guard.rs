@@ -29,6 +29,7 @@ pub fn statement(transactions: &str, max_wait: Duration, index_window: Duration,
             "SET LOCAL ROLE NONE; PERFORM pg_terminate_backend(pid) FROM unnest(scans) pid WHERE is_due;"
         }
     };
+
     format!(
         "DO $$ DECLARE scans int[]; is_blocking bool; since timestamptz; is_due bool; BEGIN LOOP \
            SET LOCAL search_path = pg_catalog; \

@@ -84,7 +84,8 @@ impl Fields {
 
     /// Returns the later stamp of two fields, or 0 if either is unset.
     fn both(&self, a: Field, b: Field) -> u32 {
-        let (a, b) = (self.stamp(a), self.stamp(b));
+        let a = self.stamp(a);
+        let b = self.stamp(b);
         if a == 0 || b == 0 { 0 } else { a.max(b) }
     }
 
@@ -143,6 +144,7 @@ impl Fields {
                 (self.stamp(Field::WeekOfYear), Basis::WeekOfYear),
             ];
         }
+
         let latest = found.iter().map(|(stamp, _)| *stamp).max().unwrap_or_default();
         let in_month = |basis: Basis| match basis {
             Basis::WeekOfMonth => self.stamp(Field::WeekOfMonth) >= self.stamp(Field::WeekOfYear),
@@ -163,6 +165,7 @@ impl Fields {
         let in_week = |first: i64, week: Field| {
             calendar::weekday_on_or_before(first + 6, weekday) + 7 * (self.get(week).or(1) - 1)
         };
+
         match basis {
             Basis::DayOfMonth => month_start + self.get(Field::DayOfMonth).or(1) - 1,
             Basis::DayOfYear => year_start + self.get(Field::DayOfYear).or(1) - 1,

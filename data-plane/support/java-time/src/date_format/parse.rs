@@ -48,6 +48,7 @@ impl<'a> Parser<'a> {
         // Adjacent numeric fields are split by their number of pattern letters. Leading whitespace counts towards that
         // width.
         let max_digits = touches_next.then(|| count.saturating_sub(blanks));
+
         match part {
             Part::Era => self.name(Field::Era, &["BC", "AD"], 0),
             Part::Month if count > 2 => self.long_or_short_name(Field::Month, &MONTHS, 1),

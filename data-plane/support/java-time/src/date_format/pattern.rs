@@ -83,6 +83,7 @@ pub(super) fn compile(pattern: &str) -> Result<Vec<Item>, PatternError> {
             while chars.next_if_eq(&c).is_some() {
                 count += 1;
             }
+
             let part = match (part(c, count)?, items.last()) {
                 (Part::Millisecond, Some(Item::Text(before))) if before.ends_with(['.', ',']) => {
                     Part::Fraction

@@ -174,6 +174,7 @@ impl Digits {
             decimals: None,
             length: usize::from(is_negative),
         };
+
         let start = text.get(digits.length..).and_then(<[u8]>::first_chunk);
         if let Some(number) = start.copied().and_then(eight_digits) {
             digits.number = number;
@@ -181,6 +182,7 @@ impl Digits {
             digits.length += 8;
         }
         digits.read(text);
+
         if digits.count > 0 && text.get(digits.length) == Some(&b'.') {
             let whole = digits.count;
             digits.length += 1;
@@ -253,7 +255,8 @@ mod tests {
             let text = ByteString::from(format!("{value}{end}"));
             let start = Cursor::new(&text);
             for wanted in TYPES {
-                let (mut plain, mut careful) = (start.clone(), start.clone());
+                let mut plain = start.clone();
+                let mut careful = start.clone();
                 if let Some(read) = plain.plain(wanted) {
                     let kind = careful.kind().unwrap();
                     let expected = read_scalar(&mut careful, &Schema::required(wanted), kind).unwrap();
@@ -261,7 +264,9 @@ mod tests {
                     prop_assert_eq!(plain.position(), careful.position());
                 }
             }
-            let (mut plain, mut careful) = (start.clone(), start.clone());
+
+            let mut plain = start.clone();
+            let mut careful = start.clone();
             if let Some(read) = plain.plain_scalar() {
                 let kind = careful.kind().unwrap();
                 let expected = match read.natural_type() {

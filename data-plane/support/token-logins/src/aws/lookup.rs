@@ -39,6 +39,7 @@ impl Role {
             }
             None => Signer::new(context.clone(), DefaultChain::default(), signer),
         };
+
         let mut provider = aws::AssumeRoleCredentialProvider::new(self.arn.clone(), signer)
             .with_role_session_name(self.session_name.clone());
         if let Some(region) = &self.sts_region {

@@ -18,7 +18,8 @@ pub(crate) const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
 
 /// Returns the signature in hexadecimal. `scope` is `DATE/REGION/SERVICE/aws4_request`.
 pub fn signature(credential: &Credential, scope: &str, now: Timestamp, canonical_request: &str) -> String {
-    let (time, digest) = (now.format_iso8601(), hex_sha256(canonical_request.as_bytes()));
+    let time = now.format_iso8601();
+    let digest = hex_sha256(canonical_request.as_bytes());
     let secret = format!("AWS4{}", credential.secret_access_key).into_bytes();
     let key = scope
         .split('/')

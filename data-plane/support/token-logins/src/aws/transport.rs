@@ -16,7 +16,7 @@ const TRANSIENT_CODES: [&str; 3] = ["Throttling", "IDPCommunicationError", "Expi
 
 #[derive(Clone, Debug)]
 pub(super) struct Transport {
-    /// The URL that replaces that of STS.
+    /// The URL that replaces the default STS endpoint.
     sts: Option<Url>,
     /// The first failure since the last [`Self::take_failure`].
     failure: Arc<Mutex<Option<LoginError>>>,
@@ -47,12 +47,14 @@ impl Transport {
             let original = std::mem::replace(&mut url, sts.clone());
             url.set_query(original.query());
         }
+
         let request = requests::cloud_client(&url)?.request(parts.method, url.clone());
         let response = oauth::exchange(request.headers(parts.headers).body(body)).await;
         let (status, body) = response.map_err(|error| requests::failure(&url, error))?;
         if status.is_success() {
             return Ok(body.into());
         }
+
         // The rest of the response may quote the request, including its session token.
         let text = String::from_utf8_lossy(&body);
         let code = text

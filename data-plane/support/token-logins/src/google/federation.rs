@@ -40,6 +40,7 @@ impl Subject {
                 error.is_transient,
             )
         })?;
+
         let url = url_field(file, "token_url")?;
         let options = file["workforce_pool_user_project"]
             .as_str()
@@ -55,11 +56,13 @@ impl Subject {
             ("subject_token", subject.as_str()),
             ("subject_token_type", field(file, "subject_token_type")?),
         ];
+
         let mut request = requests::cloud_client(&url)?.post(url.clone());
         match file["client_id"].as_str() {
             Some(id) => request = request.basic_auth(id, file["client_secret"].as_str()),
             None => form.extend(options.as_deref().map(|options| ("options", options))),
         }
+
         let body = requests::send(&url, request.form(&form)).await.map_err(|error| {
             let advice = if error.is_transient {
                 ""
@@ -87,6 +90,7 @@ impl Subject {
                 requests::send(url, request).await?
             }
         };
+
         let token = if source["format"]["type"] == "json" {
             let content: Json = serde_json::from_slice(&content).unwrap_or_default();
             let name = field(&source["format"], "subject_token_field_name")?;
@@ -94,6 +98,7 @@ impl Subject {
         } else {
             String::from_utf8_lossy(&content).trim().to_owned()
         };
+
         if token.is_empty() {
             return Err(LoginError::transient("it is empty, or does not match `format`"));
         }
@@ -105,11 +110,14 @@ impl Subject {
 async fn caller_identity(file: &Json, environment: &Context) -> Result<String, LoginError> {
     let identity = Identity::with_environment(aws::Settings::default(), "", environment.clone())
         .map_err(|error| LoginError::permanent(error.to_string()))?;
-    let (credential, region) = (&identity.credential().await?, identity.region().await?);
+    let credential = &identity.credential().await?;
+    let region = identity.region().await?;
+
     let address =
         field(&file["credential_source"], "regional_cred_verification_url")?.replace("{region}", region);
     let mut url = http_url(&address)
         .ok_or_else(|| LoginError::permanent("`regional_cred_verification_url` must be a URL"))?;
+
     let signer = sigv4::Signer {
         credential,
         region,

@@ -50,6 +50,7 @@ impl Impersonation {
         if let Some(project) = &self.quota_project {
             request = request.header("x-goog-user-project", project);
         }
+
         let response = requests::send(url, request.json(&self.body))
             .await
             .map_err(|error| {
@@ -63,6 +64,7 @@ impl Impersonation {
                     error.is_transient,
                 )
             })?;
+
         let response: Json = serde_json::from_slice(&response).unwrap_or_default();
         let expiry = response["expireTime"]
             .as_str()

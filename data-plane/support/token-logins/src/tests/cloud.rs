@@ -62,6 +62,7 @@ fn the_msk_token_equals_that_of_the_java_library() {
             session_token: session_token.map(str::to_owned),
             expires_in: None,
         };
+
         let now: Timestamp = time.parse().unwrap();
         let token = msk::token(&credential, "eu-west-1", now);
         let version = env!("CARGO_PKG_VERSION");
@@ -126,7 +127,9 @@ async fn aws_role_is_assumed_with_the_access_key_from_jaas_options() {
 #[tokio::test]
 async fn default_credentials_are_used_only_if_a_denied_role_was_never_assumed() {
     let mock = Mock::start();
-    let (login, environment) = (mock.read(ROLE, IAM, AWS).unwrap().0, mock.environment(AWS));
+    let login = mock.read(ROLE, IAM, AWS).unwrap().0;
+    let environment = mock.environment(AWS);
+
     let denied = (
         403,
         "<Error><Code>AccessDenied</Code><Message>hunter2</Message></Error>",
@@ -143,6 +146,7 @@ async fn default_credentials_are_used_only_if_a_denied_role_was_never_assumed() 
             (denied, "(AccessDenied)"),
         ],
     ];
+
     for history in histories {
         let mut identity = msk::Identity::default();
         for ((status, body), expected) in history {
@@ -163,6 +167,7 @@ async fn google_service_account_login_yields_a_managed_kafka_token() {
         "token_uri": "http://{mock}/token",
     });
     mock.write("google.json", &file.to_string());
+
     let variables = [
         GOOGLE_FILE,
         ("GOOGLE_MANAGED_KAFKA_AUTH_PRINCIPAL", "other@example.com"),
@@ -176,6 +181,7 @@ async fn google_service_account_login_yields_a_managed_kafka_token() {
         let claims = json!({"exp": expiry, "iat": expiry - 3600, "scope": "kafka", "sub": principal});
         assert_eq!(parts[1], claims.to_string().as_bytes());
     }
+
     let key = towpath_key_stores::private_key(key.as_bytes(), None).unwrap();
     let key = RsaKeyPair::from_pkcs8(key.secret_der()).unwrap();
     let public = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, key.public().as_ref());

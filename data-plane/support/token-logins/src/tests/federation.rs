@@ -153,6 +153,7 @@ async fn federated_login_errors_name_the_step_without_secrets() {
         );
         assert_eq!(error.is_transient, is_transient, "{error}");
     }
+
     let mock = google(&external(json!({"executable": {"command": "true"}})));
     assert!(
         mock.read("", GOOGLE, VARIABLES)

@@ -19,6 +19,7 @@ fn rds_token_equals_that_of_botocore() {
         secret_access_key: "made-up-secret".to_owned(),
         ..Credential::default()
     };
+
     assert_eq!(
         rds_token(&credential, "eu-west-1", now, &format!("{HOST}:5432"), "cdc"),
         format!(
@@ -26,6 +27,7 @@ fn rds_token_equals_that_of_botocore() {
              &X-Amz-Signature=0d5a77fb82c9a8de8042e618946a3430181258ffd55ec8ddb425b2453d6968c2"
         )
     );
+
     credential.session_token = Some("made/up+session=token".to_owned());
     assert_eq!(
         rds_token(
@@ -61,12 +63,14 @@ async fn assumed_role_is_renewed_before_expiry_and_never_replaced_by_the_workers
         ..Settings::default()
     };
     let identity = Identity::with_environment(settings, HOST, worker).unwrap();
+
     for (status, code, is_transient) in [(403, "AccessDenied", false), (400, "Throttling", true)] {
         mock.respond(status, &format!("<Code>{code}</Code>"));
         let error = identity.credential().await.unwrap_err();
         assert!(error.to_string().contains(code), "{error}");
         assert_eq!(error.is_transient, is_transient);
     }
+
     for (status, body, expected) in [
         (200, session("expiring", 30), "expiring"),
         (503, String::new(), "expiring"),

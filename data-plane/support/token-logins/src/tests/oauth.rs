@@ -18,6 +18,7 @@ const ASSERTION_TYPE: &str =
 async fn kafka_oauth_handler_builds_the_token_request_from_its_settings() {
     let mock = Mock::start();
     mock.write("assertion", "a.b.c\n");
+
     let newer = [
         URL,
         ("sasl.oauthbearer.client.credentials.client.id", "id"),
@@ -44,6 +45,7 @@ async fn kafka_oauth_handler_builds_the_token_request_from_its_settings() {
             format!("|grant_type=client_credentials&{ASSERTION_TYPE}&client_assertion=a.b.c&client_id=id"),
         ),
     ];
+
     for (options, settings, expected) in cases {
         let token = mock.fetch(options, settings, &[]).await.unwrap();
         assert_eq!(token.value.expose(), "opaque");
@@ -60,6 +62,7 @@ async fn a_jwt_bearer_assertion_is_signed_and_has_the_configured_claims() {
         "template",
         r#"{"header": {"kid": "k1"}, "payload": {"sub": "template", "exp": 1}}"#,
     );
+
     let settings = [
         URL,
         ("sasl.oauthbearer.jwt.retriever.class", "a.JwtBearerJwtRetriever"),
@@ -71,7 +74,9 @@ async fn a_jwt_bearer_assertion_is_signed_and_has_the_configured_claims() {
         ("sasl.oauthbearer.assertion.claim.exp.seconds", "30"),
         ("sasl.oauthbearer.assertion.claim.jti.include", "true"),
     ];
+
     mock.fetch("", &settings, &[]).await.unwrap();
+
     let public = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key.public_key_raw());
     let (header, claims) = verified(&mock.take_requests()[0], &public);
     assert_eq!(header, json!({"kid": "k1", "alg": "ES256", "typ": "JWT"}));
@@ -169,10 +174,12 @@ fn unsupported_login_settings_are_reported_by_name() {
             "`awsShouldUseFips`",
         ),
     ];
+
     for (options, settings, expected) in cases {
         let error = mock.read(options, settings, &[]).unwrap_err();
         assert!(error.message.contains(expected), "{error:?}");
     }
+
     let options = format!("{CLIENT} extension_pool=p ssl.protocol=hunter2");
     let (login, warnings) = mock.read(&options, &[URL], &[]).unwrap();
     assert_eq!(login.extensions(), [("pool".to_owned(), "p".to_owned())]);
@@ -186,6 +193,7 @@ fn kafka_url_and_file_allowlists_are_enforced_if_set() {
     const KEY: (&str, &str) = ("sasl.oauthbearer.assertion.private.key.file", FILE.1);
     let mock = Mock::start();
     mock.write("assertion", "a.b.c");
+
     let signed = [URL, KEY, ("sasl.oauthbearer.assertion.claim.iss", "a")];
     let cases: [(&str, Pairs<'_>, Option<&str>); 7] = [
         ("urls=a,http://{mock}/token", &[URL, FILE], None),
@@ -200,6 +208,7 @@ fn kafka_url_and_file_allowlists_are_enforced_if_set() {
         ("files={home}", &[URL, FILE], Some(FILE.0)),
         ("files={home}", &signed, Some(KEY.0)),
     ];
+
     for (list, settings, refused) in cases {
         let option = format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.{list}");
         let login = mock.read(CLIENT, settings, &[("KAFKA_OPTS", &option)]);

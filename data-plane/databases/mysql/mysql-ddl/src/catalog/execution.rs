@@ -127,6 +127,7 @@ impl Execution<'_> {
         let new_id = others
             .new_name
             .filter(|name| self.catalog.key(name) != self.catalog.key(&id));
+
         match self.catalog.take(&id) {
             Some(Known::Table(old)) => {
                 if let Some(new) = alteration.and_then(|alteration| self.altered(&old, alteration)) {
@@ -157,6 +158,7 @@ impl Execution<'_> {
             },
             None => new_id.into_iter().for_each(|stale| self.forget(stale)),
         }
+
         if let Some(detached) = others.detached {
             let table = self.copy(&id, &detached).filter(|_| is_understood);
             self.create(detached, table);
@@ -184,6 +186,7 @@ impl Execution<'_> {
         let prefix = self
             .source
             .before(renames.first().map_or(0, |rename| rename.tokens.start));
+
         for Rename { from, to, tokens } in renames {
             let pair = self
                 .source

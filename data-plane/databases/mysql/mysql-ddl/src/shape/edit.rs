@@ -43,6 +43,7 @@ impl Edit {
             Some(Charset::Inherited) => server.resolve(None, collation, database_collation),
             None => server.resolve(None, collation, inherited),
         };
+
         let (collation, engine) = if old.columns.is_empty() {
             (database_collation, &server.engine)
         } else {
@@ -55,12 +56,15 @@ impl Edit {
             engine: options.engine.as_ref().unwrap_or(engine).to_ascii_lowercase(),
             ..old.clone()
         };
+
         let has_generated_key = old.columns.first().is_some_and(|first| {
             first.is_invisible && first.is_auto_incremented && is_same_name(&first.name, "my_row_id")
         });
         let names = old.columns.iter().map(|column| column.name.clone()).collect();
         let placed = place(names, clauses, has_generated_key && !server.is_mariadb)?;
-        let (mut rewritten, mut retyped) = (Vec::new(), Vec::new());
+
+        let mut rewritten = Vec::new();
+        let mut retyped = Vec::new();
         for slot in &placed {
             let before = old.columns.get(slot.origin);
             let mut column = before.cloned().unwrap_or_else(|| Column {
@@ -85,6 +89,7 @@ impl Edit {
             }
             new.columns.push(column);
         }
+
         new.drop_keys(clauses)?;
         new.follow_columns(old, &placed);
         rewritten.extend(new.recomputed(retyped));
@@ -98,7 +103,8 @@ impl Edit {
 
     /// Applies a column's clauses, and returns whether its values are known, apart from a change of its type.
     fn change(&self, column: &mut Column, placed: &Placed<'_>, collation: &str, server: &Server) -> bool {
-        let (is_added, mut is_kept) = (column.name.is_empty(), true);
+        let is_added = column.name.is_empty();
+        let mut is_kept = true;
         column.name.clone_from(&placed.name);
         for action in &placed.actions {
             match action {
@@ -116,8 +122,10 @@ impl Edit {
                     } else if is_added || column.is_nullable {
                         is_kept &= !replaces_nulls(declared) && (is_nullable || self.is_strict);
                     }
-                    (column.r#type, column.is_nullable) = (r#type, is_nullable);
-                    (column.is_auto_incremented, column.is_invisible) = (is_numbered, declared.is_invisible);
+                    column.r#type = r#type;
+                    column.is_nullable = is_nullable;
+                    column.is_auto_incremented = is_numbered;
+                    column.is_invisible = declared.is_invisible;
                     column.inputs.clone_from(&declared.inputs);
                 }
                 Action::SetInvisible(is_invisible) => column.is_invisible = *is_invisible,
@@ -147,6 +155,7 @@ impl Edit {
                 _ => {}
             }
         }
+
         let prefix = key_prefix(&self.table.name);
         let numbers = old
             .foreign_keys
@@ -165,6 +174,7 @@ impl Edit {
             if key.parent.namespace.is_empty() {
                 key.parent.namespace.clone_from(&self.table.namespace);
             }
+
             // Other engines accept foreign keys and ignore them.
             if new.engine == "innodb"
                 && !new
@@ -264,6 +274,7 @@ impl Shape {
                 _ => {}
             }
         }
+
         for index in &mut self.indexes {
             let renamed = clauses.iter().find_map(|clause| match clause {
                 Clause::RenameIndex { name, new } if is_same_name(name, &index.name) => Some(new),
@@ -291,7 +302,8 @@ impl Shape {
     fn add_index(&mut self, name: Option<&str>, kind: IndexKind, parts: &KeyParts) {
         let parts: Vec<Part> = parts.iter().cloned().collect::<Option<_>>().unwrap_or_default();
         let Some(first) = parts.first() else { return };
-        let (mut free, mut number) = (name.unwrap_or(&first.column).to_owned(), 1);
+        let mut free = name.unwrap_or(&first.column).to_owned();
+        let mut number = 1;
         while self.index_named(&free).is_some() {
             if name.is_some() {
                 return;

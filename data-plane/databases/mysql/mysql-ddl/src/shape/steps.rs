@@ -21,14 +21,14 @@ pub enum Step {
         table: TableId,
         original: TableId,
     },
-    /// Only a session that logs statements logs this. Its later statements do not show which table they mean.
+    /// Only a session with statement-based logging logs this. Its later statements do not show which table they mean.
     CreateTemporary(TableId),
     Alter(TableId, Edit),
     /// Pairs of an old and a new name, which apply one after another.
     Rename(Vec<(TableId, TableId)>),
     Drop(TableId),
     Truncate(TableId),
-    /// It discards damaged rows, except in InnoDB.
+    /// `REPAIR TABLE`, which discards damaged rows, except in InnoDB.
     Repair(TableId),
     /// These tables have lost, gained or exchanged rows without row events.
     MoveRows(Vec<TableId>),
@@ -36,7 +36,7 @@ pub enum Step {
     Touch(TableId),
     /// The statement is not understood.
     Lose(TableId),
-    /// The default for the database's new tables. With `if_missing`, an existing database keeps its own.
+    /// Sets the default collation for the database's new tables. With `if_missing`, an existing database keeps its own.
     SetCollation {
         database: String,
         collation: String,
@@ -45,7 +45,7 @@ pub enum Step {
     DropDatabase(String),
 }
 
-/// Returns nothing for a statement about anything but tables and databases.
+/// Returns the steps of a statement. A statement about anything but tables and databases has none.
 pub fn steps(sql: &str, session: Session<'_>, server: &Server) -> Vec<Step> {
     // Unlike Debezium's current parser, the legacy one keeps all attributes of a column.
     let dialect = Dialect {
@@ -55,6 +55,7 @@ pub fn steps(sql: &str, session: Session<'_>, server: &Server) -> Vec<Step> {
     };
     let tokens = statement::next_tokens(&mut Lexer::new(sql, dialect), &FIRST_WORDS).unwrap_or_default();
     let mut cursor = Cursor::new(&tokens, session.database, dialect);
+
     let set_collation = |database: Database, if_missing| {
         let charset = database.charset.and_then(|charset| charset.resolve(None));
         let collation = server.resolve(
@@ -68,6 +69,7 @@ pub fn steps(sql: &str, session: Session<'_>, server: &Server) -> Vec<Step> {
             if_missing,
         }
     };
+
     match statement::parse(&mut cursor) {
         Some(Statement::CreateTable(table, if_exists)) => create(table, if_exists, cursor),
         Some(Statement::AlterTable(table)) => alter(table, sql, cursor),
@@ -138,6 +140,7 @@ fn other(sql: &str, session: Session<'_>, mut cursor: Cursor<'_>) -> Vec<Step> {
         cursor.eat("IF NOT EXISTS");
         return Vec::from_iter(cursor.table().map(Step::CreateTemporary));
     }
+
     let verb = statement::first_token(&mut Lexer::new(sql, cursor.dialect));
     let step: fn(TableId) -> Step = if verb.is_some_and(|verb| verb.is("REPAIR")) {
         Step::Repair
@@ -158,7 +161,8 @@ fn create(table: TableId, if_exists: IfExists, mut cursor: Cursor<'_>) -> Vec<St
 }
 
 fn alter(table: TableId, sql: &str, mut cursor: Cursor<'_>) -> Vec<Step> {
-    let (others, mut moved) = (OtherTables::find(cursor), repartitioned(&table, cursor));
+    let others = OtherTables::find(cursor);
+    let mut moved = repartitioned(&table, cursor);
     // `IGNORE` deletes the rows that violate a new constraint, and MariaDB's `SET STATEMENT` can change `sql_mode`.
     let ignores = cursor.since(0).iter().any(|token| token.is("IGNORE"));
     let has_own_mode = Lexer::new(sql, cursor.dialect)
@@ -167,6 +171,7 @@ fn alter(table: TableId, sql: &str, mut cursor: Cursor<'_>) -> Vec<Step> {
     let is_strict = cursor.dialect.is_strict() && !ignores && !has_own_mode;
     // With `ALGORITHM=COPY`, the servers differ in whether the children's foreign keys follow a rename.
     let is_unclear = others.new_name.is_some() && cursor.rest().iter().any(|token| token.is("COPY"));
+
     let mut steps = vec![match Alteration::parse(&mut cursor).filter(|_| !is_unclear) {
         Some(alteration) => Step::Alter(
             table.clone(),
@@ -177,6 +182,7 @@ fn alter(table: TableId, sql: &str, mut cursor: Cursor<'_>) -> Vec<Step> {
         ),
         None => Step::Lose(table.clone()),
     }];
+
     moved.extend((ignores || others.attached.is_some()).then(|| table.clone()));
     moved.extend(others.attached.iter().chain(&others.detached).cloned());
     steps.extend(others.detached.map(|detached| Step::CreateLike {

@@ -25,7 +25,7 @@ pub struct ColumnType {
     pub name: String,
     #[serde(skip_serializing_if = "is_default")]
     pub is_unsigned: bool,
-    /// The only display width is that of `tinyint(1)`.
+    /// The length, precision or scale. The only display width that is kept is that of `tinyint(1)`.
     #[serde(skip_serializing_if = "is_default")]
     pub modifiers: Vec<u32>,
     #[serde(skip_serializing_if = "is_default")]
@@ -33,25 +33,25 @@ pub struct ColumnType {
     /// The indexes of labels in which a `?` may stand for a character that `SHOW CREATE TABLE` cannot show.
     #[serde(skip_serializing_if = "is_default")]
     pub unclear_labels: Vec<usize>,
-    /// Empty unless the values are stored as text or labels.
+    /// The collation. It is empty unless the values are stored as text or labels.
     #[serde(skip_serializing_if = "is_default")]
     pub collation: String,
 }
 
 impl ColumnType {
-    /// `inherited` is the table's collation.
+    /// Builds the type of a declared column. `inherited` is the table's collation.
     pub(super) fn from_declaration(declared: &Column, inherited: &str, server: &Server) -> Self {
         let column = &declared.definition;
         let spelling = column.type_name.to_ascii_lowercase();
         let word = spelling.split(' ').next().unwrap_or_default();
         let is_unsigned = spelling.contains("unsigned");
         let [length, scale] = [column.length, column.scale].map(|number| number.map(i32::unsigned_abs));
-        let (positive, rounding) = (
-            length.filter(|length| *length > 0),
-            length
-                .zip(scale)
-                .map_or_else(Vec::new, |(digits, scale)| vec![digits, scale]),
-        );
+
+        let positive = length.filter(|length| *length > 0);
+        let rounding = length
+            .zip(scale)
+            .map_or_else(Vec::new, |(digits, scale)| vec![digits, scale]);
+
         let (name, modifiers) = match (word, column.jdbc_type) {
             ("bool" | "boolean", _) => ("tinyint", vec![1]),
             ("tinyint" | "int1", _) => (
@@ -79,6 +79,7 @@ impl ColumnType {
             (_, jdbc::BINARY | jdbc::VARBINARY) => (word, vec![length.unwrap_or(1)]),
             _ => (word, vec![]),
         };
+
         let mut found = Self {
             name: name.to_owned(),
             is_unsigned,
@@ -86,6 +87,7 @@ impl ColumnType {
             labels: column.labels(),
             ..Self::default()
         };
+
         if column.is_text() {
             let collation = server.resolve(
                 column.charset.as_deref(),
@@ -101,6 +103,7 @@ impl ColumnType {
         } else if word == "json" && server.is_mariadb {
             found.set_collation("utf8mb4_bin".to_owned());
         }
+
         if let Some(characters) = positive {
             found.resize(characters.into());
         }
@@ -146,6 +149,7 @@ impl ColumnType {
         if self.charset() != new.charset() && (self.charset(), new.charset()) != ("utf8mb3", "utf8mb4") {
             return false;
         }
+
         if let Some((from, to)) = self.integer_bytes().zip(new.integer_bytes()) {
             return if self.is_unsigned == new.is_unsigned {
                 from <= to
@@ -153,6 +157,7 @@ impl ColumnType {
                 self.is_unsigned && from < to
             };
         }
+
         let bytes = i64::from(self.modifier(0)) * max_character_bytes(self.charset());
         match (self.name.as_str(), self.large(), new.large()) {
             (_, Some((_, from)), Some((_, to))) => from <= to,
@@ -180,7 +185,7 @@ impl ColumnType {
         }
     }
 
-    /// Text in the character set `binary` becomes a binary type.
+    /// Sets the collation. Text in the character set `binary` becomes a binary type.
     fn set_collation(&mut self, collation: String) {
         self.collation = collation;
         if self.collation == "binary" && self.labels.is_empty() {
@@ -193,7 +198,7 @@ impl ColumnType {
         }
     }
 
-    /// Replaces a large type with the smallest that holds so many characters.
+    /// Replaces a large type with the smallest one that holds this many characters.
     fn resize(&mut self, characters: i64) {
         if let Some((family, _)) = self.large() {
             let bytes = characters * max_character_bytes(self.charset());
@@ -214,6 +219,7 @@ impl ColumnType {
         let is_plain = |byte: u8| matches!(byte, b' '..=b'~') && byte != b'\\';
         let plain =
             Some(text.unwrap_or_default()).filter(|text| text.bytes().all(is_plain) && !text.ends_with(' '));
+
         match self.large().map_or(self.name.as_str(), |(family, _)| family) {
             _ if self.integer_bytes().is_some() => integer(),
             "bit" if is_number || text.is_none() => integer(),

@@ -128,6 +128,7 @@ fn unparsable_or_inapplicable_alter_marks_the_table_unknown() {
         assert_eq!(catalog.apply("ALTER TABLE t ADD z INT", SESSION), []);
         assert!(is_unknown(&catalog, "t"), "{clauses}");
     }
+
     let catalog = altered(false, "SHUFFLE COLUMNS, RENAME TO u");
     assert!(is_unknown(&catalog, "t") && is_unknown(&catalog, "u"));
 }
@@ -229,6 +230,7 @@ fn unique_index_is_the_key_only_while_it_identifies_a_row() {
             );
         }
     }
+
     let ambiguous = "CREATE TABLE t (a INT NOT NULL, KEY (a), UNIQUE (a)); DROP INDEX a_2 ON t";
     assert!(is_unknown(&after(false, ambiguous), "t"));
 }

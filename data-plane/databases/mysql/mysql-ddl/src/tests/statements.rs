@@ -106,6 +106,7 @@ fn ddl_event_text_matches_debezium() {
             .collect::<Vec<_>>()
             .join("; ")
     };
+
     for (sql, mysql, mariadb) in [
         ("/* app */ truncate a; ", "truncate a", None),
         (
@@ -290,6 +291,7 @@ fn rebuilt_tables_include_those_whose_definition_stays_the_same() {
         database: "d",
         ..crate::Session::default()
     };
+
     for (sql, expected) in [
         ("/* nightly */ optimize tables a, e.`b c`", "d.a,e.b c"),
         ("REPAIR TABLE a QUICK", "d.a"),
@@ -301,11 +303,10 @@ fn rebuilt_tables_include_those_whose_definition_stays_the_same() {
         ("ANALYZE TABLE a", ""),
         ("GRANT INDEX ON a TO u", ""),
     ] {
-        let mut names = Vec::from_iter(
-            crate::rebuilt_tables(sql, session)
-                .iter()
-                .map(ToString::to_string),
-        );
+        let mut names: Vec<_> = crate::rebuilt_tables(sql, session)
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         names.dedup();
         assert_eq!(names.join(","), expected, "{sql}");
     }

@@ -44,6 +44,7 @@ impl<'a> Type<'a> {
             scale: column.scale,
             is_unsigned,
         };
+
         match (name, column.jdbc_type, column.length) {
             ("TINYINT" | "INT1" | "BOOL" | "BOOLEAN", ..) => integer(1),
             ("SMALLINT" | "INT2", ..) => integer(2),
@@ -67,7 +68,8 @@ impl<'a> Type<'a> {
 }
 
 impl Conversion {
-    /// In strict mode, the server rejects the statement if an integer does not fit its new type.
+    /// Classifies a change of a column. In strict mode, the server rejects the statement if an integer does not fit its
+    /// new type.
     pub(super) fn between(old: &ColumnDef, new: &ColumnDef, is_strict: bool) -> Self {
         let of_type = match (Type::from_column(old), Type::from_column(new)) {
             (from, to) if from == to => Self::Unchanged,
@@ -92,6 +94,7 @@ impl Conversion {
             }
             _ => Self::Lossy,
         };
+
         let of_charset = match (charset(old), charset(new)) {
             (from, to) if from == to => Self::Unchanged,
             (_, Some(to)) if to == "utf8mb4" => Self::Lossless,

@@ -71,6 +71,7 @@ impl<'a> Node<'a> {
             *target = value?;
             return Some(());
         };
+
         let (entries, position) = target.find(&last)?;
         let key = match last {
             Leg::Key(key) => Some(key),
@@ -117,6 +118,7 @@ impl<'a> Node<'a> {
                 entries,
             };
         }
+
         let Self::Decoded { is_object, entries } = self else {
             return None;
         };
@@ -150,7 +152,8 @@ fn with_length<'a>(data: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 /// Parses a path without wildcards, such as `$.a."b c"[0][last-1]`.
 fn parse_path(path: &[u8]) -> Option<Vec<Leg<'_>>> {
-    let (mut rest, mut legs) = (str::from_utf8(path).ok()?.strip_prefix('$')?, Vec::new());
+    let mut rest = str::from_utf8(path).ok()?.strip_prefix('$')?;
+    let mut legs = Vec::new();
     while !rest.is_empty() && legs.len() < MAX_DEPTH {
         let leg;
         (leg, rest) = match rest.strip_prefix('.') {

@@ -90,6 +90,7 @@ impl Writer {
         let signed = |size| logged_integer(slice(data, 0, size)?, false);
         let unsigned = |size| little_endian(slice(data, 0, size)?);
         let mut digits = itoa::Buffer::new();
+
         let text = match (tag, data) {
             (LITERAL, [0, ..]) => "null",
             (LITERAL, [1, ..]) => "true",
@@ -115,6 +116,7 @@ impl Writer {
     fn string(&mut self, mut rest: &[u8]) -> Parsed<()> {
         self.consume(rest.len())?;
         self.text.push(b'"');
+
         while let Some(at) = rest
             .iter()
             .position(|&byte| byte < b' ' || byte == b'"' || byte == b'\\')
@@ -135,6 +137,7 @@ impl Writer {
             }
             rest = &rest[at + 1..];
         }
+
         self.text.extend_from_slice(rest);
         self.text.push(b'"');
         Ok(())
@@ -148,17 +151,20 @@ impl Writer {
         if sql_type == VAR_STRING && self.notation == Notation::Server {
             return self.string(data);
         }
+
         self.consume(data.len())?;
         if let (NEWDECIMAL, [precision, scale, digits @ ..]) = (sql_type, data) {
             self.text.extend(decimal_text(*precision, *scale, digits)?);
             return Ok(());
         }
+
         // A date or time is its sign, the bit fields of its type, and 24 bits of microseconds.
         let packed = || {
             let number = logged_integer(slice(data, 0, 8)?, false)?;
             let magnitude = number.saturating_abs();
             Ok((number < 0, magnitude >> 24, magnitude & 0xff_ffff))
         };
+
         self.text.push(b'"');
         match sql_type {
             TIME | TIME2 => {
@@ -193,7 +199,8 @@ impl Writer {
     }
 
     fn time(&mut self, micros: i64) -> Parsed<()> {
-        let (seconds, fraction) = (micros / SECOND, micros % SECOND);
+        let seconds = micros / SECOND;
+        let fraction = micros % SECOND;
         self.formatted(format_args!(
             "{:02}:{:02}:{:02}",
             seconds / 3600,
@@ -239,10 +246,13 @@ fn double(number: f64) -> String {
     if !text.contains('E') {
         return text;
     }
+
     // Each binary digit after the point needs one decimal digit.
-    let (mut rest, mut digits) = (number, 0);
+    let mut rest = number;
+    let mut digits = 0;
     while rest.fract() != 0.0 {
-        (rest, digits) = (rest * 2.0, digits + 1);
+        rest *= 2.0;
+        digits += 1;
     }
     format!("{number:.digits$}")
 }

@@ -33,16 +33,21 @@ pub(super) fn inflate(packed: &[u8], has_wrapper: bool) -> Result<Vec<u8>, Decod
     if header >> 4 != ZLIB || header & 7 > 4 {
         return Err(DecodeError::Unknown("compression header", header.into()));
     }
+
     let digits = cursor.bytes((header & 7).into())?.iter();
     let length = digits.fold(0, |length, byte| length << 8 | usize::from(*byte));
-    let (mut inflater, mut plain) = (Decompress::new(has_wrapper), Vec::new());
+
+    let mut inflater = Decompress::new(has_wrapper);
+    let mut plain = Vec::new();
     loop {
         // One byte more than announced reveals excess data.
         plain.reserve_exact((length - plain.len()).min(plain.len().max(STEP_BYTES)) + 1);
-        let (read, written) = (inflater.total_in(), plain.len());
+        let read = inflater.total_in();
+        let written = plain.len();
         let status = inflater.decompress_vec(cursor.0, &mut plain, FlushDecompress::None);
         let status = status.map_err(|_| DecodeError::Compression)?;
         cursor.bytes(inflater.total_in() - read)?;
+
         if plain.len() > length {
             return Err(DecodeError::TrailingBytes);
         } else if status == Status::StreamEnd && plain.len() == length {
@@ -56,7 +61,7 @@ pub(super) fn inflate(packed: &[u8], has_wrapper: bool) -> Result<Vec<u8>, Decod
 /// The events of a compressed transaction that have not been returned yet.
 #[derive(Default)]
 pub(super) struct Payload {
-    /// Reused, because it holds a large window.
+    /// The zstd decoder. It is reused, because it holds a large window.
     decoder: Option<Decoder<'static>>,
     input: Bytes,
     has_frame_ended: bool,
@@ -74,8 +79,11 @@ impl Payload {
     pub(super) fn start(&mut self, body: &Bytes) -> Result<(), DecodeError> {
         const ZSTD: u64 = 0;
         const UNCOMPRESSED: u64 = 255;
+
         let mut cursor = Cursor(body);
-        let (mut size, mut method, mut plain_size) = (0, ZSTD, 0);
+        let mut size = 0;
+        let mut method = ZSTD;
+        let mut plain_size = 0;
         loop {
             let field = cursor.packed()?;
             if field == 0 {
@@ -89,20 +97,26 @@ impl Payload {
                 _ => {}
             }
         }
+
         let data = cursor.bytes(size)?;
         cursor.finish()?;
         match method {
-            UNCOMPRESSED => (self.output, self.remaining) = (data.into(), 0),
+            UNCOMPRESSED => {
+                self.output = data.into();
+                self.remaining = 0;
+            }
             ZSTD => {
                 match &mut self.decoder {
                     Some(decoder) => decoder.reinit().map_err(|_| DecodeError::Compression)?,
                     None => self.decoder = Some(Decoder::new().map_err(|_| DecodeError::Compression)?),
                 }
                 self.remaining = usize::try_from(plain_size).map_err(|_| DecodeError::Invalid("length"))?;
-                (self.input, self.has_frame_ended) = (body.slice_ref(data), false);
+                self.input = body.slice_ref(data);
+                self.has_frame_ended = false;
             }
             _ => return Err(DecodeError::Unknown("compression method", method)),
         }
+
         if self.is_finished() {
             Err(DecodeError::Truncated)
         } else {
@@ -133,13 +147,16 @@ impl Payload {
 
     /// Adds up to `wanted` bytes to the output. After the last byte, it checks that the input yields no more.
     fn decompress(&mut self, wanted: usize) -> Result<(), DecodeError> {
-        let (mut filled, wanted) = (self.output.len(), wanted.min(self.remaining));
+        let mut filled = self.output.len();
+        let wanted = wanted.min(self.remaining);
         let mut output = BytesMut::zeroed(filled + wanted);
         output[..filled].copy_from_slice(&self.output);
         while filled < output.len() {
             filled += self.step(&mut output[filled..])?.ok_or(DecodeError::Truncated)?;
         }
-        (self.output, self.remaining) = (output, self.remaining - wanted);
+        self.output = output;
+        self.remaining = self.remaining - wanted;
+
         if self.remaining > 0 {
             return Ok(());
         }

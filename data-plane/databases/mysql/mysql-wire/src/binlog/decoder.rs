@@ -33,9 +33,9 @@ const ANNOTATE_ROWS: u8 = 160;
 const MARIADB_GTID: u8 = 162;
 const START_ENCRYPTION: u8 = 164;
 const COMPRESSED_QUERY: u8 = 165;
-/// Stop; the context of a statement (integer variable, random seed, user variable); the file of `LOAD DATA` (append,
-/// delete, begin); ignorable; previous GTIDs; Group Replication's transaction context and view change; MariaDB's
-/// checkpoint, GTID list and start of encryption.
+/// The event types that carry no changes: stop; the context of a statement (integer variable, random seed, user
+/// variable); the file of `LOAD DATA` (append, delete, begin); ignorable; previous GTIDs; Group Replication's
+/// transaction context and view change; MariaDB's checkpoint, GTID list and start of encryption.
 const WITHOUT_CHANGES: [u8; 14] = [
     3,
     5,
@@ -116,7 +116,7 @@ impl fmt::Debug for Decoder {
 }
 
 impl Decoder {
-    /// `has_checksums` applies until the first format description.
+    /// Creates a decoder. `has_checksums` applies until the first format description.
     pub fn new(flavor: Flavor, has_checksums: bool) -> Self {
         Self {
             flavor,
@@ -249,7 +249,8 @@ impl Decoder {
         let target = self.skip_target.unwrap_or_default();
         if header.kind == ROTATE && self.file.is_empty() {
             let (file, position) = events::rotate(&body).map_err(|error| self.failure(0, error))?;
-            (self.file, self.position) = (file.clone(), position);
+            self.file = file.clone();
+            self.position = position;
             return Ok(Some(assemble(
                 header,
                 (0, 0),
@@ -259,6 +260,7 @@ impl Decoder {
                 },
             )));
         }
+
         let positions = self.advance(header);
         if self.position > target || matches!(header.kind, ROTATE | HEARTBEAT | HEARTBEAT_V2) {
             if self.position != target {
@@ -273,8 +275,9 @@ impl Decoder {
                 .decode_outer(header, body, positions)
                 .map_err(|error| self.failure(target, error));
         }
+
         self.skip_target.take_if(|_| self.position == target);
-        // Shows the caller that the stream is alive.
+        // A heartbeat shows the caller that the stream is alive.
         Ok(Some(assemble(header, (0, 0), Body::Heartbeat)))
     }
 
@@ -288,7 +291,8 @@ impl Decoder {
         let body = match header.kind {
             ROTATE => {
                 let (file, position) = events::rotate(&body)?;
-                (self.file, self.position) = (file.clone(), position);
+                self.file = file.clone();
+                self.position = position;
                 self.heartbeat_position = 0;
                 Body::Rotate { file, position }
             }
@@ -300,7 +304,7 @@ impl Decoder {
                 Body::Heartbeat
             }
             HEARTBEAT_V2 => {
-                // It has all 64 bits of the position, however much the server has omitted.
+                // This event has all 64 bits of the position, however much the server has omitted.
                 let (file, position) = events::heartbeat(&body)?;
                 if file == self.file.as_bytes() {
                     self.position = self.position.max(position);
@@ -309,7 +313,8 @@ impl Decoder {
             }
             TRANSACTION_PAYLOAD => {
                 self.payload.start(&body)?;
-                (self.payload_positions, self.payload_time) = (positions, header.time);
+                self.payload_positions = positions;
+                self.payload_time = header.time;
                 return Ok(None);
             }
             ANNOTATE_ROWS if !self.wants_queries => return Ok(None),
@@ -330,6 +335,7 @@ impl Decoder {
                 None => Err(DecodeError::UnmappedTable(id)),
             };
         }
+
         Ok(match header.kind {
             TABLE_MAP => self.map_table(&body)?,
             XID => {
@@ -367,7 +373,8 @@ impl Decoder {
     #[inline]
     fn map_table(&mut self, body: &[u8]) -> Result<Body, DecodeError> {
         let mut cursor = Cursor(body);
-        let (id, _flags) = (cursor.uint(6)?, cursor.u16()?);
+        let id = cursor.uint(6)?;
+        let _flags = cursor.u16()?;
         if let Some(layout) = self
             .layouts
             .get(&id)

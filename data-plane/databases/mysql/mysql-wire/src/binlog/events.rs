@@ -16,7 +16,7 @@ pub(super) fn announces_checksums(body: &[u8]) -> Result<bool, DecodeError> {
     if version != 4 || usize::from(cursor.u8()?) != HEADER_BYTES {
         return Err(DecodeError::Unknown("binlog version", version.into()));
     }
-    // The room for a checksum is always there.
+    // A format description always has room for a checksum, even if checksums are disabled.
     match cursor.0 {
         [.., 0, _, _, _, _] => Ok(false),
         [.., 1, _, _, _, _] => Ok(true),
@@ -33,7 +33,9 @@ pub(super) fn rotate(body: &[u8]) -> Result<(String, u64), DecodeError> {
 
 /// Returns the file and the position in a heartbeat of version 2.
 pub(super) fn heartbeat(body: &[u8]) -> Result<(&[u8], u64), DecodeError> {
-    let (mut cursor, mut file, mut position) = (Cursor(body), &[][..], 0);
+    let mut cursor = Cursor(body);
+    let mut file = &[][..];
+    let mut position = 0;
     while !cursor.0.is_empty() {
         match cursor.packed()? {
             0 => break,
@@ -67,13 +69,14 @@ struct Status {
 }
 
 impl Status {
-    /// The variables have no lengths, so reading ends at the first unknown one.
+    /// Parses the status variables. They have no lengths, so reading ends at the first unknown one.
     fn parse(mut cursor: Cursor<'_>) -> Result<Self, DecodeError> {
         const DDL_XID: u8 = 17;
         /// MySQL 8 logs this with every statement, after `DDL_XID`.
         const DEFAULT_COLLATION: u8 = 18;
         /// The count that stands for too many databases to list.
         const UNLISTED: u8 = 254;
+
         let mut status = Self::default();
         while let Ok(variable) = cursor.u8() {
             let skipped = match variable {
@@ -82,8 +85,11 @@ impl Status {
                     0
                 }
                 4 => {
-                    let (client, _connection, server) = (cursor.u16()?, cursor.u16()?, cursor.u16()?);
-                    (status.client_collation, status.server_collation) = (Some(client), Some(server));
+                    let client = cursor.u16()?;
+                    let _connection = cursor.u16()?;
+                    let server = cursor.u16()?;
+                    status.client_collation = Some(client);
+                    status.server_collation = Some(server);
                     0
                 }
                 // Flags, and the settings of `AUTO_INCREMENT`.
@@ -120,23 +126,28 @@ impl Status {
 /// Parses a statement. Its fixed fields are followed by `extra_bytes` more.
 pub(super) fn query(body: &[u8], extra_bytes: u64, is_compressed: bool) -> Result<Body, DecodeError> {
     let mut cursor = Cursor(body);
-    let (thread, _duration) = (cursor.u32()?, cursor.u32()?);
-    let (database_bytes, _error_code, status_bytes) = (cursor.u8()?, cursor.u16()?, cursor.u16()?);
+    let thread = cursor.u32()?;
+    let _duration = cursor.u32()?;
+    let database_bytes = cursor.u8()?;
+    let _error_code = cursor.u16()?;
+    let status_bytes = cursor.u16()?;
     cursor.bytes(extra_bytes)?;
     let status = Status::parse(Cursor(cursor.bytes(status_bytes.into())?))?;
     let database = text(cursor.bytes(database_bytes.into())?);
     let _terminator = cursor.u8()?;
+
     let bytes = if is_compressed {
         Cow::Owned(inflate(cursor.0, true)?)
     } else {
         Cow::Borrowed(cursor.0)
     };
-    // Every transaction of MySQL has this statement.
+    // Skip decoding `BEGIN`, which every transaction of MySQL has.
     let charset = status
         .client_collation
         .filter(|_| *bytes != *b"BEGIN")
         .and_then(Charset::from_collation);
     let decoded = charset.and_then(|charset| charset.decode(&bytes).ok());
+
     Ok(Body::Query {
         thread,
         database,
@@ -150,7 +161,10 @@ pub(super) fn query(body: &[u8], extra_bytes: u64, is_compressed: bool) -> Resul
 pub(super) fn gtid(body: &[u8], is_anonymous: bool) -> Result<Body, DecodeError> {
     const HAS_ORIGINAL_TIME: u64 = 1 << 55;
     let mut cursor = Cursor(body);
-    let (_flags, uuid, number) = (cursor.u8()?, Uuid(cursor.array()?), cursor.u64()?);
+    let _flags = cursor.u8()?;
+    let uuid = Uuid(cursor.array()?);
+    let number = cursor.u64()?;
+
     // The logical clock was added in 5.7, and the commit times in 8.0.
     let time = match cursor.bytes(17).and_then(|_| cursor.uint(7)) {
         Ok(immediate) if immediate & HAS_ORIGINAL_TIME != 0 => cursor.uint(7)?,
@@ -166,11 +180,17 @@ pub(super) fn gtid(body: &[u8], is_anonymous: bool) -> Result<Body, DecodeError>
 /// Parses a sequence of field numbers and values, in the serialization format of MySQL 8.3.
 pub(super) fn tagged_gtid(body: &[u8]) -> Result<Body, DecodeError> {
     let mut cursor = Cursor(body);
-    let (version, _size, _last_required_field) = (cursor.varint()?, cursor.varint()?, cursor.varint()?);
+    let version = cursor.varint()?;
+    let _size = cursor.varint()?;
+    let _last_required_field = cursor.varint()?;
     if version != 1 {
         return Err(DecodeError::Unknown("serialization format", version));
     }
-    let (mut uuid, mut tag, mut number, mut time) = (None, String::new(), 0, 0);
+
+    let mut uuid = None;
+    let mut tag = String::new();
+    let mut number = 0;
+    let mut time = 0;
     while !cursor.0.is_empty() {
         match cursor.varint()? {
             0 | 4 | 5 => {
@@ -192,6 +212,7 @@ pub(super) fn tagged_gtid(body: &[u8]) -> Result<Body, DecodeError> {
             _ => break,
         }
     }
+
     let uuid = uuid.ok_or(DecodeError::Invalid("GTID"))?;
     mysql_gtid(Some(Origin { uuid, tag }), number, time)
 }
@@ -215,8 +236,11 @@ pub(super) fn mariadb_gtid(body: &[u8], server: u32) -> Result<Body, DecodeError
     const PREPARED_XA: u8 = 64;
     const START_ALTER: u8 = 2;
     const ROLLBACK_ALTER: u8 = 8;
+
     let mut cursor = Cursor(body);
-    let (sequence, domain, flags) = (cursor.u64()?, cursor.u32()?, cursor.u8()?);
+    let sequence = cursor.u64()?;
+    let domain = cursor.u32()?;
+    let flags = cursor.u8()?;
     // The extra flags follow the optional commit id. An XA id comes before them too, but never with an `ALTER TABLE`.
     const IS_XA: u8 = PREPARED_XA | 128;
     let extra_flags = cursor.0.get(if flags & HAS_COMMIT_ID == 0 { 0 } else { 8 });
@@ -224,6 +248,7 @@ pub(super) fn mariadb_gtid(body: &[u8], server: u32) -> Result<Body, DecodeError
         .filter(|_| flags & IS_XA == 0)
         .copied()
         .unwrap_or_default();
+
     let last = Last { server, sequence };
     Ok(Body::Gtid {
         gtid: Some(Gtid(Identifier::MariaDb { domain, last })),

@@ -19,7 +19,8 @@ pub struct ColumnAttributes {
 
 fn field(mut fields: Cursor<'_>, wanted: u8) -> Option<Cursor<'_>> {
     loop {
-        let (field, value) = (fields.u8().ok()?, fields.packed_bytes().ok()?);
+        let field = fields.u8().ok()?;
+        let value = fields.packed_bytes().ok()?;
         if field == wanted {
             return Some(Cursor(value));
         }
@@ -36,10 +37,12 @@ fn collations(fields: Cursor<'_>, count: usize) -> Option<Vec<u64>> {
     if let Some(mut listed) = field(fields, COLUMN_CHARSETS) {
         return Some(std::iter::from_fn(|| listed.packed().ok()).collect());
     }
+
     let mut exceptions = field(fields, DEFAULT_CHARSET)?;
     let mut collations = vec![exceptions.packed().ok()?; count];
     while !exceptions.0.is_empty() {
-        let (index, collation) = (exceptions.packed().ok()?, exceptions.packed().ok()?);
+        let index = exceptions.packed().ok()?;
+        let collation = exceptions.packed().ok()?;
         if let Some(entry) = collations.get_mut(usize::try_from(index).ok()?) {
             *entry = collation;
         }
@@ -65,6 +68,7 @@ pub(super) fn attributes(fields: Cursor<'_>, columns: &[LoggedColumn]) -> Vec<Co
         TINY, VAR_STRING, VARCHAR, VARCHAR_COMPRESSED, VECTOR, YEAR,
     };
     let mut attributes = vec![ColumnAttributes::default(); columns.len()];
+
     let numbers = listed(
         columns,
         &[TINY, SHORT, INT24, LONG, LONGLONG, FLOAT, DOUBLE, NEWDECIMAL],
@@ -77,6 +81,7 @@ pub(super) fn attributes(fields: Cursor<'_>, columns: &[LoggedColumn]) -> Vec<Co
     for (index, is_unsigned) in numbers.into_iter().zip(bits) {
         attributes[index].is_unsigned = Some(is_unsigned);
     }
+
     let disputed = [GEOMETRY, VECTOR, BLOB_COMPRESSED, VARCHAR_COMPRESSED];
     let strings = listed(columns, &[STRING, VAR_STRING, VARCHAR, BLOB], &disputed);
     let collations = collations(fields, strings.len()).unwrap_or_default();

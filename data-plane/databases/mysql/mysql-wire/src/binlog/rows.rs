@@ -146,11 +146,13 @@ impl Rows {
             RowsKind::Update => Some(Presence::read(&mut cursor, &body, width)?),
             RowsKind::Write | RowsKind::Delete => None,
         };
+
         if format.is_compressed {
             body = inflate(cursor.0, true)?.into();
         } else {
             body.advance(body.len() - cursor.0.len());
         }
+
         Ok(Self {
             layout: Arc::clone(layout),
             format,
@@ -223,6 +225,7 @@ impl Rows {
             .as_ref()
             .filter(|_| self.expects_after_image)
             .unwrap_or(&self.first);
+
         // Rows without any column would never use up the data.
         let has_columns = self
             .second
@@ -232,12 +235,14 @@ impl Rows {
         if self.width != self.layout.extents.len() as u64 || !has_columns {
             return Err(DecodeError::Invalid("number of columns"));
         }
+
         let has_options = self.format.is_partial && self.expects_after_image;
         let mut cells = Cells::new(&self.data, &self.layout, presence, has_options)?;
         while let Some(extent) = cells.extents.next() {
             cells.read(*extent)?;
         }
         let length = self.data.len() - cells.values.0.len();
+
         let image = Image {
             presence: presence.clone(),
             data: self.data.split_to(length),

@@ -89,7 +89,7 @@ pub(super) struct Layout {
     pub(super) map: Arc<TableMap>,
     /// The event after the table id and the flags, to recognize a repeated map.
     pub(super) encoded: Box<[u8]>,
-    /// Ends before the first column of an unknown type.
+    /// The extent of each column. The list ends before the first column of an unknown type.
     pub(super) extents: Vec<Extent>,
     pub(super) json_columns: u64,
     /// The first column in one of MariaDB's old temporal formats, whose size depends on a precision that is not logged.
@@ -99,12 +99,16 @@ pub(super) struct Layout {
 impl Layout {
     pub(super) fn parse(flavor: Flavor, id: u64, encoded: &[u8]) -> Result<Self, DecodeError> {
         let mut cursor = Cursor(encoded);
-        let (database, _terminator) = (text(cursor.prefixed(1)?), cursor.u8()?);
-        let (table, _terminator) = (text(cursor.prefixed(1)?), cursor.u8()?);
+        let database = text(cursor.prefixed(1)?);
+        let _terminator = cursor.u8()?;
+        let table = text(cursor.prefixed(1)?);
+        let _terminator = cursor.u8()?;
         let kinds = cursor.packed_bytes()?;
         let mut metadata = Cursor(cursor.packed_bytes()?);
         let nullable = cursor.bytes(kinds.len().div_ceil(8) as u64)?;
-        let (mut columns, mut extents) = (Vec::with_capacity(kinds.len()), Vec::with_capacity(kinds.len()));
+
+        let mut columns = Vec::with_capacity(kinds.len());
+        let mut extents = Vec::with_capacity(kinds.len());
         for (index, kind) in kinds.iter().enumerate() {
             let mut column = LoggedColumn {
                 kind: *kind,
@@ -117,6 +121,7 @@ impl Layout {
             }
             columns.push(column);
         }
+
         let is_old_temporal =
             |column: &LoggedColumn| matches!(column.kind, kind::TIMESTAMP | kind::TIME | kind::DATETIME);
         Ok(Self {
@@ -168,7 +173,7 @@ impl LoggedColumn {
         Ok(())
     }
 
-    /// `None` for an unknown type or invalid metadata.
+    /// Returns how to find the end of a value, or `None` for an unknown type or invalid metadata.
     fn extent(self) -> Option<Extent> {
         let [high, low] = self.metadata.to_be_bytes();
         let (bytes, is_prefix) = match self.kind {
@@ -194,6 +199,7 @@ impl LoggedColumn {
             }
             _ => return None,
         };
+
         Some(Extent {
             bytes,
             is_prefix,

@@ -134,6 +134,7 @@ fn a_compressed_transaction_is_returned_event_by_event() {
     let outer = event(40, &payload(&zstd(&plain), plain.len()));
     let end = 4 + outer.len() as u64;
     let (events, error) = decode(&[rotate(4), outer.clone(), outer]);
+
     assert!(error.is_none(), "{error:?}");
     assert_eq!(events.len(), 1 + 2 * 8001);
     assert!(
@@ -154,14 +155,19 @@ fn events_in_a_compressed_transaction_inherit_its_timestamp() {
     outer[0] = 9;
     outer.put_u32_le(crc32fast::hash(&outer));
     let (events, _) = decode(&[rotate(4), outer]);
-    assert_eq!(Vec::from_iter(events[1..].iter().map(|event| event.time)), [9; 3]);
+    assert_eq!(
+        events[1..].iter().map(|event| event.time).collect::<Vec<_>>(),
+        [9; 3]
+    );
 }
 
 #[test]
 fn corrupt_compressed_transaction_fails_before_its_commit_event() {
     let plain = transaction(2);
-    let (compressed, size) = (zstd(&plain), plain.len());
+    let compressed = zstd(&plain);
+    let size = plain.len();
     let longer = [&plain[..], b"xyz"].concat();
+
     for (body, expected) in [
         (payload(b"this is not zstd", size), "cannot be decompressed"),
         (payload(&compressed[..compressed.len() - 9], size), "is truncated"),
@@ -244,6 +250,7 @@ fn positions_are_exact_beyond_4_gib_and_a_stream_can_start_there() {
     };
     let expected = ends.map(|end| (end - 31, end));
     assert_eq!(commits(decode(&input).0), expected);
+
     let from = |position| {
         let mut decoder = Decoder::new(Flavor::MySql, true);
         decoder.skip_to(position);

@@ -57,7 +57,7 @@ impl Scheme {
     }
 }
 
-/// `None` if the last character is incomplete.
+/// Decodes text. Returns `None` if the last character is incomplete.
 pub(super) fn decode(charset: Charset, mut bytes: &[u8]) -> Option<String> {
     let table = TABLES[charset.index].get_or_init(|| build(charset));
     let mut text = String::with_capacity(bytes.len() + bytes.len() / 2);

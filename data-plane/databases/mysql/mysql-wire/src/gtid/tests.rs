@@ -29,8 +29,10 @@ proptest! {
 
     #[test]
     fn gtid_set_operations_match_a_reference_set(left in members(), right in members()) {
-        let (a, b) = (set(&left), set(&right));
-        let (left, right) = (BTreeSet::from_iter(left), BTreeSet::from_iter(right));
+        let a = set(&left);
+        let b = set(&right);
+        let left: BTreeSet<_> = left.into_iter().collect();
+        let right: BTreeSet<_> = right.into_iter().collect();
         prop_assert_eq!(a.union(&b), set(left.union(&right)));
         prop_assert_eq!(a.subtract(&b), set(left.difference(&right)));
         prop_assert_eq!(a.is_subset_of(&b), left.is_subset(&right));
@@ -72,11 +74,13 @@ fn gtid_set_is_formatted_as_in_debezium() {
 fn mariadb_keeps_the_last_transaction_of_each_domain() {
     let parse = |text| GtidSet::parse(Flavor::MariaDb, text).unwrap();
     let one = |text| Gtid::parse(Flavor::MariaDb, text).unwrap();
-    let (mut set, other) = (parse("7-1-3,0-2-20,0-1-10"), parse("0-1-25,7-1-2"));
+    let mut set = parse("7-1-3,0-2-20,0-1-10");
+    let other = parse("0-1-25,7-1-2");
     assert_eq!(set.to_string(), "0-2-20,7-1-3");
     assert!(set.contains(&one("0-1-19")) && !set.contains(&one("0-2-21")) && !set.contains(&one("1-1-1")));
     assert_eq!(set.union(&other), parse("0-1-25,7-1-3"));
     assert_eq!(set.subtract(&other), parse("7-1-3"));
+
     set.add(&one("0-3-4"));
     set.retain_sources(&|source| source == one("0-3-9").source());
     assert_eq!(set.to_string(), "0-3-4");

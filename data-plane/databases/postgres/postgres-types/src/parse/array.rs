@@ -18,6 +18,7 @@ pub(super) fn parse(kind: &Kind, delimiter: u8, schema: &SchemaRef, text: &[u8],
     if delimiter != b' ' && !(rest.starts_with(b"{") && rest.ends_with(b"}")) {
         return Err(ValueError::Malformed);
     }
+
     let mut elements = Vec::new();
     while let [first, after @ ..] = rest {
         match *first {

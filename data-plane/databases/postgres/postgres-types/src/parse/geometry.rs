@@ -17,6 +17,7 @@ pub(super) fn shape(shape: Shape, schema: &SchemaRef, text: &[u8]) -> Parsed {
     let parts = text.split(is_punctuation);
     let parts = parts.filter(|part| !part.is_empty()).map(number::float);
     let mut numbers = parts.collect::<Parsed<Vec<f64>>>()?;
+
     match (shape, numbers.as_slice()) {
         (Shape::Point, &[x, y]) => point(schema, x, y),
         (Shape::Circle, &[x, y, radius]) => {

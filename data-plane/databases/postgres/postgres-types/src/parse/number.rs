@@ -56,6 +56,7 @@ pub(super) fn numeric(
     let written = digits.fraction.len();
     let scale = scale.map(usize::from);
     let digits = digits.trimmed(scale.unwrap_or(0));
+
     match (mode, scale) {
         // Only a default can have more digits than its column.
         (_, Some(scale)) if digits.fraction.len() > scale => Err(ValueError::OutOfRange),
@@ -124,7 +125,9 @@ fn plain_money(text: &[u8]) -> Option<Vec<u8>> {
         .iter()
         .rposition(|byte| !byte.is_ascii_digit())
         .filter(|&at| {
-            let (before, separator, after) = (&amount[..at], amount[at], amount.len() - at - 1);
+            let before = &amount[..at];
+            let separator = amount[at];
+            let after = amount.len() - at - 1;
             // A separator before exactly three digits is ambiguous. It groups digits unless it can only be a point.
             match separator {
                 b'.' => !before.contains(&b'.'),
@@ -132,6 +135,7 @@ fn plain_money(text: &[u8]) -> Option<Vec<u8>> {
                 _ => after != 3,
             }
         });
+
     let mut plain = Vec::with_capacity(amount.len() + 1);
     plain.extend(
         text.iter()

@@ -41,7 +41,9 @@ fn offset(reader: &mut Reader<'_>) -> i64 {
 fn moment(text: &[u8]) -> Option<(i64, i64)> {
     let before_era = text.strip_suffix(b" BC");
     let mut reader = Reader(before_era.unwrap_or(text));
-    let (year, month, day) = (reader.number(7)?, reader.pair(b'-')?, reader.pair(b'-')?);
+    let year = reader.number(7)?;
+    let month = reader.pair(b'-')?;
+    let day = reader.pair(b'-')?;
     let days = days_from_civil(if before_era.is_some() { 1 - year } else { year }, month, day);
     let micros = if reader.skip(b' ') {
         time_of_day(&mut reader)? - offset(&mut reader)
@@ -71,7 +73,8 @@ pub(super) fn time(unit: Unit, text: &[u8]) -> Parsed {
 
 pub(super) fn zoned_time(text: &[u8]) -> Parsed {
     let mut reader = Reader(text);
-    let (micros, offset) = (time_of_day(&mut reader), offset(&mut reader));
+    let micros = time_of_day(&mut reader);
+    let offset = offset(&mut reader);
     match micros.filter(|_| reader.0.is_empty()) {
         Some(DAY) if offset == 0 => Ok(iso(None, Some(DAY), 0)),
         Some(micros) => Ok(iso(None, Some((micros - offset).rem_euclid(DAY)), 0)),

@@ -23,6 +23,7 @@ async fn messages_of_any_size_survive_any_fragmentation() {
         2,
         2,
     ];
+
     for fragment in [997, 8192, 4 * READ_BYTES] {
         let (mut writer, mut reader) = tokio::io::duplex(fragment);
         let bytes = sizes.map(frame).concat();

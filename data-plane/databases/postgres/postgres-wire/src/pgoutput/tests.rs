@@ -151,8 +151,10 @@ fn messages() -> impl Strategy<Value = Message> {
                 is_identity,
             }
         });
+
     let scalars = (any::<(u64, u32, bool)>(), 0..i64::MAX / 2, NAME);
     let parts = (0..11, scalars, tuples(), tuples(), vec(column, 0..4));
+
     parts.prop_map(
         |(kind, ((lsn, oid, flag), time, name), old, new, columns)| match kind {
             0 => Message::Begin {

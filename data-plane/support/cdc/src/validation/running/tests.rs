@@ -3,7 +3,7 @@
 use super::*;
 use crate::tests::settings;
 
-/// Has no list while it refuses the checks.
+/// A server with a list of tables. `None` means that it refuses the checks.
 struct Server(Option<&'static str>);
 
 #[async_trait]
@@ -49,7 +49,7 @@ async fn check_that_fails_twice_is_degraded_until_it_succeeds() {
     assert_eq!(findings.current(), []);
     schedule.run_due(&mut Server(None)).await.unwrap_err();
 
-    // Neither a working connection nor a round without a due check clears it.
+    // Neither a working connection nor a round without a due check clears the finding.
     schedule.note_connection(None);
     schedule.run_due(&mut Server(None)).await.unwrap();
     let found = findings.current().remove(0);
