@@ -140,10 +140,13 @@ pub(crate) fn options(schema: &SchemaRef, list: &Json) -> Result<Rule, String> {
         let list = list.map_err(|cause| format!("file \"{file}\" is not valid JSON: {cause}"))?;
         return options(schema, &Json::Array(list));
     }
+
     let list = list.as_array().filter(|list| !list.is_empty());
     let list =
         list.ok_or("`options` must be a non-empty list, or have a `file` with the `encoding` `json`")?;
-    let (mut values, mut max_bytes) = (Vec::new(), 0);
+
+    let mut values = Vec::new();
+    let mut max_bytes = 0;
     for (json, number) in list.iter().zip(1..) {
         let value =
             literal::value(schema, json).ok_or_else(|| format!("option {number} does not fit the type"))?;
@@ -181,6 +184,7 @@ fn typed_counter(schema: &Schema, json: &Json) -> Option<Counter> {
     if !matches!(schema.kind(), Type::Float32 | Type::Float64) {
         return counter(schema, json);
     }
+
     let scale_of = |name| {
         Some(
             json[name]
@@ -195,6 +199,7 @@ fn typed_counter(schema: &Schema, json: &Json) -> Option<Counter> {
         .into_iter()
         .filter_map(scale_of)
         .fold(MIN_FLOAT_SCALE, i32::max);
+
     let units = logical::decimal(scale).build().ok()?;
     Some(Counter {
         float_scale: Some(scale),
@@ -207,6 +212,7 @@ fn counter(schema: &Schema, json: &Json) -> Option<Counter> {
         json.get(name)
             .map_or(default, |number| literal::unscaled(schema, number))
     };
+
     let bounds = literal::bounds(schema);
     let start = read("start", None).filter(|start| bounds.contains(start))?;
     literal::integer(schema, start)?;
@@ -219,15 +225,18 @@ fn counter(schema: &Schema, json: &Json) -> Option<Counter> {
             float_scale: None,
         });
     }
+
     let direction = if read("restart", Some(start))? < start {
         -1
     } else {
         1
     };
     let step = read("step", literal::unscaled(schema, &direction.into()))?;
-    let (below, above) = (bounds.start - 1, bounds.end);
+    let below = bounds.start - 1;
+    let above = bounds.end;
     let span = read("restart", Some(if step < 0 { below } else { above }))?.clamp(below, above) - start;
     let distance = read("initial", Some(start)).filter(|initial| bounds.contains(initial))? - start;
+
     let is_valid = step.signum() * span.signum() == 1;
     is_valid.then(|| Counter {
         start,

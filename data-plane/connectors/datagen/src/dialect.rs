@@ -7,6 +7,7 @@ pub(crate) fn translate(pattern: &str) -> String {
     // The Java dialect treats `^` and `$` as literals. Drop a pair around the whole pattern, which is meant as anchors.
     let anchored = pattern.strip_prefix('^').and_then(|rest| rest.strip_suffix('$'));
     let mut rest = anchored.filter(|inner| !inner.ends_with('\\')).unwrap_or(pattern);
+
     let mut out = String::new();
     while !rest.is_empty() {
         rest = if let Some((text, after)) =
@@ -65,14 +66,19 @@ fn class<'a>(mut rest: &'a str, out: &mut String) -> &'a str {
 fn interval(text: &str) -> Option<String> {
     let (first, last) = text.split_once('-')?;
     let [one, other] = [first.parse::<u32>().ok()?, last.parse().ok()?].map(u64::from);
-    let (low, high) = (one.min(other), one.max(other));
+    let low = one.min(other);
+    let high = one.max(other);
     let width = if first.len() == last.len() { first.len() } else { 0 };
+
     // Covers the interval with blocks such as 7, 1[0-9] and 3[0-9]{2}.
-    let (mut blocks, mut next) = (Vec::new(), low);
+    let mut blocks = Vec::new();
+    let mut next = low;
     while next <= high {
-        let (mut size, mut digits) = (1, 0);
+        let mut size = 1;
+        let mut digits = 0;
         while next > 0 && next % (size * 10) == 0 && next + size * 10 - 1 <= high {
-            (size, digits) = (size * 10, digits + 1);
+            size *= 10;
+            digits += 1;
         }
         let prefix_width = width.saturating_sub(digits);
         blocks.push(format!("{:0prefix_width$}[0-9]{{{digits}}}", next / size));

@@ -78,6 +78,7 @@ impl Generator {
             literal::integer(schema, number)
                 .ok_or_else(|| ConnectorError::bug("a generated number does not fit its type"))
         };
+
         Ok(match &mut self.rule {
             Rule::Options { values, .. } => values[random.random_range(0..values.len())].clone(),
             Rule::Odds(odds) => Value::Boolean(random.random_bool(*odds)),

@@ -92,6 +92,7 @@ impl<'a> Compiler<'a> {
         if let Json::Array(branches) = avro {
             return self.union(branches, scope);
         }
+
         let mut annotations = Annotations::from_type(avro)?;
         let generator = match type_name(avro) {
             "record" => self.record(avro, scope)?,
@@ -125,6 +126,7 @@ impl<'a> Compiler<'a> {
         if avro.get("format_as_time").is_some() {
             self.report_unused("format_as_time");
         }
+
         self.expanded_bytes += TYPE_BYTES
             + match &generator.rule {
                 Rule::Options { values, max_bytes } => values.len() * max_bytes,
@@ -163,6 +165,7 @@ impl<'a> Compiler<'a> {
         let (name, inner) = self.define(avro, scope)?;
         let mut builder = SchemaBuilder::new_struct().name(name);
         let mut fields = Vec::new();
+
         for field in avro["fields"]
             .as_array()
             .ok_or("a record needs a list of `fields`")?
@@ -173,6 +176,7 @@ impl<'a> Compiler<'a> {
             if field.get(PROPERTY).is_some() {
                 self.report_unused(PROPERTY);
             }
+
             let with_default = with_default(&generator.schema, &field["default"]);
             if with_default.is_none() {
                 self.report_unused("default");
@@ -214,6 +218,7 @@ impl<'a> Compiler<'a> {
             is_optional: scope.is_optional || types.len() < branches.len(),
             ..scope.inner()
         };
+
         let present = match types[..] {
             [] => return Err("a union needs a type other than `null`".to_owned()),
             [only] => self.any(only, scope)?,
@@ -235,6 +240,7 @@ impl<'a> Compiler<'a> {
                 scope.generator(builder, Rule::Union(members))?
             }
         };
+
         if !scope.is_optional {
             return Ok(present);
         }
@@ -295,6 +301,7 @@ fn primitive(avro: &Json, annotations: &mut Annotations, scope: Scope<'_>) -> Re
             ));
         }
     };
+
     let schema = scope.build(number)?;
     Ok(Generator {
         rule: annotations.number(&schema)?,

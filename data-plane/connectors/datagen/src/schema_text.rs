@@ -28,7 +28,8 @@ pub(crate) fn parse(text: &str) -> Result<Json, String> {
 /// Replaces comments with spaces, so that parse errors report the original line and column.
 fn without_comments(text: &str) -> Vec<u8> {
     let mut bytes = text.as_bytes().to_vec();
-    let (mut index, mut is_quoted) = (0, false);
+    let mut index = 0;
+    let mut is_quoted = false;
     while index < bytes.len() {
         let rest = &mut bytes[index..];
         index += match rest {

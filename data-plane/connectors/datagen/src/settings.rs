@@ -88,6 +88,7 @@ impl Settings {
         if parsed.string(TOPIC).is_empty() {
             return Err((TOPIC, "must name a topic".to_owned()));
         }
+
         let source = schema_source(parsed)?;
         let unusable = |problem| (source, format!("cannot be used: {problem}"));
         let avro = load(source, parsed.string(source)).map_err(unusable)?;
@@ -96,6 +97,7 @@ impl Settings {
             "" => avro["key"].as_str().filter(|_| source == QUICKSTART),
             name => Some(name),
         };
+
         Ok(Self {
             topic: parsed.string(TOPIC).into(),
             max_interval_ms: u64::try_from(parsed.long(MAX_INTERVAL)).unwrap_or(0),

@@ -122,11 +122,13 @@ impl Sequence {
     /// Generates records until the next pause.
     fn batch(&mut self) -> Result<Vec<SourceRecord>> {
         let limit = MAX_BATCH_RECORDS.min(MAX_RECORD_BYTES / self.settings.generator.max_bytes());
-        let (mut records, mut pause_ms) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut pause_ms = 0;
         while pause_ms == 0 && records.len() < limit && !self.is_finished() {
             records.push(self.record()?);
             pause_ms = rand::random_range(0..self.settings.max_interval_ms.max(1));
         }
+
         self.next_at = Instant::now() + Duration::from_millis(pause_ms);
         if self.is_finished() {
             info!(
@@ -143,13 +145,16 @@ impl Sequence {
         } = self;
         let mut random = SmallRng::seed_from_u64(position.seed.cast_unsigned());
         let value = settings.generator.generate(&mut random)?;
+
         let (key_schema, key) = match (&settings.key_field, value.as_struct()) {
             (Some(field), Some(fields)) => (Arc::clone(&field.schema), fields.values()[field.index].clone()),
             _ => (Schema::optional(Type::String), Value::Null),
         };
         let schema = Arc::clone(&settings.generator.schema);
         let mut record = ConnectRecord::of_value(Arc::clone(&settings.topic), Some(schema), value);
-        (record.key_schema, record.key) = (Some(key_schema), key);
+        record.key_schema = Some(key_schema);
+        record.key = key;
+
         for (name, number) in [
             (GENERATION, position.generation),
             (TASK_ID, self.task_id),
@@ -159,6 +164,7 @@ impl Sequence {
                 .headers
                 .add(name, Some(Schema::required(Type::Int64)), Value::Int64(number));
         }
+
         position.iteration += 1;
         position.seed = random.random();
         let offset = OffsetMap::new()

@@ -55,6 +55,7 @@ impl Text {
                 .map(|part| Self::from_hir(part, preferred))
                 .collect::<Option<_>>()
         };
+
         Some(match pattern.kind() {
             HirKind::Empty | HirKind::Look(_) => Self::Literal(String::new()),
             HirKind::Literal(literal) => Self::Literal(String::from_utf8_lossy(&literal.0).into_owned()),

@@ -105,6 +105,7 @@ impl<'a> Delivery<'a> {
             if bulk.operations.is_empty() {
                 continue;
             }
+
             match self.send(&mut bulk).await? {
                 Step::Done => self.stall.clear(),
                 Step::Split => {
@@ -147,6 +148,7 @@ impl<'a> Delivery<'a> {
         let trace = self.policy.context.trace(places);
         let resend_count = self.requests;
         self.requests = resend_count.saturating_add(1);
+
         let request = Request {
             method: &Method::POST,
             path: if into_stream { STREAM_BULK_PATH } else { BULK_PATH },
@@ -157,6 +159,7 @@ impl<'a> Delivery<'a> {
                 resend_count,
             }),
         };
+
         match self.client.send(request).await {
             Ok(answer) => self.on_response(bulk, &answer).await,
             Err(failure) => self.on_transport_error(failure),
@@ -184,6 +187,7 @@ impl<'a> Delivery<'a> {
                 Err(failure) => self.on_transport_error(failure),
             };
         }
+
         let error = EngineError::from_body(&answer.body);
         let problem = || format!("the search engine responded with status {status}: {error}");
         match status {
@@ -229,6 +233,7 @@ impl<'a> Delivery<'a> {
         self.policy
             .context
             .mark_written(written.map(|(operation, _)| operation.record.place()));
+
         let mut judgement = Judgement::new(&self.policy.rejections, self.contended >= CONTENDED_TRIES);
         let mut verdicts = verdicts.into_iter();
         bulk.retain(|_, operation| {
@@ -236,6 +241,7 @@ impl<'a> Delivery<'a> {
                 .next()
                 .is_none_or(|verdict| judgement.apply_verdict(operation, verdict))
         });
+
         // Written entries are already marked as done, even if another entry now fails the task.
         if let Some(failure) = judgement.failure {
             return Err(failure);
@@ -244,6 +250,7 @@ impl<'a> Delivery<'a> {
             self.retries.progressed();
             self.stall.clear();
         }
+
         Ok(match judgement.retry {
             Some((retry_cause, problem)) => Step::Again(retry_cause, problem),
             None if bulk.operations.is_empty() => Step::Done,

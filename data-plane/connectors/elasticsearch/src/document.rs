@@ -89,9 +89,11 @@ impl Writer {
         if self.is_left_out(record)? {
             return Ok(None);
         }
+
         let id = self.id(record)?;
         let is_delete = record.record.value.is_null();
         self.check_acceptable(record, &id)?;
+
         let action = match (is_delete, target.is_data_stream, self.rules.write_method) {
             (true, _, _) => Action::Delete,
             (false, true, _) => Action::Create,
@@ -104,6 +106,7 @@ impl Writer {
             id: &id,
             version,
         };
+
         let mut text = Text::from(std::mem::take(out));
         let mut written = self.action_line(&mut text, record, target, &line);
         if written.is_ok() && !is_delete {
@@ -111,6 +114,7 @@ impl Writer {
         }
         *out = text.take();
         written?;
+
         Ok(Some(Entry {
             action,
             sharing: self.sharing(&id, version, target),
@@ -179,9 +183,11 @@ impl Writer {
         {
             return Ok(None);
         }
+
         let Some(name) = &self.rules.version_header else {
             return Ok(Some(record.original_offset()));
         };
+
         let header = record
             .record
             .headers
@@ -221,6 +227,7 @@ impl Writer {
         out.push(line.action.name().as_bytes());
         out.push(b"\":{\"_index\":");
         out.string(&target.name);
+
         match line.id {
             Id::Generated => {}
             Id::Key(key) => {
@@ -228,15 +235,14 @@ impl Writer {
                 out.string(key);
             }
             Id::Place => {
-                let (topic, partition, offset) = (
-                    record.original_topic(),
-                    record.original_partition(),
-                    record.original_offset(),
-                );
+                let topic = record.original_topic();
+                let partition = record.original_partition();
+                let offset = record.original_offset();
                 out.push(b",\"_id\":");
                 out.string(&format!("{topic}+{partition}+{offset}"));
             }
         }
+
         if let Some(version) = line.version {
             out.push(b",\"version_type\":\"");
             out.push(self.version_type());
@@ -303,6 +309,7 @@ impl Writer {
             None => None,
         };
         let value = reduced.as_ref().unwrap_or(&record.record.value);
+
         out.push_byte(b'{');
         let start = out.as_bytes().len();
         if !target.is_data_stream {
@@ -310,6 +317,7 @@ impl Writer {
             out.push_byte(b'}');
             return Ok(());
         }
+
         // Omit the document's own `@timestamp` here. It is written below if the configuration keeps it.
         format.write_members(out, schema, value, Some(TIMESTAMP))?;
         if out.as_bytes().len() > start {
@@ -337,6 +345,7 @@ impl Writer {
                 )),
             };
         }
+
         for name in &self.rules.timestamp_fields {
             if let Some(own) = member(value, name).filter(|own| !own.is_null()) {
                 return payload::write_time(out, member_schema(value, name), own, format);

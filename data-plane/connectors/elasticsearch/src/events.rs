@@ -48,7 +48,7 @@ const MAX_LOOKUPS: usize = 100;
 const FLUSH_WAIT: Duration = Duration::from_secs(2);
 /// How long a check of the indexes may delay a batch.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// A fix in the source does not change the events that are already in the topic.
+/// Advice that follows a fix in the source, which does not change the events that are already in the topic.
 const RECOVERY_ADVICE: &str = "Then move this connector's offset for the topic past the events from before that fix, and backfill the table";
 
 /// The parts of the task that receive the entries.
@@ -105,7 +105,7 @@ impl<'r> Change<'r> {
 
 /// What a record asks for.
 enum Event<'r> {
-    /// Has no row for a delete.
+    /// A write or a delete. A delete has no row.
     Change(Arc<Layout>, Option<&'r Struct>),
     Truncation(Arc<Layout>),
     Invalid(ConnectorError),
@@ -116,13 +116,15 @@ impl<'r> Event<'r> {
     /// # Errors
     /// If no record of this table can be written.
     fn from_record(record: &'r SinkRecord, layouts: &mut Layouts) -> Result<Self> {
-        let (value, schema) = (&record.record.value, &record.record.value_schema);
+        let value = &record.record.value;
+        let schema = &record.record.value_schema;
         if !value.is_null() && schema.as_ref().and_then(change_events::row_schema).is_none() {
             return Ok(Self::Invalid(ConnectorError::data(
                 "the record is not a change event with a schema, which `change.events.unwrap` needs; use converters \
                  with schemas, remove transforms that unwrap events, and subscribe only to the topics of tables",
             )));
         }
+
         let change = change_events::from_record(&record.record, true);
         let row = match (change.operation, change.row) {
             (RowOperation::Write, Some(Value::Struct(row))) => Some(row),
@@ -130,12 +132,14 @@ impl<'r> Event<'r> {
             (RowOperation::Write | RowOperation::Nothing, _) => return Ok(Self::Nothing),
             (RowOperation::Truncate, _) => return layouts.for_truncation(record).map(Self::Truncation),
         };
+
         if record.record.key.is_null() || record.record.key_schema.is_none() {
             return Ok(Self::Invalid(ConnectorError::data(
                 "the change event has no key with a schema to be the document's ID; give the table a primary key or \
                  set `message.key.columns` in the source, and use a key converter with schemas",
             )));
         }
+
         let layout = layouts.for_change(record)?;
         Ok(layout.map_or(Self::Nothing, |layout| Self::Change(layout, row)))
     }
@@ -223,6 +227,7 @@ impl Events {
             if self.is_accepted(record) {
                 continue;
             }
+
             let failure = |error| task_failure(&record.reference(), &error);
             let (layout, row) = match Event::from_record(record, &mut self.layouts).map_err(failure)? {
                 Event::Change(layout, row) => (layout, row),
@@ -245,6 +250,7 @@ impl Events {
                 }
                 Event::Nothing => continue,
             };
+
             let admission = match self.indexes.admit(record, &layout) {
                 Some(admission) if run.lookups < MAX_LOOKUPS => admission,
                 known => {
@@ -259,6 +265,7 @@ impl Events {
                     }
                 }
             };
+
             if admission == Admission::Write {
                 let index = self.indexes.admitted(&layout.index)?;
                 let change = Change::new(record, layout, row, &index.meta.key);
@@ -266,6 +273,7 @@ impl Events {
                 run.records.push((record, change));
             }
         }
+
         self.write(&mut run, output).await
     }
 
@@ -287,6 +295,7 @@ impl Events {
                 .documents(incomplete.map(Change::document).collect())
                 .await?;
         }
+
         let mut filling = output.writer.fill();
         for (record, change) in records {
             let bulk = filling.bulk();
@@ -302,6 +311,7 @@ impl Events {
                     continue;
                 }
             };
+
             let operation = Operation {
                 entry,
                 partition: output.tracker.partition(record),
@@ -325,6 +335,7 @@ impl Events {
         let index = &change.layout.index;
         let action = change.row.map_or(Action::Delete, |_| Action::Index);
         action_line(out, action, index, &change.id, self.indexes.next_version(index)?);
+
         let start = out.as_bytes().len();
         let document = (!stored.is_empty()).then(|| change.document());
         let document = document.and_then(|key| stored.get_mut(&key));
@@ -340,9 +351,11 @@ impl Events {
             row::write(out, &change.layout, row, previous)?;
             out.push_byte(b'\n');
         }
+
         if let Some(document) = document {
             *document = change.row.map(|_| out.as_bytes()[start..].to_vec());
         }
+
         Ok(Entry {
             action,
             sharing: Sharing::ByOffset(self.hasher.hash_one((index, &change.id))),

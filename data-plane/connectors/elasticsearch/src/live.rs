@@ -57,6 +57,7 @@ async fn ask_each(client: &Client, settings: &Settings) -> Result<(), Validation
         timeout: settings.connection.read_timeout.min(DEADLINE),
         trace: None,
     };
+
     let mut unreachable = Vec::new();
     for url in client.urls() {
         match client.send_to(url, request).await {
@@ -68,6 +69,7 @@ async fn ask_each(client: &Client, settings: &Settings) -> Result<(), Validation
             Err(failure) => unreachable.push(Chain(&failure).to_string()),
         }
     }
+
     Err(ValidationError::new(
         &["connection.url"],
         format!(
@@ -85,13 +87,15 @@ fn untrusted(failure: &TransportError) -> ValidationError {
 }
 
 fn judge(address: &str, answer: &HttpResponse, settings: &Settings) -> Result<(), ValidationError> {
-    let (login, error) = (&settings.connection.login, EngineError::from_body(&answer.body));
+    let login = &settings.connection.login;
+    let error = EngineError::from_body(&answer.body);
     let rejected = |problem: &str| {
         Err(ValidationError::new(
             login.keys(),
             format!("{address} {problem}; {}", login.advice()),
         ))
     };
+
     match (answer.status, login) {
         (403, Login::Aws { .. }) if error.is_wrong_signature() => {
             rejected(&format!("rejected the signature: {error}"))

@@ -61,6 +61,7 @@ fn field(schema: &Schema) -> Result<Json> {
             Type::Float64 => json!({ "type": "double" }),
         },
     };
+
     if let (Some(default), Json::Object(entries)) = (schema.default_value(), &mut mapping)
         && !schema.is_optional()
     {

@@ -69,6 +69,7 @@ impl Naming {
                 creation: Creation::Nothing,
             });
         }
+
         if let Some(streams) = &self.data_streams {
             return Some(Target {
                 name: data_stream_name(streams, topic).into(),
@@ -81,6 +82,7 @@ impl Naming {
                 },
             });
         }
+
         let name = match listed(&self.indexes, topic, original) {
             Some(index) => index.to_owned(),
             None => index_name(topic),

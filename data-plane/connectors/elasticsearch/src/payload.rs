@@ -44,7 +44,8 @@ pub(crate) fn without_placeholders(value: &Value, placeholder: &str) -> Result<O
     let is_kept = |member: &Value| !is_placeholder(member, placeholder);
     Ok(match value {
         Value::Struct(row) if !row.values().iter().all(is_kept) => {
-            let (mut schema, mut values) = (SchemaBuilder::new_struct(), Vec::new());
+            let mut schema = SchemaBuilder::new_struct();
+            let mut values = Vec::new();
             for (field, member) in row.schema().fields().iter().zip(row.values()) {
                 if is_kept(member) {
                     schema = schema.field(field.name.clone(), field.schema.clone());

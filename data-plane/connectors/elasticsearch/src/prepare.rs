@@ -110,12 +110,14 @@ impl Preparation {
                 "the derived index name is empty".to_owned(),
             ));
         }
+
         let name = encoded(&target.name);
         let (what, look_up, path) = match &target.creation {
             Creation::Nothing => return Ok(()),
             Creation::Index => ("index", Method::HEAD, format!("/{name}")),
             Creation::DataStream { .. } => ("data stream", Method::GET, format!("/_data_stream/{name}")),
         };
+
         let mut looked_up = self.admin.request(&look_up, &path, None).await?;
         // The response to HEAD has no body, and so no reason.
         if look_up == Method::HEAD && matches!(looked_up.status, 401 | 403) {
@@ -131,6 +133,7 @@ impl Preparation {
                 );
             }
         }
+
         if let Creation::DataStream {
             template: Some(timestamp),
         } = &target.creation
@@ -142,6 +145,7 @@ impl Preparation {
                 format!("creating an index template for data stream \"{}\"", target.name)
             })?;
         }
+
         let answer = self.admin.request(&Method::PUT, &path, None).await?;
         accepted(&answer, || format!("creating {what} \"{}\"", target.name))?;
         info!(name = %target.name, "{what} created");

@@ -57,6 +57,7 @@ pub(crate) async fn owned_by_other_records(
     if asked.is_empty() {
         return Ok(Vec::new());
     }
+
     let wanted: Vec<&Json> = asked.iter().map(|(_, wanted, _)| wanted).collect();
     let body = json!({ "docs": wanted }).to_string();
     let request = Request {
@@ -66,6 +67,7 @@ pub(crate) async fn owned_by_other_records(
         timeout,
         trace: None,
     };
+
     let HttpResponse {
         status: 200, body, ..
     } = client.send(request).await?
@@ -75,6 +77,7 @@ pub(crate) async fn owned_by_other_records(
     let Ok(found) = serde_json::from_slice::<Found>(&body) else {
         return Ok(Vec::new());
     };
+
     let pairs = asked.iter().zip(&found.docs);
     Ok(pairs
         .filter(|((_, _, ours), there)| is_another(ours, there))

@@ -52,7 +52,7 @@ impl Stalls {
         self.older_than(MIN_REPORTED_STALL)
     }
 
-    /// The runtime cannot see a stall while `put` still has room to buffer records.
+    /// Reports a lasting stall, which the runtime cannot see while `put` still has room to buffer records.
     pub(crate) fn finding(&self) -> Option<Finding> {
         let message = format!(
             "the search engine is not accepting documents: {}",

@@ -20,13 +20,15 @@ pub(crate) struct Targets {
 impl Targets {
     /// Returns a record's target, or `None` if topics are mapped to existing resources and its topic has no mapping.
     pub(crate) fn for_record(&mut self, naming: &Naming, record: &SinkRecord) -> Option<Arc<Target>> {
-        let (topic, original) = (&record.record.topic, record.original_topic());
+        let topic = &record.record.topic;
+        let original = record.original_topic();
         if let Some((last_topic, last_original, target)) = &self.last
             && Arc::ptr_eq(last_topic, topic)
             && Arc::ptr_eq(last_original, original)
         {
             return Some(Arc::clone(target));
         }
+
         let key = (Arc::clone(topic), Arc::clone(original));
         let target = match self.known.get(&key) {
             Some(target) => Arc::clone(target),
@@ -39,6 +41,7 @@ impl Targets {
                 target
             }
         };
+
         self.last = Some((Arc::clone(topic), Arc::clone(original), Arc::clone(&target)));
         Some(target)
     }

@@ -97,6 +97,7 @@ impl SinkTask for ElasticsearchSinkTask {
         let policy = Policy::new(&settings, context.clone());
         let admin = Admin::new(Arc::clone(&client), &settings.connection);
         let events = |events| Events::new(events, admin.clone(), &context);
+
         self.started = Some(Started {
             needs_beginning: settings.events.as_ref().is_some_and(|events| events.reloads)
                 && may_seek_beginning(config),
@@ -135,6 +136,7 @@ impl SinkTask for ElasticsearchSinkTask {
         let task = self.started()?;
         task.writer.check()?;
         task.report_conflicts(records.is_empty())?;
+
         if let Some(events) = &mut task.events {
             events.check_indexes().await;
         }
@@ -142,6 +144,7 @@ impl SinkTask for ElasticsearchSinkTask {
             task.full_since = None;
             return task.report_stall();
         }
+
         task.last_records_at = Instant::now();
         task.wait_for_room(records.len()).await?;
         if let Some(events) = &mut task.events {
@@ -156,6 +159,7 @@ impl SinkTask for ElasticsearchSinkTask {
                 }
             });
         }
+
         let problems = task.prepare(records).await?;
         task.take(records, &problems)
     }

@@ -90,13 +90,15 @@ pub(crate) struct Tracker {
 impl Tracker {
     /// Returns the state of the partition that a record was consumed from.
     pub(crate) fn partition(&mut self, record: &SinkRecord) -> Arc<Partition> {
-        let (topic, number) = (record.original_topic(), record.original_partition());
+        let topic = record.original_topic();
+        let number = record.original_partition();
         if let Some((last_topic, last_number, partition)) = &self.last
             && *last_number == number
             && (Arc::ptr_eq(last_topic, topic) || last_topic == topic)
         {
             return Arc::clone(partition);
         }
+
         let key = TopicPartition {
             topic: Arc::clone(topic),
             partition: number,

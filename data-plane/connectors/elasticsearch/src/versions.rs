@@ -115,12 +115,14 @@ impl Versions {
         if self.pending_conflicts == 0 {
             return Vec::new();
         }
+
         let all = is_at_end || self.has_foreign_documents || self.pending_conflicts > MAX_PENDING_CONFLICTS;
         let last = self.last;
         // If offset `current` was consumed without resolving the conflict, that record was for another document.
         let is_unexplained = |pending: &PendingConflict| {
             all || pending.current <= last || now >= pending.since + REDELIVERY_WINDOW
         };
+
         let mut found = Vec::new();
         for state in self
             .documents
@@ -133,6 +135,7 @@ impl Versions {
             state.pending_conflicts = left;
             found.extend::<Vec<PendingConflict>>(unexplained);
         }
+
         self.pending_conflicts -= found.len();
         self.has_foreign_documents |= !found.is_empty();
         found.sort_unstable_by_key(|pending| pending.record.place().offset);

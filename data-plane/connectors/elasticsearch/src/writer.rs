@@ -72,6 +72,7 @@ impl Writer {
             limits,
         });
         let stalls = Arc::<Stalls>::default();
+
         let mut sending = JoinSet::new();
         let sender = Sender {
             shared: Arc::clone(&shared),
@@ -82,6 +83,7 @@ impl Writer {
             ids: HashSet::new(),
         };
         sending.spawn(sender.run());
+
         Self {
             shared,
             stalls,
@@ -115,12 +117,15 @@ impl Writer {
 
     /// Describes the buffer's usage and the setting that limits it.
     pub(crate) fn describe_usage(&self) -> String {
-        let (state, limits) = (self.shared.state(), &self.shared.limits);
+        let state = self.shared.state();
+        let limits = &self.shared.limits;
         if state.bytes >= limits.buffered_bytes {
-            let (bytes, most) = (state.bytes, limits.buffered_bytes);
+            let bytes = state.bytes;
+            let most = limits.buffered_bytes;
             return format!("{bytes} bytes are buffered, and `max.buffered.bytes` is {most}");
         }
-        let (records, most) = (state.records, limits.buffered);
+        let records = state.records;
+        let most = limits.buffered;
         format!("{records} records are buffered, and `max.buffered.records` is {most}")
     }
 
@@ -283,6 +288,7 @@ impl Sender {
         if !matches!(state.failure, FailureState::None) {
             return None;
         }
+
         while self.in_flight.len() < shared.limits.in_flight {
             if state.full.is_empty()
                 && state
@@ -293,6 +299,7 @@ impl Sender {
                 let open = state.open.take();
                 state.full.extend(open);
             }
+
             let Some(next) = state.full.front() else {
                 return state
                     .open
@@ -313,8 +320,10 @@ impl Sender {
         let Some(bulk) = bulk else { return };
         let ids: Vec<u64> = bulk.ordered_ids().collect();
         self.ids.extend(&ids);
-        let (records, bytes) = (bulk.operations.len(), bulk.bytes());
-        let (client, policy) = (Arc::clone(&self.client), Arc::clone(&self.policy));
+        let records = bulk.operations.len();
+        let bytes = bulk.bytes();
+        let client = Arc::clone(&self.client);
+        let policy = Arc::clone(&self.policy);
         let stall = self.stalls.for_bulk();
         self.in_flight.spawn(async move {
             let outcome = Delivery::new(&client, &policy, stall).run(bulk).await;

@@ -47,7 +47,7 @@ pub(crate) struct Follower {
     /// The unterminated last line at the time the file was truncated.
     cut: Option<ByteString>,
     missing_was_logged: bool,
-    /// Since when nothing has been at the path of the open file.
+    /// When the open file disappeared from its path.
     removed_since: Option<Instant>,
 }
 
@@ -117,6 +117,7 @@ impl Follower {
             self.current = Some(Source::new(Input::stdin()?, Lines::new(0, self.max_line, false)));
             return Ok(true);
         };
+
         let named = match Input::open(path) {
             Ok(Input::Regular(file)) => Some(file),
             Ok(stream) => {
@@ -127,6 +128,7 @@ impl Follower {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
+
         let is_same = named.as_ref().map(|file| file.holds(self.seen)).transpose()?;
         let (file, begin) = match (named, rotation::find(path, self.seen)) {
             (Some(file), _) if is_same == Some(true) => (file, self.begin),
@@ -147,6 +149,7 @@ impl Follower {
                 return Ok(false);
             }
         };
+
         self.cut = None;
         self.read_from(file, begin)?;
         Ok(true)
@@ -191,6 +194,7 @@ impl Follower {
             self.removed_since = (!path.exists()).then_some(since);
             return Ok(false);
         };
+
         // Keep the position if the new file starts with the content already read, as when an editor saves the file.
         let begin = if next.holds(file.place(source.lines.end()))? {
             source.lines.position()
@@ -201,6 +205,7 @@ impl Follower {
             tracing::info!(file = %path.display(), "the file was rotated; continuing with the new one");
             0
         };
+
         if let Some(mut older) = std::mem::replace(&mut self.previous, self.current.take()) {
             self.late.extend(older.lines.take_rest().map(|line| line.text));
         }

@@ -80,6 +80,7 @@ impl Input {
                 drop(sender.blocking_send(Err(error)));
             }
         };
+
         std::thread::Builder::new()
             .name("file-source".to_owned())
             .spawn(run)?;

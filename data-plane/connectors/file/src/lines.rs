@@ -162,6 +162,7 @@ impl Lines {
         self.block = Block::Text(ByteString::new());
         self.cursor = 0;
         self.put_long_tail_aside();
+
         let known = self.tail.len();
         self.tail.reserve_exact(READ_BLOCK);
         let count = read(&mut self.tail, READ_BLOCK)?;
@@ -170,6 +171,7 @@ impl Lines {
             self.tail.shrink_to_fit();
             return Ok(0);
         }
+
         // The only terminator that the previously buffered bytes can contain is a trailing `\r`.
         let searched = known.saturating_sub(1);
         // A trailing `\r` is ambiguous: it may be the first half of a CRLF.
@@ -180,8 +182,11 @@ impl Lines {
             ended.truncate(searched + index + 1);
             self.block = Block::new(self.joined(ended));
         }
+
         if self.line_len() > self.max_line {
-            (self.tail, self.parts, self.parts_len) = (Vec::new(), Vec::new(), 0);
+            self.tail = Vec::new();
+            self.parts = Vec::new();
+            self.parts_len = 0;
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(

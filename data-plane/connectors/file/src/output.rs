@@ -37,7 +37,8 @@ impl Output {
         match self {
             Self::Regular(file) => file.write_all(lines.as_bytes())?,
             Self::Stream(file) => {
-                let (file, lines) = (Arc::clone(file), std::mem::take(lines));
+                let file = Arc::clone(file);
+                let lines = std::mem::take(lines);
                 blocking(move || write_atomically(&file, lines.as_bytes())).await?;
             }
             Self::Stdout => {
@@ -57,7 +58,8 @@ impl Output {
 
 /// Writes as many whole lines at a time as a pipe takes atomically. A longer line is written alone.
 fn write_atomically(mut stream: &File, lines: &[u8]) -> io::Result<()> {
-    let (mut start, mut end) = (0, 0);
+    let mut start = 0;
+    let mut end = 0;
     for line in lines.split_inclusive(|byte| *byte == b'\n') {
         if end - start + line.len() > ATOMIC_PIPE_BYTES {
             stream.write_all(&lines[start..end])?;

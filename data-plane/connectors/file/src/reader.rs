@@ -112,6 +112,7 @@ impl Reader {
         if batch.len() >= self.batch_size {
             return Ok(batch);
         }
+
         let ready = self.follower.ensure_open();
         if !ready.map_err(|cause| self.error("could not be opened", cause))? {
             if batch.is_empty() {
@@ -119,11 +120,13 @@ impl Reader {
             }
             return Ok(batch);
         }
+
         loop {
             self.take_lines(&mut batch);
             if batch.len() >= self.batch_size || bytes_read >= MAX_BATCH_BYTES {
                 break;
             }
+
             let wait_until = if batch.is_empty() { Some(deadline) } else { None };
             let read = self.follower.read(wait_until).await;
             let count = read.map_err(|cause| self.error("could not be read", cause))?;
@@ -139,6 +142,7 @@ impl Reader {
             // File reads never yield, so a long line would otherwise starve other tasks.
             tokio::task::yield_now().await;
         }
+
         if batch.is_empty() && bytes_read == 0 {
             self.idle(deadline).await;
         } else {

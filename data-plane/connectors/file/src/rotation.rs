@@ -62,7 +62,8 @@ fn sibling_files(path: &Path) -> Vec<(PathBuf, Metadata)> {
 /// Whether `file` is named like `path` plus a number or date suffix: `app.log.1`, `app.log-20261231`.
 fn is_numbered(path: &Path, file: &Path) -> bool {
     let name = |path: &Path| path.file_name().unwrap_or_default().as_encoded_bytes().to_vec();
-    let (path, file) = (name(path), name(file));
+    let path = name(path);
+    let file = name(file);
     file.strip_prefix(path.as_slice()).is_some_and(|suffix| {
         matches!(suffix, [b'.' | b'-' | b'_', rest @ ..] if rest.first().is_some_and(u8::is_ascii_digit))
             && suffix

@@ -144,6 +144,7 @@ impl SourceTask for FileStreamSourceTask {
             None => OffsetValue::Null,
         };
         let partition = OffsetMap::single(FILENAME_FIELD.into(), name);
+
         let start = match file {
             Some(_) => stored_place(&context, &partition).await?,
             None => Place::default(),
@@ -151,6 +152,7 @@ impl SourceTask for FileStreamSourceTask {
         if let Some(file) = &file {
             self.can_reread = tokio::fs::metadata(file).await.is_ok_and(|found| found.is_file());
         }
+
         self.reader = Some(Reader::new(Job {
             file,
             start,

@@ -138,7 +138,7 @@ mod tests {
             let refused = hosts
                 .split(' ')
                 .filter(|host| filter.check_literal(host).is_err());
-            assert_eq!(Vec::from_iter(refused).join(" "), expected, "{key}");
+            assert_eq!(refused.collect::<Vec<_>>().join(" "), expected, "{key}");
         }
     }
 }

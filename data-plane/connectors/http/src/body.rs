@@ -84,6 +84,7 @@ impl Framing {
                 ..Self::default()
             };
         }
+
         let accepts_old_spelling =
             values.flavour == Flavour::Confluent && !values.given.contains_key("batch.separator");
         let separator_key = if accepts_old_spelling {
@@ -91,6 +92,7 @@ impl Framing {
         } else {
             "batch.separator"
         };
+
         let keys = values.flavour.keys();
         let untrimmed = |key| match keys.key(key).map(|key| &key.default) {
             Some(Default::Text(default)) => values.untrimmed(key).unwrap_or(default).to_owned(),
@@ -103,6 +105,7 @@ impl Framing {
             suffix: untrimmed("batch.suffix"),
             frames_single_records: true,
         };
+
         let is_default = framing.prefix.is_empty() && framing.suffix.is_empty() && framing.separator == ",";
         if is_default && values.is("request.body.format", "json") {
             framing.prefix.push('[');
@@ -148,6 +151,7 @@ pub(crate) fn pattern_warnings(values: &Values<'_>, behavior_version: u32) -> Ve
             format!("pattern {number} {problem}"),
         ))
     };
+
     let patterns = split(values, PATTERNS, "regex.separator");
     patterns.into_iter().zip(1..).filter_map(check).collect()
 }

@@ -42,10 +42,12 @@ pub(crate) fn build(values: &Values<'_>) -> Result<Client, SettingError> {
     if !has_only_lowercase_names(values) {
         builder = builder.http1_title_case_headers();
     }
+
     let filter = AddressFilter::read(values)?;
     if filter.is_active() {
         builder = builder.dns_resolver(Arc::new(filter));
     }
+
     builder.build().map_err(|cause| {
         SettingError::new(
             values.flavour.url_key(),
@@ -95,6 +97,7 @@ pub(crate) fn headers(key: &str, entries: &[impl AsRef<str>]) -> Result<HeaderMa
             format!("may have at most {MAX_HEADERS} headers"),
         ));
     }
+
     let mut headers = HeaderMap::new();
     for entry in entries
         .iter()

@@ -56,6 +56,7 @@ impl Encoder {
             .list(FORWARDED)
             .iter()
             .map(|name| header_name(FORWARDED, name));
+
         let url =
             UrlTemplate::parse(values.text(url_key)).map_err(|rest| SettingError::new(url_key, rest))?;
         crate::client::check_host(values, url_key, values.text(url_key))?;
@@ -83,7 +84,8 @@ impl Encoder {
             Some(OnTombstone::Delete) => (Method::DELETE, Vec::new()),
             Some(OnTombstone::Ignore) => return Ok(None),
             Some(OnTombstone::Log) => {
-                let (partition, offset) = (consumed.original_partition(), consumed.original_offset());
+                let partition = consumed.original_partition();
+                let offset = consumed.original_offset();
                 info!(topic = %consumed.original_topic(), partition, offset, "tombstone skipped");
                 return Ok(None);
             }
@@ -93,6 +95,7 @@ impl Encoder {
                 ));
             }
         };
+
         let url = if method == Method::DELETE {
             self.url.fill_with_key(record)?
         } else {

@@ -28,10 +28,8 @@ impl OAuth {
         let url_key = flavour.pick("oauth2.token.url", "oauth2.access.token.url");
         let url = http_url(credential(values, url_key)?).map_err(|rest| SettingError::new(url_key, rest))?;
         client::check_host(values, url_key, url.as_str())?;
-        let (id, secret) = (
-            credential(values, ID)?,
-            credential(values, "oauth2.client.secret")?,
-        );
+        let id = credential(values, ID)?;
+        let secret = credential(values, "oauth2.client.secret")?;
         let or = |key, default| values.optional(key).unwrap_or(default);
 
         let mut headers =

@@ -102,6 +102,7 @@ impl Reporter {
             }
             context.write(report);
         }
+
         let error = self.with_response(context, error, attempt.response);
         let place = origin.reference.place();
         if self.skips_errors {
@@ -112,6 +113,7 @@ impl Reporter {
             context.leave_out(&origin.reference, error);
             return Ok(());
         }
+
         let advice = if attempt.breaks_pipeline {
             "check the endpoint, the URL and the credentials; `errors.tolerance` does not skip this error, but \
              `behavior.on.error=log` does in Confluent's class"
@@ -124,6 +126,7 @@ impl Reporter {
             "could not deliver the record at offset {} of topic \"{}\", partition {} ({advice})",
             place.offset, place.topic, place.partition
         );
+
         // A data error causes no automatic restart, which would only send the rejected request again.
         let is_invalid = attempt
             .response
@@ -148,7 +151,10 @@ impl Reporter {
         let message = if self.shows_responses {
             let masked = context.masked(body);
             let one_line = masked.chars().map(|c| if c.is_control() { ' ' } else { c });
-            format!("{error}: {}", String::from_iter(one_line.take(MAX_EXCERPT_CHARS)))
+            format!(
+                "{error}: {}",
+                one_line.take(MAX_EXCERPT_CHARS).collect::<String>()
+            )
         } else {
             format!("{error}; set `errors.log.include.messages=true` to see the response body")
         };
@@ -178,6 +184,7 @@ impl ReportTopic {
                 Bytes::copy_from_slice(text)
             }
         };
+
         let place = origin.reference.place();
         let mut headers = vec![
             header("input_record_topic", &place.topic),
@@ -189,6 +196,7 @@ impl ReportTopic {
                 .timestamp
                 .map(|millis| header("input_record_timestamp", millis)),
         );
+
         // Connector names may have characters that Kafka refuses in topic names.
         let is_illegal = |c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c);
         let connector = context.connector().replace(is_illegal, "_");

@@ -43,7 +43,7 @@ pub(crate) struct Sender {
 #[derive(Clone, Copy)]
 pub(crate) enum NewRequests {
     Any,
-    /// Those that are expected to finish within the turn.
+    /// Only requests that are expected to finish within the turn.
     WithinTurn,
 }
 
@@ -154,18 +154,21 @@ impl Sender {
             if is_idle && (!may_start || self.context.is_paused_by_user()) {
                 break;
             }
+
             if self.current.is_none() {
                 self.current = self.next_batch()?;
             }
             let Some(batch) = self.current.as_mut().filter(|batch| batch.due_at < end) else {
                 break;
             };
+
             if batch.in_flight.is_empty() {
                 // Avoid sleeping when the batch is due, because even an expired timer can take a millisecond.
                 if batch.due_at > Instant::now() {
                     sleep_until(batch.due_at).await;
                 }
-                let (endpoint, request) = (Arc::clone(&self.settings.endpoint), batch.request.clone());
+                let endpoint = Arc::clone(&self.settings.endpoint);
+                let request = batch.request.clone();
                 if self.settings.retry.is_exhausted(batch.request.retries) {
                     batch
                         .in_flight
@@ -176,6 +179,7 @@ impl Sender {
                         .spawn(async move { endpoint.send(&request).await });
                 }
             }
+
             if let Ok(Some(joined)) = timeout_at(end + TURN, batch.in_flight.join_next()).await {
                 self.settle(joined.map_err(|cause| {
                     ConnectorError::bug("a request ended abnormally").with_source(cause)
@@ -197,6 +201,7 @@ impl Sender {
                 .failed(&self.context, origin, error, Attempt::default())?;
             self.queue.pop_front();
         }
+
         let messages = self.queue.iter().map_while(|entry| entry.message.as_ref().ok());
         let Some(Message { target, .. }) = messages.clone().next() else {
             return Ok(None);
@@ -211,6 +216,7 @@ impl Sender {
             let values: Vec<&[u8]> = alike.map(|message| &message.body[..]).collect();
             (values.len(), framing.join(&values))
         };
+
         Ok(Some(Batch {
             count,
             request: Request {
@@ -232,6 +238,7 @@ impl Sender {
             .take()
             .expect("an outcome belongs to the current batch");
         self.latency = batch.due_at.elapsed();
+
         let failure = match outcome {
             Ok(response) => {
                 if let Some(trace) = &batch.request.trace {
@@ -246,6 +253,7 @@ impl Sender {
             }
             Err(failure) => failure,
         };
+
         if matches!(&failure, RequestError::NoResponse(cause) if find_cause::<DisallowedAddressError>(cause).is_some())
         {
             return Err(ConnectorError::config(failure.describe(&batch.request)));
@@ -259,6 +267,7 @@ impl Sender {
         else {
             return self.give_up(&batch, &failure);
         };
+
         let error = failure.describe(&batch.request);
         debug!(error, records = batch.count, "request will be retried");
         batch.request.retries += 1;
@@ -278,6 +287,7 @@ impl Sender {
         if matches!(failure, RequestError::NoToken(_)) {
             return Err(ConnectorError::external(reason));
         }
+
         let attempt = Attempt {
             request: Some(&batch.request),
             response: failure.response(),

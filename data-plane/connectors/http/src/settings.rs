@@ -41,8 +41,10 @@ impl Settings {
                 reporter: Reporter::read(values),
             }),
             (encoder, endpoint, retry) => {
-                let mut problems =
-                    Vec::from_iter([encoder.err(), endpoint.err(), retry.err()].into_iter().flatten());
+                let mut problems = [encoder.err(), endpoint.err(), retry.err()]
+                    .into_iter()
+                    .flatten()
+                    .collect::<Vec<_>>();
                 // The encoder and the endpoint both parse the address filter, so its errors can appear twice.
                 problems.dedup();
                 Err(problems)

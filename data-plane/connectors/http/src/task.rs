@@ -78,6 +78,7 @@ impl SinkTask for HttpSinkTask {
         if let Some(error) = &task.failure {
             return Err(ConnectorError::new(error.kind(), Chain(error).to_string()));
         }
+
         if task.context.is_paused_by_user() {
             // Request no timeout, because nothing is sent or retried until the connector resumes.
             task.sender.enqueue(records);
@@ -87,6 +88,7 @@ impl SinkTask for HttpSinkTask {
             task.context.timeout(wait.max(LINGER));
             return Err(ConnectorError::retriable(reason));
         }
+
         task.apply_backpressure();
         task.sender.enqueue(records);
         if task.sender.pending().next().is_some() {

@@ -152,8 +152,8 @@ mod tests {
             prop_assert_eq!(url.is_err(), ["", ".", ".."].contains(&key.as_str()));
             if let Ok(url) = url {
                 let decode = |part| percent_encoding::percent_decode_str(part).decode_utf8_lossy();
-                prop_assert_eq!(Vec::from_iter(url.path().split('/').map(decode)), ["", "a", &key, "b"]);
-                prop_assert_eq!(Vec::from_iter(url.query_pairs().into_owned()), [("k".to_owned(), key)]);
+                prop_assert_eq!(url.path().split('/').map(decode).collect::<Vec<_>>(), ["", "a", &key, "b"]);
+                prop_assert_eq!(url.query_pairs().into_owned().collect::<Vec<_>>(), [("k".to_owned(), key)]);
             }
         }
     }

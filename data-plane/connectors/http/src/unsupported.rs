@@ -111,6 +111,7 @@ pub(crate) fn declare(mut def: ConfigDef, flavour: Flavour) -> ConfigDef {
             def = def.unsupported(UnsupportedKey::ignored(name, *reason).unless(harmless));
         }
     }
+
     if flavour == Flavour::Aiven {
         return def.warn_with(|config| switched_off(Flavour::Aiven, config));
     }
@@ -142,6 +143,7 @@ fn confluent_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
     let Ok(values) = Values::parse(Flavour::Confluent, config) else {
         return Vec::new();
     };
+
     let checks = [
         (
             "regex.patterns",
@@ -159,6 +161,7 @@ fn confluent_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
             "`connection.disallow.*` cannot check host names that the proxy resolves; restrict them at the proxy",
         ),
     ];
+
     let found = checks
         .into_iter()
         .filter(|(key, applies, _)| *applies && values.optional(key).is_some());

@@ -64,6 +64,7 @@ impl SourceConnector for JdbcSourceConnector {
         warn_of_unknown(&settings.connection, settings.temporal.zone);
         warn_of_inner_limit(&settings, &context);
         let session = reader::connect_at_start(&settings.connection).await?;
+
         let has_whitelist = config
             .get(keys::WHITELIST)
             .is_some_and(|list| !list.trim().is_empty());
@@ -80,6 +81,7 @@ impl SourceConnector for JdbcSourceConnector {
             cancel: CancellationToken::new(),
             monitor: JoinSet::new(),
         };
+
         if settings.query.is_some() {
             session.close().await;
         } else {
@@ -88,6 +90,7 @@ impl SourceConnector for JdbcSourceConnector {
             let watch = monitor.watch(context, running.cancel.clone());
             running.monitor.spawn(watch.in_current_span());
         }
+
         self.running = Some(running);
         Ok(())
     }
@@ -97,10 +100,12 @@ impl SourceConnector for JdbcSourceConnector {
             .running
             .as_ref()
             .ok_or_else(|| ConnectorError::bug("the connector was not started"))?;
-        let (settings, database) = (&running.settings, running.settings.database());
+        let settings = &running.settings;
+        let database = running.settings.database();
         let listed = running.listing.latest();
         let missing = listed.iter().flat_map(Listed::missing_inputs);
         let missing: Vec<String> = missing.map(|entry| format!("`{entry}`")).collect();
+
         let task = |tables: &[TableId], are_known: bool| {
             let mut config = running.task_config.clone();
             for (key, choice) in [
@@ -121,6 +126,7 @@ impl SourceConnector for JdbcSourceConnector {
             }
             config
         };
+
         if settings.query.is_some() {
             return Ok(vec![task(&[], true)]);
         }

@@ -33,6 +33,7 @@ pub(crate) fn for_table(
         })?;
         Ok::<_, DbError>(&facts[index])
     };
+
     let incrementing = match (&incrementing, progress.mode.uses_incrementing()) {
         (_, false) => None,
         (Some(name), true) => Some(find(name)?),
@@ -42,6 +43,7 @@ pub(crate) fn for_table(
     if progress.validate_non_null {
         check_non_null(table, incrementing, &timestamps)?;
     }
+
     Ok(Cursor {
         incrementing: incrementing.map(|fact| fact.name.clone()),
         timestamps: timestamps.into_iter().map(|fact| fact.name.clone()).collect(),

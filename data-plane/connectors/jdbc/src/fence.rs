@@ -19,9 +19,9 @@ const WARN_AFTER: Duration = Duration::from_secs(10);
 /// The initial and maximum intervals between checks for whether a transaction has ended.
 const FIRST_RECHECK: Duration = Duration::from_millis(50);
 const MAX_RECHECK: Duration = Duration::from_secs(1);
-/// The interval after [`WARN_AFTER`]. One idle session can hold back hundreds of tables.
+/// The interval between checks after [`WARN_AFTER`]. One idle session can hold back hundreds of tables.
 const OVERDUE_RECHECK: Duration = Duration::from_secs(5);
-/// After waiting this long, the rows that are older than all open transactions get a read of their own.
+/// After waiting this long, the rows that are older than all open transactions are read separately.
 const READ_PART_AFTER: Duration = Duration::from_secs(1);
 /// How long a transaction that has taken an ID may stay invisible: until a PostgreSQL standby learns of it, or until
 /// its MySQL statement writes the row.
@@ -74,7 +74,7 @@ impl Upcoming {
 pub(crate) struct Ahead {
     /// The largest committed ID; `None` in the timestamp modes.
     pub(crate) last: Option<i64>,
-    /// What may still add rows to the range, by a name that is the same in every check.
+    /// The transactions or rows that may still add to the range, by a name that is the same in every check.
     pub(crate) open: BTreeMap<String, Open>,
     pub(crate) coverage: Coverage,
     /// How far a standby's data is behind its clock.
@@ -86,7 +86,7 @@ pub(crate) struct Ahead {
 /// Something that may still add rows to a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Open {
-    /// An uncommitted row. Its name has its key, so messages omit it.
+    /// An uncommitted row. Its name contains its key, so messages omit the name.
     Row,
     /// A transaction that may have rows anywhere in the range.
     Writer,
@@ -97,10 +97,10 @@ pub(crate) enum Open {
 /// What [`Ahead::open`] lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Coverage {
-    /// Everything that can add rows to the range. What only later checks list belongs to later ranges.
+    /// Everything that can add rows to the range. An entry that only a later check lists belongs to a later range.
     #[default]
     Complete,
-    /// The same, but an entry may appear up to [`VISIBILITY_DELAY`] late.
+    /// Like `Complete`, but an entry may appear up to [`VISIBILITY_DELAY`] late.
     Delayed,
     /// The rows that are uncommitted in the range now. The same range is checked until it has none.
     Range,
@@ -110,7 +110,7 @@ pub(crate) enum Coverage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Read(Range),
-    /// Read this start of the range. The rest needs another check.
+    /// Read this first part of the range. The rest needs another check.
     ReadPart(Range),
     /// Check again after this delay.
     Wait(Duration),
@@ -180,7 +180,7 @@ pub(crate) struct Fence {
     held: Option<Held>,
     /// Transactions for which the wait has timed out.
     given_up: BTreeMap<String, Open>,
-    /// Describes the last timeout. It outlasts the transaction, whose commit is what loses the rows.
+    /// Describes the last timeout. It is kept after the transaction ends, because the commit is what loses the rows.
     last_timeout: Option<String>,
 }
 
@@ -225,10 +225,12 @@ impl Fence {
         let is_too_old = |open: &Open| matches!(open, Open::Started { age: Some(age) } if *age >= max_wait);
         let too_old = ahead.open.extract_if(.., |_, open| is_too_old(open)).collect();
         self.give_up(too_old, source);
+
         if ahead.open.is_empty() && ahead.coverage != Coverage::Delayed {
             self.release();
             return Verdict::Read(range);
         }
+
         let mut held = self.held.take().unwrap_or_else(|| Held::new(range, &ahead));
         held.range.after = range.after;
         held.update(ahead.open);
@@ -244,6 +246,7 @@ impl Fence {
                 Verdict::Read(range)
             };
         }
+
         let held = self.held.insert(held);
         match held.safe_before(max_wait) {
             Some(before) if waited >= READ_PART_AFTER && Some(before) > held.read_before => {

@@ -197,6 +197,7 @@ mod tests {
                 "{entry}"
             );
         }
+
         for entry in [
             "article",
             "Articles",
@@ -211,6 +212,7 @@ mod tests {
                 "{entry}"
             );
         }
+
         assert!(filter(&["\"a\".\"t\""], &[]).accepts(&table("a.t"), Database::Postgres));
         assert!(filter(&["t[1"], &[]).accepts(&table("t[1"), Database::Sqlite));
     }

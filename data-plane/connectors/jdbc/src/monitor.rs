@@ -147,6 +147,7 @@ impl Monitor {
             };
             let interval = longest.min(self.settings.limits.table_interval);
             sleep(interval.max(Duration::from_millis(1))).await;
+
             let began = Instant::now();
             let outcome = self.refresh().await;
             listing_time = began.elapsed();
@@ -166,7 +167,8 @@ impl Monitor {
     }
 
     fn findings(&self) -> Vec<Finding> {
-        let (listed, mut findings) = (self.listing.latest(), Vec::new());
+        let listed = self.listing.latest();
+        let mut findings = Vec::new();
         if let Some((since, error)) = &self.failure
             && since.elapsed() >= RECHECK_INTERVAL
         {
@@ -180,10 +182,14 @@ impl Monitor {
             let fix = "check the database and the user's privileges; the connector retries";
             findings.push(Finding::new(FindingKind::Unavailable, severity, message, fix));
         }
+
         let patterns = listed
             .iter()
             .flat_map(|listed| listed.missing.iter().filter(|entry| !listed.is_required(entry)));
-        let patterns = Vec::from_iter(patterns.take(MAX_NAMES).map(|entry| format!("`{entry}`")));
+        let patterns: Vec<_> = patterns
+            .take(MAX_NAMES)
+            .map(|entry| format!("`{entry}`"))
+            .collect();
         if !patterns.is_empty() {
             let message = format!("no table matches {} of the include list yet", patterns.join(", "));
             let fix = "correct the pattern, unless it is for future tables";
@@ -229,10 +235,12 @@ impl Monitor {
     fn warn_of_missing(&mut self, listed: &Listed) {
         let settings = &self.settings;
         let database = &settings.connection.url;
-        let (tables, mut missing) = (&listed.tables, listed.missing.clone());
+        let tables = &listed.tables;
+        let mut missing = listed.missing.clone();
         if missing.is_empty() && tables.is_empty() {
             missing.push("any table".to_owned());
         }
+
         if missing == self.logged_missing {
             return;
         }
@@ -253,17 +261,20 @@ impl Monitor {
 
 /// Lists the tables that the configuration selects, in the order that JDBC would list them.
 pub(crate) async fn list(session: &mut dyn Session, settings: &Settings) -> Result<Listed, DbError> {
-    let (selection, database) = (&settings.selection, settings.database());
+    let selection = &settings.selection;
+    let database = settings.database();
     let is_of_type = |found: &FoundTable| {
         let mut types = selection.types.iter();
         types.any(|kind| kind.eq_ignore_ascii_case(&found.kind))
     };
     let accepts = |found: &FoundTable| is_of_type(found) && selection.filter.accepts(&found.table, database);
+
     let mut found = session.tables(selection).await?;
     found.retain(is_of_type);
     let mut existing: Vec<TableId> = found.iter().map(|found| found.table.clone()).collect();
     found.retain(accepts);
     let tables: Vec<TableId> = found.iter().map(|found| found.table.clone()).collect();
+
     let missing = selection.filter.without_table(&tables, database);
     if !missing.is_empty()
         && let Some(everywhere) = everywhere(settings)
@@ -273,6 +284,7 @@ pub(crate) async fn list(session: &mut dyn Session, settings: &Settings) -> Resu
         others.retain(|other| accepts(other) && missing.accepts(&other.table, database));
         found.extend(without_duplicate_names(others, &tables));
     }
+
     found.sort();
     let tables: Vec<TableId> = found.into_iter().map(|found| found.table).collect();
     existing.extend_from_slice(&tables);

@@ -54,18 +54,21 @@ impl MySqlSession {
         let behaviour = self.behaviour;
         let display_url = self.db.display_url.clone();
         let lost = |error| errors::while_running(error, &display_url);
+
         let (conn, watchdog) = self.db.conn()?;
         let stream = conn.exec_stream::<Row, _, _>(statement.sql.as_str(), binds);
         let mut stream = watched(watchdog, stream).await.map_err(lost)?;
         let columns = stream.columns();
         let kinds = metadata::kinds(&columns, &behaviour, in_utc);
         sink.begin(&metadata::columns(&columns, &kinds))?;
+
         while let Some(row) = watched(watchdog, stream.try_next()).await.map_err(lost)? {
             let mut row = MySqlRow::new(row, &kinds, &behaviour);
             if let Some(batch) = sink.push(&mut row)? {
                 sink.deliver(batch).await?;
             }
         }
+
         match sink.finish() {
             Some(batch) => sink.deliver(batch).await,
             None => Ok(()),
@@ -138,7 +141,7 @@ impl Session for MySqlSession {
         result
     }
 
-    /// Takes a read-only server for a replica, because the replication status needs a privilege.
+    /// Treats a read-only server as a replica, because reading the replication status needs a privilege.
     async fn is_replica(&mut self) -> Result<bool, DbError> {
         let sql = "SELECT CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only";
         Ok(self.integer(sql).await? == Some(1))

@@ -78,6 +78,7 @@ pub(crate) fn parse(text: &[u8]) -> Option<Decimal> {
     if digits.len() > MAX_DIGITS {
         return std::str::from_utf8(text).ok()?.parse().ok();
     }
+
     let mut unscaled = 0i64;
     let mut point = None;
     for (index, byte) in digits.iter().enumerate() {
@@ -87,6 +88,7 @@ pub(crate) fn parse(text: &[u8]) -> Option<Decimal> {
             _ => return std::str::from_utf8(text).ok()?.parse().ok(),
         }
     }
+
     let scale = point.map_or(0, |point| digits.len() - point - 1);
     let has_digits = digits.len() > usize::from(point.is_some());
     let scale = i32::try_from(scale).ok().filter(|_| has_digits)?;

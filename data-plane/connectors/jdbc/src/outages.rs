@@ -12,7 +12,7 @@ use towpath_sql_client::error::{DbError, Remedy};
 
 /// A table that is unreadable for a shorter time gives no finding.
 const REPORT_DELAY: Duration = Duration::from_secs(5);
-/// The most tables that have a notice.
+/// The maximum number of tables that have a notice.
 const MAX_NOTICES: usize = 5;
 
 #[derive(Clone, Debug, Default)]
@@ -67,8 +67,8 @@ impl Outages {
         Some(ConnectorError::retriable(attempt).with_source(Arc::clone(error)))
     }
 
-    /// The runtime reports a lost connection. It cannot report one failing table, because the rows of the others make
-    /// some polls succeed.
+    /// Returns the findings about tables. The runtime reports a lost connection, but it cannot report one failing
+    /// table, because the rows of the others make some polls succeed.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let state = self.lock();
         let mut errors = state.errors.iter();
@@ -79,6 +79,7 @@ impl Outages {
             let fix = "end the transactions that lock it; the task retries";
             Finding::new(FindingKind::Unavailable, Severity::Degraded, message, fix)
         });
+
         let notices = state.notices.iter().take(MAX_NOTICES).map(|(source, notice)| {
             Finding::new(
                 FindingKind::Setting,
@@ -88,6 +89,7 @@ impl Outages {
             )
             .with_key("open.transactions.wait.ms")
         });
+
         // The cluster must learn of every loss.
         let (losses, unread): (Vec<_>, Vec<_>) = state
             .unread
@@ -98,6 +100,7 @@ impl Outages {
             .into_iter()
             .chain(unread.into_iter().take(MAX_NOTICES))
             .cloned();
+
         failing.into_iter().chain(unread).chain(notices).collect()
     }
 

@@ -57,6 +57,7 @@ impl PostgresSession {
         let binds = shape.with_rounded_end(&statement.binds, sink.timestamps());
         let binds = decode::bound(&binds, &moments, sink.temporal());
         let sql = self.guard.tagged(&shape.statement(&statement.sql));
+
         let lift = self.db.lift_limits();
         if !lift.is_empty() {
             self.db.run(&format!("BEGIN; {lift}")).await?;
@@ -65,6 +66,7 @@ impl PostgresSession {
         let query = self
             .db
             .followed_by(self.db.client().query_typed_raw(&sql, binds), commit);
+
         // The guard can terminate the read at any row.
         sink.enable_look_ahead();
         let is_resumable = sink.is_resumable();
@@ -83,11 +85,13 @@ impl PostgresSession {
             }
             Ok::<(), DbError>(())
         };
+
         tokio::select! {
             biased;
             never = self.guard.watch(&is_blocking), if is_resumable => match never {},
             received = receive => received?,
         }
+
         match sink.finish() {
             Some(batch) => sink.deliver(batch).await,
             None => Ok(()),
@@ -121,6 +125,7 @@ impl PostgresSession {
     async fn shape_of_prepared(&self, sql: &str) -> Result<Shape, DbError> {
         let prepared = self.db.with_socket_timeout(self.db.client().prepare(sql)).await?;
         let prepared = prepared.map_err(|error| self.db.running(error))?;
+
         let mut tables: Vec<u32> = prepared
             .columns()
             .iter()
@@ -136,6 +141,7 @@ impl PostgresSession {
                     .await?
             }
         };
+
         let origins: Result<Vec<Origin>, _> = rows.iter().map(Origin::from_row).collect();
         let origins = origins.map_err(|error| self.db.running(error))?;
         let columns = prepared.columns().iter();

@@ -38,17 +38,20 @@ impl Query {
         if text.is_empty() {
             return None;
         }
+
         let all = tokens(text, database);
         let (statement, rest) = all.split_at(all.iter().position(Token::is_end).unwrap_or(all.len()));
         let is_followed = !rest.iter().all(Token::is_end);
         if let Some(end) = rest.first() {
             text = text.get(..end.at)?.trim_end();
         }
+
         let mut statement = statement.to_vec();
         while let Some(inner) = without_parentheses(text, &statement) {
             text = inner;
             statement = tokens(text, database);
         }
+
         let tail = Tail::parse(&statement, database);
         let first = statement.iter().map(|token| token.text).find(|text| *text != "(");
         Some(Self {
@@ -94,6 +97,7 @@ impl Tail {
             .filter(|&index| is_word(index, &["LIMIT", "FETCH"]))
             .collect();
         let own = limits.iter().copied().find(|&index| statement[index].depth == 0);
+
         let skips_rows = |index: usize| {
             let comes_after_limit = own.is_some_and(|own| own < index);
             let is_zero = statement.get(index + 1).is_some_and(|next| next.text == "0");
@@ -104,6 +108,7 @@ impl Tail {
             let is_pair = comes_after_limit && statement[index].text == ",";
             statement[index].depth == 0 && (is_offset || is_pair)
         };
+
         Self {
             skips_rows: (0..statement.len()).any(skips_rows),
             has_inner_limit: limits.iter().any(|&index| statement[index].depth > 0),
@@ -149,12 +154,15 @@ fn tokens(text: &str, database: Database) -> Vec<Token<'_>> {
     let bytes = text.as_bytes();
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_' || !byte.is_ascii();
     let mut tokens = Vec::new();
-    let (mut at, mut depth) = (0, 0usize);
+    let mut at = 0;
+    let mut depth = 0usize;
+
     while let Some(byte) = bytes.get(at) {
         if let Some(end) = opaque_end(bytes, at, database) {
             at = end;
             continue;
         }
+
         let length = bytes[at..].iter().take_while(|byte| is_word(byte)).count().max(1);
         if *byte == b')' {
             depth = depth.saturating_sub(1);
@@ -181,6 +189,7 @@ fn opaque_end(text: &[u8], at: usize, database: Database) -> Option<usize> {
             .position(|window| window == end);
         found.map(|found| at + from + found + end.len())
     };
+
     let is_mysql = database == Database::MySql;
     let end = match rest {
         [b'\'' | b'"', ..] => {
@@ -271,6 +280,7 @@ mod tests {
                 assert_eq!(query(text, database).parts(), (rows, limit), "{database}");
             }
         }
+
         let fetch = "SELECT a FROM t FETCH FIRST 5 ROWS ONLY";
         let fetch = query(fetch, Database::Postgres);
         assert_eq!(

@@ -123,12 +123,14 @@ impl Reader {
         {
             self.disconnect().await;
         }
+
         let session = match &mut self.session {
             Some(session) => session,
             None => self
                 .session
                 .insert(session::open(&self.work.settings.connection).await?),
         };
+
         let held = match self.work.read(session.as_mut(), index).await {
             Err(DbError::Stalled) => {
                 let source = &self.work.readings[index].route.source;
@@ -142,6 +144,7 @@ impl Reader {
             }
             read => read?,
         };
+
         let pause = held.unwrap_or(self.work.settings.limits.poll_interval);
         let reading = &mut self.work.readings[index];
         reading.due = Some(Instant::now() + pause);
@@ -181,6 +184,7 @@ impl Reader {
         } else {
             error
         };
+
         match error.remedy() {
             Remedy::Stop => return Err(None),
             Remedy::Fail => return Err(Some(error.during(&attempt))),
@@ -202,6 +206,7 @@ impl Reader {
                 }
             }
         }
+
         self.outage.get_or_insert_with(Instant::now);
         let source = &self.work.readings[index].route.source;
         self.work.outages.note(source, error);
@@ -232,6 +237,7 @@ pub(crate) async fn connect_at_start(connection: &Connection) -> Result<Box<dyn 
             Ok(session) => return Ok(session),
             Err(error) => error,
         };
+
         if error.remedy() == Remedy::Fail {
             return Err(error.during("could not start without a connection"));
         }
@@ -244,6 +250,7 @@ pub(crate) async fn connect_at_start(connection: &Connection) -> Result<Box<dyn 
             };
             return Err(failed.with_source(error));
         }
+
         tracing::debug!(attempt, attempts, error = %Chain(&error), "the database does not answer yet");
         attempt += 1;
         sleep(connection.backoff).await;

@@ -26,7 +26,8 @@ pub(crate) struct IdStorage {
 }
 
 impl IdStorage {
-    /// `VACUUM FULL` replaces only the table's file. Widening the IDs replaces both, but changes the sequence's type.
+    /// Whether the IDs were restarted. `VACUUM FULL` replaces only the table's file. Widening the IDs replaces both files,
+    /// but changes the sequence's type.
     fn was_restarted_since(self, earlier: Self) -> bool {
         self.table_file != earlier.table_file
             && self.sequence_file != earlier.sequence_file
@@ -80,6 +81,7 @@ impl ReusedIds {
         let compared = self.last.map_or(offset, |last| last.offset);
         let sampled = sample(session, settings, table, column, compared).await;
         self.due = Some(Instant::now() + started.elapsed() * PAUSE_FACTOR);
+
         let failure = sampled
             .map(|sample| self.record(sample, offset))
             .err()
@@ -165,6 +167,7 @@ mod tests {
                 offset,
             );
         }
+
         let table = TableId {
             container: None,
             name: "t".to_owned(),

@@ -193,7 +193,8 @@ impl RowSink {
         self.count.is_none() && (self.cursor.incrementing.is_some() || !self.cursor.timestamps.is_empty())
     }
 
-    /// If the read then fails among rows that share a position, the next read repeats them instead of skipping the rest.
+    /// Enables look-ahead. If the read then fails among rows that share a position, the next read repeats them instead of
+    /// skipping the rest.
     pub(crate) fn enable_look_ahead(&mut self) {
         self.looks_ahead = self.is_resumable();
     }
@@ -205,7 +206,7 @@ impl RowSink {
             .is_some_and(|startup| self.started.elapsed() >= startup * 2);
     }
 
-    /// The caller must send these batches before any others.
+    /// Takes the backlog. The caller must send these batches before any others.
     pub(crate) fn take_backlog(&mut self) -> VecDeque<Vec<SourceRecord>> {
         std::mem::take(&mut self.backlog)
     }
@@ -221,6 +222,7 @@ impl RowSink {
             return Ok(());
         }
         self.warn_of_decimals(columns);
+
         let mapping = &self.settings.mapping;
         let fields = self.memory.fields(columns, mapping);
         let schema_name = self.route.schema_name.as_ref();
@@ -228,6 +230,7 @@ impl RowSink {
             .memory
             .schema(schema_name, &fields, mapping)
             .map_err(DbError::Schema)?;
+
         let incrementing = match &self.cursor.incrementing {
             Some(name) => Some(incrementing_field(&fields, name)?),
             None => None,
@@ -239,6 +242,7 @@ impl RowSink {
             .iter()
             .map(|name| find_name(&names, name).ok_or_else(|| missing("timestamp", name)));
         let timestamps = timestamps.collect::<Result<_, _>>()?;
+
         self.plan = Some(Plan {
             fields,
             schema,
@@ -258,8 +262,10 @@ impl RowSink {
         if names.is_empty() || !self.settings.leaves_decimals || self.memory.has_warned_of_decimals {
             return;
         }
+
         self.memory.has_warned_of_decimals = true;
-        let (source, columns) = (&self.route.source, names.join(", "));
+        let source = &self.route.source;
+        let columns = names.join(", ");
         tracing::warn!(
             %source, %columns,
             "`numeric.mapping` does not apply to DECIMAL columns, which stay Decimal; set \
@@ -273,6 +279,7 @@ impl RowSink {
             *count += 1;
             return Ok(None);
         }
+
         let timestamp = self.timestamp_of(row)?;
         self.newest = timestamp;
         let values = self.values_of(row)?;
@@ -286,6 +293,7 @@ impl RowSink {
             })
         });
         let incrementing = incrementing.transpose()?;
+
         let position = Position {
             incrementing,
             timestamp,
@@ -298,10 +306,12 @@ impl RowSink {
             return Err(DbError::Stalled);
         }
         self.last_row = position;
+
         let schema = Arc::clone(&plan.schema);
         let value = Struct::of(Arc::clone(&schema), values).map_err(DbError::Schema)?;
         let record =
             ConnectRecord::of_value(Arc::clone(&self.route.topic), Some(schema), Value::Struct(value));
+
         if !self.looks_ahead && !self.advance.is_conservative() {
             self.add(record, position);
         } else if let Some((earlier, its_position)) = self.held.replace((record, position)) {
@@ -312,6 +322,7 @@ impl RowSink {
             }
             self.batch_end = Some(self.complete);
         }
+
         let is_full =
             self.batch.len() >= self.settings.limits.batch_rows || self.batch_bytes >= BATCH_MAX_BYTES;
         Ok(if is_full { self.take_batch() } else { None })
@@ -400,6 +411,7 @@ impl RowSink {
                 return Ok(moment);
             }
         }
+
         if plan.timestamps.is_empty() {
             return Ok(None);
         }
@@ -412,6 +424,7 @@ impl RowSink {
     fn values_of(&mut self, row: &mut impl Row) -> Result<Vec<Value>, DbError> {
         let plan = self.plan.as_mut().expect("rows come after the columns");
         let temporal = &self.settings.temporal;
+
         let mut values = Vec::with_capacity(plan.fields.len());
         let mut has_grown = false;
         for field in &mut plan.fields {
@@ -432,7 +445,8 @@ impl RowSink {
                     if self.settings.unset_bad_fields || matches!(field.target, Target::Array(_)) =>
                 {
                     if self.memory.warned_fields.insert(field.name.clone()) {
-                        let (source, column) = (&self.route.source, &field.name);
+                        let source = &self.route.source;
+                        let column = &field.name;
                         tracing::warn!(%source, %column, %problem, "values that cannot be converted are replaced with null");
                     }
                     values.push(Value::Null);
@@ -458,6 +472,7 @@ impl RowSink {
                 }
             }
         }
+
         if has_grown {
             let name = self.route.schema_name.as_ref();
             let schema = self.memory.schema(name, &plan.fields, &self.settings.mapping);

@@ -82,6 +82,7 @@ impl SchemaMemory {
             );
         }
         let schema = builder.build()?;
+
         if let Some(known) = &self.schema
             && Schema::same(known, &schema)
         {
@@ -101,6 +102,7 @@ fn schema_of(target: &Target, optional: bool, mapping: &TypeMapping) -> Result<S
         }
     };
     let built = |builder: SchemaBuilder| builder.with_optional(optional).build();
+
     Ok(match target {
         Target::Boolean => plain(Type::Boolean),
         Target::Int8 => plain(Type::Int8),

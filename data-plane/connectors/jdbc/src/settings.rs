@@ -145,6 +145,7 @@ pub(crate) fn selection(parsed: &ParsedConfig) -> Selection {
             .chain(parsed.list(new))
             .map(String::as_str)
     };
+
     Selection {
         filter: TableFilter::new(
             lists(keys::WHITELIST, keys::INCLUDE),
@@ -183,12 +184,14 @@ fn progress(flavour: Flavour, parsed: &ParsedConfig, config: &ConfigMap) -> Prog
         .list(keys::TIMESTAMP)
         .iter()
         .filter(|column| !column.is_empty());
+
     // Ignore Aiven's defaults for the initial position, which would skip timestamps up to 1970 and negative IDs.
     let if_set = |key| config.get(key).map(|_| parsed.long(key));
     let initial_timestamp = match flavour {
         Flavour::Confluent => parsed.optional_long(keys::TIMESTAMP_INITIAL),
         Flavour::Aiven => if_set(keys::AIVEN_TIMESTAMP_INITIAL),
     };
+
     Progress {
         mode: Mode::read(parsed, keys::MODE),
         incrementing: choice(
@@ -278,6 +281,7 @@ fn limits(parsed: &ParsedConfig) -> Limits {
         Some(_) => parsed.duration_ms(key),
         None => Duration::from_millis(default),
     };
+
     Limits {
         poll_interval: parsed.duration_ms(keys::POLL_INTERVAL),
         linger: duration_or(keys::LINGER, 5000),

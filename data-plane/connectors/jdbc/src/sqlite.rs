@@ -101,7 +101,9 @@ impl SqliteSession {
         &mut self,
         work: impl FnOnce(&Db) -> T + Send + 'static,
     ) -> Result<T, DbError> {
-        let (file, progress, threads) = (Arc::clone(&self.file), Arc::clone(&self.progress), &mut self.work);
+        let file = Arc::clone(&self.file);
+        let progress = Arc::clone(&self.progress);
+        let threads = &mut self.work;
         let result = self.file.in_turn(|| {
             let (answer, answered) = oneshot::channel();
             threads.spawn_blocking(move || {
@@ -110,6 +112,7 @@ impl SqliteSession {
             });
             answered
         });
+
         let result = result.await;
         while self.work.try_join_next().is_some() {}
         match result {
@@ -217,6 +220,7 @@ fn read_rows(
             "`query` has no result columns; use a statement that returns rows, such as SELECT".to_owned(),
         ));
     }
+
     let binds = statement.binds.iter().map(|bind| match bind {
         Bind::Integer(number) => RawValue::Integer(*number),
         Bind::Moment(moment) => RawValue::Integer(moment.micros()),
@@ -228,6 +232,7 @@ fn read_rows(
     let mut rows = prepared
         .query(rusqlite::params_from_iter(binds))
         .map_err(failed)?;
+
     let mut has_begun = false;
     while let Some(row) = rows.next().map_err(failed)? {
         if !has_begun {
@@ -238,6 +243,7 @@ fn read_rows(
             sink.deliver_blocking(batch)?;
         }
     }
+
     match sink.finish() {
         Some(batch) => sink.deliver_blocking(batch),
         None => Ok(()),
@@ -288,7 +294,8 @@ impl Session for SqliteSession {
     }
 
     async fn read(&mut self, statement: Statement, mut sink: RowSink) -> (RowSink, Result<(), DbError>) {
-        let (precision, display_url) = (self.precision, self.display_url.clone());
+        let precision = self.precision;
+        let display_url = self.display_url.clone();
         let spare = sink.empty_copy();
         let read = self.run(move |db| {
             let result = read_rows(db, &statement, &mut sink, precision, &display_url);

@@ -53,6 +53,7 @@ pub(crate) fn build(
         binds: Vec::new(),
         table: table.map(|table| table_name(settings, table)),
     };
+
     let names = Names::new(settings, cursor);
     match mode {
         Mode::Bulk => {}
@@ -62,6 +63,7 @@ pub(crate) fn build(
             statement.sql.push_str(&format!(" ORDER BY {order} ASC"));
         }
     }
+
     for part in [own_limit(settings, table), Some(settings.query_suffix.as_str())] {
         if let Some(part) = part.filter(|part| !part.is_empty()) {
             statement.sql.push(' ');
@@ -109,7 +111,8 @@ pub(crate) fn first_unread(
     cursor: &Cursor,
     unread: Unread,
 ) -> Statement {
-    let (mut statement, names) = (without_rows(settings, table), Names::new(settings, cursor));
+    let mut statement = without_rows(settings, table);
+    let names = Names::new(settings, cursor);
     let condition = match unread {
         Unread::WithoutTimestamp => "IS NULL".to_owned(),
         Unread::After(moment) => format!("> {}", names.moment(&mut statement, moment)),
@@ -151,7 +154,7 @@ fn own_limit<'a>(settings: &'a Settings, table: Option<&TableId>) -> Option<&'a 
     query.parts().1.filter(|_| counts)
 }
 
-/// Whether a read of new rows may stop before the last one. Any `query.suffix` is taken for a limit.
+/// Whether a read of new rows may stop before the last one. Any `query.suffix` is treated as a limit.
 pub(crate) fn has_limit(settings: &Settings, table: Option<&TableId>) -> bool {
     own_limit(settings, table).is_some() || !settings.query_suffix.is_empty()
 }
@@ -285,6 +288,7 @@ impl Names {
             time: name,
             ..
         } = self;
+
         let mut condition = format!("{name} < {}", self.end(statement, before));
         match after {
             (None, _) => {}
@@ -301,6 +305,7 @@ impl Names {
                 ));
             }
         }
+
         statement.sql.push_str(&format!(" WHERE {condition}"));
     }
 }

@@ -81,6 +81,7 @@ impl SourceTask for JdbcSourceTask {
         let has_nothing = settings.query.is_none() && tables.is_empty();
         // Every task has the same missing entries, so one report is enough.
         self.missing_tables = missing_tables(config, has_nothing).filter(|_| context.task() == 0);
+
         if has_nothing {
             self.awaits_tables = config.get(keys::TABLES_FETCHED) != Some("true");
             let why = if self.awaits_tables {
@@ -96,6 +97,7 @@ impl SourceTask for JdbcSourceTask {
             );
             return Ok(());
         }
+
         let readings = readings(&settings, tables, &context).await?;
         let session = reader::connect_at_start(&settings.connection).await?;
         let (out, deliveries) = mpsc::channel(settings.limits.waiting_batches);
@@ -104,6 +106,7 @@ impl SourceTask for JdbcSourceTask {
         let is_bulk = settings.progress.mode == Mode::Bulk;
         let (starts, start_offsets) = mpsc::channel(1);
         let run = watch::Sender::new(context.current_run());
+
         let reader = Reader::new(
             Work::new(settings, readings, out, starts),
             session,
@@ -113,6 +116,7 @@ impl SourceTask for JdbcSourceTask {
         let reader_state = reader.state.subscribe();
         let mut running = JoinSet::new();
         running.spawn(reader.run(cancel.clone()).in_current_span());
+
         self.running = Some(Running {
             deliveries,
             outages,
@@ -136,16 +140,19 @@ impl SourceTask for JdbcSourceTask {
             sleep(wait).await;
             return Ok(Vec::new());
         };
+
         let run = running.context.current_run();
         running
             .run
             .send_if_modified(|known| std::mem::replace(known, run) != run);
+
         // Rows from other tables must not hide that a table is unreadable.
         if std::mem::take(&mut running.gave_rows)
             && let Some(outage) = running.outages.error()
         {
             return Err(outage);
         }
+
         match timeout(wait, running.deliveries.recv()).await {
             // Report any outage, because the runtime would take an empty batch to mean that the source is idle.
             Err(_) => running.outages.error().map_or(Ok(Vec::new()), Err),
@@ -202,7 +209,8 @@ impl SourceTask for JdbcSourceTask {
 impl Running {
     fn activity(&self) -> SourceActivity {
         // Read before the channel, because the reader sends its last batch before it changes its state.
-        let (state, current) = (*self.reader_state.borrow(), *self.run.borrow());
+        let state = *self.reader_state.borrow();
+        let current = *self.run.borrow();
         let is_drained = self.deliveries.is_empty();
         match state {
             ReaderState::Copied(run) if is_drained && Some(run) == current => {
@@ -224,7 +232,7 @@ impl Running {
     }
 }
 
-/// The tasks report missing tables, and not the connector, because only a task's findings fail a run.
+/// Reports missing tables. The tasks do this, and not the connector, because only a task's findings fail a run.
 fn missing_tables(config: &ConfigMap, has_nothing: bool) -> Option<Finding> {
     let message = match config.get(keys::TABLES_MISSING) {
         Some(entries) => format!("no table matches {entries} of the include list"),
@@ -265,12 +273,14 @@ async fn readings(
         });
         routes.collect()
     };
+
     let positions = if mode == Mode::Bulk {
         vec![Position::default(); sources.len()]
     } else {
         let partitions: Vec<&Partition> = sources.iter().map(|(_, route)| &route.partition).collect();
         positions(&partitions, context).await?
     };
+
     let readings = sources.into_iter().zip(positions);
     Ok(readings
         .map(|((table, route), position)| Reading::new(table, Arc::new(route), position))

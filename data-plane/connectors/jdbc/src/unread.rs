@@ -13,7 +13,8 @@ use crate::settings::Settings;
 const INTERVAL: Duration = Duration::from_secs(60);
 /// With a finding, the pause is at most this many poll intervals, so that a correction clears it sooner.
 const POLLS_PER_SEARCH: u32 = 20;
-/// More than the clock skew of an application server, and less than the difference between any two time zones.
+/// How far ahead a timestamp must be to count as in the future. This is more than the clock skew of an application
+/// server, and less than the difference between any two time zones.
 const FUTURE_MARGIN_SECONDS: i64 = 600;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +28,7 @@ impl Unread {
         Self::After(Moment::new(now.seconds() + FUTURE_MARGIN_SECONDS, 0))
     }
 
-    /// The kind is `Setting`, so that a run does not fail for rows that a later run may read.
+    /// Describes the unread rows. The kind is `Setting`, so that a run does not fail for rows that a later run may read.
     pub(crate) fn finding(self, source: &str, columns: &[String], severity: Severity) -> Finding {
         let columns = columns.join("\", \"");
         let (message, fix) = match self {

@@ -35,6 +35,7 @@ pub(crate) async fn validate(
 fn late_commit_warning(settings: &Settings, is_replica: bool) -> Option<ConfigWarning> {
     let progress = &settings.progress;
     let lacks_delay = progress.mode.uses_timestamp() && progress.delay.is_zero();
+
     let (key, message) = match settings.database() {
         Database::MySql if is_replica && progress.mode == Mode::Incrementing => (
             keys::MODE,
@@ -87,6 +88,7 @@ async fn check_database(
     // The level is a session setting, which would stay on a pooler's connection.
     connection.isolation = Isolation::Default;
     let query = settings::query(parsed);
+
     let conversation = async {
         let mut session = session::open(&connection)
             .await
@@ -102,11 +104,13 @@ async fn check_database(
                 .map_err(|error| (keys::QUERY, error)),
             None => Ok(()),
         };
+
         // A server that is only wire-compatible may be unable to answer, which must not reject the configuration.
         let is_replica = session.is_replica().await.unwrap_or(false);
         session.close().await;
         answer.map(|()| is_replica)
     };
+
     let (key, error) = match timeout(DEADLINE, conversation).await {
         Ok(Ok(is_replica)) => return Some(is_replica),
         Ok(Err(problem)) => problem,

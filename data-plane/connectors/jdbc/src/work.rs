@@ -157,6 +157,7 @@ impl Work {
             )
             .await?;
         }
+
         let mut has_more = false;
         if self.readings[index].position == start {
             match self.plan(session, index, &cursor).await? {
@@ -179,6 +180,7 @@ impl Work {
                 Plan::Nothing => {}
             }
         }
+
         self.report_unread(session, index, &cursor).await;
         self.report_reused_ids(session, index, &cursor).await;
         // Outside of a run, a limit is meant to pace the reads.
@@ -186,7 +188,8 @@ impl Work {
         Ok(has_more.then_some(Duration::ZERO))
     }
 
-    /// After [`DbError::Stalled`], close the connection and then call this, before another read.
+    /// Delivers the batches of a stalled read. After [`DbError::Stalled`], close the connection and then call this, before
+    /// another read.
     pub(crate) async fn deliver_backlog(&mut self) -> Result<(), DbError> {
         while let Some(records) = self.backlog.pop_front() {
             self.out.send(Ok(records)).await.map_err(|_| DbError::Stopped)?;
@@ -203,7 +206,8 @@ impl Work {
     ) -> Result<(), DbError> {
         let reading = &mut self.readings[index];
         let statement = statement::build(&self.settings, reading.table.as_ref(), cursor, &range);
-        let (settings, route) = (&self.settings, &reading.route);
+        let settings = &self.settings;
+        let route = &reading.route;
         let sink = RowSink::new(
             settings,
             route,
@@ -214,12 +218,14 @@ impl Work {
         let sink = sink
             .with_schema_memory(std::mem::take(&mut reading.memory))
             .with_outages(&self.outages);
+
         let (mut sink, result) = session.read(statement, sink).await;
         if let Err(DbError::Field { .. }) = &result
             && let Some(batch) = sink.finish_before_bad_row()
         {
             sink.deliver(batch).await?;
         }
+
         self.backlog = sink.take_backlog();
         let (memory, delivered) = sink.into_parts();
         reading.memory = memory;
@@ -227,9 +233,11 @@ impl Work {
         reading.position = delivered.unwrap_or(reading.position);
         let has_limit = statement::has_limit(&self.settings, reading.table.as_ref());
         reading.unfinished = (has_limit && reading.position != range.after).then_some(range);
+
         if !matches!(result, Err(DbError::Stalled)) {
             self.deliver_backlog().await?;
         }
+
         let Err(error @ DbError::Statement(_)) = result else {
             return result;
         };
@@ -240,7 +248,7 @@ impl Work {
         }
     }
 
-    /// A custom query is not checked, because its filter can remove and add old IDs.
+    /// Reports a table that reuses IDs. A custom query is not checked, because its filter can remove and add old IDs.
     async fn report_reused_ids(&mut self, session: &mut dyn Session, index: usize, cursor: &Cursor) {
         let reading = &mut self.readings[index];
         if self.settings.progress.mode == Mode::Incrementing
@@ -266,8 +274,10 @@ impl Work {
         if cursor.timestamps.is_empty() || is_recent {
             return;
         }
+
         let found = self.find_unread(session, index, cursor).await;
-        let (settings, reading) = (&self.settings, &mut self.readings[index]);
+        let settings = &self.settings;
+        let reading = &mut self.readings[index];
         let source = &reading.route.source;
         let findings = found.unwrap_or_else(|error| vec![unread::failure(settings, source, error)]);
         reading.search_due = Some(Instant::now() + unread::pause(settings, &findings));
@@ -280,16 +290,20 @@ impl Work {
         index: usize,
         cursor: &Cursor,
     ) -> Result<Vec<Finding>, DbError> {
-        let (settings, reading) = (&self.settings, &self.readings[index]);
-        let (table, route) = (reading.table.as_ref(), &reading.route);
+        let settings = &self.settings;
+        let reading = &self.readings[index];
+        let table = reading.table.as_ref();
+        let route = &reading.route;
         // The read may have taken hours, so ask for the time again.
         let columns = statement::without_rows(settings, table);
         let now = session.now(&settings.temporal, &columns, &cursor.timestamps);
         let now = within(&settings.connection, METADATA_TIMEOUT, now).await?;
+
         let mut searches = vec![Unread::in_future(now)];
         if table.is_none() || !settings.progress.validate_non_null {
             searches.push(Unread::WithoutTimestamp);
         }
+
         let mut findings = Vec::new();
         for unread in searches {
             let statement = statement::first_unread(settings, table, cursor, unread);
@@ -348,13 +362,15 @@ impl Work {
         if !progress.mode.uses_timestamp() {
             return Ok(Moment::default());
         }
+
         let reading = &mut self.readings[index];
         let columns = statement::without_rows(&self.settings, reading.table.as_ref());
         let now = session.now(&self.settings.temporal, &columns, &cursor.timestamps);
         let now = within(&self.settings.connection, METADATA_TIMEOUT, now).await?;
+
         if progress.initial_timestamp == InitialTimestamp::Now && reading.position.timestamp.is_none() {
             reading.position.timestamp = Some(now);
-            // Committed even if no row follows, or a restart would start later and miss the rows in between.
+            // This offset is committed even if no row follows, or a restart would start later and miss the rows in between.
             let start = (
                 Arc::clone(&reading.route.partition.current),
                 reading.position.to_map(),
@@ -368,6 +384,7 @@ impl Work {
                 .await
                 .map_err(|_| DbError::Stopped)?;
         }
+
         Ok(now.truncated_to_millis().minus(progress.delay))
     }
 
@@ -385,6 +402,7 @@ impl Work {
             planner,
             ..
         } = &mut self.readings[index];
+
         let range = Range {
             after: *position,
             before,
@@ -430,7 +448,8 @@ impl Work {
     ) -> Result<(), DbError> {
         let reading = &self.readings[index];
         let statement = statement::without_rows(&self.settings, reading.table.as_ref());
-        let (settings, route) = (&self.settings, &reading.route);
+        let settings = &self.settings;
+        let route = &reading.route;
         let sink = RowSink::new(
             settings,
             route,

@@ -108,7 +108,8 @@ impl<'a> Planner<'a> {
     }
 
     fn request(&mut self, id: &TableId, need: Need, reason: &str) {
-        let (name, requests) = (id.to_string(), &mut self.records.common.requests);
+        let name = id.to_string();
+        let requests = &mut self.records.common.requests;
         match need {
             Need::Nothing => {}
             Need::OneRow => requests.send_one_row(&name),
@@ -134,13 +135,17 @@ impl<'a> Planner<'a> {
         let is_first = !self.records.published.has_baseline();
         self.records.published.retain(&[]);
         self.records.common.requests.forget_withheld();
-        (self.records.cascades, self.records.prepared) = (Cascades::default(), Prepared::default());
+        self.records.cascades = Cascades::default();
+        self.records.prepared = Prepared::default();
+
         if !reads_rows && !is_first {
             // Changes were skipped, so the next comparison has to reload every table.
             self.records.published.refresh();
             return Vec::new();
         }
-        let (mut tables, selected) = (self.take_baseline(), &self.settings.common.snapshot.tables);
+
+        let mut tables = self.take_baseline();
+        let selected = &self.settings.common.snapshot.tables;
         tables.retain(|table| reads_rows && (selected.is_empty() || selected.matches(&table.layout.name)));
         tables
     }
@@ -166,8 +171,10 @@ impl<'a> Planner<'a> {
     /// Finds what has changed without a statement: the configuration, or definitions that were read from the server.
     pub(crate) fn compare_all(&mut self) {
         self.report_tables();
-        let (settings, mut tables) = (self.settings, self.tables());
+        let settings = self.settings;
+        let mut tables = self.tables();
         let names: BTreeSet<_> = tables.iter().map(ToString::to_string).collect();
+
         self.forget_where(|name| {
             // Both parts of a name can contain dots.
             !names.contains(name)
@@ -178,10 +185,12 @@ impl<'a> Planner<'a> {
                     })
                 })
         });
+
         if !self.records.published.has_baseline() {
             self.take_baseline();
             return;
         }
+
         self.records.published.retain(&tables);
         tables.sort_by_key(|id| !self.records.published.contains(id));
         for id in tables {
@@ -196,6 +205,7 @@ impl<'a> Planner<'a> {
             };
             self.request(id, need, reason);
         }
+
         self.records.published.refresh();
     }
 
@@ -265,17 +275,20 @@ impl<'a> Planner<'a> {
                 .or_default()
                 .push(change);
         }
+
         for (id, _) in previous.tables().chain(self.catalog.tables()) {
             // Unchanged tables share their definition, which makes this comparison cheap.
             if definition(previous, id) != definition(self.catalog, id) {
                 changed.entry(id.clone()).or_default();
             }
         }
+
         if let Some(namespace) = dropped_database(sql, session) {
             let name = String::new();
             let prefix = previous.key(&TableId { namespace, name }).to_string();
             self.forget_where(|name| name.starts_with(&prefix));
         }
+
         // A statement can fix a table in a way that its definition does not show.
         for id in mentioned_tables(sql, session) {
             let id = previous.key(&id).into_owned();
@@ -285,12 +298,14 @@ impl<'a> Planner<'a> {
                 changed.entry(id).or_default();
             }
         }
+
         if !self.settings.server.logs_cascades {
             self.records
                 .cascades
                 .follow_statement(sql, session, self.settings);
         }
-        let mut changed = Vec::from_iter(changed);
+
+        let mut changed: Vec<_> = changed.into_iter().collect();
         changed.retain(|(id, _)| {
             let table = definition(self.catalog, id).or_else(|| definition(previous, id));
             self.settings
@@ -307,6 +322,7 @@ impl<'a> Planner<'a> {
                 self.records.published.revive_column(id, &column.name);
             }
         }
+
         if !changed.is_empty() {
             self.report_tables();
             self.records.published.refresh();
@@ -327,12 +343,14 @@ impl<'a> Planner<'a> {
                 self.records.published.retire_column(id, &column.name);
             }
         }
+
         let is_created = changes.contains(&Unlogged::Created);
         if new.is_none() || is_created {
             self.records.common.requests.forget(&id.to_string());
         }
         // If the table still exists, it is reloaded when its definition has been read from the server.
         self.records.lacks_definitions |= new.is_none() && changes.last() != Some(&Unlogged::Removed);
+
         let Some((table, shape, previous)) = self.publish(id) else {
             return Ok(());
         };
@@ -340,6 +358,7 @@ impl<'a> Planner<'a> {
             // A copy can still have the rows of an earlier table with this name. The new rows are all in the binlog.
             return self.records.emit(&table, Change::Truncate, batch);
         }
+
         let need = match old.filter(|_| previous.is_some_and(|previous| previous.key == shape.key)) {
             Some(old) => {
                 let needs = changes.iter().map(|change| need_for_rows(&table, change));

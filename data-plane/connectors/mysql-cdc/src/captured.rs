@@ -27,7 +27,8 @@ pub(crate) fn versioning_problem(id: &TableId) -> String {
     )
 }
 
-/// The column is invisible, so the application's `SELECT *` and `INSERT` without a column list keep working.
+/// Returns the advice to add a key column. It is invisible, so the application's `SELECT *` and `INSERT` without a
+/// column list keep working.
 pub(crate) fn add_key_advice(id: &TableId) -> String {
     format!(
         "to add a primary key that applications do not see, run `ALTER TABLE {} ADD towpath_row_id BIGINT NOT NULL \
@@ -63,11 +64,13 @@ impl Captured {
             Class::MariaDb => describe_mariadb(&definition, &settings.types)?,
         };
         table.id = settings.server_name(&definition.id).into_owned();
+
         let common = &settings.common;
         let has_own_key =
             (table.columns.iter()).any(|column| common.filters.has_key_column(&table.id, &column.name));
         let mut nullable_key = table.key.clone();
         nullable_key.retain(|&index| !has_own_key && definition.columns[index].is_optional);
+
         Ok(Self {
             definition,
             nullable_key,
@@ -116,6 +119,7 @@ impl Captured {
         if self.is_versioned(map) {
             return Some("the binlog has the hidden columns of system versioning, which is not supported; exclude the table".to_owned());
         }
+
         // MariaDB logs a hidden hash for each unique index on a long value. By default it logs no names.
         let is_hash = |(index, column): &(usize, &LoggedColumn)| {
             let is_named = names
@@ -129,8 +133,10 @@ impl Captured {
                 "the binlog has {logged} columns, and the definition {known}"
             ));
         }
+
         self.table.columns.iter().enumerate().find_map(|(index, column)| {
-            let (name, kind) = (&column.name, &column.type_name);
+            let name = &column.name;
+            let kind = &column.type_name;
             let signs = self.converters[index]
                 .is_unsigned()
                 .zip(map.attributes[index].is_unsigned);

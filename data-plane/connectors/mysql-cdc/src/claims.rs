@@ -14,7 +14,7 @@ const IDENTITY: &str =
 
 pub(crate) fn claims(config: &ConfigMap) -> Vec<Claim> {
     let servers = database_servers(config, DEFAULT_PORT).into_iter();
-    let mut claims = Vec::from_iter(servers.filter_map(|server| server_id(config, server)));
+    let mut claims: Vec<_> = servers.filter_map(|server| server_id(config, server)).collect();
     claims.extend(towpath_mysql_history::claims(config));
     claims
 }
@@ -66,6 +66,7 @@ mod tests {
             (TOPIC, "history"),
         ]);
         let memory = "io.debezium.relational.history.MemorySchemaHistory";
+
         for (key, value, expected) in [
             (
                 towpath_mysql_history::BROKERS,

@@ -43,10 +43,8 @@ impl Database {
     /// Adds the server's behavior to the settings if `auto.backfill` is on, and returns them.
     pub(crate) async fn complete_settings(&mut self) -> Result<Arc<Settings>> {
         if self.settings.common.auto_backfill.is_some() {
-            let (case, mut settings) = (
-                self.variable("lower_case_table_names").await?,
-                Settings::clone(&self.settings),
-            );
+            let case = self.variable("lower_case_table_names").await?;
+            let mut settings = Settings::clone(&self.settings);
             settings.server = ServerBehavior {
                 ignores_case: case != "0",
                 folds_names: case == "1",
@@ -96,7 +94,8 @@ impl Database {
         Ok(position)
     }
 
-    /// Retriable, because during a failover the address can briefly lead to a reader, as on Aurora.
+    /// Returns the error for a server without a binlog. It is retriable, because during a failover the address can briefly
+    /// lead to a reader, as on Aurora.
     fn no_binlog_error(&self) -> ConnectorError {
         ConnectorError::retriable(format!(
             "the server {} has no binlog; unless a failover is in progress, start it with `log_bin` and `binlog_format=ROW`",

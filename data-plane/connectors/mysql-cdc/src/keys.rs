@@ -55,6 +55,7 @@ impl ConnectorClass for Class {
             .probe_claims_with(|config| Box::pin(crate::claims::probe(config)))
             .warn_with(crate::validation::property_warnings)
             .warn_with(|config| debezium1::ignored_filters(config, "database"));
+
         unsupported(self)
             .into_iter()
             .chain(debezium1::filter_keys("database"))
@@ -74,6 +75,7 @@ fn connection(class: Class) -> Vec<ConfigKey> {
         ],
         Class::MariaDb => &["disable", "trust", "verify-ca", "verify-full"],
     };
+
     vec![
         choice("database.ssl.mode", tls_modes)
             .doc("Whether TLS is used, and how the server's certificate is verified."),
@@ -170,6 +172,7 @@ fn unsupported(class: Class) -> Vec<UnsupportedKey> {
     let ignored = UnsupportedKey::ignored;
     let silence = "a silent connection ends after `connect.keep.alive.interval.ms`";
     let client = "Towpath has its own client";
+
     let mut keys = vec![
         java("sourceinfo.struct.maker").unless(&[
             "io.debezium.connector.mysql.MySqlSourceInfoStructMaker",
@@ -208,6 +211,7 @@ fn unsupported(class: Class) -> Vec<UnsupportedKey> {
         )
         .unless(&["true"]),
     ];
+
     if class == Class::MariaDb {
         keys.push(ignored(
             "include.schema.comments",
@@ -254,6 +258,7 @@ mod tests {
                 "{warnings:?}"
             );
             assert_eq!(warnings.iter().any(|one| one.is_blocking), is_error, "{old}");
+
             let warnings = Class::MySql
                 .keys()
                 .warnings(&ConfigMap::from_iter([(old, "x"), (new, "x")]));

@@ -98,7 +98,8 @@ impl OnDemand {
         let common = &mut state.records.common;
         common.poll_signals(&self.settings.common.signals).await;
         if !common.requests.has_work() {
-            (self.reader, self.repairer) = (None, None);
+            self.reader = None;
+            self.repairer = None;
             if let Some(database) = self.database.take() {
                 database.connection.close().await;
             }
@@ -107,6 +108,7 @@ impl OnDemand {
         } else {
             return Box::pin(self.work(stream, state, batch, deadline)).await;
         }
+
         stream.gate = None;
         Ok(stream
             .read(state, batch, deadline)
@@ -130,6 +132,7 @@ impl OnDemand {
                 connected => connected?,
             },
         };
+
         loop {
             self.discard_if_restarted(state.records);
             let is_ready = match self
@@ -139,6 +142,7 @@ impl OnDemand {
                 Ok(is_ready) => is_ready,
                 Err(unreadable) => self.skip(unreadable, &mut state.records.common).map(|()| false)?,
             };
+
             if self.step.is_some() {
                 if !stream.is_at_gate(state.records)
                     && let Some(unknown) = stream.read(state, batch, deadline).await?
@@ -154,6 +158,7 @@ impl OnDemand {
                     return Ok(Some(Interruption::Blocking(declared)));
                 }
             }
+
             let common = &mut state.records.common;
             common.notifier.flush(batch)?;
             let now = Instant::now();
@@ -161,6 +166,7 @@ impl OnDemand {
                 break;
             }
         }
+
         self.database = Some(database);
         Ok(None)
     }
@@ -168,7 +174,8 @@ impl OnDemand {
     /// DDL before the gate can restart or remove the read for which the step was prepared.
     fn discard_if_restarted(&mut self, records: &mut Records) {
         if records.common.requests.take_restart() {
-            (self.reader, self.step) = (None, None);
+            self.reader = None;
+            self.step = None;
         }
     }
 
@@ -195,6 +202,7 @@ impl OnDemand {
         let Some(step) = &mut self.step else {
             return Ok(false);
         };
+
         if let Some(barrier) = &mut step.barrier {
             let deadline = deadline
                 .filter(|_| stream.is_at_gate(state.records))
@@ -208,12 +216,14 @@ impl OnDemand {
                             "the snapshot is waiting for logged transactions to commit; check whether the server waits for a semi-synchronous replica"
                         );
                     }
-                    (self.step, self.retry_at) = (None, Instant::now() + BARRIER_TIMEOUT * 2);
+                    self.step = None;
+                    self.retry_at = Instant::now() + BARRIER_TIMEOUT * 2;
                 }
                 return Ok(false);
             }
             step.barrier = None;
         }
+
         let next = match step.work {
             Work::Read => self.read_chunk(database, state).await?,
             Work::Repair(RepairWork::Read) => self.read_repair(database, state).await?.map(Work::Repair),
@@ -232,12 +242,15 @@ impl OnDemand {
         let Some(reader) = &mut self.reader else {
             return Ok(None);
         };
-        let (common, options) = (&mut state.records.common, state.schemas.options());
+
+        let common = &mut state.records.common;
+        let options = state.schemas.options();
         let is_reload = common.requests.current_extent() == Some(Extent::Reload);
         if is_reload {
             // The stream has dropped the table's inserts since an earlier attempt.
             common.requests.cursor.maximum = None;
         }
+
         match reader
             .read(database, options, &mut common.requests.cursor)
             .await?
@@ -271,8 +284,10 @@ impl OnDemand {
         let Records { common, position, .. } = &mut *state.records;
         let requests = &mut common.requests;
         let options = state.schemas.options();
+
         if !requests.signals.is_empty() {
-            let (tables, signals) = (captured_tables(database).await?, &self.settings.common.signals);
+            let tables = captured_tables(database).await?;
+            let signals = &self.settings.common.signals;
             let tables = tables.iter().filter(|id| !signals.is_table(id));
             let captured: Vec<_> = tables.map(TableId::to_string).collect();
             requests.carry_out(&captured, &position.to_string(), &mut common.notifier);
@@ -281,6 +296,7 @@ impl OnDemand {
             }
             return Ok(None);
         }
+
         if !requests.repairs.is_empty() {
             let table = requests.repairs.begin()?;
             return Ok(self
@@ -288,6 +304,7 @@ impl OnDemand {
                 .await?
                 .map(Work::Repair));
         }
+
         if let Some(request) = requests.blocking.first() {
             let mut tables = captured_tables(database).await?;
             tables.retain(|id| request.tables.contains(&id.to_string()));
@@ -295,6 +312,7 @@ impl OnDemand {
                 describe(&mut database.connection, options, &tables).await?,
             )));
         }
+
         Ok(match (&self.reader, requests.queue.first()) {
             (Some(_), _) => Some(Work::Read),
             (None, Some(request)) => Some(Work::Open(Box::new(
@@ -330,6 +348,7 @@ impl OnDemand {
         let Some(mut step) = self.step.take() else {
             return Ok(None);
         };
+
         match step.work {
             Work::Blocking(live) => return Ok(Some(Declared::new(&live, state.schemas))),
             Work::Open(live) => {
@@ -378,13 +397,16 @@ impl OnDemand {
         let Some(reader) = &self.reader else {
             return Ok(true);
         };
+
         // Copies are emptied only now that the table has proved readable.
         if records.common.requests.current_extent() == Some(Extent::Reload) {
             records.emit(&reader.captured, Change::Truncate, batch)?;
             records.common.requests.mark_truncated();
         }
+
         let source = records.row_source(&reader.captured, Marker::Incremental)?;
-        let (position, common) = (records.own_offset(), &mut records.common);
+        let position = records.own_offset();
+        let common = &mut records.common;
         let is_done = match common.emit_chunk(reader, chunk, &source, position, batch) {
             Err(error) if error.kind() == ErrorKind::Data && common.requests.current_extent().is_some() => {
                 self.skip_table(error.into(), common)?;
@@ -392,6 +414,7 @@ impl OnDemand {
             }
             outcome => outcome?,
         };
+
         if is_done && chunk.is_last {
             self.reader = None;
         }

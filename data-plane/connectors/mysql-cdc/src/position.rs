@@ -83,6 +83,7 @@ impl Position {
                 "the offset belongs to an ordered copy; set `copy.ordered=true`, or reset the connector's offsets",
             ));
         }
+
         let text = |key| match offset.get(key) {
             Some(OffsetValue::String(text)) => Some(Arc::clone(text)),
             _ => None,
@@ -94,6 +95,7 @@ impl Position {
                 "`{key}` in the offset must be an integer that is not negative"
             ))),
         };
+
         let (Some(file), Some(pos)) = (text("file"), count("pos")?) else {
             return Err(ConnectorError::config(
                 "the offset must have `file` and `pos`, such as `binlog.000003` and 154",
@@ -102,7 +104,9 @@ impl Position {
         let gtids = text("gtids")
             .map(|text| GtidSet::parse(flavor, &text))
             .transpose();
-        let (event, step) = (count("event")?, count(STEP_KEY)?);
+        let event = count("event")?;
+        let step = count(STEP_KEY)?;
+
         Ok(Self {
             file,
             pos: pos.cast_unsigned(),
@@ -125,10 +129,9 @@ impl Position {
 
     pub(crate) fn to_offset(&self) -> OffsetMap {
         let positive = |number: Option<i64>| number.filter(|number| *number > 0).map(OffsetValue::Long);
-        let (event, row) = (
-            self.done.and_then(|done| done.event),
-            self.done.map(|done| done.row),
-        );
+        let event = self.done.and_then(|done| done.event);
+        let row = self.done.map(|done| done.row);
+
         OffsetMap::of_distinct([
             ("ts_sec", Some(self.time.into())),
             ("file", Some(OffsetValue::String(Arc::clone(&self.file)))),
@@ -161,7 +164,9 @@ impl Position {
         if !Arc::ptr_eq(&self.file, file) {
             self.file = Arc::clone(file);
         }
-        (self.pos, self.done, self.gtid) = (pos, None, None);
+        self.pos = pos;
+        self.done = None;
+        self.gtid = None;
     }
 }
 

@@ -65,9 +65,11 @@ impl Records {
             ("thread", Schema::optional(Type::Int64)),
             ("query", Schema::optional(Type::String)),
         ];
+
         let source = SourceBlock::new(&settings.common, settings.class.name(), &fields)?;
         let mut common = CommonState::new(&settings.common, &source, settings.class.name())?;
         common.emitter.keeps_key_changes = true;
+
         Ok(Self {
             origin: Origin::of_snapshot(&position),
             position,

@@ -26,7 +26,7 @@ const FIELD: &str = "towpath_creation_times";
 const RECREATED: &str = "towpath_recreated_tables";
 /// With more tables in logged statements between two listings, the next listing only takes a new baseline.
 const MAX_LOGGED: usize = 4096;
-/// The part of that for tables that are not captured, which matter only if the filters change before the next listing.
+/// The part of [`MAX_LOGGED`] for uncaptured tables, which matter only if the filters change before the next listing.
 const MAX_UNCAPTURED: usize = 64;
 /// Further uncaptured tables share one marker, which is the digest of the filters modulo this number. The hash of a name is
 /// almost never so low.
@@ -39,7 +39,7 @@ pub(crate) struct Restores {
     baseline: Option<ServerTime>,
     /// The hashed names in the statements that `baseline` may not cover, with the time at which the stream read them.
     logged: BTreeMap<u64, Instant>,
-    /// Each table has its creation time.
+    /// The recreated tables, each with its creation time.
     pub(crate) recreated: StaleTables,
     /// Whether the definitions of `recreated` have to be compared with the server's.
     pub(crate) has_unchecked_definitions: bool,
@@ -51,7 +51,7 @@ pub(crate) struct Restores {
     field: Option<OffsetValue>,
 }
 
-/// A statement can spell a name in another case than the server lists it.
+/// Hashes a name regardless of its case, because a statement can spell it in another case than the server lists it.
 fn name_hash(id: &TableId) -> u64 {
     stable_hash([&*id.to_string().to_lowercase()])
 }
@@ -92,10 +92,14 @@ impl Restores {
 
     fn refresh(&mut self) {
         self.field = self.baseline.map(|time| {
-            json!([time.server_id, time.seconds, Vec::from_iter(self.logged.keys())])
-                .to_string()
-                .as_str()
-                .into()
+            json!([
+                time.server_id,
+                time.seconds,
+                self.logged.keys().collect::<Vec<_>>()
+            ])
+            .to_string()
+            .as_str()
+            .into()
         });
     }
 
@@ -109,7 +113,8 @@ impl Restores {
     ) {
         for id in tables {
             if self.logged.len() >= MAX_LOGGED {
-                (self.baseline, self.logged) = (None, BTreeMap::new());
+                self.baseline = None;
+                self.logged = BTreeMap::new();
             }
             let hash = if is_captured(id) || self.logged.len() < MAX_UNCAPTURED {
                 name_hash(id)
@@ -117,6 +122,7 @@ impl Restores {
                 filters_digest % MARKER_LIMIT
             };
             self.logged.insert(hash, Instant::now());
+
             // `OPTIMIZE TABLE a, b` is logged only at its end, by which time `a` may have been reported.
             let name = id.to_string();
             self.recreated
@@ -180,20 +186,23 @@ impl Restores {
     }
 
     fn apply(&mut self, listing: &Listing) {
-        let found = Vec::from_iter(
-            self.unexplained(listing)
-                .map(|(id, created)| (id.to_string(), *created)),
-        );
-        // Otherwise the baseline stays, so that the offset of an idle connector does not change.
+        let found: Vec<_> = self
+            .unexplained(listing)
+            .map(|(id, created)| (id.to_string(), *created))
+            .collect();
+
+        // Without news the baseline stays, so that the offset of an idle connector does not change.
         let has_news = !found.is_empty() || !self.logged.is_empty() || listing.tables.is_none();
         self.has_too_many_tables = listing.tables.is_none();
         if let Some(tables) = listing.tables.as_ref().filter(|_| !self.recreated.is_empty()) {
             // No verification could clear the gap of a table that is dropped or no longer captured.
-            let names = BTreeSet::from_iter(tables.iter().map(|(id, _)| id.to_string()));
+            let names: BTreeSet<_> = tables.iter().map(|(id, _)| id.to_string()).collect();
             self.recreated.retain(|name, _| names.contains(name));
         }
+
         self.has_unchecked_definitions |= !found.is_empty();
         self.recreated.extend(found);
+
         match self.baseline_for(listing) {
             None => self.baseline = Some(listing.time),
             Some(since) if has_news && !listing.is_partial => {

@@ -62,7 +62,7 @@ pub(crate) struct Settings {
 pub(crate) struct ServerBehavior {
     /// Whether `lower_case_table_names` is not 0.
     pub(crate) ignores_case: bool,
-    /// Whether it is 1. Tables then have lower-case names, but statements are logged as they were typed.
+    /// Whether `lower_case_table_names` is 1. Tables then have lower-case names, but statements are logged as typed.
     pub(crate) folds_names: bool,
     pub(crate) logs_cascades: bool,
 }
@@ -97,9 +97,11 @@ impl Settings {
                 ..ordered::read_settings(values)?
             });
         }
+
         let common = CommonSettings::read(values, "database")?;
         refuse_unsupported(values, &common)?;
         let connection = towpath_mysql_wire::Settings::from_config(values.given)?;
+
         Ok(Self {
             class: values.flavour,
             behavior_version: values.given.behavior_version(),
@@ -188,10 +190,8 @@ impl Settings {
 impl GtidSettings {
     fn read(values: &Values<'_, Class>) -> Result<Self, SettingError> {
         const EXCLUDES: &str = "gtid.source.excludes";
-        let (included, excluded) = (
-            Patterns::read(values, "gtid.source.includes")?,
-            Patterns::read(values, EXCLUDES)?,
-        );
+        let included = Patterns::read(values, "gtid.source.includes")?;
+        let excluded = Patterns::read(values, EXCLUDES)?;
         if !included.is_empty() && !excluded.is_empty() {
             let advice = "cannot be combined with `gtid.source.includes`; remove one of them";
             return Err(SettingError::new(EXCLUDES, advice));
@@ -243,11 +243,13 @@ fn boolean_columns(values: &Values<'_, Class>) -> Result<Option<Patterns>, Setti
         );
         SettingError::new(KEY, message)
     };
+
     let name = match values.list(KEY) {
         [] => return Ok(None),
         [name] => name,
         _ => return Err(unsupported()),
     };
+
     let option = |suffix| {
         values
             .given
@@ -255,6 +257,7 @@ fn boolean_columns(values: &Values<'_, Class>) -> Result<Option<Patterns>, Setti
             .unwrap_or_default()
             .trim()
     };
+
     let is_known = option("type").starts_with("io.debezium.")
         && option("type").ends_with(".TinyIntOneToBooleanConverter");
     if !is_known || option("length.checker").eq_ignore_ascii_case("false") {

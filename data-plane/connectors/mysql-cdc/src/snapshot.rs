@@ -39,7 +39,7 @@ pub(crate) struct Snapshot {
     observer: Connection,
     /// Only `snapshot.locking.mode=extended` keeps a lock while rows are read.
     lock: Option<Lock>,
-    /// `None` with `lock`, which is meant to block the application.
+    /// Ends the scan if it blocks the application. `None` with `lock`, which is meant to block the application.
     guard: Option<Guard>,
 }
 
@@ -88,7 +88,8 @@ impl RowSink<TextRow> for Sink<'_> {
         if !self.output.definitions.is_empty() {
             self.output.emit_definition(Marker::Snapshot)?;
         }
-        let (table, Output { records, batch, .. }) = (&self.tables[table], &mut self.output);
+        let table = &self.tables[table];
+        let Output { records, batch, .. } = &mut self.output;
         let source = records.row_source(&table.captured, marker)?;
         let emitter = &mut records.common.emitter;
         if emitter.emit_read(&table.captured.layout, table.convert(row), source, batch)? {
@@ -112,14 +113,17 @@ impl Snapshot {
     ) -> Result<Self> {
         let mut listed = plan::list(database, progress, renames).await?;
         listed.retain(|table| !records.is_withheld(&table.id, schemas));
-        let (source, options) = (records.source.schema(), schemas.options());
+        let source = records.source.schema();
+        let options = schemas.options();
         let planned = plan::plan(database, &listed, progress, declared, source, options).await?;
         let (plans, mut tables): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
+
         let parts = Parts::new(plans, progress);
         let estimates = listed
             .iter()
             .map(|table| u64::try_from(table.estimated_rows).unwrap_or_default());
         parts.report_start(&records.common.metrics, estimates.fold(0, u64::saturating_add));
+
         let View {
             mut connections,
             lock,
@@ -131,6 +135,7 @@ impl Snapshot {
         for surplus in connections.split_off(parts.count().clamp(1, connections.len().max(1))) {
             surplus.close().await;
         }
+
         let is_resumed = *progress != Progress::default();
         tracing::info!(
             tables = tables.len(),
@@ -138,13 +143,15 @@ impl Snapshot {
             is_resumed,
             "starting the snapshot"
         );
+
         let settings = &database.settings.connection;
         let observer = Connection::open(settings).await?;
-        let names = Vec::from_iter(tables.iter().map(|table| table.live.id.clone()));
+        let names: Vec<_> = tables.iter().map(|table| table.live.id.clone()).collect();
         let guard = match lock {
             Some(_) => None,
             None => Some(Guard::start(settings, &mut connections, &names).await?),
         };
+
         Ok(Self {
             guard,
             tables,
@@ -173,6 +180,7 @@ impl Snapshot {
                  suspend the jobs that alter, truncate or lock the captured tables",
             ));
         }
+
         let mut sink = Sink {
             guard: self.guard.as_ref(),
             output,
@@ -221,11 +229,15 @@ impl PartReader<Connection, TextRow> for Sink<'_> {
         self.output.batch
     }
 
-    /// The server reports DDL that has rebuilt the table since the transaction began, but not an instant change.
+    /// Starts reading a range, after checking that the table is unchanged. The server reports DDL that has rebuilt the
+    /// table since the transaction began, but not an instant change.
     async fn begin(&mut self, connection: &mut Connection, table: usize, range: &Range) -> Result<()> {
-        let (table, options) = (&self.tables[table], self.output.schemas.options());
-        let (id, name) = (&table.captured.table.id, &table.captured.layout.name);
+        let table = &self.tables[table];
+        let options = self.output.schemas.options();
+        let id = &table.captured.table.id;
+        let name = &table.captured.layout.name;
         let statement = table.statement(range)?;
+
         // Reading an engine such as MyISAM blocks every write, so ordinary writes would keep restarting the snapshot.
         let can_yield = table_property(self.observer, &table.live.id, "engine = 'InnoDB'").await? == 1;
         match (connection.query(&lock_definition(id)).await, self.guard) {
@@ -235,6 +247,7 @@ impl PartReader<Connection, TextRow> for Sink<'_> {
             }
             _ => {}
         }
+
         let current = read_tables(connection, options, std::slice::from_ref(id)).await?;
         // A copy that has taken the table's name may have received most of its rows after the transaction began.
         let created = table_property(self.observer, &table.live.id, CREATION_TIME).await?;

@@ -11,7 +11,7 @@ use towpath_connect::{Finding, Gap, GapScope, OffsetMap, OffsetValue, Result};
 
 use crate::auto_backfill::stored;
 
-/// Further tables share the entry [`OTHERS`], which is a gap of the whole connector.
+/// The most tables that are listed. Further ones share the entry [`OTHERS`], which is a gap of the whole connector.
 const MAX_TABLES: usize = 500;
 /// No qualified name equals this, because it has no dot.
 const OTHERS: &str = "other tables";
@@ -81,7 +81,8 @@ impl StaleTables {
         if self.is_empty() {
             return None;
         }
-        let mut names = Vec::from_iter(self.times.keys().cloned());
+
+        let mut names: Vec<_> = self.times.keys().cloned().collect();
         names.sort_by_key(|name| Reverse(self.times[name]));
         let gaps = self.times.iter().map(|(name, time)| {
             let scope = if name == OTHERS {
@@ -91,6 +92,7 @@ impl StaleTables {
             };
             Gap::new(scope, time.to_string())
         });
+
         let message = format!("the copies of {} may be stale, because {reason}", listed(&names));
         Some(
             incomplete_copy(message, advice)

@@ -81,6 +81,7 @@ impl Stream {
             Ok(reader) => reader,
             Err(error) => return as_gap(error).map(Err),
         };
+
         let mut stream = Self {
             settings: Arc::clone(settings),
             gate: None,
@@ -97,6 +98,7 @@ impl Stream {
             last_read: Instant::now(),
             silence: Duration::ZERO,
         };
+
         while stream.held.is_none() {
             match stream.reader.try_next() {
                 Ok(None) => drop(stream.wait(Instant::now() + settings.replication_timeout).await?),
@@ -104,6 +106,7 @@ impl Stream {
                 Err(error) => return as_gap(error).map(Err),
             }
         }
+
         tracing::info!(position = %records.position, "streaming changes");
         Ok(Ok(stream))
     }
@@ -130,6 +133,7 @@ impl Stream {
     ) -> Result<Option<TableId>> {
         let heartbeat = self.settings.replication_timeout / HEARTBEATS_PER_TIMEOUT;
         state.records.common.metrics.set_silence(self.silence, heartbeat);
+
         // Read at least once, because frequent heartbeats can make every deadline expire before the call.
         let mut has_read = false;
         loop {
@@ -141,13 +145,16 @@ impl Stream {
             {
                 return Ok(unknown);
             }
+
             match self.reader.fill().now_or_never() {
                 Some(filled) => filled?,
                 None if !batch.is_empty() => return Ok(None),
                 None if self.wait(deadline).await? => {}
                 None => return Ok(None),
             }
-            (self.last_read, self.silence, has_read) = (Instant::now(), Duration::ZERO, true);
+            self.last_read = Instant::now();
+            self.silence = Duration::ZERO;
+            has_read = true;
         }
     }
 
@@ -163,6 +170,7 @@ impl Stream {
             if batch.is_full() {
                 return Ok(None);
             }
+
             let event = match self.held.take() {
                 None => self.reader.try_next().map_err(|error| {
                     let cause = ConnectorError::from(error);
@@ -173,9 +181,11 @@ impl Stream {
             };
             let Some(event) = event else { return Ok(None) };
             if self.is_gate_reached(event.position) {
-                (self.read_to, self.held) = (event.position, Some(event));
+                self.read_to = event.position;
+                self.held = Some(event);
                 return Ok(None);
             }
+
             self.read_to = match event.body {
                 Body::Rotate { position, .. } => position,
                 _ => self.read_to.max(event.next_position),
@@ -208,7 +218,8 @@ impl Stream {
     pub(crate) fn has_read(&self, end: &LogPosition, records: &Records) -> bool {
         // The server reports no position for the transactions that it omits.
         let has_all_gtids = || {
-            let (wanted, omitted) = (end.gtids.as_ref()?, self.omitted.as_ref()?);
+            let wanted = end.gtids.as_ref()?;
+            let omitted = self.omitted.as_ref()?;
             self.decoder.file_at_boundary()?;
             Some(
                 omitted
@@ -219,7 +230,7 @@ impl Stream {
         self.is_past(self.read_to, end) || has_all_gtids() == Some(true)
     }
 
-    /// Whether every transaction before the gate has been processed. No later one has been then.
+    /// Whether every transaction before the gate has been processed. If so, no later one has been processed.
     pub(crate) fn is_at_gate(&self, records: &Records) -> bool {
         self.gate
             .as_ref()

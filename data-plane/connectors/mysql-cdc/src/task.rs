@@ -39,6 +39,7 @@ impl Running for BinlogTask {
         let settings = Arc::new(Settings::parse(class, config)?);
         let server = validation::log_findings(&settings, config).await;
         let (polls, mut stored) = Polls::start(&settings.common, context).await?;
+
         let name = context.connector();
         let mut filters =
             FilterHistory::restore(name, config, "database", &settings.common, &server, &mut stored)
@@ -48,6 +49,7 @@ impl Running for BinlogTask {
         } else {
             Vec::new()
         };
+
         let mut capture = Box::pin(Capture::start(Arc::clone(&settings), stored.as_ref(), context)).await?;
         let common = capture.common_mut();
         common
@@ -57,7 +59,9 @@ impl Running for BinlogTask {
         if !capture.has_rebuilt_history() {
             filters.defer_report(unread);
         }
-        let (metrics, start) = (capture.metrics(), capture.offset());
+
+        let metrics = capture.metrics();
+        let start = capture.offset();
         let task = Self {
             backlog: Backlog::watch(settings, config.clone(), metrics, server.clone(), start),
             capture,

@@ -183,15 +183,15 @@ async fn check(settings: &Settings, config: &ConfigMap, purpose: Purpose, findin
 impl Checker<'_> {
     async fn check_all(&mut self, purpose: Purpose) -> Result<(), Error> {
         self.check_class();
-        let (server, account) = (
-            Server::read(self.connection).await?,
-            Account::read(self.connection).await?,
-        );
+        let server = Server::read(self.connection).await?;
+        let account = Account::read(self.connection).await?;
         self.check_logging(&server, &account).await?;
+
         let streams = self.settings.common.snapshot.mode.streams;
         if purpose != Purpose::Running && (streams || server.get("log_bin") != Some("OFF")) {
             self.check_log_access(&account).await?;
         }
+
         if self.settings.ordered.is_none() {
             self.check_locking(&account);
             self.check_time_zone().await?;
@@ -200,6 +200,7 @@ impl Checker<'_> {
         if streams {
             self.check_topology(&server).await?;
         }
+
         // A missing privilege has been reported above, and a running task checks this more often.
         if purpose != Purpose::Running
             && let Ok(Some(finding)) = replica_finding(self.connection).await
@@ -207,6 +208,7 @@ impl Checker<'_> {
             self.findings
                 .validation_only(HOSTNAME, format!("{}; {}", finding.message, finding.fix));
         }
+
         let max_tables = if purpose == Purpose::Validation {
             u64::MAX
         } else {
@@ -215,6 +217,7 @@ impl Checker<'_> {
         let Some(tables) = self.captured_tables(max_tables).await? else {
             return Ok(());
         };
+
         if purpose != Purpose::Running {
             self.findings
                 .recommend_captured(tables.iter(), &self.settings.common);
@@ -223,6 +226,7 @@ impl Checker<'_> {
         if streams {
             self.check_log_filters(&tables).await?;
         }
+
         if self.settings.ordered.is_some() {
             return self.check_ordered(&tables, &account, purpose).await;
         }
@@ -231,6 +235,7 @@ impl Checker<'_> {
             self.check_lock_fallback(&tables, &account, server.hosting())
                 .await?;
         }
+
         if self.settings.common.auto_backfill.is_some() {
             if purpose != Purpose::Running {
                 self.check_copies(&tables).await?;
@@ -251,7 +256,8 @@ impl Checker<'_> {
     }
 
     fn check_class(&mut self) {
-        let (class, is_ordered) = (self.settings.class, self.settings.ordered.is_some());
+        let class = self.settings.class;
+        let is_ordered = self.settings.ordered.is_some();
         let message = match (class, self.connection.flavor()) {
             (Class::MariaDb, Flavor::MySql) => {
                 "the server is MySQL; set `connector.class=io.debezium.connector.mysql.MySqlConnector`"
@@ -265,6 +271,7 @@ impl Checker<'_> {
             }
             _ => return,
         };
+
         self.findings.classify(causes::OTHER_ENGINE, HOSTNAME, message);
         match class {
             Class::MariaDb => self.findings.error(HOSTNAME, message.to_owned()),

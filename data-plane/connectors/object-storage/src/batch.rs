@@ -149,6 +149,7 @@ impl Batch {
             _ => self.first_name.clone(),
         };
         let group = self.groups.get_mut(&name).expect("an empty batch is removed");
+
         let batch_end = self.last_offset;
         while let Some((layout, rows)) = group.objects.get(group.uploaded) {
             // Stamp only the group's first object. Creating it reserves the name for the key and header objects.
@@ -158,6 +159,7 @@ impl Batch {
                 offsets: group.offsets,
                 stamp: content.map(|content| Stamp { batch_end, content }),
             };
+
             let mut upload = bucket.upload(&object);
             let outcome = loop {
                 let writer = layout.writer(object.path.as_ref())?;
@@ -167,6 +169,7 @@ impl Batch {
                     break outcome?;
                 }
             };
+
             match outcome {
                 Outcome::Stored => group.uploaded += 1,
                 Outcome::NameTaken => {
@@ -179,6 +182,7 @@ impl Batch {
                 }
             }
         }
+
         self.groups.remove(&name);
         Ok(())
     }

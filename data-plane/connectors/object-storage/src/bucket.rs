@@ -106,6 +106,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
     let bucket = ConfigKey::string(bucket)
         .high()
         .doc("The bucket or container to write to. It must already exist.");
+
     let shared = vec![
         match flavour {
             Flavour::Azure => bucket.default("default"),
@@ -125,6 +126,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
             .doc("The initial backoff between retries of a request, in milliseconds."),
         text("storage.class", "").doc("Optional; the storage class is derived from `connector.class`."),
     ];
+
     let own = match flavour {
         Flavour::S3 | Flavour::Aiven => [s3::keys(flavour), aws_credentials::keys(flavour)].concat(),
         Flavour::Gcs => gcs::keys(),
@@ -139,12 +141,14 @@ impl Bucket {
             identities::check_if_strict(name)
                 .map_err(|denial| SettingError::new(key, format!("selects a login that {denial}")))?;
         }
+
         let [bucket, endpoint, part_size, retries, backoff] = key_names(values.flavour);
         let bucket = label(values, bucket)?;
         let endpoint = values
             .optional(endpoint)
             .map(|text| server(endpoint, text))
             .transpose()?;
+
         let init_backoff =
             Duration::from_millis(values.long(backoff).max(1).unsigned_abs()).min(CLIENT_RETRY_TIMEOUT);
         let connection = Connection {
@@ -161,6 +165,7 @@ impl Bucket {
                 retry_timeout: CLIENT_RETRY_TIMEOUT,
             },
         };
+
         let (class, store) = match values.flavour {
             Flavour::S3 | Flavour::Aiven => ("S3Storage", s3::store(values, connection)?),
             Flavour::Gcs => ("GcsStorage", gcs::store(values, connection)?),
@@ -172,6 +177,7 @@ impl Bucket {
                 &format!("`{class}`"),
             ));
         }
+
         Ok(Self {
             name: bucket.to_owned(),
             store,
@@ -331,6 +337,7 @@ mod tests {
             "aws.credentials.provider",
             "com.amazonaws.auth.profile.ProfileCredentialsProvider",
         );
+
         for (flavour, settings, expected) in [
             (Flavour::S3, vec![], Some("aws")),
             (Flavour::S3, vec![key], None),

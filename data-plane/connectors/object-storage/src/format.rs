@@ -104,6 +104,7 @@ impl Encoders {
                 content: Content::Aiven(Box::new(Envelope::read(values)?)),
             });
         }
+
         let optional = |part| {
             values
                 .flag(&format!("store.kafka.{part}"))
@@ -121,6 +122,7 @@ impl Encoders {
             headers: optional("headers")?
                 .map(|encoder| Headers::new(encoder).expect("the schema and settings are constant")),
         };
+
         let tombstones = match values.word("behavior.on.null.values").as_str() {
             "write" if parts.keys.is_none() => {
                 return Err(SettingError::new(
@@ -133,6 +135,7 @@ impl Encoders {
             "ignore" => Tombstones::Ignore,
             _ => Tombstones::Fail,
         };
+
         Ok(Self {
             tombstones,
             content: Content::Confluent(Box::new(parts)),
@@ -166,6 +169,7 @@ impl Parts {
                 },
             );
         }
+
         if let Some(keys) = &mut self.keys {
             let row = keys.encode(record.key_schema.as_ref(), &record.key);
             rows.push(row.map_err(|cause| {
@@ -216,6 +220,7 @@ impl Headers {
                 vec![Value::string(&*header.key), value],
             )?));
         }
+
         let list = Value::Array(entries);
         match &self.envelope {
             Some(schema) => {

@@ -51,9 +51,11 @@ impl ConnectorClass for Flavour {
         for (alias, name) in self.aliases() {
             let key = keys.iter().find(|key| key.name == *name);
             let mut key = key.expect("an alias stands for a defined key").clone();
-            (key.name, key.display_name) = ((*alias).to_owned(), (*alias).to_owned());
+            key.name = (*alias).to_owned();
+            key.display_name = (*alias).to_owned();
             keys.push(key.low().doc(format!("The deprecated name of `{name}`.")));
         }
+
         for (name, advice) in self.refused() {
             keys.push(secret(*name).doc(format!("Not supported: {advice}.")).low());
         }
@@ -62,6 +64,7 @@ impl ConnectorClass for Flavour {
                 keys.push(text(name, "").without_effect(reason, &[]).low());
             }
         }
+
         let definition = ConfigDef::new().define_all(keys);
         self.credentials_providers()
             .into_iter()

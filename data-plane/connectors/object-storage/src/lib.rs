@@ -37,6 +37,7 @@ pub fn plugins() -> Vec<Plugin> {
             }
         };
     }
+
     vec![
         plugin!(S3, "io.confluent.connect.s3.S3SinkConnector"),
         plugin!(Gcs, "io.confluent.connect.gcs.GcsSinkConnector"),

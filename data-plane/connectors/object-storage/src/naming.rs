@@ -176,9 +176,11 @@ fn field_error(
             _ => None,
         }
     }
+
     let Some(schema) = record.value_schema.as_deref() else {
         return ConnectorError::data(message);
     };
+
     let declared = [child(schema, name), name.split('.').try_fold(schema, child)];
     if declared.into_iter().flatten().any(is_usable) {
         ConnectorError::data(message)

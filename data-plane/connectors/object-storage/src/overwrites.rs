@@ -20,9 +20,10 @@ const DESTINATION_KEYS: [&str; 7] = [
 ];
 
 pub(crate) struct Overwrites {
-    /// A checksum, because the settings may come from secrets. `None` if names contain a time, and so rarely repeat.
+    /// A checksum of the destination's settings, which may come from secrets. `None` if names contain a time, and so
+    /// rarely repeat.
     destination: Option<String>,
-    /// The key that moves the objects.
+    /// The configuration key that changes the destination.
     key: &'static str,
     affected: BTreeSet<TopicPartition>,
 }
@@ -53,7 +54,8 @@ impl Overwrites {
         }
     }
 
-    /// Notes whose objects are in the destination. An affected partition keeps its note, so later tasks report it too.
+    /// Records which topic's objects are in the destination. An affected partition keeps its note, so later tasks
+    /// report it too.
     pub(crate) fn note_stored(&self, context: &SinkTaskContext, partition: &TopicPartition) {
         if let Some(destination) = &self.destination
             && let Some(topic_id) = context.topic_id(&partition.topic)
@@ -64,7 +66,8 @@ impl Overwrites {
     }
 
     pub(crate) fn finding(&self) -> Option<Finding> {
-        let (topic, key) = (&self.affected.first()?.topic, self.key);
+        let topic = &self.affected.first()?.topic;
+        let key = self.key;
         let message = format!(
             "topic \"{topic}\" was recreated, so its objects replace the deleted topic's objects of the same offsets"
         );

@@ -25,6 +25,7 @@ fn project(value: &Value, from: &SchemaRef, to: &SchemaRef) -> Option<Value> {
     if from.name() != to.name() || !keeps_meaning(value, from, to) {
         return None;
     }
+
     let item = |item| project(item, from.value_schema()?, to.value_schema()?);
     Some(match (value, to.kind()) {
         (Value::Struct(inner), Type::Struct) => {

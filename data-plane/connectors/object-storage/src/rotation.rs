@@ -39,6 +39,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
         flag("enable.conditional.writes", true)
             .doc("Never replace an object when rotation depends on the clock."),
     ];
+
     keys.extend(flavour.pick(
         vec![
             ConfigKey::int("flush.size")
@@ -70,6 +71,7 @@ impl Rotation {
                 .filter(|limit| *limit > 0)
                 .unwrap_or(usize::MAX)
         };
+
         let interval_ms = timestamps.and_then(|_| values.positive("rotate.interval.ms"));
         let schedule = match values.positive("rotate.schedule.interval.ms") {
             Some(period) => Some((period, read_zone(values, "timezone")?)),
@@ -79,6 +81,7 @@ impl Rotation {
         let on_commit = values.flavour == Flavour::Aiven;
         let keeps_existing =
             (schedule.is_some() || uses_wall_clock || on_commit) && values.flag("enable.conditional.writes");
+
         Ok(Self {
             max_records: limit(values.flavour.pick("flush.size", "file.max.records")),
             max_bytes: limit("rotate.size.bytes"),

@@ -32,6 +32,7 @@ impl Settings {
         let mut problems: Vec<SettingError> = refused
             .map(|(key, advice)| SettingError::new(key, format!("is not supported: {advice}")))
             .collect();
+
         let naming = Naming::read(values);
         let rotation = Rotation::read(values, naming.as_ref().ok().and_then(Naming::timestamps));
         match (Bucket::read(values), Encoders::read(values), naming, rotation) {

@@ -32,9 +32,11 @@ impl Spool {
     pub(crate) async fn spill(&mut self, mut objects: Vec<&mut Rows>) -> Result<()> {
         objects.retain(|rows| !rows.latest.is_empty());
         let chunks: Vec<&[u8]> = objects.iter().map(|rows| &rows.latest[..]).collect();
-        let (bytes, position) = (chunks.concat(), self.length);
+        let bytes = chunks.concat();
+        let position = self.length;
         self.with_file(move |file| file.write_all_at(&bytes, position))
             .await?;
+
         for rows in objects {
             let length = std::mem::take(&mut rows.latest).len();
             rows.spilled.push((self.length, length));

@@ -64,6 +64,7 @@ impl Stamp {
         else {
             return None;
         };
+
         Some(Self {
             batch_end: batch_end.parse().ok()?,
             content: Content {

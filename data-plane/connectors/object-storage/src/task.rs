@@ -241,6 +241,7 @@ impl Running {
         if record.record.value.is_null() && !self.takes_tombstone(record)? {
             return Ok(());
         }
+
         let Settings {
             encoders,
             naming,
@@ -250,11 +251,13 @@ impl Running {
         let partition = partition_of(record);
         let offset = record.original_offset();
         let (name, time) = naming.place(record, now)?;
+
         let batch = self
             .open
             .get(&partition)
             .filter(|batch| !rotation.ends_before(batch, record, &name, time));
         let group = batch.and_then(|batch| batch.groups.get(&name));
+
         let mut rows = encoders.encode(record, group.map(Group::first_layout))?;
         let is_schema_change = group.is_some_and(|group| !group.accepts(&rows));
         if is_schema_change {
@@ -264,6 +267,7 @@ impl Running {
         if group.is_none() {
             naming.check(&name)?;
         }
+
         if batch.is_none() || is_schema_change {
             self.closed.extend(self.open.remove_entry(&partition));
         }
@@ -279,6 +283,7 @@ impl Running {
                 rotation.existing,
             )
         });
+
         batch.add(name, offset, &rows);
         batch.ends_with_tombstone = record.record.value.is_null();
         if batch.stored_end.is_some() {
@@ -353,6 +358,7 @@ impl Running {
         let Settings { bucket, rotation, .. } = &self.settings;
         let began = Instant::now();
         self.has_upload_failed = false;
+
         while let Some((_, batch)) = self.closed.front_mut()
             && began.elapsed()
                 < if batch.is_partly_stored() {
@@ -367,6 +373,7 @@ impl Running {
             if !batch.groups.is_empty() {
                 continue;
             }
+
             self.closed.pop_front();
             if !rotation.on_commit {
                 self.commit_at.get_or_insert(Instant::now() + COMMIT_PAUSE);

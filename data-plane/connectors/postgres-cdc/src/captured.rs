@@ -27,12 +27,14 @@ pub(crate) struct Captured {
 
 impl Captured {
     pub(crate) fn new(described: Described, settings: &Settings, source: &SchemaRef) -> Result<Self> {
-        let (mode, settings) = (settings.on_unreliable_key, &settings.common);
+        let mode = settings.on_unreliable_key;
+        let settings = &settings.common;
         if mode != UnreliableKeyMode::Allow
             && record_key::flaw(&described, &settings.filters) == Some(KeyFlaw::Partial)
         {
             return Err(record_key::error(&record_key::describe_partial(&described.table)));
         }
+
         let Described {
             table, converters, ..
         } = described;

@@ -103,7 +103,8 @@ mod tests {
             let base = [("database.hostname", "db"), ("database.dbname", "shop")];
             claims(&base.iter().chain(settings).copied().collect())
         };
-        let (mut own, others) = (claims_with(one), claims_with(other));
+        let mut own = claims_with(one);
+        let others = claims_with(other);
         own.retain(|own| {
             let mut same = others
                 .iter()

@@ -70,7 +70,7 @@ pub(crate) fn quoted(id: &TableId) -> String {
     )
 }
 
-/// The table in a `FROM` clause. With `auto.backfill`, the rows of inheriting tables are left out, because their changes
+/// The table in a `FROM` clause. With `auto.backfill`, the rows of inheriting tables are excluded, because their changes
 /// have another table's name.
 pub(crate) fn rows_of(table: &ListedTable, settings: &Settings) -> String {
     if settings.common.auto_backfill.is_some() && !table.is_partitioned {

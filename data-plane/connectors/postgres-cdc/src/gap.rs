@@ -29,7 +29,7 @@ pub(crate) enum Gap {
 }
 
 impl Gap {
-    /// `last_seen` is the slot's position at this task's previous check.
+    /// Finds a gap after `position`. `last_seen` is the slot's position at this task's previous check.
     ///
     /// # Errors
     /// `Retriable` if the server is a standby that has not replayed `position` yet.
@@ -103,6 +103,7 @@ impl Gap {
                 "{reset}. The snapshot misses the deletes, and the verdict then shows how to repair them"
             ),
         };
+
         let message = |check| {
             format!(
                 "the changes after the stored offset {} are not available: {}. {check}To start over with a new snapshot, \
@@ -111,6 +112,7 @@ impl Gap {
                 self.reason()
             )
         };
+
         match self {
             Self::Mismatch(_) => ConnectorError::external(message(
                 "Check `database.hostname`, and that no other connector has the same `slot.name`. ",
@@ -140,10 +142,13 @@ fn check_slot(
             "the slot `{name}` was invalidated by the server, for example because of `max_slot_wal_keep_size`"
         )));
     };
-    let (resume, confirmed) = (position.resume, slot.confirmed);
+
+    let resume = position.resume;
+    let confirmed = slot.confirmed;
     if confirmed <= resume {
         return None;
     }
+
     let is_gap = match settings.slot.when_ahead {
         WhenAhead::Fail => true,
         WhenAhead::TrustSlot => false,
@@ -156,12 +161,14 @@ fn check_slot(
              by another client, such as a connector with the same `slot.name`"
         )));
     }
+
     if settings.slot.when_ahead == WhenAhead::Warn && last_seen.is_some_and(|seen| confirmed > seen) {
         return Some(Gap::Consumed(format!(
             "another client, such as a connector with the same `slot.name`, advanced the slot `{name}` to {confirmed} \
              while the task was not reading it"
         )));
     }
+
     warn!(slot = settings.slot.name, offset = %resume, %confirmed, "the slot is ahead of the stored offset, so the changes in between may be lost; continuing from the slot. Check that no other connector has the same `slot.name`");
     None
 }
@@ -169,9 +176,10 @@ fn check_slot(
 /// Delays the failure for a new gap until the runtime is certain to store the offset that has it.
 pub(crate) struct DelayedFailure {
     error: ConnectorError,
-    /// The runtime takes an offset only after a successful poll.
+    /// Whether the offset has been offered. The runtime takes an offset only after a successful poll.
     is_offered: bool,
-    /// With exactly-once, a failure aborts the transaction with the offset. Otherwise a failing task commits once more.
+    /// Whether the failure must wait for a commit. With exactly-once, a failure aborts the transaction with the offset.
+    /// Otherwise a failing task commits once more.
     awaits_commit: bool,
 }
 

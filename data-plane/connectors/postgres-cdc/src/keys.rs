@@ -179,6 +179,7 @@ fn unsupported() -> Vec<UnsupportedKey> {
     let flush = "the position is reported in the background, and a silent connection ends after `replication.timeout.ms`";
     let history = "the PostgreSQL connector has no schema history";
     let one_database = "the connector captures only `database.dbname`";
+
     vec![
         java("converters"),
         java("sourceinfo.struct.maker")

@@ -28,7 +28,9 @@ impl Messages {
                 .name(settings.naming.schemas.adjust(&name))
                 .version(1)
         };
-        let (binary, is_counted) = (settings.modes.binary, settings.modes.release.is_at_least(3, 0));
+
+        let binary = settings.modes.binary;
+        let is_counted = settings.modes.release.is_at_least(3, 0);
         let block_schema = named("Message")
             .field("prefix", Schema::optional(Type::String))
             .field("content", Schema::optional(binary.kind()))
@@ -40,6 +42,7 @@ impl Messages {
         if is_counted {
             value = value.field("transaction", transaction_block_schema()?);
         }
+
         Ok(Self {
             topic: format!("{}.message", settings.naming.prefix).into(),
             key_schema: named("MessageKey")
@@ -69,11 +72,13 @@ impl Messages {
                 .map(|transactions| transactions.count(collection));
             values.push(block.transpose()?.unwrap_or_default());
         }
+
         let block = Struct::of(
             self.block_schema.clone(),
             vec![prefix.into(), self.binary.encode(content)],
         )?;
         values.push(Value::Struct(block));
+
         let value = Value::Struct(Struct::of(self.value_schema.clone(), values)?);
         Ok(ConnectRecord {
             key_schema: Some(self.key_schema.clone()),

@@ -14,7 +14,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Monitor {
     pub(crate) settings: Arc<Settings>,
-    /// A user takes the connection out, and returns it only on success.
+    /// The idle connection. A caller takes it out, and returns it only on success.
     pub(crate) kept: Mutex<Option<Connection>>,
 }
 
@@ -26,7 +26,7 @@ impl Monitor {
         })
     }
 
-    /// Returns the last row.
+    /// Runs a query and returns its last row.
     pub(crate) async fn query(&self, sql: &str) -> Result<Option<Tuple>, Error> {
         let mut kept = self.kept.lock().await;
         let query = async {

@@ -79,6 +79,7 @@ impl OnDemand {
     ) -> Result<bool> {
         let signals = &stream.database.settings.common.signals;
         records.common.poll_signals(signals).await;
+
         while records.common.requests.has_work() || self.is_check_due(stream, records) {
             if self.check.is_some() {
                 stream.read(records, batch, deadline).await?;
@@ -107,12 +108,16 @@ impl OnDemand {
             } else if Box::pin(self.step(stream, records, batch)).await? {
                 return Ok(true);
             }
+
             records.common.notifier.flush(batch)?;
             if batch.is_full() || Instant::now() >= deadline {
                 return Ok(false);
             }
         }
-        (stream.gate, self.reader, self.repairer) = (None, None, None);
+
+        stream.gate = None;
+        self.reader = None;
+        self.repairer = None;
         stream.read(records, batch, deadline).await.map(|()| false)
     }
 
@@ -146,7 +151,9 @@ impl OnDemand {
         if let Some(position) = check.position {
             stream.gate.get_or_insert_default().until = Until::Position(position);
             // This gate does not note transactions, so reads have to look for unfinished ones again.
-            (self.reader, self.repairer, self.is_blocking_prepared) = (None, None, false);
+            self.reader = None;
+            self.repairer = None;
+            self.is_blocking_prepared = false;
             self.check = Some(Box::new(check));
         } else {
             check.finish(&stream.database.settings, records);
@@ -163,6 +170,7 @@ impl OnDemand {
         if self.check.is_some() || !records.common.requests.has_work() {
             return Ok(false);
         }
+
         if records.common.requests.take_restart() {
             self.reader = None;
         }
@@ -173,16 +181,17 @@ impl OnDemand {
             }
             return Ok(false);
         }
-        let (database, gate) = (&mut stream.database, stream.gate.get_or_insert_default());
+
+        let database = &mut stream.database;
+        let gate = stream.gate.get_or_insert_default();
         if !records.common.requests.signals.is_empty() {
-            let (tables, signals) = (
-                database.captured_tables().await?,
-                &database.settings.common.signals,
-            );
+            let tables = database.captured_tables().await?;
+            let signals = &database.settings.common.signals;
             let tables = tables.iter().filter(|table| !signals.is_table(&table.id));
             let captured: Vec<_> = tables.map(|table| table.id.to_string()).collect();
             let position = records.position.lsn.to_string();
-            let (requests, notifier) = (&mut records.common.requests, &mut records.common.notifier);
+            let requests = &mut records.common.requests;
+            let notifier = &mut records.common.notifier;
             requests.carry_out(&captured, &position, notifier);
             // A cancellation can put another blocking snapshot first.
             self.is_blocking_prepared = false;
@@ -191,6 +200,7 @@ impl OnDemand {
             }
             return Ok(false);
         }
+
         if let Some(request) = records.common.requests.blocking.first() {
             if !self.is_blocking_prepared {
                 let tables = database.captured_tables().await?.into_iter();
@@ -201,6 +211,7 @@ impl OnDemand {
             }
             return self.await_visibility(stream).await;
         }
+
         if let Err(unreadable) = self.read_chunk(stream, records, batch).await {
             self.reader = None;
             records.want_check();
@@ -242,14 +253,17 @@ impl OnDemand {
                 return Ok(());
             }
             let reader = Reader::open(&mut stream.database, collection, records.source.schema()).await?;
+
             // Rows with a new key must follow the truncate event of the reload that the check will schedule.
             if let Some(baseline) = &mut records.baseline
                 && has_unchecked_key(&mut stream.database, baseline, reader.oid, &reader.captured.table)
                     .await?
             {
-                (baseline.is_check_wanted, self.retry_at) = (true, Some(Instant::now() + RETRY_DELAY));
+                baseline.is_check_wanted = true;
+                self.retry_at = Some(Instant::now() + RETRY_DELAY);
                 return Ok(());
             }
+
             if reader.bind(&mut records.common.requests.cursor) {
                 warn!(
                     table = collection.name,
@@ -260,9 +274,11 @@ impl OnDemand {
             gate.add_writers(&mut stream.database, &[reader.oid]).await?;
             self.reader = Some(reader);
         }
+
         let (true, Some(reader)) = (self.await_visibility(stream).await?, &mut self.reader) else {
             return Ok(());
         };
+
         let requests = &mut records.common.requests;
         let is_reload = requests.current_extent() == Some(Extent::Reload);
         if is_reload {
@@ -270,12 +286,15 @@ impl OnDemand {
             requests.cursor.maximum = None;
         }
         let chunk = reader.read(&mut stream.database, &mut requests.cursor).await?;
+
         // Copies are emptied only now that the table has proved readable.
         if is_reload && matches!(chunk, Chunk::Rows(_) | Chunk::Empty) {
-            (records.position.time, records.origin) = (towpath_clock::now_ms().saturating_mul(1000), None);
+            records.position.time = towpath_clock::now_ms().saturating_mul(1000);
+            records.origin = None;
             records.emit(&reader.captured, Change::Truncate, batch)?;
             records.common.requests.mark_truncated();
         }
+
         match chunk {
             Chunk::Rows((chunk, horizon)) => {
                 self.open_window(Content::Chunk(chunk), horizon, stream, records);
@@ -329,7 +348,8 @@ impl OnDemand {
 
     /// Emits rows of the chunk until the batch is full, and returns whether none is left.
     fn emit(&mut self, records: &mut Records, batch: &mut Batch) -> Result<bool> {
-        (records.position.time, records.origin) = (towpath_clock::now_ms().saturating_mul(1000), None);
+        records.position.time = towpath_clock::now_ms().saturating_mul(1000);
+        records.origin = None;
         let content = self.window.as_mut().map(|window| &mut window.content);
         let (chunk, reader) = match (content, &self.reader, &self.repairer) {
             (Some(Content::Chunk(chunk)), Some(reader), _) => (chunk, reader),
@@ -346,8 +366,10 @@ impl OnDemand {
                 return Ok(true);
             }
         };
+
         let source = records.source_block(&reader.captured.names, Marker::Incremental)?;
-        let (position, common) = (records.own_offset(), &mut records.common);
+        let position = records.own_offset();
+        let common = &mut records.common;
         let is_done = match common.emit_chunk(reader, chunk, &source, position, batch) {
             Err(error) if error.kind() == ErrorKind::Data && common.requests.current_extent().is_some() => {
                 common.requests.fail_table(error.into(), &mut common.notifier)?;
@@ -356,6 +378,7 @@ impl OnDemand {
             }
             outcome => outcome?,
         };
+
         if is_done && chunk.is_last {
             self.reader = None;
         }

@@ -106,6 +106,7 @@ impl Position {
                 "the offset is that of an ordered copy; set `copy.ordered=true`, or stop the connector and reset its offsets",
             ));
         }
+
         let lsn = |key| match offset.get(key) {
             None | Some(OffsetValue::Null) => Ok(None),
             Some(OffsetValue::Long(number)) => Ok(Some(Lsn(number.cast_unsigned()))),
@@ -113,12 +114,15 @@ impl Position {
                 "`{key}` in the offset must be an integer; `SELECT '16/B374D848'::pg_lsn - '0/0'` converts a position"
             ))),
         };
-        let (last, processed, commit) = (lsn("lsn")?, lsn("lsn_proc")?, lsn("lsn_commit")?);
+        let last = lsn("lsn")?;
+        let processed = lsn("lsn_proc")?;
+        let commit = lsn("lsn_commit")?;
         let Some(resume) = commit.or(processed).or(last) else {
             return Err(ConnectorError::config(
                 "the offset must have `lsn`, `lsn_proc` or `lsn_commit`",
             ));
         };
+
         let text = |key| match offset.get(key) {
             Some(OffsetValue::String(text)) => Some(Arc::clone(text)),
             _ => None,
@@ -126,6 +130,7 @@ impl Position {
         let kind = text("messageType").and_then(|text| KINDS.into_iter().find(|(_, name)| **name == *text));
         let run = offset.get_long(TIMELINE_KEY).zip(offset.get_long(STARTED_KEY));
         let run = run.map(|(timeline, started_ms)| Run { timeline, started_ms });
+
         Ok(Self {
             resume,
             lsn: last.unwrap_or(resume),
@@ -146,6 +151,7 @@ impl Position {
         let name = |kind: Kind| OffsetValue::String(Arc::clone(&KIND_NAMES[kind as usize]));
         let server = self.server.as_ref();
         let run = server.and_then(|server| server.run);
+
         OffsetMap::of_distinct([
             ("lsn", Some(signed(self.lsn).into())),
             ("ts_usec", Some(self.time.into())),
@@ -178,19 +184,25 @@ impl Position {
         if lsn != Lsn(0) {
             self.lsn = lsn;
         }
-        (self.kind, self.xid, self.time, self.changes_at_lsn) =
-            (Some(Kind::Begin), Some(xid.into()), time, 0);
+        self.kind = Some(Kind::Begin);
+        self.xid = Some(xid.into());
+        self.time = time;
+        self.changes_at_lsn = 0;
     }
 
     /// Records a row change or a transactional message. `changes_at_lsn` includes it if it is a row change.
     pub(crate) fn change(&mut self, kind: Kind, lsn: Lsn, changes_at_lsn: i64) {
-        (self.kind, self.lsn, self.processed, self.changes_at_lsn) = (Some(kind), lsn, lsn, changes_at_lsn);
+        self.kind = Some(kind);
+        self.lsn = lsn;
+        self.processed = lsn;
+        self.changes_at_lsn = changes_at_lsn;
     }
 
     /// Records a commit, or a message outside a transaction.
     pub(crate) fn commit(&mut self, kind: Kind, end: Lsn) {
         self.change(kind, end, 0);
-        (self.resume, self.last_commit) = (end, Some(end));
+        self.resume = end;
+        self.last_commit = Some(end);
     }
 
     /// Records that nothing more commits before `wal_end`. Call it only between transactions.
@@ -198,7 +210,7 @@ impl Position {
         if wal_end > self.resume {
             self.change(Kind::Commit, wal_end, 0);
             self.resume = wal_end;
-            // Debezium would take a change that starts exactly at `lsn_proc` for processed. None starts at an odd position.
+            // Debezium would treat a change that starts exactly at `lsn_proc` as processed. None starts at an odd position.
             self.processed = Lsn(wal_end.0 - 1);
         }
     }

@@ -32,16 +32,19 @@ pub(crate) const DISCARD_GENERATED: &str = "Towpath discards generated values";
 
 pub(crate) enum Prepared {
     Created,
-    /// Has the tables that the publication did not publish before.
+    /// The publication existed. Holds the tables that it did not publish before.
     Existing(Vec<TableId>),
 }
 
-/// Must run before the slot is created: the server cannot decode changes that are older than the publication.
+/// Creates or updates the publication. Must run before the slot is created, because the server cannot decode changes
+/// that are older than the publication.
 pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Result<Prepared> {
     let settings = database.settings.clone();
-    let (publication, name) = (&settings.publication, &settings.publication.name);
+    let publication = &settings.publication;
+    let name = &settings.publication.name;
     let tables = database.captured_tables().await?;
     settings.common.check_table_count(tables.len())?;
+
     let sql = format!(
         "SELECT puballtables, oid, (pg_catalog.to_jsonb(p) ->> 'pubviaroot')::bool FROM pg_catalog.pg_publication p \
          WHERE pubname = {}",
@@ -51,11 +54,13 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
     let is_via_root = rows
         .first()
         .map_or(publication.is_via_root, |row| is_true(row, 2));
+
     set_replica_identities(database, &tables).await?;
     let is_ordered = settings.ordered.is_some();
     if is_via_root && !is_ordered && tables.iter().any(|table| table.is_partitioned) {
         prepare_partitions(database, &tables).await?;
     }
+
     let version = database.connection.server_version();
     let create = |tables: &str| create_statement(&settings, version, tables);
     let statement = match (rows.first(), publication.creation) {
@@ -93,6 +98,7 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
         }
         (Some(_), _) => return Ok(Prepared::Existing(Vec::new())),
     };
+
     // The check comes first, so that a restart of the failed task finds the same state.
     if !has_position {
         slot::refuse_existing(database).await?;
@@ -133,7 +139,7 @@ async fn lists_exactly(database: &mut Database, publication: u32, tables: &[List
     let rows = database.connection.query(&sql).await?;
     let listed: BTreeSet<u32> = rows.iter().filter_map(|row| parsed(row, 0)).collect();
     let roots = tables.iter().filter(|table| !table.is_partition);
-    Ok(listed == BTreeSet::from_iter(roots.map(|table| table.oid)))
+    Ok(listed == roots.map(|table| table.oid).collect::<BTreeSet<_>>())
 }
 
 pub(crate) fn create_statement(settings: &Settings, version: u32, tables: &str) -> String {
@@ -157,7 +163,8 @@ pub(crate) fn creates_with_generated(version: u32) -> bool {
     version >= CHECKS_GENERATED
 }
 
-/// The comment comes first, so that the source never takes the columns for plain ones.
+/// Builds the SQL that publishes generated columns. It sets the comment first, so that the source never takes the
+/// columns for plain ones.
 pub(crate) fn publish_generated_sql(settings: &Settings) -> String {
     let name = quote_identifier(&settings.publication.name);
     format!(
@@ -188,10 +195,12 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
         let survey = Survey::read(&mut database.connection, &settings).await?;
         auto_backfill::update_publication(database, &survey).await?;
     }
+
     // Filters that match nothing are more likely a mistake than a wish to empty the publication.
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
+
     let sql = format!(
         "SELECT c.oid, pg_catalog.format('%I.%I', n.nspname, c.relname) FROM pg_catalog.pg_publication_rel r \
          JOIN pg_catalog.pg_class c ON c.oid = r.prrelid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
@@ -206,6 +215,7 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
     let surplus = rows
         .iter()
         .filter(|row| parsed(row, 0).is_some_and(|oid| !wanted_oids.contains(&oid)));
+
     let name = quote_identifier(&database.settings.publication.name);
     let added = joined(missing.clone().map(|table| format!("ONLY {}", quoted(&table.id))));
     let dropped = joined(surplus.filter_map(|row| Some(format!("ONLY {}", row.text(1)?))));
@@ -214,7 +224,7 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
         // A new partition has been published through its parent since its creation.
         let partitions = Partitions::read(&mut database.connection).await?;
         let new = missing.filter(|table| !partitions.ancestors(table.oid).any(|oid| present.contains(&oid)));
-        let new = Vec::from_iter(new);
+        let new: Vec<_> = new.collect();
         refuse_unwritable(database, Some(&new)).await?;
         unpublished.extend(new.iter().map(|table| table.id.clone()));
         run(database, &format!("ALTER PUBLICATION {name} ADD TABLE {added}")).await?;
@@ -224,6 +234,7 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
              `kcctl backfill CONNECTOR TABLE`"
         );
     }
+
     if !dropped.is_empty() {
         warn!(
             publication = name,
@@ -274,7 +285,7 @@ async fn set_replica_identities(database: &mut Database, tables: &[ListedTable])
     let configured = tables
         .iter()
         .filter_map(|table| Some((table, settings.replica_identity(&table.id)?)));
-    let configured = Vec::from_iter(configured);
+    let configured: Vec<_> = configured.collect();
     if configured.is_empty() {
         return Ok(());
     }
@@ -297,6 +308,7 @@ async fn prepare_partitions(database: &mut Database, captured: &[ListedTable]) -
         "attaching, detaching, dropping or truncating a partition gives no records; after attaching one with rows, run \
          `kcctl backfill CONNECTOR TABLE`"
     );
+
     let settings = database.settings.clone();
     let is_full = |table: &&ListedTable| {
         table.is_partitioned && settings.replica_identity(&table.id) == Some(&ReplicaIdentity::Full)
@@ -305,6 +317,7 @@ async fn prepare_partitions(database: &mut Database, captured: &[ListedTable]) -
     if parents.is_empty() {
         return Ok(());
     }
+
     let partitions = Partitions::read(&mut database.connection).await?;
     let restricted = partly_published_tables(&mut database.connection, &settings).await?;
     for table in list_tables(&mut database.connection).await? {
@@ -368,6 +381,7 @@ async fn set_replica_identity(
             format!("USING INDEX {}", quote_identifier(index)),
         ),
     };
+
     let sql = format!(
         "SELECT relreplident::text || COALESCE((SELECT x.relname FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class x \
          ON x.oid = i.indexrelid WHERE i.indrelid = c.oid AND i.indisreplident), '') FROM pg_catalog.pg_class c \
@@ -378,6 +392,7 @@ async fn set_replica_identity(
     if current.is_none_or(|current| current == code) {
         return Ok(());
     }
+
     let statement = format!("ALTER TABLE {} REPLICA IDENTITY {clause}", quoted(&table.id));
     // All users of the table queue behind this statement while it waits.
     let sql = format!("SET LOCAL lock_timeout = '2s'; {statement}");
@@ -401,6 +416,7 @@ pub(crate) async fn row_filters(database: &mut Database) -> Result<HashMap<u32, 
     if database.connection.server_version() < 150_000 {
         return Ok(HashMap::new());
     }
+
     // The view below can wait for a lock on any published table.
     let sql = format!(
         "SELECT FROM pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid \
@@ -410,6 +426,7 @@ pub(crate) async fn row_filters(database: &mut Database) -> Result<HashMap<u32, 
     if database.connection.query(&sql).await?.is_empty() {
         return Ok(HashMap::new());
     }
+
     let sql = format!(
         "SELECT c.oid, t.rowfilter FROM pg_catalog.pg_publication_tables t \
          JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname \
@@ -421,6 +438,7 @@ pub(crate) async fn row_filters(database: &mut Database) -> Result<HashMap<u32, 
     if rows.is_empty() {
         return Ok(HashMap::new());
     }
+
     let partitions = Partitions::read(&mut database.connection).await?;
     let mut conditions: HashMap<u32, Vec<String>> = HashMap::new();
     for (table, filter) in rows.iter().filter_map(|row| parsed(row, 0).zip(row.text(1))) {
@@ -433,6 +451,7 @@ pub(crate) async fn row_filters(database: &mut Database) -> Result<HashMap<u32, 
             conditions.entry(ancestor).or_default().push(condition);
         }
     }
+
     let conditions = conditions.into_iter();
     Ok(conditions
         .map(|(table, all)| (table, all.join(" AND ")))
@@ -445,7 +464,7 @@ pub(crate) struct Unpublished {
     pub(crate) column: String,
     pub(crate) type_oid: u32,
     pub(crate) type_modifier: i32,
-    /// Otherwise, the publication's column list omits it.
+    /// Whether the column is generated. Otherwise, the publication's column list omits it.
     pub(crate) is_generated: bool,
 }
 
@@ -462,6 +481,7 @@ pub(crate) async fn unpublished_columns(
             "COALESCE(a.attnum = ANY (r.prattrs), a.attgenerated = '' OR a.attgenerated = 's' AND (p.oid IS NULL OR p.pubgencols = 's'))"
         }
     };
+
     let sql = format!(
         "SELECT a.attrelid, a.attname, a.attgenerated <> '', a.atttypid, a.atttypmod FROM pg_catalog.pg_attribute a \
          LEFT JOIN pg_catalog.pg_publication p ON p.pubname = {} \
@@ -472,6 +492,7 @@ pub(crate) async fn unpublished_columns(
         joined(tables.iter().map(u32::to_string))
     );
     let rows = connection.query(&sql).await?;
+
     let columns = rows.iter().filter_map(|row| {
         Some(Unpublished {
             table: parsed(row, 0)?,

@@ -45,6 +45,7 @@ impl Records {
                 ("origin_lsn", Schema::optional(Type::Int64)),
             ]);
         }
+
         let source = SourceBlock::new(&settings.common, "postgresql", &fields)?;
         Ok(Self {
             position,
@@ -104,6 +105,7 @@ impl Records {
                 sequence(position.last_commit, position.lsn),
             );
         }
+
         let mut values = self.source.begin(
             self.database.clone(),
             position.time,
@@ -123,6 +125,7 @@ impl Records {
             number(Some(signed(position.lsn))),
             number(position.xmin),
         ]);
+
         if self.has_origin_fields {
             values.extend(match &self.origin {
                 Some((name, lsn)) => [Value::String(name.clone()), Value::Int64(signed(*lsn))],
@@ -135,7 +138,8 @@ impl Records {
 
 /// Formats `source.sequence`, a JSON array of the last commit's position and the change's.
 fn sequence(last_commit: Option<Lsn>, lsn: Lsn) -> Value {
-    let (mut text, mut digits) = (String::with_capacity(48), itoa::Buffer::new());
+    let mut text = String::with_capacity(48);
+    let mut digits = itoa::Buffer::new();
     match last_commit {
         Some(commit) => text.extend(["[\"", digits.format(signed(commit)), "\",\""]),
         None => text.push_str("[null,\""),

@@ -61,6 +61,7 @@ pub(crate) async fn drop_resource(settings: &Settings, resource: &CreatedResourc
             "the connector's configuration no longer refers to it",
         ));
     }
+
     let mut connection = Connection::open(&settings.connection).await?;
     connection.set(&["search_path = pg_catalog"]).await?;
     if *resource == trigger(settings) {
@@ -72,6 +73,7 @@ pub(crate) async fn drop_resource(settings: &Settings, resource: &CreatedResourc
         );
         return found?.map_or(Ok(false), |_| Err(not_owned(advice)));
     }
+
     let deadline = Instant::now() + RELEASE_TIMEOUT;
     let outcome = loop {
         match connection.query(&resource.drop_statement).await {
@@ -95,6 +97,7 @@ pub(crate) async fn drop_resource(settings: &Settings, resource: &CreatedResourc
         }
         sleep(RELEASE_INTERVAL).await;
     };
+
     connection.close().await;
     outcome
 }

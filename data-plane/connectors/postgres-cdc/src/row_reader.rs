@@ -42,7 +42,7 @@ const FLUSH_TIMEOUT_MS: &str =
 struct PostgresSession {
     database: Database,
     records: Records,
-    /// Each with the reason why it cannot be compared, if any.
+    /// The captured tables, each with the reason why it cannot be compared, if any.
     tables: BTreeMap<TableId, (ListedTable, Option<String>)>,
     row_filters: HashMap<u32, String>,
     /// By OID, the tables that may have had a commit which was streamed but not visible, each with the reason.
@@ -75,16 +75,19 @@ pub(crate) async fn open(config: &ConfigMap) -> Result<Box<dyn RowReader>> {
 impl PostgresSession {
     /// Finds the columns that changes lack, or show in another form.
     async fn variations(&mut self, reader: &Reader) -> Result<Variations> {
-        let (settings, table) = (&*self.database.settings, &reader.captured.table);
+        let settings = &*self.database.settings;
+        let table = &reader.captured.table;
         let mut unpublished =
             unpublished_columns(&mut self.database.connection, settings, &[reader.oid]).await?;
         // With `auto.backfill`, the task reads the generated columns of a change from the table.
         unpublished.retain(|one| !one.is_generated || settings.common.auto_backfill.is_none());
         let discarded = discarded_columns(&mut self.database.connection, settings, reader.oid, None).await?;
+
         let modes = &settings.common.modes;
         let has_two_money_forms = modes.decimal == DecimalMode::String
             && !modes.release.is_at_least(3, 6)
             && !modes.keeps_lossy_as_text;
+
         let mut variations = Vec::new();
         for (index, column) in table.columns.iter().enumerate() {
             match unpublished.iter().find(|one| one.column == column.name) {
@@ -96,7 +99,8 @@ impl PostgresSession {
                     variations.push((index, Variation::Omitted));
                 }
                 None if has_two_money_forms && column.type_name == "money" => {
-                    let (read, streamed) = (Value::from("1.0"), Value::from("1.00"));
+                    let read = Value::from("1.0");
+                    let streamed = Value::from("1.00");
                     variations.push((index, Variation::Spelled { read, streamed }));
                 }
                 None => {}
@@ -145,10 +149,9 @@ impl Session for PostgresSession {
         if is_locked(&mut self.database, &id.to_string()).await? {
             return Ok(Chunk::Locked);
         }
-        let (row_filter, source) = (
-            self.row_filters.get(&listed.oid).cloned(),
-            self.records.source.schema(),
-        );
+
+        let row_filter = self.row_filters.get(&listed.oid).cloned();
+        let source = self.records.source.schema();
         let reader = Reader::for_keys(&mut self.database, listed, row_filter, source).await?;
         let variations = self.variations(&reader).await?;
         Ok(Chunk::Rows((reader, variations)))
@@ -169,10 +172,14 @@ impl Session for PostgresSession {
     }
 
     fn source(&mut self, table: &Reader, stamp: Stamp) -> Result<Value> {
-        let (position, lsn) = (&mut self.records.position, Lsn(stamp.number.into()));
+        let position = &mut self.records.position;
+        let lsn = Lsn(stamp.number.into());
         let xid = Some(i64::from(stamp.number));
-        (position.lsn, position.last_commit, position.time) = (lsn, Some(lsn), stamp.time_us);
-        (position.xid, position.xmin) = (xid, xid);
+        position.lsn = lsn;
+        position.last_commit = Some(lsn);
+        position.time = stamp.time_us;
+        position.xid = xid;
+        position.xmin = xid;
         self.records.origin =
             (stamp.marker == Marker::Streamed).then(|| (ByteString::from(lsn.to_string()), lsn));
         self.records.source_block(&table.captured.names, stamp.marker)
@@ -201,10 +208,8 @@ impl Session for PostgresSession {
     }
 
     fn lag(&self, committed: &OffsetMap, position: &OffsetMap) -> Result<Option<String>> {
-        let (committed, end) = (
-            Position::from_offset(committed)?,
-            Position::from_offset(position)?,
-        );
+        let committed = Position::from_offset(committed)?;
+        let end = Position::from_offset(position)?;
         if committed.gap.is_some() {
             return Ok(Some(
                 "has a position that is no longer in the server's log".to_owned(),
@@ -263,6 +268,7 @@ async fn unsettled_tables(database: &mut Database, xids: &[u32]) -> Result<HashM
          SELECT oid, state, current_user FROM written",
         joined(xids.iter().map(u32::to_string))
     );
+
     let mut unsettled = HashMap::new();
     for row in database.connection.query(&sql).await? {
         let reason = match row.text(1) {

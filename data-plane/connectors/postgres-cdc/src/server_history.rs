@@ -87,20 +87,24 @@ impl Server {
         }
     }
 
-    /// `slot_restart` is the oldest position that the slot retains.
+    /// Finds a gap between the position and the server's log. `slot_restart` is the oldest position that the slot
+    /// retains.
     pub(crate) async fn find_gap(
         &self,
         database: &mut Database,
         position: &Position,
         slot_restart: Option<Lsn>,
     ) -> Result<Option<Gap>> {
-        let (system, wal_end, stored) = (&self.system, self.wal_end, position.server.as_ref());
+        let system = &self.system;
+        let wal_end = self.wal_end;
+        let stored = position.server.as_ref();
         if let Some(stored) = stored.filter(|stored| *stored.system != **system) {
             return Ok(Some(Gap::Mismatch(format!(
                 "the server has the system identifier {system}, but the offset is from {}",
                 stored.system
             ))));
         }
+
         let stored = stored.and_then(|stored| stored.run);
         let is_behind = position.resume > wal_end;
         if self.is_standby && (is_behind || stored.is_some_and(|run| run.timeline > self.run.timeline)) {
@@ -109,6 +113,7 @@ impl Server {
                 self.run.timeline
             )));
         }
+
         match (stored, slot_restart) {
             (Some(run), _)
                 if run.timeline > self.run.timeline || (run.timeline < self.run.timeline && !is_behind) =>
@@ -149,6 +154,7 @@ impl Server {
                 }
             };
         }
+
         let reason = match end {
             Some(end) if position.resume.max(position.lsn) <= end => return Ok(None),
             Some(end) => format!(

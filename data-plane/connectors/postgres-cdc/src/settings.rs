@@ -121,6 +121,7 @@ impl Settings {
                 "restores a schema history, which the PostgreSQL connector does not have; use `no_data`";
             return Err(SettingError::new("snapshot.mode", advice));
         }
+
         let common = read_common(values)?;
         let connection = towpath_postgres_wire::Settings::from_config(values.given)?;
         Ok(Self {
@@ -248,6 +249,7 @@ impl SlotSettings {
                 "must have 1 to 63 lower-case letters, digits or underscores",
             ));
         }
+
         let option = |text: &str| match text.split_once('=') {
             Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
             None => Err(SettingError::new(
@@ -259,6 +261,7 @@ impl SlotSettings {
             .text(OPTIONS)
             .split(';')
             .filter(|text| !text.trim().is_empty());
+
         Ok(Self {
             name: name.to_owned(),
             is_dropped_on_stop: values.flag("slot.drop.on.stop"),

@@ -76,14 +76,17 @@ pub(crate) async fn find(database: &mut Database) -> Result<Option<Slot>> {
     );
     let rows = database.connection.query(&sql).await?;
     let Some(row) = rows.first() else { return Ok(None) };
+
     if row.text(0) != Some("pgoutput") || !is_true(row, 4) {
-        let (plugin, owner) = (row.text(0).unwrap_or("none"), row.text(1).unwrap_or("none"));
+        let plugin = row.text(0).unwrap_or("none");
+        let owner = row.text(1).unwrap_or("none");
         return Err(ConnectorError::config(format!(
             "the slot `{name}` has the plugin `{plugin}` and the database `{owner}`, but this connector needs `pgoutput` \
              and `{}`; set another `slot.name`",
             settings.connection.database()
         )));
     }
+
     let Some(confirmed) = parsed(row, 2) else {
         return Err(waiting_error(database).await);
     };
@@ -112,6 +115,7 @@ impl PendingSlot {
             }
             (false, _) => "EXPORT_SNAPSHOT",
         };
+
         let name = &settings.slot.name;
         info!(
             slot = name,
@@ -122,6 +126,7 @@ impl PendingSlot {
             quote_identifier(name)
         );
         connection.start_query(&sql).await?;
+
         Ok(Self {
             connection,
             row: None,
@@ -203,7 +208,8 @@ pub(crate) async fn refuse_existing(database: &mut Database) -> Result<()> {
     if find(database).await?.is_none_or(|slot| slot.restart.is_none()) {
         return Ok(());
     }
-    let (name, publication) = (&database.settings.slot.name, &database.settings.publication.name);
+    let name = &database.settings.slot.name;
+    let publication = &database.settings.publication.name;
     Err(ConnectorError::config(format!(
         "the slot `{name}` already exists, but the publication `{publication}` does not, so the slot may belong to \
          another connector, whose changes would be lost; set another `slot.name`, or run \

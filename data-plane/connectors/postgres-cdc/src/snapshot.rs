@@ -24,7 +24,7 @@ use crate::database::{Database, UNDEFINED_TABLE, joined, parsed, quoted};
 use crate::records::Records;
 
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
-/// The planner's penalty for a sort that it cannot avoid would trigger just-in-time compilation.
+/// Disables just-in-time compilation, which the planner's penalty for an unavoidable sort would trigger.
 const NO_JIT: &str = "SET LOCAL jit = off";
 const UNDEFINED_COLUMN: &str = "42703";
 
@@ -84,7 +84,7 @@ impl RowSink<ReadRow> for Output<'_> {
 }
 
 impl Snapshot {
-    /// `exported` names the snapshot of a new slot. Without it, the current state is read.
+    /// Starts the snapshot. `exported` names the snapshot of a new slot. Without it, the current state is read.
     pub(crate) async fn start(
         mut database: Database,
         exported: Option<&str>,
@@ -96,6 +96,7 @@ impl Snapshot {
             .connection
             .query(&exported.map_or(format!("{BEGIN}; {NO_JIT}"), import))
             .await?;
+
         let mut tables = plan::initial_tables(&mut database, progress).await?;
         if settings.common.auto_backfill.is_some() {
             Box::pin(select_for_snapshot(
@@ -106,6 +107,7 @@ impl Snapshot {
             ))
             .await?;
         }
+
         let timeout = settings.common.snapshot.lock_timeout.as_millis();
         let limit_lock_waits = format!("SET LOCAL lock_timeout = {timeout}");
         if settings.locks_tables && !tables.is_empty() {
@@ -113,6 +115,7 @@ impl Snapshot {
             let sql = format!("{limit_lock_waits}; LOCK TABLE {names} IN ACCESS SHARE MODE");
             database.connection.query(&sql).await?;
         }
+
         let planned = plan::plan(&mut database, &tables, progress, records.source.schema()).await?;
         let (plans, reads): (_, Vec<_>) = planned.into_iter().unzip();
         let parts = Parts::new(plans, progress);
@@ -120,6 +123,7 @@ impl Snapshot {
             .iter()
             .map(|table| u64::try_from(table.estimated_rows).unwrap_or_default());
         parts.report_start(&records.common.metrics, estimates.fold(0, u64::saturating_add));
+
         let count = settings.common.snapshot.connections.min(parts.count());
         let mut connections = Vec::new();
         if count > 1 {
@@ -138,6 +142,7 @@ impl Snapshot {
             }
         }
         connections.push(database.connection);
+
         let is_resumed = *progress != Progress::default();
         tracing::info!(
             tables = tables.len(),
@@ -169,6 +174,7 @@ impl Snapshot {
         if std::mem::take(&mut self.needs_truncations) {
             self.emit_truncations(records, batch)?;
         }
+
         records.yields.note_pause(self.read_at.elapsed());
         let mut output = Output {
             tables: &mut self.tables,
@@ -179,6 +185,7 @@ impl Snapshot {
         };
         let outcome = self.readers.read(&mut output, deadline).await;
         self.read_at = Instant::now();
+
         if let (Err(error), Some(guard)) = (&outcome, &mut self.guard)
             && error.kind() == ErrorKind::Retriable
             && guard.caused_error().await
@@ -194,7 +201,7 @@ impl Snapshot {
         outcome
     }
 
-    /// A table that awaits a reload is emptied by that.
+    /// Emits the tables' truncate events. A table that awaits a reload is emptied by that reload instead.
     fn emit_truncations(&self, records: &mut Records, batch: &mut Batch) -> Result<()> {
         for TableRead { captured, .. } in &self.tables {
             let key = TableKey::new(&captured.layout.name);

@@ -106,6 +106,7 @@ impl Stream {
     async fn drain(&mut self, records: &mut Records, batch: &mut Batch) -> Result<()> {
         let reselects = self.database.settings.common.reselect.is_some();
         let ends_run = self.run.is_some() && self.has_backlog(records);
+
         while !batch.is_full() {
             if ends_run && !self.has_backlog(records) {
                 // Only a poll that ends between transactions can end the run.
@@ -117,6 +118,7 @@ impl Stream {
             } else {
                 self.feed.try_next().map_err(explain)?
             };
+
             match received {
                 None => break,
                 Some(Received::Keepalive { wal_end, wants_reply }) => {
@@ -133,6 +135,7 @@ impl Stream {
                         self.held = Some(Received::Data { lsn, message });
                         break;
                     }
+
                     if let Message::Type { oid, schema, name } = &message {
                         self.database.catalog.announce_type(*oid, schema, name);
                     }
@@ -184,7 +187,8 @@ impl Stream {
     }
 
     async fn describe(&mut self, relation: Relation, records: &Records) -> Result<()> {
-        let (relations, source) = (&mut self.decoder.relations, records.source.schema());
+        let relations = &mut self.decoder.relations;
+        let source = records.source.schema();
         let xid = records.position.xid;
         match relations
             .announce(relation.clone(), xid, &mut self.database, source)

@@ -37,25 +37,31 @@ impl Running for PostgresTask {
         let settings = Arc::new(Settings::parse(config)?);
         let server = validation::log_findings(&settings, config).await;
         let (polls, mut stored) = Polls::start(&settings.common, context).await?;
+
         let name = context.connector();
         let filters = FilterHistory::restore(name, config, "schema", &settings.common, &server, &mut stored);
+
         let mut capture = Capture::new(Arc::clone(&settings), stored.as_ref(), context)?;
         let common = capture.common_mut();
         common
             .open_signal_topic(&settings.common, context, stored.as_ref())
             .await?;
+
         if filters.may_have_unread_tables() {
             let unread = Box::pin(unread_tables(&settings, &filters)).await?;
             capture.common_mut().requests.add_unread(&unread);
         }
+
         match capture.connect().await {
             Err(error) if capture.is_creating_slot() => tracing::warn!("{}", error.message()),
             outcome => outcome?,
         }
+
         // A snapshot reads all tables. `trust_slot` follows `pg_upgrade`, which recreates the publication's entries.
         if capture.is_in_snapshot() || settings.slot.when_ahead == WhenAhead::TrustSlot {
             server.discard_stored_tables();
         }
+
         let task = Self {
             backlog: Backlog::watch(
                 Arc::clone(&capture.monitor),

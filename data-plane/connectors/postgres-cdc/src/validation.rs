@@ -84,6 +84,7 @@ impl Checks for RunningChecks<'_> {
         } else {
             "(SELECT sum(hashoid(pnnspid)) FROM pg_catalog.pg_publication_namespace WHERE pnpubid = p.oid)"
         };
+
         let sql = format!(
             "SELECT concat( \
              (SELECT sum(hashtext(concat_ws(' ', c.oid, n.nspname, c.relname, c.relpersistence, c.relispartition))) \
@@ -94,6 +95,7 @@ impl Checks for RunningChecks<'_> {
                FROM pg_catalog.pg_publication p WHERE pubname = {}))",
             quote_literal(&self.settings.publication.name)
         );
+
         let rows = self.connection.query(&sql).await?;
         Ok(rows
             .first()
@@ -103,7 +105,8 @@ impl Checks for RunningChecks<'_> {
     }
 
     async fn check_tables(&mut self, findings: &mut Findings) -> Result<(), ConnectorError> {
-        let (connection, settings) = (&mut self.connection, self.settings);
+        let connection = &mut self.connection;
+        let settings = self.settings;
         let tables = Tables::read(connection, settings).await?;
         patterns::check_tables(&tables, settings, self.config, findings);
         if settings.common.auto_backfill.is_none() {
@@ -127,6 +130,7 @@ impl Checks for RunningChecks<'_> {
             quote_literal(&table.namespace),
             quote_literal(&table.name)
         );
+
         // From PostgreSQL 13 on, a partition is published through a listed ancestor, with or without an entry.
         if self.connection.server_version() >= 130_000 {
             let sql = format!(
@@ -137,6 +141,7 @@ impl Checks for RunningChecks<'_> {
                 return Ok(false);
             }
         }
+
         let sql = format!(
             "SET LOCAL lock_timeout = '1s'; \
              SELECT 1 FROM (SELECT age(xmin) AS row_age FROM {} LIMIT {MAX_SAMPLED_ROWS}) t, {entries} \
@@ -152,6 +157,7 @@ impl Checks for RunningChecks<'_> {
             );
             outcome = self.connection.query(&sql).await;
         }
+
         match outcome {
             Ok(rows) => Ok(!rows.is_empty()),
             Err(error) if error.is_transient() => Err(error.into()),
@@ -243,6 +249,7 @@ async fn check_connected(
         findings.error(HOSTNAME, crate::ordered::NEEDS_PRIMARY.to_owned());
         return Ok(());
     }
+
     let mut replication_grant = None;
     if streams && purpose == Purpose::Validation {
         replication_grant = server.check_replication(settings, findings).await;
@@ -253,6 +260,7 @@ async fn check_connected(
     if streams && settings.slot.is_failover {
         server.check_failover(settings, findings);
     }
+
     let tables = Tables::read(connection, settings).await?;
     if purpose == Purpose::Validation {
         let captured = tables.matching(&|table| table.is_captured);
@@ -262,6 +270,7 @@ async fn check_connected(
     }
     server.check_encoding(findings);
     patterns::check(connection, &tables, settings, config, findings).await?;
+
     if settings.ordered.is_some() {
         tables.check_inheritance(settings, findings);
         if purpose == Purpose::Running {
@@ -270,6 +279,7 @@ async fn check_connected(
         server.recommend_slot(settings, findings);
         let publication = publication::Publication::read(connection, settings, &tables).await?;
         publication.check_sharing(&server, findings);
+
         let mut script = Script::new(config.get(USER).unwrap_or_default());
         replication_grant.iter().for_each(|grant| script.grant(grant));
         if let Some(sql) = migrations::check(connection, &tables, settings, findings).await? {
@@ -278,6 +288,7 @@ async fn check_connected(
         let checks = ordered::check(connection, &server, &publication, script, findings);
         return Box::pin(checks).await;
     }
+
     tables
         .check_snapshot(connection, &server, settings, findings)
         .await?;
@@ -292,6 +303,7 @@ async fn check_connected(
     if streams && purpose == Purpose::Validation {
         migrations::check(connection, &tables, settings, findings).await?;
     }
+
     if settings.common.auto_backfill.is_some() && purpose == Purpose::Validation {
         server.recommend_slot(settings, findings);
         copies::check_policies(&tables, findings);

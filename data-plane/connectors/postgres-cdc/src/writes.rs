@@ -62,7 +62,7 @@ pub(crate) async fn unwritable_tables(
     }
 
     let rows = connection.query(CANDIDATES).await?;
-    let oids = Vec::from_iter(rows.iter().filter_map(|row| parsed(row, 0)));
+    let oids: Vec<_> = rows.iter().filter_map(|row| parsed(row, 0)).collect();
     if oids.is_empty() {
         return Ok(Vec::new());
     }
@@ -99,7 +99,10 @@ pub(crate) async fn refuse_unwritable(database: &mut Database, added: Option<&[&
     let mut unwritable = unwritable_tables(&mut database.connection, &settings, &full.collect()).await?;
     if let Some(added) = added {
         let partitions = Partitions::read(&mut database.connection).await?;
-        let published = BTreeSet::from_iter(added.iter().flat_map(|table| partitions.tree(table.oid)));
+        let published: BTreeSet<_> = added
+            .iter()
+            .flat_map(|table| partitions.tree(table.oid))
+            .collect();
         unwritable.retain(|table| published.contains(&table.oid));
     }
 
@@ -141,6 +144,7 @@ fn describe(relation: &Relation, column: &Attribute, is_configured: bool, settin
             ),
         ),
     };
+
     format!(
         "{table}, because its replica identity has the generated column `{}`, and {kind} published; {fix}",
         column.name

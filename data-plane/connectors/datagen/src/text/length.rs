@@ -114,7 +114,10 @@ impl Text {
                 }
             }
             Self::Either(parts) => {
-                let fitting = Vec::from_iter(parts.iter().filter(|part| part.bounds().overlaps(wanted)));
+                let fitting: Vec<_> = parts
+                    .iter()
+                    .filter(|part| part.bounds().overlaps(wanted))
+                    .collect();
                 let chosen = fitting.choose(random).copied().or_else(|| parts.choose(random));
                 written = chosen.map_or(0, |part| part.fit(wanted, out, random));
             }

@@ -114,6 +114,7 @@ fn version_conflict_is_classified_by_action_and_versioning_mode() {
         "version_conflict_engine_exception",
         "[k]: version conflict, document already exists (current version [1])",
     );
+
     let cases = [
         (&there, Action::Create, Sharing::Alone, Verdict::Written),
         (
@@ -150,6 +151,7 @@ fn version_conflict_is_classified_by_action_and_versioning_mode() {
             Verdict::Newer { current: i64::MAX },
         ),
     ];
+
     for (item, action, sharing, expected) in cases {
         assert_eq!(
             verdict_of(item, entry(action, sharing)),
@@ -201,6 +203,7 @@ fn bulk_item_responses_are_classified_by_status_and_error_type() {
             Verdict::Refused(format!("cluster_block_exception: {closed}")),
         ),
     ];
+
     for (item, action, expected) in cases {
         assert_eq!(
             verdict_of(&item, entry(action, Sharing::Alone)),
@@ -208,6 +211,7 @@ fn bulk_item_responses_are_classified_by_status_and_error_type() {
             "{item}"
         );
     }
+
     for kind in [
         "strict_dynamic_mapping_exception",
         "mapper_parsing_exception",

@@ -21,6 +21,7 @@ fn problems(flavour: Flavour, topics: &[String], values: &Values<'_>) -> Vec<Set
     credentials(values, &mut found);
     placeholder(values, &mut found);
     map_of_topics("topic.index.map", values, &mut found);
+
     let existing = match flavour {
         Flavour::Confluent => {
             sizes(values, &mut found);
@@ -45,6 +46,7 @@ fn problems(flavour: Flavour, topics: &[String], values: &Values<'_>) -> Vec<Set
     };
     existing_resources(&existing, topics, values, &mut found);
     found.extend(super::events::conflicts(values));
+
     let has_embeds = values
         .given
         .get(EMBED)
@@ -53,6 +55,7 @@ fn problems(flavour: Flavour, topics: &[String], values: &Values<'_>) -> Vec<Set
         let message = "only an ordered copy can embed rows; set `copy.ordered=true`, or remove this key";
         on_each(&[EMBED], message, &mut found);
     }
+
     found.extend(Login::read(flavour, values.given).err());
     found.extend(tls::read(flavour, values.given).err());
     found
@@ -99,6 +102,7 @@ fn sizes(values: &Values<'_>, found: &mut Vec<SettingError>) {
             found,
         );
     }
+
     if let (Some(linger), Some(flush)) = (
         values.optional_long("linger.ms"),
         values.optional_long("flush.timeout.ms"),
@@ -131,7 +135,8 @@ fn ids(values: &Values<'_>, found: &mut Vec<SettingError>) {
 }
 
 fn placeholder(values: &Values<'_>, found: &mut Vec<SettingError>) {
-    let (key, write_method) = ("unavailable.value.placeholder", values.flavour.write_method_key());
+    let key = "unavailable.value.placeholder";
+    let write_method = values.flavour.write_method_key();
     if !values.text(key).is_empty() && !values.is(write_method, "upsert") {
         let message =
             format!("only an upsert can keep a field of a document; set `{write_method}` to `upsert`");
@@ -162,6 +167,7 @@ fn confluent_security(values: &Values<'_>, found: &mut Vec<SettingError>) {
             found,
         );
     }
+
     let ssl = values.is("elastic.security.protocol", "SSL");
     let plain = |url: &&String| url.starts_with("http:");
     if ssl && values.list("connection.url").iter().any(|url| plain(&url)) {
@@ -186,6 +192,7 @@ fn confluent_data_streams(values: &Values<'_>, found: &mut Vec<SettingError>) {
     let external = ["DATASTREAM", "ALIAS_DATASTREAM"]
         .iter()
         .any(|usage| values.is("external.resource.usage", usage));
+
     if has_type != has_dataset {
         on_each(
             &["data.stream.type", "data.stream.dataset"],
@@ -204,6 +211,7 @@ fn confluent_data_streams(values: &Values<'_>, found: &mut Vec<SettingError>) {
             found,
         );
     }
+
     let streams = (has_type && has_dataset) || external;
     if !streams && !values.list("data.stream.timestamp.field").is_empty() {
         on_each(
@@ -239,11 +247,13 @@ fn existing_resources(
         }
         return;
     }
+
     let before = found.len();
     map_of_topics(mapping, values, found);
     if found.len() > before {
         return;
     }
+
     let pairs: Vec<(&str, &str)> = entries.iter().filter_map(|entry| entry.split_once(':')).collect();
     let is_mapped = |topic: &String| pairs.iter().filter(|(from, _)| from.trim() == topic).count() == 1;
     // With `topics.regex`, the topics are not known in advance.
@@ -253,6 +263,7 @@ fn existing_resources(
             format!("`{mapping}` must have one entry for each of the topics in `topics`, and no other");
         on_each(&[mapping], &message, found);
     }
+
     let mut resources: Vec<&str> = pairs.iter().map(|(_, name)| name.trim()).collect();
     resources.sort_unstable();
     if pairs.is_empty() || resources.windows(2).any(|pair| pair[0] == pair[1]) {

@@ -105,7 +105,8 @@ pub(crate) fn unwraps(config: &ConfigMap) -> bool {
         .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// An error for a key that this class does not define is dropped with the validation results.
+/// Finds the keys that conflict with change events. An error for a key that this class does not define is dropped
+/// with the validation results.
 pub(super) fn conflicts(values: &Values<'_>) -> Vec<SettingError> {
     let conflict = |(key, allowed, reason): (&str, &str, &str)| {
         let value = values.given.get(key)?.trim();
@@ -120,7 +121,8 @@ pub(super) fn conflicts(values: &Values<'_>) -> Vec<SettingError> {
     CONFLICTS.into_iter().filter_map(conflict).collect()
 }
 
-/// The warnings have the key [`UNWRAP`], because [`RELOAD`] is reserved for those about existing indexes.
+/// Warns about unused keys. The warnings have the key [`UNWRAP`], because [`RELOAD`] is reserved for warnings about
+/// existing indexes.
 fn unused_keys(config: &ConfigMap) -> Vec<ConfigWarning> {
     let keys = [INDEX_FORMAT, TRUNCATE, SINGLE_SOURCE, RELOAD].into_iter();
     keys.filter(|key| config.contains_key(key) && !unwraps(config))

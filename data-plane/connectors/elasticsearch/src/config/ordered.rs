@@ -93,6 +93,7 @@ fn unused_keys(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWarning> {
                 format!("this key has no effect {how} `{ORDERED}`; remove it"),
             )
         };
+
         if value.is_empty()
             || matches!(&key.default, Default::Text(default) if default.eq_ignore_ascii_case(value))
         {
@@ -126,11 +127,10 @@ mod tests {
                 ("key.ignore", "true"),
             ];
             let found = config::definition(Flavour::OpenSearch).warnings(&config.into_iter().collect());
-            Vec::from_iter(
-                found
-                    .iter()
-                    .map(|warning| format!("{} {}", warning.key, warning.is_blocking)),
-            )
+            found
+                .iter()
+                .map(|warning| format!("{} {}", warning.key, warning.is_blocking))
+                .collect::<Vec<_>>()
         };
         assert_eq!(warnings("true"), ["linger.ms false", "key.ignore true"]);
         assert_eq!(warnings("false"), ["copy.index.prefix false"]);

@@ -29,6 +29,7 @@ pub(super) fn documents(flavour: Flavour, parsed: &ParsedConfig) -> Documents {
         IdWithoutKey::Generated if flavour == Flavour::Confluent => Ignored::Everywhere,
         _ => ignored(parsed, "key.ignore", "topic.key.ignore"),
     };
+
     let header = parsed.string("external.version.header");
     let placeholder = parsed.string("unavailable.value.placeholder");
     Documents {
@@ -96,6 +97,7 @@ pub(super) fn naming(flavour: Flavour, parsed: &ParsedConfig) -> Naming {
         };
         parsed.list(key).iter().filter_map(split).collect()
     };
+
     let (usage, mapping) = match flavour {
         Flavour::Confluent => ("external.resource.usage", "topic.to.external.resource.mapping"),
         Flavour::OpenSearch => ("existing.resource.type", "topic.to.existing.resource.mapping"),
@@ -108,6 +110,7 @@ pub(super) fn naming(flavour: Flavour, parsed: &ParsedConfig) -> Naming {
             data_streams: kind.contains("stream"),
         }),
     };
+
     Naming {
         indexes: pairs("topic.index.map"),
         existing,

@@ -80,6 +80,7 @@ fn defaults_match_the_java_connectors() {
     );
     assert_eq!(settings.documents.write_method, WriteMethod::Insert);
     assert!(settings.documents.compact_maps && !settings.batching.synchronous);
+
     let aiven = Settings::read(Flavour::OpenSearch, &config(&[])).unwrap();
     assert_eq!(aiven.batching.flush_timeout, Duration::from_secs(10));
     assert_eq!(
@@ -171,6 +172,7 @@ fn invalid_data_stream_settings_are_rejected() {
         &[("data.stream.timestamp.field", "t")],
         &["data.stream.timestamp.field"],
     );
+
     let streams = |key, value| {
         [
             ("data.stream.type", "LOGS"),
@@ -183,6 +185,7 @@ fn invalid_data_stream_settings_are_rejected() {
         &streams("behavior.on.null.values", "delete"),
         &["behavior.on.null.values"],
     );
+
     for bad in ["Upper", "a-b", "a*b", "a b"] {
         assert_eq!(
             problems(
@@ -233,6 +236,7 @@ fn invalid_values_and_missing_connection_url_are_rejected() {
             "{key}={value}"
         );
     }
+
     for url in ["", "nonsense", "ftp://h", "http://"] {
         assert_eq!(
             problems(Flavour::Confluent, &[("connection.url", url)]).len(),
@@ -240,6 +244,7 @@ fn invalid_values_and_missing_connection_url_are_rejected() {
             "{url}"
         );
     }
+
     let missing = ConfigMap::new();
     let error = Settings::read(Flavour::Confluent, &missing).unwrap_err();
     assert!(
@@ -302,6 +307,7 @@ fn jks_pkcs12_and_pem_stores_are_loaded() {
         let settings = Settings::read(Flavour::Confluent, &config).unwrap();
         towpath_search_client::client::Client::new(&settings.connection).unwrap();
     }
+
     let refusal = |trusted: &str, identity: &str, password: &str| {
         let config = with_stores(&trust(trusted), identity, [password, ""]);
         Settings::read(Flavour::Confluent, &config)

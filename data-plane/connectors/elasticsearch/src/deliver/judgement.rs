@@ -74,6 +74,7 @@ impl<'a> Judgement<'a> {
                 Err(task_failure(&operation.record, &error))
             }
         };
+
         match outcome {
             Ok(()) => operation.mark_abandoned(),
             Err(failure) => {

@@ -108,6 +108,7 @@ async fn http_status_determines_whether_a_bulk_is_retried_split_or_fatal() {
     let mut fixture = Fixture::new(&[]);
     let mut bulk = fixture.bulk(2);
     let mut delivery = fixture.delivery();
+
     for (status, retry_cause) in [
         (429, RetryCause::Busy),
         (502, RetryCause::Busy),
@@ -122,6 +123,7 @@ async fn http_status_determines_whether_a_bulk_is_retried_split_or_fatal() {
             .unwrap();
         assert!(is_again(&step, retry_cause), "{status}: {step:?}");
     }
+
     for (status, body) in [(400, r#"{"error":{"type":"parse_exception"}}"#), (413, "<html>")] {
         let step = delivery
             .on_response(&mut bulk, &answer(status, body))
@@ -129,6 +131,7 @@ async fn http_status_determines_whether_a_bulk_is_retried_split_or_fatal() {
             .unwrap();
         assert_eq!(step, Step::Split);
     }
+
     let body =
         r#"{"error":{"type":"security_exception","reason":"no permissions for [indices:data/write/bulk]"}}"#;
     for status in [401, 403, 404, 302] {
@@ -177,6 +180,7 @@ async fn status_400_for_a_single_entry_bulk_marks_the_document_malformed() {
 async fn bulk_retry_resends_only_the_failed_entries() {
     let mut fixture = Fixture::new(&[]);
     let mut bulk = fixture.bulk(4);
+
     let step = fixture
         .delivery()
         .on_response(&mut bulk, &items(&[200, 500, 201, 503]))
@@ -188,6 +192,7 @@ async fn bulk_retry_resends_only_the_failed_entries() {
     );
     let left: Vec<i64> = bulk.operations.iter().map(Operation::offset).collect();
     assert_eq!((left, fixture.decided()), (vec![1, 3], 1));
+
     let mut delivery = fixture.delivery();
     let step = delivery
         .on_response(&mut bulk, &items(&[200, 429]))
@@ -275,6 +280,7 @@ async fn entry_with_a_server_error_is_retried_up_to_max_retries() {
             ("max.retries", "2"),
             ("retry.backoff.ms", "1"),
         ]);
+
         let bulk = fixture.bulk(1);
         let written = fixture.delivery().run(bulk).await;
         assert_eq!(server.requests().len(), 3);

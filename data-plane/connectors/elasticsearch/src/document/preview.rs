@@ -21,7 +21,7 @@ impl Writer {
         }
     }
 
-    /// Follows [`Self::append`]. Returns `None` if the document's ID is not the key.
+    /// Returns the change that [`Self::append`] would make, or `None` if the document's ID is not the key.
     fn change_by_key(
         &self,
         record: &SinkRecord,
@@ -30,16 +30,20 @@ impl Writer {
         if self.is_left_out(record)? {
             return Ok(Some(TargetChange::Nothing));
         }
+
         let id = self.id(record)?;
         self.check_acceptable(record, &id)?;
         self.version(record, &id, target)?;
         let Id::Key(id) = id else {
             return Ok(None);
         };
-        let (index, key) = (Arc::clone(&target.name), vec![id]);
+
+        let index = Arc::clone(&target.name);
+        let key = vec![id];
         if record.record.value.is_null() {
             return Ok(Some(TargetChange::Delete(index, key)));
         }
+
         let mut json = Text::default();
         self.document(&mut json, record, target)?;
         let mut cells = cells::fields(json.as_bytes())?;

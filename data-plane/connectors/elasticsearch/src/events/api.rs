@@ -79,7 +79,7 @@ impl Api {
 
     /// Returns the identities of those indexes that exist, or none if the request is rejected.
     pub(super) async fn identities(&self, names: &[&str]) -> Result<Vec<String>> {
-        let names = Vec::from_iter(names.iter().copied().map(encoded)).join(",");
+        let names = names.iter().copied().map(encoded).collect::<Vec<_>>().join(",");
         let path = format!("/{names}/_settings/index.uuid,index.history.uuid?ignore_unavailable=true");
         let answer = self.admin.request(&Method::GET, &path, None).await?;
         let found: Object<String, Json> = parsed(&answer, "reading", &names).unwrap_or_default();
@@ -118,7 +118,8 @@ impl Api {
     }
 
     pub(super) async fn put_mapping(&self, index: &Index, properties: &Object<String, Json>) -> Result<()> {
-        let (path, body) = (path(&index.name, "/_mapping"), index.mapping_body(properties));
+        let path = path(&index.name, "/_mapping");
+        let body = index.mapping_body(properties);
         let mut answer = self.admin.request(&Method::PUT, &path, Some(&body)).await?;
         if index.is_created_by_sink()
             && EngineError::from_body(&answer.body)
@@ -128,13 +129,14 @@ impl Api {
             Box::pin(self.raise_field_limit(&index.name, properties.len())).await?;
             answer = self.admin.request(&Method::PUT, &path, Some(&body)).await?;
         }
+
         if answer.status == 404 {
             return Err(deleted_error(&index.name));
         }
         acknowledged(&answer, "updating the mapping of", &index.name)
     }
 
-    /// A rejection is ignored, because the next update of the mapping reports the limit.
+    /// Raises the index's field limit. A rejection is ignored, because the next update of the mapping reports the limit.
     async fn raise_field_limit(&self, name: &str, new_columns: usize) -> Result<()> {
         let found = &requests::definition(&self.admin, name).await?.unwrap_or_default()[name];
         let columns = found["mappings"]["properties"].as_object().map_or(0, Object::len);
@@ -197,9 +199,12 @@ impl Api {
             lines.push(json!({ "delete": action }).to_string().as_bytes());
             lines.push_byte(b'\n');
         }
-        let (path, body) = (path(name, "/_bulk"), Body::Lines(lines.as_bytes()));
+
+        let path = path(name, "/_bulk");
+        let body = Body::Lines(lines.as_bytes());
         let answer = self.admin.send(&Method::POST, &path, body).await?;
         let Deletions { items } = parsed(&answer, "deleting the documents of", name)?;
+
         let mut deletions = items.into_iter().flat_map(HashMap::into_values);
         let Some((status, error)) = deletions.find_map(|deletion| Some((deletion.status, deletion.error?)))
         else {
@@ -234,7 +239,8 @@ impl Api {
     }
 }
 
-/// Retriable, because a busy search engine can apply a dead task's deletion after the next task has started.
+/// Returns the error for a deleted index. It is retriable, because a busy search engine can apply a dead task's deletion
+/// after the next task has started.
 fn deleted_error(name: &str) -> ConnectorError {
     ConnectorError::retriable(format!("index \"{name}\" was deleted while it was prepared"))
 }

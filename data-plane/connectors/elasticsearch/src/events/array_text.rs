@@ -6,7 +6,7 @@ use std::str::Chars;
 
 use towpath_connect::Value;
 
-/// PostgreSQL's own limit.
+/// The maximum number of dimensions, which is PostgreSQL's own limit.
 const MAX_DIMENSIONS: usize = 6;
 
 /// Whether the text starts with bounds, as in `[0:1]={1,2}`. PostgreSQL omits them if each lower bound is 1.

@@ -23,7 +23,7 @@ pub(super) enum Form {
     Boolean,
     Integer,
     Float,
-    /// Has the scale, if all values have the same.
+    /// A decimal number, with its scale if all values have the same one.
     Decimal(Option<i32>),
     Text,
     Bytes,
@@ -224,7 +224,8 @@ fn fixed_scale(name: &str) -> Option<i32> {
         .strip_prefix("numeric(")?
         .strip_suffix(')')?
         .split_once(',')?;
-    let (precision, scale) = (precision.parse().ok()?, scale.parse().ok()?);
+    let precision = precision.parse().ok()?;
+    let scale = scale.parse().ok()?;
     (0..=precision).contains(&scale).then_some(scale)
 }
 

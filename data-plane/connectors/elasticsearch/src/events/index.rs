@@ -68,6 +68,7 @@ impl Index {
                  alias to one index, or choose another name in `change.events.index.format`"
             )));
         };
+
         let object = |value: &Json| value.as_object().cloned().unwrap_or_default();
         let mut other_meta = object(&definition["mappings"]["_meta"]);
         let meta = other_meta
@@ -79,6 +80,7 @@ impl Index {
                 format!("cannot parse `_meta.{META_KEY}` of index \"{name}\"; remove it from the mapping");
             ConnectorError::external(message).with_source(cause)
         })?;
+
         Ok(Self {
             name: Arc::clone(name),
             identity: identity(definition),
@@ -90,7 +92,7 @@ impl Index {
         })
     }
 
-    /// Only an index that the sink created may be deleted.
+    /// Whether the sink created the index. Only such an index may be deleted.
     pub(super) fn is_created_by_sink(&self) -> bool {
         !self.is_alias && self.meta.created_as.as_deref() == Some(&*self.name)
     }
@@ -133,14 +135,17 @@ impl Index {
         layout: &'l Layout,
         position: Position,
     ) -> Result<Update, Conflict<'l>> {
-        let (mut meta, mut properties) = (self.meta.clone(), Object::new());
+        let mut meta = self.meta.clone();
+        let mut properties = Object::new();
         if meta.connector.is_empty() {
             connector.clone_into(&mut meta.connector);
         }
+
         let is_other_connector = self.has_other_connector(connector);
         if is_other_connector && !layout.may_share_index {
             return Err(Conflict::Connector);
         }
+
         if meta.table.is_empty() {
             meta.table.clone_from(&layout.table);
         }
@@ -148,12 +153,15 @@ impl Index {
         if is_other_table && !layout.may_share_index {
             return Err(Conflict::Table);
         }
+
         meta.is_merged |= is_other_connector || is_other_table || layout.has_merged_key();
         if layout.is_snapshot && !meta.is_merged {
             meta.forget_fields(position);
         }
+
         for column in &layout.columns {
-            let (name, kind) = (&*column.name, column.form.kind());
+            let name = &*column.name;
+            let kind = column.form.kind();
             meta.forgotten.remove(name);
             let Some(mapping) = self.mapping(name) else {
                 properties.insert(name.to_owned(), kind.mapping());
@@ -166,6 +174,7 @@ impl Index {
                 );
                 continue;
             };
+
             // The user may have reindexed with another mapping, and kept `_meta`.
             let is_unchanged = |own: &Kind| own.mapping()["type"] == mapping["type"];
             let mapped_for = meta.fields.get(name).map(|field| field.kind).filter(is_unchanged);
@@ -177,6 +186,7 @@ impl Index {
                 return Err(Conflict::Field { column, mapped_for });
             }
         }
+
         if meta.key.is_empty() {
             meta.key.clone_from(&layout.key_types);
         }

@@ -67,7 +67,7 @@ pub(super) struct Indexes {
     api: Api,
     connector: String,
     context: SinkTaskContext,
-    /// Has indexes only with `change.events.reload`. Other sinks' indexes may be deleted on purpose.
+    /// The watched indexes. Empty without `change.events.reload`, because other sinks' indexes may be deleted on purpose.
     pub(super) watch: Watch,
     /// When this task was last known to own its partitions.
     assigned_at_ms: i64,
@@ -155,6 +155,7 @@ impl Indexes {
         if is_current || (is_tombstone && known.index.meta.key == layout.key_types) {
             return has_versions.then_some(Admission::Write);
         }
+
         let position = Position::from_record(record);
         match known.index.plan(&self.connector, layout, position) {
             Ok(update) if update.meta == known.index.meta && update.properties.is_empty() => {
@@ -199,10 +200,12 @@ impl Indexes {
             Some(index) => index,
             None => self.create(&layout.index).await?,
         };
+
         let position = Position::from_record(record);
         if index.is_superseded(position) {
             self.check_ownership(&index)?;
         }
+
         let (writes, admission) = loop {
             index = match index.plan(&self.connector, layout, position) {
                 Ok(update) => {
@@ -231,10 +234,12 @@ impl Indexes {
                 }
             };
         };
+
         if self.reloads && !self.is_fenced(&index) {
             // A marker that an interrupted task has left would hide the loss of the next documents.
             marker::discard(&self.api.admin, &index.name).await?;
         }
+
         self.start_watching(&index, record);
         let known = Known {
             index,
@@ -256,10 +261,13 @@ impl Indexes {
     ) -> Result<()> {
         add_source(&mut self.sources, layout);
         flush(writer).await?;
-        let (name, position) = (&layout.index, Position::from_record(record));
+
+        let name = &layout.index;
+        let position = Position::from_record(record);
         self.sources
             .ask_kafka(&self.context, record, self.routing)
             .await?;
+
         self.watch.remove(name);
         let mut index = self.read(name).await?;
         if let Some(index) = &mut index {
@@ -273,6 +281,7 @@ impl Indexes {
                  `{TRUNCATE}` to `false`, and once the sink has caught up, empty the index and backfill the table"
             ))
         })?;
+
         let index = match index {
             Some(index) => self.empty(index, position, Some(position)).await?,
             None if self.successors.contains_key(name) => self.create(name).await?,
@@ -373,11 +382,13 @@ impl Indexes {
             index.meta.truncation = truncation;
             return self.recreate(index).await;
         }
+
         self.check_ownership(&index)?;
         // The search engine remembers the versions of deleted documents, so later writes need a later epoch.
         self.save(&mut index, &Object::new()).await?;
         let version = index.meta.epoch << COUNTER_BITS;
         self.api.delete_documents(&index.name, version).await?;
+
         index.meta.truncation = truncation;
         index.meta.key.clear();
         index.meta.forget_fields(position);
@@ -386,7 +397,7 @@ impl Indexes {
         Ok(index)
     }
 
-    /// Documents with the old key would otherwise stay beside those with the new one.
+    /// Empties the index for a new key. Documents with the old key would otherwise remain next to those with the new one.
     async fn change_key(
         &mut self,
         record: &SinkRecord,
@@ -398,6 +409,7 @@ impl Indexes {
         self.sources
             .ask_kafka(&self.context, record, self.routing)
             .await?;
+
         let name = &layout.index;
         let reason = match self.verify(record, name, Some(&index)) {
             Err(reason) => reason,
@@ -406,6 +418,7 @@ impl Indexes {
             }
             Ok(()) => reload_advice(),
         };
+
         Err(ConnectorError::config(format!(
             "the documents of index \"{name}\" have the key ({}), but the change event has ({}), and the sink cannot \
              empty the index: {reason}. To copy the table again, delete the index, restart the task and \
@@ -415,7 +428,7 @@ impl Indexes {
         )))
     }
 
-    /// Checks that recreating the index loses no row for good. Every event that was applied fits the mapping, so the
+    /// Checks that recreating the index loses no row permanently. Every event that was applied fits the mapping, so the
     /// column's type has changed either in this event or, if it is redelivered, in a later one. A source with
     /// `auto.backfill` sends the whole table after that.
     async fn check_recreation(
@@ -429,6 +442,7 @@ impl Indexes {
         self.sources
             .ask_kafka(&self.context, record, self.routing)
             .await?;
+
         let is_forgotten = index.meta.forgotten.contains(&*column.name);
         let reason = match self.verify(record, name, Some(index)) {
             _ if !index.is_created_by_sink() => "the sink did not create it".to_owned(),
@@ -440,6 +454,7 @@ impl Indexes {
             }
             Ok(()) => reload_advice(),
         };
+
         Err(ConnectorError::config(format!(
             "field \"{}\" of index \"{name}\" is mapped for {}, but the column now has {}, and the sink cannot \
              recreate the index: {reason}. To copy the table again, delete the index, restart the task and \

@@ -100,12 +100,14 @@ impl Layouts {
     /// Returns `None` for a tombstone whose index is unknown, because an earlier task applied its delete event.
     pub(super) fn for_change(&mut self, record: &SinkRecord) -> Result<Option<Arc<Layout>>> {
         let Latest { event, tombstone } = self.latest.entry(partition_of(record)).or_default();
-        let (record, format) = (&record.record, &self.format);
+        let record = &record.record;
+        let format = &self.format;
         let is_tombstone = record.value.is_null();
         let cached = if is_tombstone { &*tombstone } else { &*event };
         if let Some(cached) = cached.as_ref().filter(|cached| cached.applies_to(record)) {
             return Ok(Some(Arc::clone(&cached.layout)));
         }
+
         // A tombstone does not name its table, but it follows its delete event.
         let index = match (is_tombstone && change_events::uses_source(format), &*event) {
             (true, Some(event)) => Arc::clone(&event.layout.index),
@@ -113,6 +115,7 @@ impl Layouts {
             (false, _) => index_name(format, record)?,
         };
         let layout = Arc::new(with_columns(without_columns(format, record, index), record)?);
+
         let cached = Some(Cached {
             topic: Arc::clone(&record.topic),
             key_schema: record.key_schema.clone(),
@@ -122,7 +125,8 @@ impl Layouts {
         if is_tombstone {
             *tombstone = cached;
         } else {
-            (*event, *tombstone) = (cached, None);
+            *event = cached;
+            *tombstone = None;
         }
         Ok(Some(layout))
     }
@@ -178,7 +182,7 @@ fn with_columns(mut layout: Layout, record: &ConnectRecord) -> Result<Layout> {
     Ok(layout)
 }
 
-/// A key that a transform has reduced to one value is a single column.
+/// Returns the columns of a key or row. A key that a transform has reduced to one value is a single column.
 fn columns(schema: &Schema) -> Vec<Column> {
     let column = |name, schema| Column {
         name,
@@ -203,7 +207,7 @@ fn field_name(column: &Arc<str>) -> Arc<str> {
     Arc::clone(column)
 }
 
-/// The search engines read a name with dots as a path through objects.
+/// Returns why a field name is unusable, if it is. The search engines read a name with dots as a path through objects.
 fn name_problem(name: &str, columns: &[Column]) -> Option<String> {
     if columns.iter().filter(|other| *other.name == *name).count() > 1 {
         return Some("a column with a reserved name is also written to that field".to_owned());

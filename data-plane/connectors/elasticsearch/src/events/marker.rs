@@ -12,7 +12,7 @@ use tracing::warn;
 
 use super::index::Index;
 
-/// Users have granted privileges for this name.
+/// The suffix of a marker's name. It must not change, because users have granted privileges for this name.
 const SUFFIX: &str = ".towpath-aliases";
 
 pub(super) struct Marker {

@@ -25,13 +25,13 @@ pub(crate) struct Preview {
     layouts: Layouts,
 }
 
-/// An index as a verification first found it.
+/// The state of an index when a verification first read it.
 #[derive(Debug)]
 pub(crate) struct StoredIndex {
     index: Index,
     /// The latest layout with columns that fits the index.
     fitting: Option<Arc<Layout>>,
-    /// Counted only for a layout that does not fit.
+    /// The number of documents. It is counted only for a layout that does not fit.
     documents: Option<u64>,
 }
 
@@ -57,7 +57,7 @@ impl Preview {
                 let mut key_order = layout.key_types.as_slice();
                 if let Some(stored) = definitions.check(&layout.index).await? {
                     if let Some(reason) = stored.misfit(record, &layout, self.reloads) {
-                        // The sink adapts an empty index, so that has no wrong key or mapping.
+                        // The sink adapts an empty index, so an empty one cannot have a wrong key or mapping.
                         if stored.count(&self.api).await? > 0 {
                             let fix = if self.reloads {
                                 "; backfill the table, which rebuilds the index"
@@ -109,7 +109,10 @@ impl StoredIndex {
         {
             return None;
         }
-        let (name, meta, own_key) = (&self.index.name, &self.index.meta, &layout.key_types);
+
+        let name = &self.index.name;
+        let meta = &self.index.meta;
+        let own_key = &layout.key_types;
         let is_same_key =
             meta.key.len() == own_key.len() && own_key.iter().all(|column| meta.key.contains(column));
         if !meta.key.is_empty() && !is_same_key {
@@ -119,6 +122,7 @@ impl StoredIndex {
                 own_key.join(", ")
             ));
         }
+
         if !reloads || layout.columns.is_empty() {
             return None;
         }
@@ -137,6 +141,7 @@ impl StoredIndex {
                 column.form.kind().plural()
             ));
         }
+
         self.fitting = Some(Arc::clone(layout));
         None
     }
@@ -162,8 +167,10 @@ fn document_change(
     let Some(values) = values.map(Struct::values) else {
         return Ok(TargetChange::Delete(index, key));
     };
+
     row::check_count(&layout.columns, values)?;
-    let (mut json, mut cells) = (Text::default(), Vec::with_capacity(values.len()));
+    let mut json = Text::default();
+    let mut cells = Vec::with_capacity(values.len());
     for (column, value) in layout.columns.iter().zip(values) {
         let cell = if change.has_placeholders && row::is_placeholder(value) {
             None

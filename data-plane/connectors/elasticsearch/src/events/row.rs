@@ -50,6 +50,7 @@ pub(super) fn id(layout: &Layout, key: &Value, order: &[String]) -> Result<Strin
         let unquoted = (column.form != Form::Json).then(|| text.trim_matches('"'));
         return Ok(usable_id(unquoted.unwrap_or(&text).to_owned()));
     }
+
     check_count(&layout.key, values)?;
     out.push_byte(b'[');
     for (position, key_type) in order.iter().enumerate() {
@@ -102,6 +103,7 @@ pub(super) fn write(out: &mut Text, layout: &Layout, row: &Struct, stored: Optio
         .map_err(|cause| {
             ConnectorError::data("the stored document is not a JSON object").with_source(cause)
         })?;
+
     out.push_byte(b'{');
     let start = out.as_bytes().len();
     for (column, value) in layout.columns.iter().zip(row.values()) {
@@ -114,6 +116,7 @@ pub(super) fn write(out: &mut Text, layout: &Layout, row: &Struct, stored: Optio
             }
             Some(_) | None => None,
         };
+
         if out.as_bytes().len() > start {
             out.push_byte(b',');
         }
@@ -141,6 +144,7 @@ fn kept_value<'d>(
             .strip_prefix(name)
             .is_some_and(|rest| rest.starts_with('.'))
     };
+
     if document.is_some()
         && index
             .source_filters()
@@ -152,6 +156,7 @@ fn kept_value<'d>(
             index.name
         )));
     }
+
     if kept.is_none() {
         column.warning.call_once(|| {
             warn!(

@@ -68,6 +68,7 @@ pub(crate) async fn warnings(
         .collect();
     names.sort_unstable();
     names.dedup();
+
     let mut warnings = Vec::new();
     let unchecked = |subject: &str, reason: String| {
         ConfigWarning::new(RELOAD, format!("cannot check {subject} for documents: {reason}"))
@@ -82,6 +83,7 @@ pub(crate) async fn warnings(
         }
         Result::<()>::Ok(())
     };
+
     let reason = match tokio::time::timeout(DEADLINE, check).await {
         Ok(Ok(())) => return warnings,
         Ok(Err(error)) => Chain(&error).to_string(),
@@ -101,6 +103,7 @@ async fn warning(
     let Some(index) = api.read(name).await? else {
         return Ok(None);
     };
+
     let (key, problem) = if index.has_other_connector(connector) {
         (
             RELOAD,
@@ -118,6 +121,7 @@ async fn warning(
     } else {
         return Ok(None);
     };
+
     let message = format!("index \"{name}\" {problem}; {ADVICE}");
     Ok(Some(ConfigWarning::new(key, message)))
 }

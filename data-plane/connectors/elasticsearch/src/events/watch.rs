@@ -12,7 +12,7 @@ use tracing::warn;
 
 use super::index::Index;
 
-/// The size of a partition's note. Only the current task watches the indexes beyond it.
+/// The maximum size of a partition's note. Indexes that do not fit in it are watched only by the current task.
 const MAX_NOTE_BYTES: usize = 2_000;
 
 /// The indexes of one partition, by name. Later releases read its JSON.
@@ -159,7 +159,7 @@ fn encode(note: &Note) -> String {
         bytes += json!(entry).to_string().len();
         bytes <= MAX_NOTE_BYTES
     });
-    let fitting = BTreeMap::from_iter(fitting);
+    let fitting: BTreeMap<_, _> = fitting.collect();
     json!(fitting).to_string()
 }
 
@@ -186,10 +186,12 @@ mod tests {
                 &partitions[0],
                 r#"{"t":{"identity":"a","generation":5}}"#.to_owned(),
             );
+
             let settings = json!({ "index": { "uuid": uuid } });
             let response =
                 json!({ "t": { "settings": settings, "mappings": { "_meta": { "towpath": meta } } } });
             let index = Index::from_response(&"t".into(), &response).unwrap();
+
             // The second task does not report the loss again.
             for is_reported in [is_lost, false] {
                 let mut watch = Watch::new(&context);

@@ -38,6 +38,7 @@ fn every_connect_type_maps_to_an_elasticsearch_type() {
             json!({ "properties": { "key": keyword, "value": { "type": "integer" } } }),
         ),
     ];
+
     for (schema, expected) in cases {
         let whole = SchemaBuilder::new_struct()
             .field("f", schema.clone())
@@ -73,6 +74,7 @@ fn defaults_map_to_null_value_except_for_text_and_optional_fields() {
         .field("t", text)
         .build()
         .unwrap();
+
     let mapping = from_schema(&schema).unwrap();
     assert_eq!(
         mapping["properties"]["n"],

@@ -48,6 +48,7 @@ fn schemaless_values_are_written_as_plain_json() {
         (map(vec![(Value::Int32(1), "x".into())]), "[[1,\"x\"]]"),
         (map(vec![]), "{}"),
     ];
+
     for (value, json) in cases {
         assert_eq!(text(None, &value, PREPARED), json);
         assert_eq!(text(None, &value, PLAIN), json);
@@ -142,11 +143,13 @@ fn null_struct_field_gets_its_default_only_if_required() {
         .field("q", with_default)
         .build()
         .unwrap();
+
     let value = Struct::of(schema.clone(), vec![Value::Int64(5), Value::Null, Value::Null]).unwrap();
     assert_eq!(
         text(Some(&schema), &Value::Struct(value), PREPARED),
         "{\"id\":5,\"note\":null,\"q\":7}"
     );
+
     let missing = Struct::of(schema.clone(), vec![Value::Null, Value::Null, Value::Null]).unwrap();
     let error = try_text(Some(&schema), &Value::Struct(missing), PREPARED).unwrap_err();
     assert_eq!(

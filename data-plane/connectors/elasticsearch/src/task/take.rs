@@ -56,6 +56,7 @@ impl Started {
             if self.preparation.is_done(&target, needs_mapping) {
                 continue;
             }
+
             let schema = record.record.value_schema.as_deref();
             // This target already failed, and another schemaless record would fail the same way.
             if schema.is_none() && problems.contains_key(&target.name) {
@@ -93,6 +94,7 @@ impl Started {
                     .invalid_name(&record.reference(), ConnectorError::config(error))?;
                 continue;
             };
+
             if !self.preparation.is_done(&target, self.needs_mapping(record)) {
                 let problem = problems
                     .get(&target.name)
@@ -100,6 +102,7 @@ impl Started {
                 problem.refuse(&self.rejections, record)?;
                 continue;
             }
+
             let bulk = filling.bulk();
             let start = bulk.body.len();
             let reference = record.reference();
@@ -116,6 +119,7 @@ impl Started {
                     continue;
                 }
             };
+
             let operation = Operation {
                 entry,
                 partition: self.tracker.partition(record),

@@ -12,7 +12,7 @@ use towpath_json::{Cursor, Kind, Number, SyntaxError};
 
 use super::definitions::{NO_SOURCE, unverifiable_index};
 
-/// The search engines' own limit. It also bounds the recursion.
+/// The search engines' own limit on nesting depth. It also bounds the recursion.
 const MAX_DEPTH: usize = 1000;
 
 pub(crate) type Cells = Vec<(Arc<str>, Option<Value>)>;

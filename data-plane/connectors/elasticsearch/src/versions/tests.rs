@@ -61,6 +61,7 @@ fn newer_document_version_without_a_matching_record_is_detected() {
         assert!(!versions.conflict(A, &record(1), 5, now));
         versions
     };
+
     assert_eq!(
         offsets(&in_doubt().take_unexplained(now, true)),
         [1],
@@ -70,6 +71,7 @@ fn newer_document_version_without_a_matching_record_is_detected() {
         offsets(&in_doubt().take_unexplained(now + REDELIVERY_WINDOW, false)),
         [1]
     );
+
     let mut versions = in_doubt();
     versions.mark_buffered(Some(B), 5);
     assert_eq!(
@@ -77,6 +79,7 @@ fn newer_document_version_without_a_matching_record_is_detected() {
         [1],
         "5 is of another document"
     );
+
     versions.mark_buffered(Some(B), 6);
     versions.conflict(B, &record(6), 900, now);
     assert_eq!(

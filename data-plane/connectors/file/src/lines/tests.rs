@@ -32,7 +32,8 @@ fn split(content: &[u8], step: usize, start: usize) -> Vec<Line> {
 /// Lines and the positions after them, found byte by byte.
 fn reference(content: &[u8]) -> Vec<Line> {
     let mut out = Vec::new();
-    let (mut start, mut at) = (0, 0);
+    let mut start = 0;
+    let mut at = 0;
     while at < content.len() {
         let end = at;
         at += match (content[at], content.get(at + 1)) {
@@ -74,8 +75,7 @@ fn a_trailing_carriage_return_waits_for_the_next_byte() {
 
 #[test]
 fn line_spanning_many_reads_is_returned_intact() {
-    // The `\r` is the last byte of a block, so the splitter cannot see yet whether `
-    // ` follows.
+    // The `\r` is the last byte of a block, so the splitter cannot see yet whether `\n` follows.
     let long = "x".repeat(3 * READ_BLOCK - 7);
     let content = format!("first\n{long}\r\nlast\n");
     for step in [1000, READ_BLOCK, usize::MAX] {

@@ -67,6 +67,7 @@ fn output(flavour: Flavour) -> Vec<ConfigKey> {
         Flavour::Confluent => prefix.default(""),
         Flavour::Aiven => prefix,
     };
+
     let mut keys = vec![
         prefix
             .titled(Width::Medium, "Topic Prefix")
@@ -83,6 +84,7 @@ fn output(flavour: Flavour) -> Vec<ConfigKey> {
             .titled(Width::Medium, "DB time zone")
             .doc("The time zone of date-time values that the database stores without a zone."),
     ];
+
     if flavour == Flavour::Confluent {
         keys.push(
             text(GRANULARITY, "connect_logical")

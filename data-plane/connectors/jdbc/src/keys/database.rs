@@ -51,6 +51,7 @@ fn filters(flavour: Flavour) -> Vec<ConfigKey> {
                 "The tables not to copy. {names} Cannot be set together with the other lists."
             )),
     ];
+
     if flavour == Flavour::Confluent {
         keys.push(
             list(INCLUDE, "")
@@ -67,6 +68,7 @@ fn filters(flavour: Flavour) -> Vec<ConfigKey> {
                 )),
         );
     }
+
     keys.push(
         optional(CATALOG_PATTERN)
             .titled(Width::Short, "Catalog pattern")

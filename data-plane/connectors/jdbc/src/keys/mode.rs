@@ -46,6 +46,7 @@ fn columns(flavour: Flavour) -> Vec<ConfigKey> {
                  used. At least one must not be nullable.",
             ),
     ];
+
     if flavour == Flavour::Confluent {
         let mapping = |name: &str| {
             let check = Validator::Custom(validators::column_mapping);
@@ -100,6 +101,7 @@ fn initial(flavour: Flavour) -> Vec<ConfigKey> {
                 ),
         ],
     };
+
     keys.push(
         flag(VALIDATE_NON_NULL, true)
             .low()
@@ -133,6 +135,7 @@ fn query(flavour: Flavour) -> Vec<ConfigKey> {
                  `topic.prefix`.",
             ),
     ];
+
     if flavour == Flavour::Aiven {
         keys.push(
             flag(AIVEN_QUOTE, true)
@@ -150,6 +153,7 @@ fn query(flavour: Flavour) -> Vec<ConfigKey> {
         );
         return keys;
     }
+
     keys.extend([
         ConfigKey::password(QUERY_MASKED)
             .default("")

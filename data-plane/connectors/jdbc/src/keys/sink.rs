@@ -86,6 +86,7 @@ fn writes(flavour: Flavour) -> Vec<ConfigKey> {
             .titled(Width::Short, "Enable deletes")
             .doc("Whether a tombstone deletes the row with its key. Requires `pk.mode` `record_key`."),
     ];
+
     if flavour == Flavour::Confluent {
         keys.push(
             list(TABLE_TYPES, "TABLE")
@@ -183,6 +184,7 @@ fn mapping(flavour: Flavour) -> Vec<ConfigKey> {
                  with the exact names in the source.",
             ),
     ];
+
     if flavour == Flavour::Aiven {
         keys.push(
             flag(TABLE_NORMALIZE, false)
@@ -201,6 +203,7 @@ fn mapping(flavour: Flavour) -> Vec<ConfigKey> {
                 ),
         );
     }
+
     keys.extend([
         text(PK_MODE, "none")
             .valid(Validator::OneOfIgnoreCase(PK_MODES))

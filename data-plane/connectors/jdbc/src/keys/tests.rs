@@ -82,6 +82,7 @@ fn aiven_connector_has_its_own_settings_and_defaults() {
     for required in [URL, MODE, TOPIC_PREFIX] {
         assert_eq!(definition.key(required).unwrap().default, Default::Required);
     }
+
     for (name, default) in [
         (BATCH_MAX_ROWS, "100"),
         (AIVEN_QUOTE, "true"),
@@ -94,6 +95,7 @@ fn aiven_connector_has_its_own_settings_and_defaults() {
             Default::Text(default.to_owned())
         );
     }
+
     for missing in [
         INCLUDE,
         EXCLUDE,
@@ -204,11 +206,10 @@ fn keys_of_the_other_format_are_reported() {
             ("pk.mode", "none"),
         ];
         let found = sink::sink_definition(Flavour::Aiven).warnings(&config.into_iter().collect());
-        Vec::from_iter(
-            found
-                .iter()
-                .map(|warning| format!("{} {}", warning.key, warning.is_blocking)),
-        )
+        found
+            .iter()
+            .map(|warning| format!("{} {}", warning.key, warning.is_blocking))
+            .collect::<Vec<_>>()
     };
     assert_eq!(warnings("true"), ["batch.size false", "fields.whitelist true"]);
     assert_eq!(warnings("false"), ["copy.source false"]);

@@ -18,7 +18,8 @@ use crate::{Flavour, session};
 
 const COMPLEX_TYPES: &str = "sql.complex.types.enable";
 
-/// Ignoring one of these would write other data, or write it elsewhere, than the user expects.
+/// The keys that are rejected, because ignoring one would write different data, or to a different place, than the user
+/// expects.
 const REFUSED: [&str; 4] = [
     sink::TABLE_FORMAT,
     sink::TABLE_NORMALIZE,
@@ -111,16 +112,19 @@ pub(super) fn check_debezium_url(config: &ConfigMap) -> Vec<ConfigWarning> {
         .into_iter()
         .map(|key| (key, config.get(key).unwrap_or_default()))
         .collect();
+
     let Some(connection) =
         connection(&config).filter(|connection| connection.url.database == Database::MySql)
     else {
         return check_properties(&config);
     };
+
     let shifts = |zone: &str| {
         Zone::parse(zone) != Some(UTC) && !UNSHIFTED.iter().any(|other| other.eq_ignore_ascii_case(zone))
     };
     let mut names = ZONE_PROPERTIES.into_iter();
     let shifting = names.find(|name| connection.properties.get(name).is_some_and(shifts));
+
     let mut warnings = unknown_properties(&connection, &config);
     warnings.extend(shifting.map(|name| {
         let message = format!(
@@ -163,12 +167,14 @@ pub(super) fn unused_keys(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWar
         {
             return None;
         }
+
         if !config.is_ordered_copy() {
             let message = format!("this key has no effect without `{ORDERED}`; remove it");
             return name
                 .starts_with("copy.")
                 .then(|| ConfigWarning::new(name, message));
         }
+
         if REFUSED.contains(&name) {
             let message = format!(
                 "with `{ORDERED}`, tables keep the names and columns that the source sends; remove this key"

@@ -25,6 +25,7 @@ pub(super) async fn ahead(session: &mut MySqlClient, upcoming: &Upcoming) -> Res
     } else {
         rows
     };
+
     // The row count and the sum of the IDs show whether two reads saw the same rows.
     let sum = format!("COUNT({column}), SUM({column})");
     let there = session
@@ -34,6 +35,7 @@ pub(super) async fn ahead(session: &mut MySqlClient, upcoming: &Upcoming) -> Res
         return Ok(None);
     };
     let last = number(last)?;
+
     let with_open = format!("SELECT {sum} {}", upcoming.rows(Some(last)));
     let with_open = read_uncommitted(session, &with_open).await?;
     if with_open == [Some(count.clone()), total.clone()] {
@@ -43,6 +45,7 @@ pub(super) async fn ahead(session: &mut MySqlClient, upcoming: &Upcoming) -> Res
             ..free(last, has_more)
         }));
     }
+
     let numbers = format!(
         "SELECT {column} {} ORDER BY {column} LIMIT {MAX_COMPARED}",
         upcoming.rows(Some(last))
@@ -50,6 +53,7 @@ pub(super) async fn ahead(session: &mut MySqlClient, upcoming: &Upcoming) -> Res
     let numbers_in = |texts: Vec<Option<String>>| -> Result<Vec<i64>, DbError> {
         texts.iter().flatten().map(|text| number(text)).collect()
     };
+
     // Read uncommitted rows first, so that a row committed between the two reads does not appear to be missing.
     let with_open = numbers_in(read_uncommitted(session, &numbers).await?)?;
     let there = numbers_in(session.texts(&numbers).await?)?;
@@ -95,6 +99,7 @@ fn compare(with_open: &[i64], there: &[i64], last: i64) -> Ahead {
         .filter(|list| list.len() == MAX_COMPARED)
         .filter_map(|list| list.last().copied())
         .fold(last, i64::min);
+
     let known: BTreeSet<i64> = there.iter().copied().collect();
     let missing: Vec<i64> = with_open
         .iter()
@@ -104,6 +109,7 @@ fn compare(with_open: &[i64], there: &[i64], last: i64) -> Ahead {
     let Some(first) = missing.first() else {
         return free(end, end < last);
     };
+
     // Rows before the first uncommitted one can be read immediately.
     match known.range(..first).next_back() {
         Some(before) => free(*before, true),

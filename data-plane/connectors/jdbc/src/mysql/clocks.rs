@@ -102,6 +102,7 @@ pub(super) async fn set(
     if !matches_db_timezone(session, zone).await? {
         return Ok(ReadZone::Local);
     }
+
     let read_zone = if is_plain(session, table).await? {
         let kinds = are_moments(session, &statement.sql, timestamps).await?;
         // A cursor that mixes TIMESTAMP and other columns needs them all in local time, or they could not be compared.
@@ -112,6 +113,7 @@ pub(super) async fn set(
     } else {
         ReadZone::Local
     };
+
     let is_utc = read_zone != ReadZone::Local;
     if is_utc != session.clocks.is_utc {
         let own = session.clocks.own.clone().flatten().unwrap_or_default();

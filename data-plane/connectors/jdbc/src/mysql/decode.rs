@@ -54,6 +54,7 @@ impl Row for MySqlRow<'_> {
             .and_then(Option::take)
             .unwrap_or(RawValue::NULL);
         let wire = self.wire(column);
+
         match value {
             RawValue::NULL => Ok(Value::Null),
             RawValue::Int(year) if wire == Wire::Year && *target == Target::Date => {

@@ -70,10 +70,13 @@ pub(super) fn text(row: &Row, index: usize) -> Option<String> {
 
 /// Parses a row of [`tables_query`].
 pub(super) fn found_table(row: Row) -> Option<FoundTable> {
-    let (database, name, kind) = (text(&row, 0)?, text(&row, 1)?, text(&row, 2)?);
+    let database = text(&row, 0)?;
+    let name = text(&row, 1)?;
+    let kind = text(&row, 2)?;
     let is_system = SYSTEM_DATABASES
         .iter()
         .any(|system| system.eq_ignore_ascii_case(&database));
+
     let kind = match (kind.as_str(), is_system) {
         ("BASE TABLE" | "SYSTEM VERSIONED", false) => "TABLE",
         ("BASE TABLE" | "SYSTEM VERSIONED", true) => "SYSTEM TABLE",
@@ -119,6 +122,7 @@ fn kind(column: &mysql_async::Column, behaviour: &Behaviour) -> Kind {
         ColumnType::MYSQL_TYPE_YEAR => Wire::Year,
         _ => Wire::Plain,
     };
+
     let sql_type = match column.column_type() {
         ColumnType::MYSQL_TYPE_TINY => {
             let is_bit = behaviour.tiny_int_1_is_bit && column.column_length() == 1 && !unsigned;

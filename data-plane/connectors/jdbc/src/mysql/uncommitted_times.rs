@@ -26,16 +26,19 @@ pub(super) async fn ahead(
         range,
         ..
     } = *upcoming;
+
     let zone = settings.temporal.zone;
     let columns = statement::without_rows(settings, table);
     let read_zone = clocks::set(session, &columns, zone, &cursor.timestamps).await?;
     let newest = statement::newest_positions(settings, table, cursor, range, MAX_COMPARED);
     let binds = super::bind_values(&newest, read_zone, zone);
+
     // In the other order, every row that is updated between the two reads would look uncommitted.
     let committed = positions(session, &newest.sql, &binds).await?;
     if committed.is_empty() {
         return Ok(None);
     }
+
     session.db.run(ahead::READ_UNCOMMITTED).await?;
     let all = positions(session, &newest.sql, &binds).await?;
     let open = uncommitted(&all, &committed, committed.len() == MAX_COMPARED);

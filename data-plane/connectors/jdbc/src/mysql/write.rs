@@ -91,6 +91,7 @@ impl MySqlStore {
             let result = super::watched(watchdog, conn.query_first(sql)).await;
             result.map_err(|error| errors::while_running(error, &session.display_url))?
         };
+
         let (mode, packet, zone) = answer.unwrap_or_default();
         let packet = usize::try_from(packet).unwrap_or(usize::MAX);
         let is_fixed_zone = zone.is_some_and(|zone| zone == "UTC" || zone.contains(':'));
@@ -98,6 +99,7 @@ impl MySqlStore {
             backslash_escapes: !mode.contains("NO_BACKSLASH_ESCAPES"),
             preserves_instants: connection.properties.flag("preserveInstants") != Some(false),
         };
+
         let mut store = Self {
             session,
             literals,
@@ -105,6 +107,7 @@ impl MySqlStore {
             is_strict: mode.contains("STRICT_"),
             repeated_hours: (!is_fixed_zone).then(|| RepeatedHours::new(literals)),
         };
+
         if !store.is_strict && connection.properties.flag("jdbcCompliantTruncation") != Some(false) {
             store.run(BE_STRICT).await?;
             store.is_strict = true;
@@ -205,11 +208,13 @@ impl MySqlStore {
 
     /// Adds the rows to the request, which is sent whenever it is full.
     async fn add_part<'p>(&mut self, request: &mut Request<'p>, part: &'p Part) -> Result<(), WriteError> {
-        let (step, target) = (&part.step, &part.step.target);
+        let step = &part.step;
+        let target = &part.step.target;
         let shape = Shape::new(target, step.action);
         let shares_statement = matches!(step.action, Action::Insert | Action::Upsert)
             && target.coupling < Coupling::PerRecord
             && self.is_strict;
+
         let mut text = String::new();
         for row in part.rows.clone() {
             text.clear();
@@ -220,6 +225,7 @@ impl MySqlStore {
                 let problem = "the row is larger than the database accepts; raise its `max_allowed_packet`";
                 return Err(part.error(DbError::Row(RowError::new(None, problem))));
             }
+
             let limit = match request.open_end {
                 Some(_) => MAX_BYTES,
                 None => MAX_SCRIPT_BYTES,
@@ -231,6 +237,7 @@ impl MySqlStore {
             if is_ambiguous || request.sql.len() + length > limit.min(self.max_bytes) {
                 self.send(request).await?;
             }
+
             request.add(&target.table, &shape, &text);
             if is_ambiguous {
                 self.run(repeated_hour::FIX_OFFSET).await?;
@@ -241,6 +248,7 @@ impl MySqlStore {
                 request.end_statement();
             }
         }
+
         request.end_statement();
         Ok(())
     }
@@ -260,7 +268,8 @@ impl MySqlStore {
 
     /// Appends the part of a statement that depends on the row.
     fn append(&self, sql: &mut String, step: &Step, row: usize) -> Result<(), DbError> {
-        let (target, cells) = (&step.target, step.row(row));
+        let target = &step.target;
+        let cells = step.row(row);
         let literal =
             |sql: &mut String, index: usize| self.literals.append(sql, &cells[index], &target.columns[index]);
         let pair = |sql: &mut String, before: &str, index: usize| {
@@ -269,6 +278,7 @@ impl MySqlStore {
             sql.push('=');
             literal(sql, index)
         };
+
         match step.action {
             Action::Insert | Action::Upsert => {
                 for index in 0..target.columns.len() {
@@ -310,6 +320,7 @@ impl Shape {
             // Use `DELETE`, because `TRUNCATE` would implicitly commit the transaction.
             Action::Delete | Action::Truncate => format!("DELETE FROM {table}"),
         };
+
         let mut end = String::new();
         if action == Action::Upsert {
             let mut changed: Vec<usize> = target.others().collect();

@@ -62,6 +62,7 @@ pub(super) async fn of_ids(
     let Some(last) = row.get(0) else {
         return Ok(None);
     };
+
     let is_standby: bool = row.get(1);
     let writers: Vec<String> = row.get(2);
     let mut ahead = Ahead {
@@ -71,6 +72,7 @@ pub(super) async fn of_ids(
     if (!is_standby && writers.is_empty()) || is_complete(session, upcoming, last).await? {
         return Ok(Some(ahead));
     }
+
     if is_standby {
         ahead.open = on_primary(session, Open::Writer).await?;
         ahead.coverage = Coverage::Delayed;
@@ -98,6 +100,7 @@ async fn has_rows(session: &PostgresSession, upcoming: &UpcomingTimes<'_>) -> Re
         range,
         ..
     } = *upcoming;
+
     let shape = session.shape(&statement::without_rows(settings, table)).await?;
     let newest = statement::newest_positions(settings, table, cursor, range, 1);
     let binds = decode::bound(
@@ -109,6 +112,7 @@ async fn has_rows(session: &PostgresSession, upcoming: &UpcomingTimes<'_>) -> Re
         .iter()
         .map(|(value, kind)| (value as _, kind.clone()))
         .collect();
+
     match session.db.rows(&newest.sql, &binds).await {
         Ok(rows) => Ok(!rows.is_empty()),
         // Only the read itself lifts the role's `statement_timeout`.
@@ -127,6 +131,7 @@ async fn open_in_time_range(
     );
     let row = session.db.row(&sql).await?;
     let is_standby: bool = row.get(0);
+
     if is_standby {
         let lag = standby::replay_lag(session).await?;
         let open = on_primary(session, Open::Started { age: None }).await?;
@@ -136,6 +141,7 @@ async fn open_in_time_range(
             ..Ahead::default()
         });
     }
+
     let mut open = named_writers(&row.get::<_, Vec<String>>(1));
     let started = match session.db.rows_if_supported(STARTED).await? {
         Some(rows) => rows,
@@ -154,13 +160,14 @@ async fn open_in_time_range(
             );
         }
     }
+
     Ok(Ahead {
         open,
         ..Ahead::default()
     })
 }
 
-/// The name omits the process, because a prepared transaction outlives it.
+/// Names the writing transactions. A name omits the process, because a prepared transaction outlives it.
 fn named_writers(ids: &[String]) -> BTreeMap<String, Open> {
     let name =
         |id| format!("the transaction that writes to the same table (virtualtransaction {id} in pg_locks)");

@@ -15,7 +15,8 @@ pub(super) fn decode(
 ) -> Result<Value, FieldError> {
     let dimensions = number(&mut bytes)?;
     // Skip the has-nulls flag and the element type, which are not needed.
-    let _ = (number(&mut bytes)?, number(&mut bytes)?);
+    number(&mut bytes)?;
+    number(&mut bytes)?;
     if dimensions == 0 {
         return Ok(Value::Array(Vec::new()));
     }

@@ -17,11 +17,11 @@ use towpath_sql_client::error::DbError;
 
 use super::PostgresClient;
 
-/// Shorter reads do not pay for a connection.
+/// The delay before the guard starts, so that shorter reads do not pay for a connection.
 const START_DELAY: Duration = Duration::from_millis(500);
 const MAX_DDL_WAIT: Duration = Duration::from_millis(500);
 const CANCEL_TIMEOUT: Duration = Duration::from_millis(2500);
-/// Leaves room for the tag within the default `track_activity_query_size`.
+/// The tag's maximum offset in a query, which leaves room for it within the default `track_activity_query_size`.
 const MAX_TAG_OFFSET: usize = 980;
 
 pub(super) struct Guard {
@@ -72,6 +72,7 @@ impl Guard {
             self.tag
         );
         let transactions = session.texts(&find).await?.concat().join(",");
+
         let report = statement(&transactions, MAX_DDL_WAIT, index_window, Action::Report);
         let terminate = statement(&transactions, CANCEL_TIMEOUT, index_window, Action::Terminate);
         let reported = session
@@ -79,6 +80,7 @@ impl Guard {
             .await;
         // Closing then cancels the second statement.
         session.is_reading = reported.is_err();
+
         let outcome = match reported {
             Err(error) if error.code().is_some_and(|state| state.code() == BLOCKING) => {
                 is_blocking.store(true, Ordering::Relaxed);

@@ -16,8 +16,11 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decimal, FieldError> {
     let broken = FieldError::Unfit("a value that is not a number");
     let (header, digits) = bytes.split_at_checked(HEADER).ok_or(broken)?;
     let word = |index: usize| u16::from_be_bytes([header[index * 2], header[index * 2 + 1]]);
-    let (count, sign, shown_scale) = (usize::from(word(0)), word(2), i32::from(word(3)));
+    let count = usize::from(word(0));
+    let sign = word(2);
+    let shown_scale = i32::from(word(3));
     let weight = i32::from(i16::from_be_bytes([header[2], header[3]]));
+
     if sign != POSITIVE && sign != NEGATIVE {
         return Err(FieldError::Unfit(
             "NaN or infinity, which a decimal cannot represent",
@@ -26,6 +29,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decimal, FieldError> {
     if digits.len() != count * 2 {
         return Err(broken);
     }
+
     let groups = digits
         .as_chunks::<2>()
         .0
@@ -36,6 +40,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decimal, FieldError> {
     } else {
         groups.fold(BigInt::ZERO, |sum, group| sum * 10_000u32 + u32::from(group))
     };
+
     // The number of groups after the decimal point.
     let groups_behind_point = i32::try_from(count).map_err(|_| broken)? - 1 - weight;
     let unscaled = if sign == NEGATIVE { -magnitude } else { magnitude };

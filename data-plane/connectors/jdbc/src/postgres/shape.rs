@@ -225,6 +225,7 @@ fn reading(column: &Described) -> Reading {
         TypeKind::Array(element) if column.is_array => element,
         _ => known,
     });
+
     // Have the server cast `money` to `numeric`, because only the server knows its scale.
     if single == Some(&Type::MONEY) {
         return Reading {
@@ -237,6 +238,7 @@ fn reading(column: &Described) -> Reading {
             }),
         };
     }
+
     match single.and_then(|single| types(single, column.modifier)) {
         Some((sql_type, kind)) => Reading {
             sql_type,

@@ -22,7 +22,7 @@ const STILL_OPEN: &str = "SELECT id FROM (SELECT pg_catalog.unnest($1) AS id \
 const REPLAY_LAG: &str = "SELECT EXTRACT(epoch FROM now() - pg_catalog.pg_last_xact_replay_timestamp())::float8 \
      WHERE pg_catalog.pg_last_wal_receive_lsn() > pg_catalog.pg_last_wal_replay_lsn()";
 
-/// Keeps each statement within a role's `statement_timeout`.
+/// The number of IDs that one statement checks, to keep it within a role's `statement_timeout`.
 const IDS_PER_STATEMENT: i64 = 100_000;
 
 /// The result of the last check. Without it, one old transaction would make every poll check all IDs after its own.
@@ -38,6 +38,7 @@ pub(super) async fn open_transactions(session: &mut PostgresSession) -> Result<V
     let range = session.db.row(ID_RANGE).await?;
     let oldest: i64 = range.get(0);
     let unseen: i64 = range.get(1);
+
     loop {
         let checked = &session.checked_transactions;
         let from = checked.next.max(oldest);
@@ -53,6 +54,7 @@ pub(super) async fn open_transactions(session: &mut PostgresSession) -> Result<V
                 ],
             )
             .await?;
+
         let open = rows.iter().map(|row| row.get(0)).collect();
         session.checked_transactions = CheckedTransactions { open, next };
         if next == unseen {
@@ -61,7 +63,7 @@ pub(super) async fn open_transactions(session: &mut PostgresSession) -> Result<V
     }
 }
 
-/// Returns zero on a server without these functions, such as Aurora.
+/// Returns the standby's replay lag, or zero on a server without the necessary functions, such as Aurora.
 pub(super) async fn replay_lag(session: &mut PostgresSession) -> Result<Duration, DbError> {
     let rows = session
         .db

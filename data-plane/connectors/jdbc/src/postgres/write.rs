@@ -57,6 +57,7 @@ impl Store for PostgresClient {
         for part in parts {
             statements.extend(split(part).into_iter().map(|rows| (part, rows)));
         }
+
         for group in statements.chunks(PIPELINE_DEPTH) {
             let mut sent = Vec::with_capacity(group.len());
             for (part, rows) in group {
@@ -65,6 +66,7 @@ impl Store for PostgresClient {
                 write.as_mut().now_or_never();
                 sent.push((part, write));
             }
+
             for (part, mut write) in sent {
                 // The timeout starts here, so that it does not include the statements before this one.
                 self.with_socket_timeout(write.as_mut())
@@ -84,6 +86,7 @@ impl Store for PostgresClient {
             if is_too_long(&step.row(row)[index], &target.declared) {
                 return Ok(Some(target.name.clone()));
             }
+
             self.run("SAVEPOINT value").await?;
             let value = column(step, index, Wire::for_column(target), row..row + 1);
             let via = match Wire::for_column(target) {
@@ -98,6 +101,7 @@ impl Store for PostgresClient {
                 .await?;
             self.run("ROLLBACK TO SAVEPOINT value; RELEASE SAVEPOINT value")
                 .await?;
+
             if asked.is_err_and(|error| error.code().is_some()) {
                 return Ok(Some(target.name.clone()));
             }
@@ -132,8 +136,10 @@ async fn write_rows(session: &PostgresClient, step: &Step, rows: Range<usize>) -
 /// Splits a part's rows into statements. Rows share a statement only if the result is the same as with one statement
 /// per row.
 fn split(part: &Part) -> Vec<Range<usize>> {
-    let (step, rows) = (&part.step, part.rows.clone());
+    let step = &part.step;
+    let rows = part.rows.clone();
     let target = &step.target;
+
     // Only `INSERT` processes its rows in order. `UPDATE` and `DELETE` follow the query plan's order.
     let can_share = match step.action {
         Action::Insert | Action::Upsert => target.coupling < Coupling::PerRecord,
@@ -144,14 +150,17 @@ fn split(part: &Part) -> Vec<Range<usize>> {
     if !can_share {
         return rows.map(|row| row..row + 1).collect();
     }
-    let (mut statements, mut first) = (Vec::new(), rows.start);
+
+    let mut statements = Vec::new();
+    let mut first = rows.start;
     // PostgreSQL lets one statement change a row only once, so start a new statement at each repeated key.
     if matches!(step.action, Action::Upsert | Action::Update) && !step.is_reduced {
         let mut seen = HashSet::new();
         for row in rows.clone() {
             if let Some(repeated) = seen.replace(step.key_of(row)) {
                 statements.push(first..row);
-                (first, seen) = (row, HashSet::from([repeated]));
+                first = row;
+                seen = HashSet::from([repeated]);
             }
         }
     }
@@ -182,7 +191,8 @@ fn is_too_long(cell: &Cell, declared: &str) -> bool {
 
 /// Builds the relation `r`, whose columns `c0`, `c1` and so on are this many array parameters.
 fn relation(columns: usize) -> String {
-    let (mut places, mut labels) = (String::new(), String::new());
+    let mut places = String::new();
+    let mut labels = String::new();
     for index in 0..columns {
         let comma = if index == 0 { "" } else { "," };
         // Writing to a `String` cannot fail.
@@ -198,6 +208,7 @@ fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
     let name = |index: usize| Database::Postgres.quoted(&target.columns[index].name);
     let value = |index: usize| wires[index].expression(index, &target.columns[index].sql_type);
     let rows = relation(wires.len());
+
     let list = |indexes: &mut dyn Iterator<Item = usize>, part: &dyn Fn(usize) -> String, between: &str| {
         indexes.map(part).collect::<Vec<_>>().join(between)
     };
@@ -211,17 +222,17 @@ fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
             wires[index],
         )
     };
+
     match action {
         Action::Insert | Action::Upsert => {
-            let (names, values) = (
-                list(&mut all.clone(), &name, ","),
-                list(&mut all.clone(), &value, ","),
-            );
+            let names = list(&mut all.clone(), &name, ",");
+            let values = list(&mut all.clone(), &value, ",");
             let insert =
                 format!("INSERT INTO {table} ({names}) OVERRIDING SYSTEM VALUE SELECT {values} FROM {rows}");
             if action == Action::Insert {
                 return insert;
             }
+
             let set = list(
                 &mut target.others(),
                 &|index| format!("{0}=EXCLUDED.{0}", name(index)),

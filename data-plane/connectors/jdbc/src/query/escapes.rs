@@ -45,6 +45,7 @@ pub(crate) fn translate(text: &str, database: Database) -> String {
     if database == Database::Sqlite {
         return text.to_owned();
     }
+
     let mut sql = String::new();
     // The positions in `sql` of the braces that are not closed yet.
     let mut braces = Vec::new();
@@ -95,6 +96,7 @@ fn postgres_function(call: &str) -> Option<String> {
     let tokens = tokens(call, Database::Postgres);
     let (name, list) = tokens.split_first()?;
     let arguments = arguments(call, list)?;
+
     match (name.text.to_ascii_lowercase().as_str(), &arguments[..]) {
         // Unlike PostgreSQL's `concat`, the result is null if an argument is.
         ("concat", _) => Some(format!("({})", arguments.join(" || "))),
@@ -195,6 +197,7 @@ mod tests {
             "é",
         ];
         let opaque = ["'{fn ucase(a)} ??'", "\"{d ??}\"", "/* {oj ??} */", "-- {t ??}\n"];
+
         let mut random = SmallRng::seed_from_u64(1);
         for _ in 0..2000 {
             let noise = |random: &mut SmallRng| -> String {

@@ -66,6 +66,7 @@ fn fixture(flavour: Flavour, mode: &str, batch_rows: &str) -> Fixture {
     .into_iter()
     .collect();
     let settings = Arc::new(Settings::parse(flavour, &config).unwrap());
+
     let progress = &settings.progress;
     let cursor = Cursor {
         incrementing: progress.mode.uses_incrementing().then(|| "ID".to_owned()),
@@ -76,6 +77,7 @@ fn fixture(flavour: Flavour, mode: &str, batch_rows: &str) -> Fixture {
             .into_iter()
             .collect(),
     };
+
     let table = crate::table::TableId {
         container: None,
         name: "t".to_owned(),
@@ -86,6 +88,7 @@ fn fixture(flavour: Flavour, mode: &str, batch_rows: &str) -> Fixture {
         schema_name: Some("t".into()),
         partition: Partition::for_table(&table, progress.mode, None),
     });
+
     let (out, deliveries) = mpsc::channel(settings.limits.waiting_batches);
     let mut sink = RowSink::new(&settings, &route, cursor, Position::default(), out);
     sink.begin(&columns()).unwrap();
@@ -226,6 +229,7 @@ fn unconvertible_value_fails_for_confluent_and_is_null_for_aiven() {
             Err(FieldError::Unfit("nonsense")),
         ])
     };
+
     let error = fixture(Flavour::Confluent, "incrementing", "1")
         .sink
         .push(&mut bad())
@@ -234,6 +238,7 @@ fn unconvertible_value_fails_for_confluent_and_is_null_for_aiven() {
         error.to_string(),
         "column \"text\" of the row with \"id\" 1 holds nonsense; use `query` to omit or cast the column"
     );
+
     let batch = fixture(Flavour::Aiven, "incrementing", "1")
         .sink
         .push(&mut bad())
@@ -257,6 +262,7 @@ fn null_mistyped_or_missing_cursor_column_is_an_error() {
             .to_string()
             .contains("\"id\" of the row with \"at\" 1970-01-01 00:00:00 holds a null")
     );
+
     let null_time = Fake(vec![Ok(Value::Int64(1)), Ok(Value::Null), Ok(Value::from("x"))]);
     assert!(
         fixture
@@ -266,6 +272,7 @@ fn null_mistyped_or_missing_cursor_column_is_an_error() {
             .to_string()
             .contains("(at)")
     );
+
     fixture.sink.cursor.incrementing = Some("text".to_owned());
     assert!(
         fixture
@@ -275,6 +282,7 @@ fn null_mistyped_or_missing_cursor_column_is_an_error() {
             .to_string()
             .contains("must hold integers")
     );
+
     fixture.sink.cursor.incrementing = Some("nr".to_owned());
     assert!(
         fixture

@@ -40,6 +40,7 @@ fn filters(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
             "`table.whitelist` and `table.blacklist` cannot both be set; use one of them".to_owned(),
         ));
     }
+
     for old in [keys::WHITELIST, keys::BLACKLIST] {
         for new in [keys::INCLUDE, keys::EXCLUDE] {
             if is_set(old) && is_set(new) {
@@ -50,6 +51,7 @@ fn filters(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
             }
         }
     }
+
     if is_set(keys::EXCLUDE) && !is_set(keys::INCLUDE) {
         problems.push((
             keys::EXCLUDE,
@@ -71,6 +73,7 @@ fn query(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
             "`query` and `query.masked` cannot both be set; use one of them".to_owned(),
         ));
     }
+
     let Some(query) = settings::query(parsed) else {
         return;
     };
@@ -82,6 +85,7 @@ fn query(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
             ));
         }
     }
+
     if !query.reads {
         problems.push((key, format!("`{key}` must begin with `SELECT` or `WITH`")));
     }
@@ -91,6 +95,7 @@ fn query(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
             format!("`{key}` holds several statements; leave one `SELECT`"),
         ));
     }
+
     let is_incremental = Mode::from_word(parsed.string(keys::MODE)).is_some_and(|mode| mode != Mode::Bulk);
     if is_incremental && query.skips_rows {
         problems.push((
@@ -101,6 +106,7 @@ fn query(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
             ),
         ));
     }
+
     if parsed.string(keys::TOPIC_PREFIX).is_empty() {
         problems.push((
             keys::TOPIC_PREFIX,
@@ -122,6 +128,7 @@ fn columns(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
             ));
         }
     }
+
     let has_query = settings::query(parsed).is_some();
     let mode = Mode::from_word(parsed.string(keys::MODE));
     let in_mode = parsed.string(keys::MODE);
@@ -131,6 +138,7 @@ fn columns(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
             format!("`incrementing.column.name` must be set in mode `{in_mode}` with a query"),
         ));
     }
+
     let has_timestamp = is_set(keys::TIMESTAMP) || (is_set(keys::TIMESTAMP_MAPPING) && !has_query);
     if mode.is_some_and(Mode::uses_timestamp) && !has_timestamp {
         problems.push((

@@ -77,11 +77,13 @@ fn mutually_exclusive_settings_are_rejected() {
     );
     assert_eq!(complaints(&[whitelist, include]), ["table.whitelist"]);
     assert_eq!(complaints(&[("table.exclude.list", "a")]), ["table.exclude.list"]);
+
     assert_eq!(complaints(&[("query", "select 1"), whitelist]), ["query"]);
     assert_eq!(
         complaints(&[("query", "select 1"), ("query.masked", "select 2")]),
         ["query"]
     );
+
     assert_eq!(
         complaints(&[
             ("timestamp.column.name", "a"),
@@ -138,6 +140,7 @@ fn query_must_be_a_single_select_and_needs_a_topic_prefix() {
     ] {
         assert_eq!(complaints(&[("query", query)]), ["query"], "{query}");
     }
+
     for query in [
         "select 1",
         "  SELECT\n* FROM t;",
@@ -148,11 +151,13 @@ fn query_must_be_a_single_select_and_needs_a_topic_prefix() {
     ] {
         assert!(complaints(&[("query", query)]).is_empty(), "{query}");
     }
+
     assert_eq!(complaints(&[("query.masked", "delete from t")]), ["query.masked"]);
     assert_eq!(
         complaints(&[("query", "select 1"), ("topic.prefix", "")]),
         ["topic.prefix"]
     );
+
     let masked = settings(&[("query.masked", " select 'hush' ; ")]).query.unwrap();
     assert_eq!(masked.text(), "select 'hush'");
     assert_eq!(format!("{masked:?}"), "[hidden]");
@@ -193,17 +198,20 @@ fn unsupported_dialect_isolation_and_connection_settings_are_rejected() {
         ["dialect.name"]
     );
     assert!(complaints(&[("dialect.name", "MySqlDatabaseDialect")]).is_empty());
+
     let isolation = |level| [("transaction.isolation.mode", level)];
     assert_eq!(
         complaints(&isolation("SQL_SERVER_SNAPSHOT")),
         ["transaction.isolation.mode"]
     );
     assert!(complaints(&isolation("READ_COMMITTED")).is_empty());
+
     let sqlite = ("connection.url", "jdbc:sqlite:/a.db");
     assert_eq!(
         complaints(&[sqlite, ("transaction.isolation.mode", "READ_COMMITTED")]),
         ["transaction.isolation.mode"]
     );
+
     let provider = ("jdbc.credentials.provider.class", "com.example.Vault");
     assert_eq!(complaints(&[provider]), ["jdbc.credentials.provider.class"]);
     assert_eq!(

@@ -60,6 +60,7 @@ impl Batch {
             narrow: Vec::new(),
             rounded: Vec::new(),
         };
+
         let mut refused = Vec::new();
         for (index, record, plan) in records {
             let added = match plan {
@@ -73,6 +74,7 @@ impl Batch {
                 });
             }
         }
+
         let mut steps = filling.steps;
         for pair in filling.pairs {
             if let Some([deletes, upserts]) = steps.get_mut(pair..pair + 2) {
@@ -122,6 +124,7 @@ impl Filling<'_> {
         else {
             return Ok(());
         };
+
         let is_source_row = plan.has_source_rows(self.settings);
         // An upsert would fail if one of the omitted columns is NOT NULL, even though the row exists.
         let is_required = |index: &usize| !target.columns[*index].is_nullable;
@@ -132,6 +135,7 @@ impl Filling<'_> {
         };
         let reduced = (!unchanged.is_empty()).then(|| self.drop_columns(target, unchanged));
         let target = reduced.as_ref().unwrap_or(target);
+
         // The database would also reject a delete whose key its column cannot store.
         if is_source_row {
             self.check_values(target)?;
@@ -140,6 +144,7 @@ impl Filling<'_> {
             // There are no non-key columns to update.
             return Ok(());
         }
+
         let step = self.step(target, action);
         self.steps[step].cells.append(&mut self.row);
         self.steps[step].records.push(index);
@@ -170,6 +175,7 @@ impl Filling<'_> {
                     can_widen
                 }
             };
+
             let columns = if can_widen {
                 &mut self.narrow
             } else if column.check.as_ref().is_some_and(|check| check.rounds(cell)) {
@@ -177,6 +183,7 @@ impl Filling<'_> {
             } else {
                 return Err(does_not_fit(target, column, cell, self.settings));
             };
+
             let is_listed =
                 |(other, listed): &(Arc<Target>, usize)| Arc::ptr_eq(other, target) && *listed == index;
             if !columns.iter().any(is_listed) {
@@ -269,6 +276,7 @@ pub(crate) fn decide<'p>(
     let Some(target) = target else {
         return Ok(None);
     };
+
     let place = Place {
         record,
         row: change.row,
@@ -280,6 +288,7 @@ pub(crate) fn decide<'p>(
         fill(row, target, place, settings)?;
         check_key(row, target, action)?;
     }
+
     let unchanged = match action {
         Action::Upsert | Action::Update if plan.has_source_rows(settings) => {
             unchanged_in_event(target, place, plan)?
@@ -292,6 +301,7 @@ pub(crate) fn decide<'p>(
         }
         _ => Vec::new(),
     };
+
     Ok(Some(Decision {
         target,
         action,
@@ -386,11 +396,12 @@ fn check_key(row: &[Cell], target: &Target, action: Action) -> Result<(), Reject
 /// Keeps only the last operation for each key. Rows are sorted by key, so that two tasks that write the same rows do
 /// not deadlock.
 fn reduce(deletes: &mut Step, upserts: &mut Step) {
-    // Unlike the other maps, this one has keys from records, and needs a hash that resists collisions.
+    // Unlike the other maps, this one has keys that come from records, so it needs a collision-resistant hash.
     let deleted: std::collections::HashMap<EncodedKey, usize> = ids(deletes)
         .into_iter()
         .map(|(id, row)| (id, deletes.records[row]))
         .collect();
+
     let mut rows = ids(upserts);
     if !deleted.is_empty() {
         rows.retain(|(id, row)| {
@@ -400,9 +411,11 @@ fn reduce(deletes: &mut Step, upserts: &mut Step) {
         });
     }
     keep_last(upserts, rows);
+
     let rows = ids(deletes);
     keep_last(deletes, rows);
-    (deletes.is_reduced, upserts.is_reduced) = (true, true);
+    deletes.is_reduced = true;
+    upserts.is_reduced = true;
 }
 
 /// Returns each row's encoded key together with its index.
@@ -449,6 +462,7 @@ mod tests {
             check: None,
             limit: None,
         };
+
         let target = Target {
             table: TableId {
                 container: None,
@@ -461,6 +475,7 @@ mod tests {
             coupling: Coupling::Independent,
             unfilled: Vec::new(),
         };
+
         let mut step = Step::new(&Arc::new(target), action);
         for (id, record) in rows {
             step.cells.push(Cell::Integer(*id));

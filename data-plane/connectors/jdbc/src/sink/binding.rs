@@ -30,6 +30,7 @@ pub(crate) fn bind(settings: &SinkSettings, wanted: Wanted<'_>, number: usize, f
                 check: None,
                 limit: None,
             };
+
             if layout.is_event {
                 adapt_to_events(settings.database(), facts, &mut target, layout.is_key(index));
             }
@@ -41,10 +42,12 @@ pub(crate) fn bind(settings: &SinkSettings, wanted: Wanted<'_>, number: usize, f
                 // The column has followed the source's type, so it needs no other check.
                 target.check.take_if(|_| settings.events.evolves);
             }
+
             let is_exact = is_exact(&target.field_type.kind, column);
             (target, is_exact)
         })
         .collect();
+
     let is_written = |column: &TableColumn| columns.iter().any(|(written, _)| written.name == column.name);
     let unwritten: Vec<&TableColumn> = facts
         .columns
@@ -63,6 +66,7 @@ pub(crate) fn bind(settings: &SinkSettings, wanted: Wanted<'_>, number: usize, f
     let unfilled = unwritten
         .iter()
         .filter(|column| !column.is_nullable && column.fallback == Fallback::Null);
+
     let target = Target {
         table: table.clone(),
         number,
@@ -74,6 +78,7 @@ pub(crate) fn bind(settings: &SinkSettings, wanted: Wanted<'_>, number: usize, f
         columns: columns.into_iter().map(|(column, _)| column).collect(),
         keys: layout.keys.clone(),
     };
+
     let is_generated = |index: &usize| {
         facts
             .column(&target.columns[*index].name)
@@ -96,11 +101,13 @@ fn adapt_to_events(database: Database, facts: &TableFacts, column: &mut TargetCo
         "real",
         "double precision",
     ];
+
     // MySQL's `BOOLEAN` is a number in snapshots, and a boolean once it has been declared again.
     if column.field_type.kind == Kind::Boolean && NUMBERS.contains(&column.sql_type.as_str()) {
         column.field_type = FieldType::boolean_number();
     }
     column.check = Check::new(database, &column.declared, &column.field_type.kind);
+
     // MySQL limits the length of a key, so the sink's type for it may be shorter than the column's.
     let has_key_length = database == Database::MySql
         && is_key
@@ -126,6 +133,7 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
     {
         return copied;
     }
+
     let sql_type = column.sql_type.to_ascii_lowercase();
     let holds_times = ["timestamp", "date", "time"]
         .iter()
@@ -135,6 +143,7 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
     if holds_instants && field.copied.is_none() && source_types::is_utc_text(field) {
         return FieldType::utc_text();
     }
+
     // MariaDB's JSON is a LONGTEXT.
     let holds_json = sql_type.starts_with("json") || sql_type == "longtext";
     // An extension's type may be qualified with its schema.
@@ -149,6 +158,7 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
         (Kind::Array(_), _, Some("json" | "jsonb" | "vector" | "halfvec")) => return FieldType::json(),
         _ => {}
     }
+
     if field
         .semantic
         .as_ref()
@@ -157,6 +167,7 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
     {
         return FieldType::bit_string(width);
     }
+
     let counts = |semantic: &&FieldType| match semantic.reading {
         Reading::ScaledDecimal => !holds_json,
         Reading::Duration => sql_type == "interval",
@@ -220,6 +231,7 @@ mod tests {
         let elements = Map::from_entries(vec![(Value::Int16(3), Value::Float64(0.5))]);
         let parts = Struct::of(Arc::clone(&sparse), vec![Value::Int16(5), Value::Map(elements)]).unwrap();
         let numbers = Value::Array([1.0, -2.5].map(Value::Float64).to_vec());
+
         let clocks = Clocks {
             zone: UTC,
             shifts_dates: false,

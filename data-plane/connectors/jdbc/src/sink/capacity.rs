@@ -9,7 +9,7 @@ use towpath_sql_client::database::Database;
 use super::cell::{Cell, Kind};
 use super::text;
 
-/// The most digits after the seconds that the databases store.
+/// The maximum number of fractional digits of a second that the databases store.
 const MICROS: usize = 6;
 /// MySQL's limits for the precision and the scale of a `DECIMAL`.
 pub(crate) const MYSQL_PRECISION: i32 = 65;
@@ -144,6 +144,7 @@ impl Capacity {
         if let Some(element) = declared.strip_suffix("[]") {
             return Some(Self::Array(Box::new(Self::from_postgres(element)?)));
         }
+
         let (name, sizes) = split_type(declared);
         let size = sizes.first().and_then(|size| usize::try_from(*size).ok());
         Some(match name.as_str() {
@@ -180,6 +181,7 @@ impl Capacity {
             Some(digits) => Self::Rounded(Box::new(float), digits),
             None => float,
         };
+
         Some(match words.split(' ').next()? {
             "tinyint" => integer(8),
             "smallint" => integer(16),
@@ -258,6 +260,7 @@ impl Capacity {
         let is_float = matches!(kind, Kind::Float32 | Kind::Float64);
         let is_number = is_float || integer_range(kind).is_some() || matches!(kind, Kind::Decimal(_));
         let has_date = matches!(kind, Kind::Date | Kind::Timestamp { .. } | Kind::Instant);
+
         Some(match (self, kind) {
             (Self::Array(element), Kind::Array(kind)) => {
                 Kind::Array(Box::new(element.wider(kind, database)?))
@@ -399,6 +402,7 @@ impl Capacity {
             let step = (digits..MICROS).fold(1, |step, _| step * 10);
             nanos / 1000 % step == 0
         };
+
         match (self, cell) {
             (Self::Date | Self::Timestamp(_) | Self::Instant(_), Cell::Date(_)) => true,
             (Self::Date, Cell::Moment(_, wall)) => wall.0.total_nanos() % 86_400_000_000_000 == 0,
@@ -424,7 +428,8 @@ impl Capacity {
 
 /// Repeats the rounding of MySQL's `FLOAT(m,d)` and `DOUBLE(m,d)`.
 pub(crate) fn round_as_mysql(number: f64, scale: i32) -> f64 {
-    let (whole, factor) = (number.floor(), 10_f64.powi(scale));
+    let whole = number.floor();
+    let factor = 10_f64.powi(scale);
     whole + ((number - whole) * factor).round_ties_even() / factor
 }
 

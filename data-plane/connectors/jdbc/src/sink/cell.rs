@@ -42,6 +42,7 @@ impl Cell {
             out.extend_from_slice(&(bytes.len() as u64).to_be_bytes());
             out.extend_from_slice(bytes);
         };
+
         match self {
             Self::Null => out.push(0),
             Self::Boolean(value) => sized(1, &[u8::from(*value)]),

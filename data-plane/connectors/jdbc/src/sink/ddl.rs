@@ -55,6 +55,7 @@ impl<'s> Ddl<'s> {
         for (index, field) in layout.fields.iter().enumerate() {
             parts.push(self.column(field, layout.is_key(index).then_some(layout.keys.len()))?);
         }
+
         if !layout.keys.is_empty() {
             let names = layout
                 .keys
@@ -63,6 +64,7 @@ impl<'s> Ddl<'s> {
             let names: Vec<String> = names.collect();
             parts.push(format!("PRIMARY KEY({}){key_options}", names.join(",")));
         }
+
         Ok(format!(
             "CREATE TABLE {} ({})",
             table.quoted(self.database),
@@ -91,6 +93,7 @@ impl<'s> Ddl<'s> {
                 self.database, field.name
             )));
         }
+
         let table = table.quoted(self.database);
         let columns = fields
             .iter()
@@ -155,6 +158,7 @@ impl<'s> Ddl<'s> {
         let cell = field.field_type.cell(value, self.clocks, true).ok()?;
         let quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
         let is_postgres = self.database == Database::Postgres;
+
         Some(match &cell {
             Cell::Null => return None,
             Cell::Bytes(bytes) => match self.database {

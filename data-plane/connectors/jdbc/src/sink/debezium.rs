@@ -72,6 +72,7 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
     ]
     .into_iter()
     .collect();
+
     // The parsed values have Debezium's defaults.
     for (key, value) in [
         (sink::BATCH_SIZE, parsed.long(sink::BATCH_SIZE).to_string()),
@@ -83,6 +84,7 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
     ] {
         translated.insert(key, value);
     }
+
     let extensions: Vec<String> = own::extensions().map(|key| key.name).collect();
     let unchanged = [
         "tasks.max",
@@ -98,6 +100,7 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
             translated.insert(key, value);
         }
     }
+
     // Debezium's columns for the Kafka coordinates have fixed names.
     if parsed.string(own::KEY_MODE).eq_ignore_ascii_case("kafka") {
         translated.remove(sink::PK_FIELDS);
@@ -105,7 +108,8 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
     translated
 }
 
-/// Returns `None` if a value is invalid, which the definition of Debezium's key reports.
+/// Parses the translated configuration. Returns `None` if a value is invalid, which the definition of Debezium's key
+/// reports.
 fn parse_translated(parsed: &ParsedConfig, config: &ConfigMap) -> Option<(ParsedConfig, ConfigMap)> {
     let translated = translate(parsed, config);
     let parsed = sink::sink_definition(Flavour::Confluent)
@@ -132,7 +136,7 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyErro
     problems
 }
 
-/// The placeholders never add a dot, so the format alone determines the parts of a table's name.
+/// Checks the table name format. The placeholders never add a dot, so the format alone determines a name's parts.
 fn name_problem(parsed: &ParsedConfig, config: &ConfigMap) -> Option<KeyError> {
     let database = JdbcUrl::parse(parsed.string(keys::URL)).ok()?.database;
     let mut formats = [own::COLLECTION_FORMAT, sink::TABLE_FORMAT].into_iter();

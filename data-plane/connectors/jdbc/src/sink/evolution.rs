@@ -95,6 +95,7 @@ pub(crate) fn too_strict<'f>(
             Fallback::Generated => false,
         }
     };
+
     let is_key = |column: &TableColumn| {
         keys.iter()
             .any(|key| key.is_primary && key.columns.contains(&column.name))
@@ -147,6 +148,7 @@ pub(crate) async fn alter_locked(
     if clauses.is_empty() {
         return Ok(());
     }
+
     let database = settings.database();
     let name = table.quoted(database);
     let sql = format!("ALTER TABLE {name} {}", clauses.join(", "));
@@ -155,12 +157,14 @@ pub(crate) async fn alter_locked(
     } else {
         Algorithm::Default
     };
+
     let Alteration::ReplaceKey(layout) = alteration else {
         let ran = attempt(store, database, &algorithm.statement(&sql)).await?;
         ran.map_err(|error| explain(&error, table, alteration, &sql))?;
         tracing::info!(%table, sql, "table altered");
         return Ok(());
     };
+
     let marked = algorithm.statement(&(sql.clone() + &key_mark::sql(settings, table, layout).concat()));
     let mut ran = attempt_key(store, database, "", &marked).await?;
     if matches!(ran, Err(DbError::Row(_))) && key_mark::is_replay(store, settings, table).await? {
@@ -183,6 +187,7 @@ async fn attempt_key(
     if database != Database::MySql {
         return attempt(store, database, &format!("{before}{sql}")).await;
     }
+
     let checks = store
         .read("SELECT @@foreign_key_checks + 0")
         .await?
@@ -190,6 +195,7 @@ async fn attempt_key(
         .concat();
     let restore = format!("SET foreign_key_checks = {checks}");
     let unchecked = format!("{before}{restore} /*!80027 AND FALSE */; {sql}");
+
     let ran = attempt(store, database, &unchecked).await;
     if !ran
         .as_ref()
@@ -263,6 +269,7 @@ pub(crate) async fn lock(
         .lock_timeouts
         .alteration_wait(table)
         .sql(&settings.connection);
+
     if database == Database::Postgres {
         // The conversion of existing values uses the transaction's time zone.
         writer::begin_with(store, database, settings.clocks.zone, Pass::Optimistic, &limit).await?;
@@ -275,6 +282,7 @@ pub(crate) async fn lock(
             Err(error) => lock.release(store, Err(error)).await,
         };
     }
+
     if !limit.is_empty() {
         store.run(&limit).await?;
     }
@@ -317,6 +325,7 @@ async fn clauses(
     };
     let keys = store.unique_keys(table).await?.unwrap_or_default();
     let database = settings.database();
+
     let mut create_table = String::new();
     if database == Database::MySql {
         let rows = store
@@ -329,6 +338,7 @@ async fn clauses(
         ddl: Ddl::new(settings),
         create_table,
     };
+
     match alteration {
         Alteration::AllowNulls(layout) => {
             let columns = too_strict(&facts, layout, &keys).into_iter();
@@ -396,7 +406,8 @@ impl Clauses<'_> {
         Ok(format!("MODIFY {name} {}{attributes}", column.declared))
     }
 
-    /// A stored generated column keeps its values. The databases reject this for a virtual one.
+    /// Builds the clause that makes a generated column writable. A stored column keeps its values. The databases reject
+    /// the clause for a virtual one.
     fn allow_writes(&self, column: &TableColumn) -> Result<String, DbError> {
         let name = self.database.quoted(&column.name);
         if column.fallback == Fallback::Identity {
@@ -430,9 +441,11 @@ impl Clauses<'_> {
                 "{before}ALTER {name} TYPE {sql_type} USING {name}{via}::{sql_type}"
             ));
         }
+
         // A `DATETIME` would change the meaning of the existing values.
         let is_instant = *kind == Kind::Instant && column.sql_type == "timestamp";
         let sql_type = if is_instant { "TIMESTAMP(6)" } else { &sql_type };
+
         // The default is not repeated, because it may be invalid for the new type.
         let words: Vec<&str> = self.attributes(column)?.split_whitespace().collect();
         let collation: &[&str] = match words[..] {
@@ -442,6 +455,7 @@ impl Clauses<'_> {
             ["COLLATE", _, ..] => &words[..2],
             _ => &[],
         };
+
         let nullability = if column.is_nullable { "NULL" } else { "NOT NULL" };
         let counts = column.fallback == Fallback::Sequence && sql_type.ends_with("INT");
         let counter = if counts { " AUTO_INCREMENT" } else { "" };
@@ -464,6 +478,7 @@ impl Clauses<'_> {
                 Database::MySql | Database::Sqlite => "DROP PRIMARY KEY".to_owned(),
             });
         }
+
         let mut names = Vec::new();
         for field in layout.keys.iter().map(|key| &layout.fields[*key]) {
             let Some(column) = layout.column(facts, &field.name) else {
@@ -476,6 +491,7 @@ impl Clauses<'_> {
             }
             names.push(name);
         }
+
         clauses.push(format!("ADD PRIMARY KEY ({})", names.join(",")));
         Ok(clauses)
     }

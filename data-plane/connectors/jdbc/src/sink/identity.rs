@@ -7,10 +7,10 @@ use towpath_sql_client::database::Database;
 use super::settings::{SinkClass, SinkSettings};
 use super::store;
 
-/// Clones share the system identifier, but not the start time in microseconds.
+/// The query for PostgreSQL. Clones share the system identifier, but not the start time in microseconds.
 const POSTGRES: &str =
     "SELECT extract(epoch FROM pg_catalog.pg_postmaster_start_time())::text, current_database()::text";
-/// Only MySQL has `server_uuid`, and only recent versions of MariaDB have `server_uid`.
+/// The query for MySQL and MariaDB. Only MySQL has `server_uuid`, and only recent MariaDB versions have `server_uid`.
 const MYSQL: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('server_uuid', 'server_uid', 'hostname', 'port', 'datadir')";
 
 pub(super) async fn probe(class: SinkClass, config: ConfigMap) -> Vec<Claim> {

@@ -15,7 +15,8 @@ use super::store::Store;
 use super::{evolution, tables};
 use crate::table::TableId;
 
-/// With `pk.fields`, the key changes with the sink's configuration, which causes no backfill.
+/// Whether the key follows the source's. With `pk.fields`, it changes with the sink's configuration, which causes no
+/// backfill.
 fn follows_source(settings: &SinkSettings) -> bool {
     settings.events.reloads && settings.fields.keys.is_empty()
 }
@@ -76,7 +77,7 @@ async fn mark_existing(store: &mut dyn Store, database: Database, table: &TableI
     Ok(())
 }
 
-/// The server chooses the constraint's name, so the statement looks it up.
+/// Builds the statement that marks the key. It looks up the constraint's name, which the server chooses.
 fn postgres_mark(table: &TableId) -> String {
     let block = format!(
         "BEGIN EXECUTE (SELECT format('COMMENT ON CONSTRAINT %I ON %s IS %L', conname, conrelid::regclass, \

@@ -116,6 +116,7 @@ impl Layout {
         let keys = key_fields(settings, shapes)?;
         let values = value_fields(settings, shapes.row)?;
         let is_key = |field: &Field| keys.iter().find(|key| key.name == field.name);
+
         let mut fields = Vec::new();
         if settings.key_mode == KeyMode::Kafka {
             fields.extend(keys.iter().cloned());
@@ -131,6 +132,7 @@ impl Layout {
                 None => {}
             }
         }
+
         let mut of_key_only: Vec<&Field> = keys
             .iter()
             .filter(|key| !fields.iter().any(|field| field.name == key.name))
@@ -141,6 +143,7 @@ impl Layout {
         if fields.is_empty() {
             return Err("has no field to write; check `fields.whitelist` and `pk.mode`".to_owned());
         }
+
         let place = |key: &Field| fields.iter().position(|field| field.name == key.name);
         let keys = keys.iter().filter_map(place).collect();
         let mut layout = Self {
@@ -149,6 +152,7 @@ impl Layout {
             is_event: shapes.is_event && shapes.row.is_some(),
             has_exact_names: false,
         };
+
         if shapes.is_event {
             layout.choose_types();
             for field in layout
@@ -156,7 +160,8 @@ impl Layout {
                 .iter_mut()
                 .filter(|field| field.has_unusable_default(shapes.is_from_mysql))
             {
-                (field.default, field.has_unknown_default) = (None, true);
+                field.default = None;
+                field.has_unknown_default = true;
             }
         }
         Ok(layout)
@@ -197,7 +202,8 @@ impl Layout {
     /// Removes the defaults, which existing rows would otherwise show until a backfill brings their actual values.
     pub(crate) fn remove_defaults(&mut self) {
         for field in &mut self.fields {
-            (field.default, field.has_unknown_default) = (None, false);
+            field.default = None;
+            field.has_unknown_default = false;
         }
     }
 

@@ -56,10 +56,8 @@ pub(crate) async fn has_foreign_keys(
         )
     } else {
         let schema = table.container.as_deref().map(|name| database.literal(name));
-        let (schema, name) = (
-            schema.as_deref().unwrap_or("DATABASE()"),
-            database.literal(&table.name),
-        );
+        let schema = schema.as_deref().unwrap_or("DATABASE()");
+        let name = database.literal(&table.name);
         format!(
             "SELECT 1 FROM information_schema.key_column_usage WHERE @@foreign_key_checks AND referenced_table_name IS NOT NULL \
              AND (table_schema = {schema} AND table_name = {name} OR referenced_table_schema = {schema} AND referenced_table_name = {name})"

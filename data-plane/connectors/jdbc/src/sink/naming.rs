@@ -61,6 +61,7 @@ impl TableNames {
             None => Ok(name.to_owned()),
         }
         };
+
         let name = match self.by_topic.get(topic) {
             Some(name) => name.clone(),
             None if !self.by_topic.is_empty() => {
@@ -75,6 +76,7 @@ impl TableNames {
             None if self.is_debezium => self.format.replace(TOPIC, &topic.replace('.', "_")),
             None => self.format.replace(TOPIC, topic),
         };
+
         // Expand after parsing, so that the dots and quotes of a source's name have no meaning.
         let parts = if self.is_debezium {
             parse_in_any_database(&name, database)?
@@ -85,6 +87,7 @@ impl TableNames {
             container: parts.container.as_deref().map(expand).transpose()?,
             name: expand(&parts.name)?,
         };
+
         if self.are_folded {
             table.name = table.name.to_lowercase();
             table.container = table.container.map(|container| container.to_lowercase());
@@ -136,6 +139,7 @@ pub(crate) async fn check_cut_columns(
     let Some(facts) = store.describe(table).await? else {
         return Ok(());
     };
+
     for field in layout
         .fields
         .iter()

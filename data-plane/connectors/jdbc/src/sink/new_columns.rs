@@ -1,4 +1,4 @@
-//! Finds the new columns of change events whose values in existing rows the events do not tell.
+//! Finds the new columns whose values in existing rows cannot be derived from the change events.
 
 use towpath_connect::{ConnectRecord, Finding, Severity, SinkRecord, Value};
 use towpath_connector_kit::change_events::{self, Operation, TopicGaps};
@@ -16,7 +16,7 @@ const PREVENTION: &str =
 #[derive(Debug, Default)]
 pub(crate) struct NewColumns {
     gaps: TopicGaps,
-    /// Nullable columns whose default may be computed. They are no `serial`, which is always `NOT NULL`.
+    /// Nullable columns whose default may be computed. They cannot be `serial`, which is always `NOT NULL`.
     doubts: TopicGaps,
 }
 
@@ -36,16 +36,16 @@ impl NewColumns {
         let Some(facts) = store.describe(table).await? else {
             return Ok(());
         };
+
         let mut added = tables::missing(&facts, layout);
         added.retain(|field| tables::lacks_initial_value(field) || may_be_computed(field, &record.record));
         if added.is_empty() || !tables::has_rows(store, settings.database(), table).await? {
             return Ok(());
         }
-        let (topic, offset, names) = (
-            record.original_topic(),
-            record.original_offset(),
-            tables::names(&added),
-        );
+
+        let topic = record.original_topic();
+        let offset = record.original_offset();
+        let names = tables::names(&added);
         if added
             .iter()
             .all(|field| field.is_optional && !tables::lacks_initial_value(field))
@@ -80,8 +80,8 @@ impl NewColumns {
     }
 }
 
-/// PostgreSQL's events state a default such as `nextval(…)` as zero or empty text, exactly like that constant. A row
-/// that has this value shows that it is the constant.
+/// Whether the source may compute the field's default. PostgreSQL's events state a default such as `nextval(…)` as
+/// zero or empty text, exactly like that constant. A row that has this value shows that it is the constant.
 fn may_be_computed(field: &Field, record: &ConnectRecord) -> bool {
     let Some(default) = &field.default else {
         return false;
@@ -93,6 +93,7 @@ fn may_be_computed(field: &Field, record: &ConnectRecord) -> bool {
         Value::Decimal(number) => number.unscaled().bits() == 0,
         other => other.as_integer() == Some(0),
     };
+
     let change = change_events::from_record(record, true);
     // A delete event has the default in place of each value that the log omits.
     let row = change
@@ -103,6 +104,7 @@ fn may_be_computed(field: &Field, record: &ConnectRecord) -> bool {
         Origin::ValueField(index) => row.and_then(|row| row.values().get(index)),
         _ => None,
     };
+
     is_zero
         && value != Some(default)
         && !record

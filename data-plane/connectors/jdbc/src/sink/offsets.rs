@@ -86,12 +86,11 @@ impl Offsets {
         committed: &TopicPartitionOffsets,
     ) -> Result<(), DbError> {
         self.table.prepare(store).await?;
-        let (rows, mut completed) = (unfenced(self.table.read_all(store).await?)?, Rows::new());
+        let rows = unfenced(self.table.read_all(store).await?)?;
+        let mut completed = Rows::new();
         for partition in partitions {
-            let (row, offset) = (
-                rows.get(partition),
-                committed.get(partition).filter(|offset| **offset > 0),
-            );
+            let row = rows.get(partition);
+            let offset = committed.get(partition).filter(|offset| **offset > 0);
             let mut position = Position {
                 topic_id: self.context.topic_id(&partition.topic),
                 // An exact copy tolerates a replay, so it does not risk skipping the records of a rebuilt cluster.
@@ -101,10 +100,9 @@ impl Offsets {
             };
             position.expected = position.stored(row);
             self.note_if_unwatched(partition, row);
-            let (mut has_id, mut topic_id) = (
-                row.is_some_and(|row| row.topic_id.is_some()),
-                position.topic_id.clone(),
-            );
+
+            let mut has_id = row.is_some_and(|row| row.topic_id.is_some());
+            let mut topic_id = position.topic_id.clone();
             let is_moved = row.and_then(|row| position.topic_change(row)) == Some(TopicChange::OtherCluster);
             match (position.expected, offset) {
                 (Stored::UpTo(next), _) if is_moved => {
@@ -130,7 +128,8 @@ impl Offsets {
                         topic = %partition.topic, partition = partition.partition, offset,
                         "the topic has another ID, but the consumer group has the stored offset; continuing there, as in a mirror"
                     );
-                    (position.expected, has_id) = (Stored::UpTo(next), false);
+                    position.expected = Stored::UpTo(next);
+                    has_id = false;
                     seek(&self.context, partition, &position);
                 }
                 (Stored::DeletedTopic(_), Some(offset)) => {
@@ -140,8 +139,10 @@ impl Offsets {
                 }
                 _ => seek(&self.context, partition, &position),
             }
+
             if row.is_none() || (!has_id && topic_id.is_some()) {
-                let (next, tables) = (row.map_or(UNWRITTEN, |row| row.next), position.tables.clone());
+                let next = row.map_or(UNWRITTEN, |row| row.next);
+                let tables = position.tables.clone();
                 completed.insert(
                     partition.clone(),
                     Row {
@@ -151,10 +152,12 @@ impl Offsets {
                     },
                 );
             }
+
             // A restore can bring back a row from a cluster of which the group says nothing.
             position.follows_mirror &= is_moved;
             self.positions.insert(partition.clone(), position);
         }
+
         self.table.write_if_unchanged(store, &completed, &rows).await
     }
 
@@ -190,7 +193,8 @@ impl Offsets {
         self.table.prepare(store).await
     }
 
-    /// Only reads, because it also runs while the connector is paused, for example during a restore.
+    /// Reads what the database holds. It writes nothing, because it also runs while the connector is paused, for example
+    /// during a restore.
     pub(crate) async fn survey(&mut self, store: &mut dyn Store) -> Result<Survey, DbError> {
         if !self.table.inspect(store).await? {
             return Ok(Survey::default());
@@ -223,11 +227,14 @@ impl Offsets {
         settings: &SinkSettings,
         records: &[SinkRecord],
     ) -> Result<bool, DbError> {
-        let (mut topics, mut names, mut related) = (HashSet::new(), HashSet::new(), BTreeSet::new());
+        let mut topics = HashSet::new();
+        let mut names = HashSet::new();
+        let mut related = BTreeSet::new();
         for record in records {
             topics.insert(record.original_topic());
             names.extend(plan::named_table(&record.record, settings).map(|table| table.name));
         }
+
         for (partition, position) in &self.positions {
             if topics.contains(&partition.topic)
                 || position.tables.iter().any(|table| names.contains(&table.name))
@@ -235,6 +242,7 @@ impl Offsets {
                 related.insert(partition.clone());
             }
         }
+
         let survey = match self.table.read(store, &related, "").await {
             Ok(rows) => self.survey_rows(store, rows).await?,
             Err(error) if error.remedy() == Remedy::Reconnect => return Err(error),
@@ -249,7 +257,8 @@ impl Offsets {
     pub(crate) fn adopt(&mut self, survey: &Survey) -> Vec<TopicPartition> {
         let mut moved = Vec::new();
         for (partition, position) in &mut self.positions {
-            let (topic, row) = (&partition.topic, survey.rows.get(partition));
+            let topic = &partition.topic;
+            let row = survey.rows.get(partition);
             position.tables = row.map(|row| &row.tables - &survey.dropped).unwrap_or_default();
             if let Some(row) = row
                 && let Some(table) = row.tables.intersection(&survey.dropped).next()
@@ -258,13 +267,15 @@ impl Offsets {
                 self.dropped_tables
                     .add(topic, presence::describe_drop(table), occurrence);
             }
+
             let stored = position.stored(row);
             if position.needs_seek(stored) {
                 tracing::warn!(
                     %topic, partition = partition.partition, expected = ?position.expected, ?stored,
                     "the target's offset has changed, as after a failover or restore; continuing from there"
                 );
-                (position.expected, position.is_rewound) = (stored, true);
+                position.expected = stored;
+                position.is_rewound = true;
                 position.processed = 0;
                 seek(&self.context, partition, position);
                 moved.push(partition.clone());
@@ -308,7 +319,9 @@ impl Offsets {
         // All tasks lock in the same order.
         let partitions: BTreeSet<_> = runs(records).map(|run| partition_of(&run[0])).collect();
         let rows = self.table.read(store, &partitions, lock).await?;
-        let (mut advanced, unopened) = (NextOffsets::new(), Position::default());
+
+        let mut advanced = NextOffsets::new();
+        let unopened = Position::default();
         for partition in partitions {
             let position = self.positions.get(&partition).unwrap_or(&unopened);
             let stored = position.stored(rows.get(&partition));
@@ -341,7 +354,8 @@ impl Offsets {
         records: &[SinkRecord],
         advanced: &NextOffsets,
     ) -> Result<(), DbError> {
-        let (own, mut rows) = (ends(records, &NextOffsets::new()), Rows::new());
+        let own = ends(records, &NextOffsets::new());
+        let mut rows = Rows::new();
         for (partition, end) in &own {
             let position = self.positions.entry(partition.clone()).or_default();
             let row = Row {
@@ -351,8 +365,10 @@ impl Offsets {
             };
             rows.insert(partition.clone(), row);
         }
+
         self.table.write(store, &rows).await?;
         store.run("COMMIT").await?;
+
         for (partition, end) in own {
             let position = self.positions.entry(partition.clone()).or_default();
             if position.is_unwritten() {
@@ -360,7 +376,8 @@ impl Offsets {
                 position.first = first.map_or(0, SinkRecord::original_offset);
             }
             // A stored offset beyond this batch stays ahead, so the next batches skip their written records too.
-            (position.expected, position.is_rewound) = (Stored::UpTo(end), false);
+            position.expected = Stored::UpTo(end);
+            position.is_rewound = false;
         }
         Ok(())
     }
@@ -395,14 +412,17 @@ impl Offsets {
         if skipped.is_empty() {
             return Ok(());
         }
-        let (rows, mut advanced) = (self.table.read_all(store).await?, Rows::new());
+
+        let rows = self.table.read_all(store).await?;
+        let mut advanced = Rows::new();
         for (partition, &next) in skipped {
             let (Some(position), Some(row)) = (self.positions.get(partition), rows.get(partition)) else {
                 continue;
             };
             let stored = position.stored(Some(row));
             if !position.needs_seek(stored) && position.resume_at(stored) < next {
-                let (topic_id, tables) = (position.topic_id.clone(), position.tables.clone());
+                let topic_id = position.topic_id.clone();
+                let tables = position.tables.clone();
                 advanced.insert(
                     partition.clone(),
                     Row {
@@ -413,13 +433,15 @@ impl Offsets {
                 );
             }
         }
+
         self.table.write_if_unchanged(store, &advanced, &rows).await?;
         for (partition, row) in advanced {
             let position = self.positions.entry(partition).or_default();
             if position.is_unwritten() {
                 position.first = row.next;
             }
-            (position.expected, position.is_rewound) = (Stored::UpTo(row.next), false);
+            position.expected = Stored::UpTo(row.next);
+            position.is_rewound = false;
         }
         Ok(())
     }
@@ -498,6 +520,7 @@ pub(crate) async fn alter(
     let Some(mut table) = OffsetsTable::new(settings, config.get("name").unwrap_or_default())? else {
         return Ok(());
     };
+
     let mut rows = Rows::new();
     for (partition, offset) in offsets {
         let row = Row {
@@ -507,6 +530,7 @@ pub(crate) async fn alter(
         };
         rows.insert(partition.clone(), row);
     }
+
     let attempt = "could not change the offsets in the table that `offsets.table` names";
     let altered = async {
         let mut store = store::open(settings).await?;
@@ -519,6 +543,7 @@ pub(crate) async fn alter(
         {
             table.delete_fenced(store.as_mut()).await?;
         }
+
         presence::keep_tables(store.as_mut(), settings.database(), &table, &mut rows).await?;
         let stored = if rows.is_empty() {
             table.delete_all(store.as_mut()).await

@@ -118,9 +118,9 @@ impl Parking {
             change(topic, parked);
             let after: BTreeSet<_> = parked.records.iter().map(partition_of).collect();
             self.context
-                .resume(&Vec::from_iter(before.difference(&after).cloned()));
+                .resume(&before.difference(&after).cloned().collect::<Vec<_>>());
             self.context
-                .pause(&Vec::from_iter(after.difference(&before).cloned()));
+                .pause(&after.difference(&before).cloned().collect::<Vec<_>>());
             !after.is_empty()
         });
     }
@@ -136,7 +136,7 @@ impl Parking {
         offsets
     }
 
-    /// A single timeout is ordinary contention, and gives no finding.
+    /// Reports the locked tables. A single timeout is ordinary contention, and gives no finding.
     pub(crate) fn findings(&self) -> impl Iterator<Item = Finding> {
         let lasting = self
             .topics

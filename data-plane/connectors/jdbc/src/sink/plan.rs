@@ -95,7 +95,7 @@ impl Entry {
 
 #[derive(Default)]
 pub(crate) struct Plans {
-    /// Unlike the plans, this is never cleared.
+    /// The sources of each table. Unlike the plans, this is never cleared.
     pub(crate) sources: Sources<TableId>,
     pub(crate) types: SourceTypes,
     /// The added columns whose values in earlier rows are unknown.
@@ -119,10 +119,8 @@ impl Plans {
 
     fn find(&mut self, record: &ConnectRecord) -> Option<Arc<Plan>> {
         let entries = self.entries.get_mut(&record.topic)?;
-        let (index, last) = (
-            entries.iter().rposition(|entry| entry.is_of(record))?,
-            entries.len() - 1,
-        );
+        let index = entries.iter().rposition(|entry| entry.is_of(record))?;
+        let last = entries.len() - 1;
         entries.swap(index, last);
         if entries[last].plan.has_no_table() {
             // Another record may have created the table in the meantime.
@@ -198,15 +196,15 @@ impl Plans {
     ) -> Result<Plan, DbError> {
         let record = &sink_record.record;
         let (mut layout, is_event) = layout_of(sink_record, settings)?;
-        let (has_value, truncates) = (
-            !record.value.is_null(),
-            is_event && change_events::is_truncation(record),
-        );
+        let has_value = !record.value.is_null();
+        let truncates = is_event && change_events::is_truncation(record);
+
         let table = table_of(record, store, settings).await?;
         naming::check_cut_columns(store, &table, &layout).await?;
         if is_event {
             self.add_source(record, &table, settings)?;
         }
+
         let is_ordered = is_event
             && self
                 .sources
@@ -216,6 +214,7 @@ impl Plans {
             let is_emptied = truncates && settings.events.truncates && !settings.rejects_removals();
             key_mark::adopt(store, settings, &table, is_emptied).await?;
         }
+
         let facts = if layout.is_event || !tables.is_cached(&table) {
             store.describe(&table).await?
         } else {
@@ -235,11 +234,14 @@ impl Plans {
         } else {
             None
         };
+
         // Note the gap first: after an error, the next attempt may find the columns already there.
         self.new_columns
             .note(store, settings, sink_record, &table, &layout)
             .await?;
-        let (mut rows, mut keys) = (None, None);
+
+        let mut rows = None;
+        let mut keys = None;
         if !matches!(
             precondition,
             Some(Precondition::NewKey(_) | Precondition::NewTypes(_))
@@ -255,6 +257,7 @@ impl Plans {
                 keys = tables.target(store, settings, wanted(&only_keys), facts).await?;
             }
         }
+
         Ok(Plan {
             is_event,
             table,
@@ -280,6 +283,7 @@ impl Plans {
                 .unwrap_or_default()
                 .to_owned(),
         };
+
         self.sources.add_envelope(table, &name);
         if !(settings.events.reloads && self.sources.is_merged(table)) {
             return Ok(());
@@ -299,7 +303,8 @@ impl Plans {
         arrival: Arrival<'_>,
         layout: &mut Layout,
     ) -> Result<Option<Precondition>, DbError> {
-        let (events, table) = (settings.events, arrival.table);
+        let events = settings.events;
+        let table = arrival.table;
         if events.keeps_source_types || settings.names.uses_source() {
             naming::check_columns(table, layout, settings.database()).map_err(DbError::Setting)?;
         }
@@ -309,14 +314,17 @@ impl Plans {
         if events.keeps_source_types {
             self.types.choose(store, settings, arrival, layout).await?;
         }
+
         let mut precondition = None;
         if settings.fields.key_mode == KeyMode::RecordKey {
             precondition = key_precondition(store, settings, arrival, layout).await?;
         }
+
         let follows_types = events.evolves && layout.fields.iter().any(|field| field.copied.is_some());
         if !follows_types || matches!(precondition, Some(Precondition::NewKey(_))) {
             return Ok(precondition);
         }
+
         let retyping = self.types.compare(store, arrival, layout).await?;
         if !retyping.columns.is_empty() {
             return Ok(Some(Precondition::NewTypes(retyping)));
@@ -362,6 +370,7 @@ pub(crate) fn layout_of(
             sink_record.original_partition()
         ))
     };
+
     let has_value = !record.value.is_null();
     if has_value && record.value_schema.is_none() {
         return Err(unusable(
@@ -369,6 +378,7 @@ pub(crate) fn layout_of(
              `AvroConverter`, or `JsonConverter` with `schemas.enable` and records that carry their schema",
         ));
     }
+
     let schema = record.value_schema.as_ref();
     let in_event = schema.and_then(|schema| change::row_to_unwrap(schema, &settings.fields));
     let shapes = Shapes {
@@ -382,6 +392,7 @@ pub(crate) fn layout_of(
             "has no `source`, which `table.name.format` refers to; send whole change events, or use `${topic}`",
         ));
     }
+
     let truncates = shapes.is_event && change_events::is_truncation(record);
     let mut layout = if truncates {
         Layout::default()
@@ -439,7 +450,8 @@ async fn key_precondition(
 
 /// The table that the settings name for a record. [`table_of`] may add a schema.
 pub(crate) fn named_table(record: &ConnectRecord, settings: &SinkSettings) -> Result<TableId, DbError> {
-    let (connection, database) = (&settings.connection, settings.database());
+    let connection = &settings.connection;
+    let database = settings.database();
     let source = SourceTable::from_record(record).filter(|_| settings.names.uses_source());
     let table = settings
         .names
@@ -456,12 +468,14 @@ pub(crate) async fn table_of(
     store: &mut dyn Store,
     settings: &SinkSettings,
 ) -> Result<TableId, DbError> {
-    let (connection, database) = (&settings.connection, settings.database());
+    let connection = &settings.connection;
+    let database = settings.database();
     let mut table = named_table(record, settings)?;
     if settings.is_debezium() {
         debezium::search_path::check(store, database, &table).await?;
         return Ok(table);
     }
+
     // With `auto.create`, use the first schema in `currentSchema`, even if a later one has a table of that name.
     let schemas = connection.properties.get("currentSchema").unwrap_or_default();
     if database == Database::Postgres

@@ -141,6 +141,7 @@ impl FieldType {
             }
             _ => {}
         }
+
         match schema.kind() {
             Type::Int8 => plain(Kind::Int8),
             Type::Int16 => plain(Kind::Int16),
@@ -198,6 +199,7 @@ impl FieldType {
         if let Some(word) = self.reading.special_literal(value) {
             return Ok(Cell::Text(word.into()));
         }
+
         let cell = self.reading.cell(value, clocks, nulls_are_defaults)?;
         // Cells are encoded by `kind`, so reject a value that a transform left inconsistent with its schema.
         let fits = match (&cell, &self.kind) {
@@ -209,6 +211,7 @@ impl FieldType {
             (Cell::Text(_), kind) => matches!(kind, Kind::Text | Kind::Json | Kind::Uuid),
             _ => true,
         };
+
         if fits {
             Ok(cell)
         } else {
@@ -247,6 +250,7 @@ impl Reading {
         if value.is_null() {
             return Ok(Cell::Null);
         }
+
         match self {
             Self::Plain => plain(value),
             Self::Json => json::text(value, nulls_are_defaults).map(Cell::Text),
@@ -360,8 +364,10 @@ fn number(value: &Value) -> Result<i64, &'static str> {
 fn interval(micros: i64) -> Cell {
     let sign = if micros < 0 { "-" } else { "" };
     let length = micros.unsigned_abs();
-    let (seconds, fraction) = (length / 1_000_000, length % 1_000_000);
-    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+    let seconds = length / 1_000_000;
+    let fraction = length % 1_000_000;
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
     Cell::Text(format!("{sign}{hours}:{minutes:02}:{:02}.{fraction:06}", seconds % 60).into())
 }
 
@@ -420,10 +426,8 @@ impl Clocks {
 
     fn timestamp(&self, moment: Moment) -> Cell {
         let wall = self.zone.wall(moment).0;
-        let (days, of_day) = (
-            wall.seconds().div_euclid(SECONDS_PER_DAY),
-            wall.seconds().rem_euclid(SECONDS_PER_DAY),
-        );
+        let days = wall.seconds().div_euclid(SECONDS_PER_DAY);
+        let of_day = wall.seconds().rem_euclid(SECONDS_PER_DAY);
         let seconds = self.calendar.gregorian_days(days) * SECONDS_PER_DAY + of_day;
         Cell::Moment(moment, Wall(Moment::new(seconds, i64::from(wall.nanos()))))
     }

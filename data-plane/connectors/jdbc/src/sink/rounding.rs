@@ -29,8 +29,8 @@ impl Choice for Rounding {
     ];
 }
 
-/// A column that the sink created rounds only after its source was widened, which nobody intends. A rounded key merges
-/// rows, and deletes miss it.
+/// Whether a column may round its values. A column that the sink created rounds only after its source was widened,
+/// which nobody intends. A rounded key merges rows, and deletes miss it.
 pub(crate) fn is_allowed(settings: &SinkSettings, check: &Check, is_key: bool) -> bool {
     let events = settings.events;
     match events.rounding {
@@ -51,7 +51,8 @@ impl RoundedColumns {
         if settings.events.rounding != Rounding::Auto || self.0.len() >= MAX_REPORTED {
             return;
         }
-        let (table, column) = (&target.table, &target.columns[index]);
+        let table = &target.table;
+        let column = &target.columns[index];
         let message = format!(
             "table \"{table}\" rounds the values of column \"{}\" to {}",
             column.name, column.declared

@@ -143,6 +143,7 @@ impl SinkSettings {
         let SinkClass::Jdbc(flavour) = class else {
             return debezium::settings(config);
         };
+
         let parsed = keys::sink_definition(flavour).parse(config)?;
         let connection = checked_connection(problems(&parsed, config), &parsed, config)?;
         let offsets_table = Some(parsed.string(keys::OFFSETS_TABLE)).filter(|name| !name.is_empty());
@@ -150,6 +151,7 @@ impl SinkSettings {
             Flavour::Confluent => parsed.list(shared::TABLE_TYPES).to_vec(),
             Flavour::Aiven => ["TABLE", "PARTITIONED TABLE", "VIEW"].map(str::to_owned).to_vec(),
         };
+
         Ok(Self {
             mode: InsertMode::read(&parsed, keys::INSERT_MODE),
             batch_rows: parsed.count(keys::BATCH_SIZE).max(1),
@@ -269,6 +271,7 @@ fn clocks(parsed: &ParsedConfig, config: &ConfigMap) -> Clocks {
 pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyError> {
     let mut problems = Vec::new();
     check_connection(parsed, config, &mut problems);
+
     let insert = InsertMode::read(parsed, keys::INSERT_MODE);
     let keys_from = KeyMode::read(parsed, keys::PK_MODE);
     if parsed.boolean(keys::DELETE_ENABLED) && keys_from != KeyMode::RecordKey {
@@ -284,6 +287,7 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyErro
             format!("`insert.mode` `{word}` needs a key to find rows by; set `pk.mode` to `record_key`, `record_value` or `kafka`"),
         ));
     }
+
     let names = trimmed(parsed, keys::PK_FIELDS).len();
     if keys_from == KeyMode::Kafka && names != 0 && names != 3 {
         problems.push((
@@ -292,6 +296,7 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyErro
                 .to_owned(),
         ));
     }
+
     let is_sqlite =
         JdbcUrl::parse(parsed.string(shared::URL)).is_ok_and(|url| url.database == Database::Sqlite);
     if is_sqlite && parsed.string(keys::OFFSETS_TABLE).contains('.') {
@@ -311,6 +316,7 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyErro
         let message = "`change.events.source.types` is not supported for SQLite; remove it";
         problems.push((keys::SOURCE_TYPES, message.to_owned()));
     }
+
     check_event_settings(parsed, &mut problems);
     problems
 }
@@ -334,6 +340,7 @@ fn check_event_settings(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
             problems.push((key, format!("`{key}` needs `{other}` to be `true`")));
         }
     }
+
     if parsed.boolean(keys::RELOAD) && InsertMode::read(parsed, keys::INSERT_MODE) != InsertMode::Upsert {
         let message =
             "`change.events.reload` needs `insert.mode` to be `upsert`, because a backfill repeats rows";

@@ -204,6 +204,7 @@ impl SourceTypes {
             }
             return Ok(());
         };
+
         let target = settings.database();
         layout.has_exact_names = target == Database::Postgres;
         for (index, field) in layout.fields.iter_mut().enumerate() {
@@ -211,14 +212,17 @@ impl SourceTypes {
                 Some(declared) => declared,
                 None => self.generic(settings, field)?,
             };
+
             // These defaults are not in the column's notation.
             let is_bits = field
                 .semantic
                 .as_ref()
                 .is_some_and(|semantic| semantic.reading == Reading::Bits);
             if field.default.is_some() && (is_bits || declared.ends_with("hstore")) {
-                (field.default, field.has_unknown_default) = (None, true);
+                field.default = None;
+                field.has_unknown_default = true;
             }
+
             field.copied = Some(CopiedType {
                 engine,
                 target,
@@ -229,6 +233,7 @@ impl SourceTypes {
                 labels: Vec::new(),
             });
         }
+
         if target == Database::MySql {
             key_lengths::fit(layout, arrival.facts);
         }
@@ -247,10 +252,12 @@ impl SourceTypes {
             let version = store.read("SELECT VERSION()").await?.concat().concat();
             self.mysql = Some(MySqlServer::from_version(&version));
         }
+
         let source = field.source_type.as_deref();
         let Some(source) = source.filter(|source| !needs_text(field, source)) else {
             return Ok(None);
         };
+
         Ok(match (engine, self.mysql) {
             (Engine::Postgres, Some(server)) => {
                 mapping::postgres_to_mysql(source, &field.field_type.kind, server)
@@ -286,7 +293,10 @@ impl SourceTypes {
     ) -> Result<Retyping, DbError> {
         let version = Version::new(layout);
         let facts = arrival.facts.filter(|facts| !facts.is_view());
-        let (mut columns, mut shortened, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
+
+        let mut columns = Vec::new();
+        let mut shortened = Vec::new();
+        let mut waiting = Vec::new();
         for index in 0..layout.fields.len() {
             let column = facts.and_then(|facts| layout.column(facts, &layout.fields[index].name));
             let field = &mut layout.fields[index];
@@ -294,8 +304,9 @@ impl SourceTypes {
             let (Some(column), Some(copied)) = (column, &mut field.copied) else {
                 continue;
             };
+
             let sight = self.history.sight(arrival, &version, &field.name);
-            // The events cannot name such a type, so the user's choice stands until the source's type changes.
+            // The events cannot name such a type, so the user's choice is kept until the source's type changes.
             let is_guess = field.source_type.is_none() || copied.engine.database() != copied.target;
             if is_guess
                 && copied.target == Database::Postgres
@@ -305,6 +316,7 @@ impl SourceTypes {
                 copied.declared.clone_from(&column.declared);
                 copied.labels = labels;
             }
+
             shortened.extend(Retype::for_key_share(column, copied));
             let is_limited = self
                 .history
@@ -317,6 +329,7 @@ impl SourceTypes {
                 None => {}
             }
         }
+
         if !columns.is_empty() {
             waiting.clear();
         }
@@ -326,6 +339,7 @@ impl SourceTypes {
             version: version.clone(),
         };
         self.restorations.set(arrival.table, waiting);
+
         Ok(Retyping {
             columns,
             shortened,
@@ -380,6 +394,7 @@ async fn find_postgres_type(store: &mut dyn Store, source: &str) -> Result<Optio
     if name.base() != "numeric" && Capacity::parse(Database::Postgres, source).is_some() {
         return Ok(Some(source.to_owned()));
     }
+
     let [full, words] =
         [source.trim_end_matches("[]"), &name.words].map(|text| Database::Postgres.literal(text));
     let sql = format!(
@@ -393,6 +408,7 @@ async fn find_postgres_type(store: &mut dyn Store, source: &str) -> Result<Optio
         Err(error) if error.remedy() == Remedy::Fail => Vec::new(),
         Err(error) => return Err(error),
     };
+
     Ok(match &row[..] {
         [_, is_built_in] if is_built_in == "t" => Some(source.to_owned()),
         [spelled, _] => source

@@ -221,7 +221,8 @@ impl Step {
 
     /// Encodes a row's key as bytes that compare and sort like the key.
     pub(crate) fn key_of(&self, row: usize) -> EncodedKey {
-        let (mut id, cells) = (EncodedKey::new(), self.row(row));
+        let mut id = EncodedKey::new();
+        let cells = self.row(row);
         self.target
             .keys
             .iter()

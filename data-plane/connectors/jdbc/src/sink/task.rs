@@ -94,6 +94,7 @@ impl SinkTask for JdbcSinkTask {
         {
             context.keep_copy();
         }
+
         self.started = Some(Started {
             offsets: Offsets::new(&settings, &context)?,
             are_positions_confirmed: false,
@@ -124,7 +125,8 @@ impl SinkTask for JdbcSinkTask {
         task.plans.partitions += partitions.len();
         // A run may end before a second check.
         task.check.make_due();
-        (task.acts_on_difference, task.is_surveyed) = (true, false);
+        task.acts_on_difference = true;
+        task.is_surveyed = false;
         task.find_positions(partitions).await
     }
 
@@ -151,10 +153,10 @@ impl SinkTask for JdbcSinkTask {
         let Some(task) = &self.started else {
             return Vec::new();
         };
-        let mut findings = Vec::from_iter(task.offsets.iter().flat_map(Offsets::findings));
+        let mut findings: Vec<_> = task.offsets.iter().flat_map(Offsets::findings).collect();
         findings.extend(task.plans.new_columns.findings());
         findings.extend(task.rounded.findings(task.settings.events.rounding_severity));
-        // These would replace the runtime's finding for the error of `put`.
+        // Omit these while waiting, because they would replace the runtime's finding for the error of `put`.
         if !task.is_waiting {
             findings.extend(task.parking.findings().chain(task.check.finding()));
         }
@@ -195,7 +197,8 @@ impl Started {
     fn forget_tables(&mut self) {
         self.tables.forget();
         self.plans.forget();
-        (self.are_positions_confirmed, self.is_surveyed) = (false, false);
+        self.are_positions_confirmed = false;
+        self.is_surveyed = false;
     }
 
     /// Forgets the unfinished work of partitions whose records Kafka will deliver again.
@@ -211,6 +214,7 @@ impl Started {
         self.parking.release_next();
         // An idle connection may have been closed, so reconnect once before treating the error as an outage.
         let mut may_reconnect = self.store.is_some();
+
         loop {
             let pending = self.pending(records);
             if pending.is_empty() {
@@ -238,6 +242,7 @@ impl Started {
                 Err(BatchError::Refused(error)) => return Err(error),
             }
         }
+
         self.context
             .mark_written(self.parking.writable(records).map(SinkRecord::place));
         self.parking.accept(records, |record| {
@@ -247,6 +252,7 @@ impl Started {
         self.settings
             .lock_timeouts
             .retain(|table| self.parking.waits_for(table));
+
         self.retries = Retries::default();
         self.reported.clear();
         self.committed_parts.clear();
@@ -285,6 +291,7 @@ impl Started {
             Some(table) => format!("could not write to table \"{table}\""),
             None => format!("could not write to {}", self.settings.connection.url),
         };
+
         if !self.has_connected && !error.is_transient_at_start() && error.remedy() == Remedy::Reconnect {
             return ConnectorError::external(attempt).with_source(error);
         }
@@ -293,6 +300,7 @@ impl Started {
             self.context.timeout(self.settings.retry_backoff);
             return towpath_sql_client::read_only::wait_error(&attempt);
         }
+
         if matches!(error, DbError::Statement(_)) {
             // Reconnect, because the address may lead to another server by now.
             self.store = None;
@@ -309,6 +317,7 @@ impl Started {
             self.context.timeout(self.settings.retry_backoff);
             return ConnectorError::retriable(attempt).with_source(error);
         }
+
         if error.remedy() != Remedy::Fail {
             self.context.timeout(self.settings.retry_backoff);
         }

@@ -40,11 +40,14 @@ pub(crate) fn short_decimal<'b>(
     let scale = usize::try_from(number.scale())
         .ok()
         .filter(|scale| *scale <= 19)?;
-    let (mut rest, mut start) = (unscaled.unsigned_abs(), buffer.len());
+
+    let mut rest = unscaled.unsigned_abs();
+    let mut start = buffer.len();
     let mut prepend = |byte| {
         start -= 1;
         buffer[start] = byte;
     };
+
     for place in 0.. {
         if place == scale && scale > 0 {
             prepend(b'.');
@@ -90,7 +93,8 @@ fn date(out: &mut String, wall: Wall) {
 /// Appends a time of day with up to microsecond precision, the most that the databases store.
 fn time(out: &mut String, nanos: i64) {
     let seconds = nanos / NANOS_PER_SECOND;
-    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
     write!(out, "{hours:02}:{minutes:02}:{:02}", seconds % 60).ok();
     match nanos % NANOS_PER_SECOND / 1000 {
         0 => {}

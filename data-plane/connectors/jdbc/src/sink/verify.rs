@@ -192,7 +192,8 @@ impl<S: TargetSession> Reader<S> {
     }
 
     async fn map_records(&mut self, records: &[SinkRecord]) -> Result<Vec<TargetChange>, DbError> {
-        let (mut expected, mut cells) = (Expected::with_capacity(records.len()), Vec::new());
+        let mut expected = Expected::with_capacity(records.len());
+        let mut cells = Vec::new();
         for record in records {
             let plan = match self.plans.look_up(&record.record, &self.settings) {
                 Some(plan) => plan,
@@ -202,6 +203,7 @@ impl<S: TargetSession> Reader<S> {
                 expected.push(expected::rejection(&self.settings.reword(&problem)));
             }
         }
+
         if expected.needs_casts() {
             let session = self.link.session(&self.settings).await?;
             expected.cast(session).await?;
@@ -238,11 +240,13 @@ impl<S: TargetSession> Reader<S> {
 
     /// Plans the records of a new schema for their table as it is, which may lack columns or not exist.
     async fn plan(&mut self, sink_record: &SinkRecord) -> Result<Arc<Plan>, DbError> {
-        let (record, settings) = (&sink_record.record, &self.settings);
+        let record = &sink_record.record;
+        let settings = &self.settings;
         let (mut layout, is_event) = plan::layout_of(sink_record, settings)?;
         let session = self.link.session(settings).await?;
         let id = plan::table_of(record, session.store(), settings).await?;
         naming::check_cut_columns(session.store(), &id, &layout).await?;
+
         if layout.is_event && settings.events.keeps_source_types {
             let facts = session.store().describe(&id).await?;
             let arrival = Arrival {
@@ -256,6 +260,7 @@ impl<S: TargetSession> Reader<S> {
                 .choose(session.store(), settings, arrival, &mut layout)
                 .await?;
         }
+
         let table = match self.tables.entry(id.to_string()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
@@ -264,10 +269,9 @@ impl<S: TargetSession> Reader<S> {
             }
         };
         table.has_exact_text = self.has_exact_text;
-        let (rows, keys) = (
-            table.target(settings, &layout),
-            table.target(settings, &layout.only_keys()),
-        );
+
+        let rows = table.target(settings, &layout);
+        let keys = table.target(settings, &layout.only_keys());
         let plan = Arc::new(Plan {
             is_event,
             table: id,
@@ -275,6 +279,7 @@ impl<S: TargetSession> Reader<S> {
             rows: (!record.value.is_null()).then(|| Arc::clone(&rows)),
             keys: Some(Arc::clone(&keys)),
         });
+
         if !(is_event && change_events::is_truncation(record)) {
             table.set_key(session, &keys)?;
             table.add_columns(session, &layout, &rows);
@@ -282,6 +287,7 @@ impl<S: TargetSession> Reader<S> {
                 self.plans.forget();
                 self.bindings.clear();
             }
+
             let mut checks = rows.columns.iter().filter_map(|column| column.check.as_ref());
             let rounding = if plan.has_source_rows(settings) && !checks.any(|check| check.may_round) {
                 Rounding::Exact
@@ -293,6 +299,7 @@ impl<S: TargetSession> Reader<S> {
                 self.bindings.insert(address(target), Arc::new(binding));
             }
         }
+
         self.plans.insert(sink_record, settings, &plan);
         Ok(plan)
     }

@@ -93,6 +93,7 @@ pub(crate) async fn begin_with(
         Database::MySql => return store.run(&format!("{lock_limit}BEGIN")).await,
         Database::Postgres => {}
     }
+
     // Casts and defaults use the session's zone. `SET LOCAL` also works through a pooler.
     let zone = match zone {
         Zone::Fixed(0) => "'UTC'".to_owned(),
@@ -103,6 +104,7 @@ pub(crate) async fn begin_with(
     if pass == Pass::IsolatingDeferred {
         sql.push_str("; SET CONSTRAINTS ALL IMMEDIATE");
     }
+
     store.run(&sql).await.map_err(|error| match error {
         DbError::Row(_) => DbError::Setting(format!(
             "the server does not know the time zone {zone}; set `db.timezone` to a name in `pg_timezone_names`"
@@ -144,6 +146,7 @@ pub(crate) async fn write_isolating(
         } else {
             std::iter::once(0..step.len()).collect()
         };
+
         while let Some(rows) = pending.pop() {
             let part = Part {
                 step: Arc::clone(&step),
@@ -155,11 +158,13 @@ pub(crate) async fn write_isolating(
             if error.is_retriable && can_retry {
                 return Err(part.error(DbError::Row(error)).into());
             }
+
             if rows.len() > 1 {
                 let middle = rows.start + rows.len() / 2;
                 pending.extend([middle..rows.end, rows.start..middle]);
                 continue;
             }
+
             if error.column.is_none() {
                 error.column = store.find_rejected_column(&step, rows.start).await?;
             }
@@ -182,6 +187,7 @@ async fn try_part(store: &mut dyn Store, part: &Part) -> Result<Option<RowError>
     if has_savepoint {
         store.run("SAVEPOINT part").await?;
     }
+
     let error = match store.write(std::slice::from_ref(part)).await {
         Ok(()) => {
             if has_savepoint {
@@ -195,6 +201,7 @@ async fn try_part(store: &mut dyn Store, part: &Part) -> Result<Option<RowError>
         }) => error,
         Err(other) => return Err(other),
     };
+
     let adds_rows = matches!(part.step.action, Action::Insert | Action::Upsert);
     let unfilled = |column: &&String| adds_rows && part.step.target.unfilled.contains(column);
     if let Some(column) = error.column.as_ref().filter(unfilled) {
@@ -203,6 +210,7 @@ async fn try_part(store: &mut dyn Store, part: &Part) -> Result<Option<RowError>
              add the field"
         ))));
     }
+
     if has_savepoint {
         // Release the savepoint too: in PostgreSQL, each unreleased one uses an entry in the shared lock table.
         store

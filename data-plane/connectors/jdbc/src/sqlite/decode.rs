@@ -196,6 +196,7 @@ fn parse(text: &str) -> Option<Stamp> {
     if rest.is_empty() {
         return Some(Stamp::Wall(Wall::from_civil(&civil)));
     }
+
     let rest = rest.strip_prefix([' ', 'T', 't'])?;
     let zone_at = rest.find(['Z', 'z', '+', '-', ' ']).unwrap_or(rest.len());
     let (time, zone) = rest.split_at_checked(zone_at)?;

@@ -107,11 +107,13 @@ impl File {
             }
             *progress = Progress::Busy(db.get_interrupt_handle());
         }
+
         let result = work(&db);
         let mut progress = lock(progress);
         if let Progress::Busy(_) = *progress {
             *progress = Progress::Idle;
         }
+
         let mut free = lock(&self.free);
         if free.len() < MAX_IDLE_CONNECTIONS {
             free.push(db);
@@ -168,6 +170,7 @@ mod tests {
             busy_timeout: Duration::ZERO,
             reads_uncommitted: false,
         };
+
         let sessions: Vec<_> = (0..100).map(|_| File::shared(options.clone())).collect();
         for file in &sessions {
             let count = file.lend(&Mutex::default(), |db| {
@@ -176,6 +179,7 @@ mod tests {
             assert_eq!(count.unwrap(), Some(Ok(0)));
         }
         assert_eq!(lock(&sessions[0].free).len(), 1);
+
         drop(sessions);
         let users = lock(&FILES)
             .get(&options)

@@ -33,7 +33,8 @@ pub(super) fn table_columns(db: &Db, table: &str) -> rusqlite::Result<Vec<Column
          FROM pragma_table_xinfo(?1) WHERE hidden <> 1 ORDER BY cid",
     )?;
     let rows = statement.query_map([table], |row| {
-        let (not_null, key): (bool, i64) = (row.get(1)?, row.get(2)?);
+        let not_null: bool = row.get(1)?;
+        let key: i64 = row.get(2)?;
         Ok(ColumnFacts {
             name: row.get(0)?,
             nullable: !not_null && key == 0,
@@ -156,6 +157,7 @@ mod tests {
         ] {
             assert_eq!(declared(declaration), Some(expected), "{declaration}");
         }
+
         assert_eq!(declared("TIME"), None);
         assert_eq!(stored(Type::Real), SqlType::Double);
         for (declaration, first, expected) in [

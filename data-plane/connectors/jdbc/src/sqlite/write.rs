@@ -56,6 +56,7 @@ impl SqliteStore {
             .millis("busy_timeout")
             .unwrap_or(BUSY_TIMEOUT);
         let display_url = connection.url.to_string();
+
         let mut work = JoinSet::new();
         let (answer, opened) = oneshot::channel();
         work.spawn_blocking(move || {
@@ -63,6 +64,7 @@ impl SqliteStore {
         });
         let opened = opened.await.map_err(|error| DbError::lost(&display_url, error))?;
         let db = opened.map_err(|error| while_opening(error, &display_url))?;
+
         Ok(Self {
             db: Some(db),
             work,
@@ -125,10 +127,9 @@ fn while_writing(error: rusqlite::Error, display_url: &str) -> DbError {
     ) {
         return while_running(error, display_url);
     }
-    let (message, cause) = (
-        error.to_string(),
-        error.sqlite_error().map(|error| error.extended_code),
-    );
+
+    let message = error.to_string();
+    let cause = error.sqlite_error().map(|error| error.extended_code);
     let column = message.rsplit_once('.').map(|(_, column)| column);
     let column = column.filter(|_| cause == Some(ffi::SQLITE_CONSTRAINT_NOTNULL));
     let advice = match cause {
@@ -138,6 +139,7 @@ fn while_writing(error: rusqlite::Error, display_url: &str) -> DbError {
         Some(ffi::SQLITE_CONSTRAINT_NOTNULL) => "; make the column nullable, or give the field a default",
         _ => "",
     };
+
     DbError::Row(RowError {
         is_retriable: cause == Some(ffi::SQLITE_CONSTRAINT_FOREIGNKEY),
         ..RowError::new(column, format!("the database refuses the row: {message}{advice}"))
@@ -166,6 +168,7 @@ impl Store for SqliteStore {
                     },
                 })
             })?;
+
             let columns: Vec<TableColumn> = rows.collect::<rusqlite::Result<_>>()?;
             let kind = kind.unwrap_or_else(|| "TABLE".to_owned());
             Ok((!columns.is_empty()).then_some(TableFacts {
@@ -203,12 +206,14 @@ impl Store for SqliteStore {
     }
 
     async fn write(&mut self, parts: &[Part]) -> Result<(), WriteError> {
-        let (owned, dates) = (parts.to_vec(), self.dates);
+        let owned = parts.to_vec();
+        let dates = self.dates;
         let written = self.on_thread(move |db| {
             let mut numbered = owned.iter().enumerate();
             numbered.try_for_each(|(index, part)| write_part(db, part, dates).map_err(|error| (index, error)))
         });
         let written = written.await?;
+
         written.map_err(|(index, error)| {
             let is_rolled_back = self.db.as_ref().is_some_and(Db::is_autocommit);
             parts[index].error(match while_writing(error, &self.display_url) {
@@ -249,12 +254,15 @@ fn statement(target: &Target, action: Action) -> (String, Vec<usize>) {
     let list = |indexes: &[usize], part: &dyn Fn(&usize) -> String, between: &str| {
         indexes.iter().map(part).collect::<Vec<_>>().join(between)
     };
+
     let all: Vec<usize> = (0..target.columns.len()).collect();
     let others: Vec<usize> = target.others().collect();
     let keys = &target.keys;
+
     match action {
         Action::Insert | Action::Upsert => {
-            let (names, places) = (list(&all, &name, ","), vec!["?"; all.len()].join(","));
+            let names = list(&all, &name, ",");
+            let places = vec!["?"; all.len()].join(",");
             let insert = format!("INSERT INTO {table} ({names}) VALUES ({places})");
             let sql = match (action, others.is_empty()) {
                 (Action::Insert, _) => insert,

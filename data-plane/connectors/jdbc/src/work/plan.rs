@@ -55,6 +55,7 @@ impl Planner {
         {
             return Ok(Plan::Read(range));
         }
+
         let started = Instant::now();
         let checked = self.fence.range_to_check(range);
         let ahead = match look_ahead(
@@ -76,6 +77,7 @@ impl Planner {
             Err(error @ DbError::Statement(_)) => return Ok(Plan::ReadBlindly(range, error)),
             Err(error) => return Err(error),
         };
+
         range.up_to = ahead.last;
         range.before = checked.before.minus(ahead.lag);
         let has_more = ahead.has_more;

@@ -73,12 +73,14 @@ pub(crate) async fn read_keys(
     let statements = tables
         .iter()
         .map(|id| format!("SHOW CREATE TABLE {}", quoted(id)));
-    let (statements, mut keys) = (Vec::from_iter(statements), Vec::new());
+    let statements: Vec<_> = statements.collect();
+    let mut keys = Vec::new();
     for (id, rows) in tables.iter().zip(connection.query_all(&statements).await?) {
         let rows = match rows {
             Err(error) if is_table_missing(&error) || is_denied(&error) => continue,
             rows => rows?,
         };
+
         let session = Session {
             database: &id.namespace,
             ..Session::default()
@@ -95,7 +97,8 @@ pub(crate) async fn read_key_chains(
     connection: &mut Connection,
     mut tables: BTreeSet<TableId>,
 ) -> Result<Vec<CascadingKey>, Error> {
-    let (mut keys, mut seen) = (Vec::new(), tables.clone());
+    let mut keys = Vec::new();
+    let mut seen = tables.clone();
     while !tables.is_empty() {
         let found = read_keys(connection, &tables).await?;
         let parents = found.iter().map(|key| key.parent.clone());
@@ -133,6 +136,7 @@ fn changes_columns(rows: &Rows, id: &TableId, columns: &[String], catalog: &Cata
     let (Some(indexes), mut rows) = (indexes, rows.clone()) else {
         return true;
     };
+
     rows.assume_whole_seconds();
     loop {
         let (old, new) = match (rows.next_image(), rows.next_image()) {
@@ -164,10 +168,8 @@ impl Action {
 impl Cascades {
     pub(crate) fn from_offset(offset: &OffsetMap) -> Result<Self> {
         let parse = |text: &str| {
-            let (entries, mut cascades) = (
-                serde_json::from_str::<Vec<StoredAction>>(text).ok()?,
-                Self::default(),
-            );
+            let entries = serde_json::from_str::<Vec<StoredAction>>(text).ok()?;
+            let mut cascades = Self::default();
             for (parent, child, columns, referenced, index, is_captured, is_triggered) in entries {
                 let action = Action {
                     child,
@@ -184,6 +186,7 @@ impl Cascades {
             }
             Some(cascades)
         };
+
         let mut cascades = stored::parse(offset, FIELD, parse)?.unwrap_or_default();
         cascades.stale = StaleTables::from_offset(offset, STALE)?;
         cascades.refresh();
@@ -218,7 +221,8 @@ impl Cascades {
     }
 
     fn refresh(&mut self) {
-        let (mut entries, mut stale) = (Vec::new(), BTreeSet::new());
+        let mut entries = Vec::new();
+        let mut stale = BTreeSet::new();
         for (parent, actions) in &self.actions {
             for (action, is_triggered) in actions {
                 let Action {
@@ -241,6 +245,7 @@ impl Cascades {
                 stale.extend((*is_triggered && *is_captured).then(|| child.clone()));
             }
         }
+
         self.field = (!entries.is_empty()).then(|| json!(entries).to_string().as_str().into());
         self.stale.retain(|name, _| stale.contains(name));
         // An earlier release stored no times.
@@ -271,7 +276,8 @@ impl Cascades {
     }
 
     pub(super) fn follow_statement(&mut self, sql: &str, session: Session<'_>, settings: &Settings) {
-        let (keys, targets) = (cascading_keys(sql, session), rename_targets(sql, session));
+        let keys = cascading_keys(sql, session);
+        let targets = rename_targets(sql, session);
         let names: Vec<_> = mentioned_tables(sql, session)
             .iter()
             .map(|id| settings.state_name(id))
@@ -288,9 +294,11 @@ impl Cascades {
             .flat_map(BTreeMap::keys)
             .any(|action| names.contains(&action.child));
         let drops_database = dropped_database(sql, session).is_some();
+
         if keys.is_empty() && targets.is_empty() && inherited.is_empty() && !has_child && !drops_database {
             return;
         }
+
         // A foreign key follows its parent to a new name.
         for target in &targets {
             for action in &inherited {
@@ -298,6 +306,7 @@ impl Cascades {
                 actions.entry(action.clone()).or_default();
             }
         }
+
         self.is_current = false;
         self.add(&keys, settings);
     }
@@ -307,6 +316,7 @@ impl Cascades {
         if self.actions.is_empty() || rows.kind() == RowsKind::Write {
             return;
         }
+
         let parent = catalog.key(id).to_string();
         let is_triggered = |action: &Action| match action.propagation {
             Propagation::UpdateUpdates => {
@@ -318,10 +328,9 @@ impl Cascades {
         if triggered.is_empty() {
             return;
         }
-        let (now, mut children) = (
-            towpath_clock::now_ms().max(self.stale.latest().saturating_add(1)),
-            Vec::new(),
-        );
+
+        let now = towpath_clock::now_ms().max(self.stale.latest().saturating_add(1));
+        let mut children = Vec::new();
         while let Some(action) = triggered.pop() {
             triggered.extend(self.trigger(&action.child, |next| action.triggers(next)));
             children.extend(action.is_captured.then_some((action.child, now)));
@@ -331,7 +340,8 @@ impl Cascades {
 
     /// Marks the parent's actions that `is_triggered` selects, and returns those that are new in this poll.
     fn trigger(&mut self, parent: &str, is_triggered: impl Fn(&Action) -> bool) -> Vec<Action> {
-        let (mut triggered, mut has_new_mark) = (Vec::new(), false);
+        let mut triggered = Vec::new();
+        let mut has_new_mark = false;
         for (action, is_marked) in self.actions.get_mut(parent).into_iter().flatten() {
             let is_recent = *is_marked
                 && self
@@ -347,6 +357,7 @@ impl Cascades {
                 triggered.push(action.clone());
             }
         }
+
         if has_new_mark {
             self.refresh();
         }

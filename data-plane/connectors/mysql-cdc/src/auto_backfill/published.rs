@@ -23,12 +23,12 @@ const ANY: u32 = 0;
 /// The hashes of the names, types and value modes in a table's records.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Shape {
-    /// All integer types count as one, because they give a row the same identity.
+    /// The hash of the key. All integer types count as one, because they give a row the same identity.
     pub(super) key: u32,
     fields: u32,
 }
 
-/// Call [`Self::refresh`] after a change.
+/// What consumers have been sent of each table. Call [`Self::refresh`] after a change.
 #[derive(Default)]
 pub(crate) struct Published {
     tables: BTreeMap<u64, Shape>,
@@ -41,7 +41,8 @@ pub(crate) struct Published {
 /// What a sink depends on in a field's schema. Optionality and defaults are not part of it.
 pub(super) fn field_type(column: &Column) -> Option<[&str; 3]> {
     let schema = column.schema.as_ref()?;
-    let (name, scale) = (schema.name(), schema.parameter("scale"));
+    let name = schema.name();
+    let scale = schema.parameter("scale");
     Some([
         schema.kind().name(),
         name.unwrap_or_default(),
@@ -74,19 +75,19 @@ fn is_integer(table: &Captured, index: usize) -> bool {
 
 impl Shape {
     pub(super) fn new(table: &Captured, settings: &Settings) -> Self {
-        let (id, common) = (&table.table.id, &settings.common);
+        let id = &table.table.id;
+        let common = &settings.common;
         let describe = |index: usize, has_type: bool| {
             let column = &table.table.columns[index];
             let kind = field_type(column)
                 .filter(|_| has_type)
                 .unwrap_or_default()
                 .join(" ");
-            let (name, mode) = (
-                common.naming.fields.adjust_field(&column.name),
-                table.converters[index].value_mode(),
-            );
+            let name = common.naming.fields.adjust_field(&column.name);
+            let mode = table.converters[index].value_mode();
             format!("{name} {kind} {mode}")
         };
+
         let key = common.filters.key_of(&table.table).into_iter();
         let mut key: Vec<_> = key
             .map(|index| describe(index, !is_integer(table, index)))
@@ -95,6 +96,7 @@ impl Shape {
         if let Ok(Some((name, value))) = common.naming.key_field(id) {
             key.extend([name.to_owned(), value]);
         }
+
         let columns = table.table.columns.iter().enumerate();
         let fields: Vec<_> = columns
             .filter(|(index, _)| table.layout.used_columns()[*index])
@@ -105,6 +107,7 @@ impl Shape {
                 ]
             })
             .collect();
+
         Self {
             key: short_hash(key.iter().map(String::as_str)),
             fields: short_hash(fields.iter().map(String::as_str)),
@@ -132,12 +135,14 @@ impl Published {
     pub(crate) fn from_offset(offset: &OffsetMap) -> Result<Self> {
         let short = |digits: &str| u32::from_str_radix(digits, 16).ok();
         let table = |entry: &str| {
-            let (key, fields) = (short(entry.get(16..24)?)?, short(entry.get(24..)?)?);
+            let key = short(entry.get(16..24)?)?;
+            let fields = short(entry.get(24..)?)?;
             Some((
                 u64::from_str_radix(entry.get(..16)?, 16).ok()?,
                 Shape { key, fields },
             ))
         };
+
         let mut published = Self {
             tables: entries(offset, TABLES, 32, table)?,
             retired: entries(offset, RETIRED, 16, |entry| {

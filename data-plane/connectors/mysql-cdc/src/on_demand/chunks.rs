@@ -29,7 +29,7 @@ use crate::snapshot::tables::{
     lock_definition, quoted,
 };
 
-/// The stream stands still during a chunk, so a lock is not awaited for long.
+/// The lock timeout. It is short, because the stream is stopped during a chunk.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The errors of MySQL's `max_execution_time` (also while it sorts) and of MariaDB's `max_statement_time`.
 const STATEMENT_TIMEOUTS: [u16; 3] = [3024, 1028, 1969];
@@ -182,6 +182,7 @@ impl Reader {
                 captured.table.id
             ))));
         };
+
         Ok(Self::with_key(
             live,
             captured,
@@ -207,6 +208,7 @@ impl Reader {
             .condition
             .as_deref()
             .filter(|condition| !condition.trim().is_empty());
+
         Self {
             is_unique: RangeKey::primary(&captured, &live)
                 .is_some_and(|primary| primary.indexes == key.indexes),
@@ -291,6 +293,7 @@ impl Reader {
                 _ => Err(self.failure(error)),
             },
         };
+
         if !outcome
             .as_ref()
             .is_err_and(|error| error.kind() == ErrorKind::Retriable)
@@ -311,8 +314,11 @@ impl Reader {
             return Ok(Chunk::Altered);
         }
         self.check_nulls(connection).await?;
+
         if cursor.maximum.is_none() {
-            let (table, filter, key) = (quoted(&self.captured.table.id), &self.filter, self.key.list());
+            let table = quoted(&self.captured.table.id);
+            let filter = &self.filter;
+            let key = self.key.list();
             let order = self.key.names().join(" DESC, ");
             let sql = format!("SELECT {key} FROM {table} WHERE {filter} ORDER BY {order} DESC LIMIT 1");
             cursor.maximum = connection
@@ -321,6 +327,7 @@ impl Reader {
                 .first()
                 .and_then(RangeKey::from_cells);
         }
+
         match &cursor.maximum {
             Some(maximum) => self.read_rows(database, cursor.after.as_deref(), maximum).await,
             None => Ok(Chunk::Empty),
@@ -348,12 +355,16 @@ impl Reader {
         after: Option<&[String]>,
         maximum: &[String],
     ) -> Result<Chunk<Rows>, ReadError> {
-        let (table, filter) = (quoted(&self.captured.table.id), &self.filter);
-        let (key, size, connection) = (self.key.list(), self.size, &mut database.connection);
+        let table = quoted(&self.captured.table.id);
+        let filter = &self.filter;
+        let key = self.key.list();
+        let size = self.size;
+        let connection = &mut database.connection;
         let rest = |through: &[String]| {
             let range = self.key.between(&self.captured, after, Some(through))?;
             Ok::<_, ConnectorError>(format!("WHERE {filter} AND {range} ORDER BY {key}"))
         };
+
         let select = select_all(&self.captured, Some(&self.key));
         let (sql, bound) = if self.is_unique {
             (format!("{select} {} LIMIT {size}", rest(maximum)?), None)
@@ -374,9 +385,11 @@ impl Reader {
                 bound,
             )
         };
+
         let received = query_chunk(database, &sql).await?;
         self.size = received.next_size(self.max_size);
-        let (rows, is_cut) = (received.rows, received.is_cut);
+        let rows = received.rows;
+        let is_cut = received.is_cut;
         if is_cut && !self.is_unique {
             self.size = self.size.min(size / 2).max(1);
             return if size > 1 {
@@ -385,6 +398,7 @@ impl Reader {
                 Err(too_many_ties(&self.captured.table.id, &key).into())
             };
         }
+
         self.through = Some(bound.as_deref().unwrap_or(maximum).to_vec());
         Ok(Chunk::Rows(Rows {
             is_last: if self.is_unique {
@@ -400,7 +414,8 @@ impl Reader {
         if self.is_checked {
             return Ok(());
         }
-        let (id, nulls) = (&self.captured.table.id, self.key.names().join(" IS NULL OR "));
+        let id = &self.captured.table.id;
+        let nulls = self.key.names().join(" IS NULL OR ");
         let sql = format!(
             "SELECT 1 FROM {} WHERE {} AND ({nulls} IS NULL) LIMIT 1",
             quoted(id),
@@ -414,7 +429,8 @@ impl Reader {
     }
 
     fn failure(&self, error: Error) -> ConnectorError {
-        let (table, cause) = (&self.captured.table.id, ConnectorError::from(error));
+        let table = &self.captured.table.id;
+        let cause = ConnectorError::from(error);
         ConnectorError::new(cause.kind(), format!("the table {table} cannot be read: {cause}"))
     }
 }

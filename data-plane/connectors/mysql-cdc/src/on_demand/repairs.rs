@@ -55,10 +55,9 @@ impl OnDemand {
         let Some((_, reader)) = &self.repairer else {
             return Ok(None);
         };
-        let (repairs, options) = (
-            &mut state.records.common.requests.repairs,
-            state.schemas.options(),
-        );
+        let repairs = &mut state.records.common.requests.repairs;
+        let options = state.schemas.options();
+
         let chunk = reader
             .fetch(database, options, Wanted::Keys(repairs.keys()))
             .await?;

@@ -60,12 +60,14 @@ impl Checks {
         let Some(mut database) = self.database.take_if(|_| is_due) else {
             return;
         };
+
         let is_listing = self
             .listed_at
             .is_none_or(|time| time.elapsed() >= LISTING_INTERVAL);
         let is_renewed = is_listing && self.listed_at.replace(Instant::now()).is_some();
         let request = (is_listing || schema.wants_survey()).then(|| schema.request_survey());
         let server = self.server.clone();
+
         self.running.spawn(async move {
             if is_renewed {
                 server.renew(&mut database).await?;
@@ -87,8 +89,10 @@ impl Checks {
         };
         let (database, check) = joined
             .map_err(|error| ConnectorError::bug(format!("a check of the server failed: {error}")))??;
-        (self.time, self.ended_at) = (check.time, Some(Instant::now()));
-        (self.database, self.pending) = (Some(database), Some(check));
+        self.time = check.time;
+        self.ended_at = Some(Instant::now());
+        self.database = Some(database);
+        self.pending = Some(check);
         Ok(())
     }
 

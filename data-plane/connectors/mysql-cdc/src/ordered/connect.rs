@@ -24,7 +24,7 @@ const HEARTBEAT: Duration = Duration::from_millis(250);
 /// The server of a run. File positions are valid only there, although its address may lead to another one later.
 #[derive(Clone)]
 pub(super) struct Server {
-    /// With the class that fits the server.
+    /// The settings, with the connector class that fits the server.
     pub(super) settings: Arc<Settings>,
     pub(super) id: u64,
 }
@@ -93,14 +93,17 @@ impl Server {
     ) -> Result<Result<BinlogReader, String>> {
         database.check_row_logging().await?;
         let restores = Restores::starting_at(ServerTime::read(&mut database.connection).await?);
+
         if offset.log != 0 {
             match self.resume(database, offset).await? {
                 Resumption::Resumed(reader) => {
                     if is_accepted {
-                        (offset.unlogged, offset.restores) = (None, restores);
+                        offset.unlogged = None;
+                        offset.restores = restores;
                     }
                     if offset.server != self.id {
-                        (offset.server, offset.file) = (self.id, Arc::default());
+                        offset.server = self.id;
+                        offset.file = Arc::default();
                     }
                     offset.loss = None;
                     return Ok(Ok(*reader));
@@ -117,6 +120,7 @@ impl Server {
                 }
             }
         }
+
         if offset.origin.is_empty() {
             offset.origin = self.id.to_string().into();
         }
@@ -129,6 +133,7 @@ impl Server {
                 position: end.position,
             },
         };
+
         *offset = Offset {
             engine: self.settings.class.name().into(),
             origin: Arc::clone(&offset.origin),
@@ -145,6 +150,7 @@ impl Server {
             tables: Arc::clone(&offset.tables),
             ..Offset::default()
         };
+
         Ok(Ok(self.request(start).await?.map_err(stream_error)?))
     }
 
@@ -189,6 +195,7 @@ impl Server {
                 offset.engine
             )));
         }
+
         let mut purged = None;
         if self.settings.class == Class::MySql {
             let all = GtidSet::parse(Flavor::MySql, &database.variable("gtid_purged").await?)?;
@@ -198,6 +205,7 @@ impl Server {
         if let (Some(gtids), Some(purged)) = (&mut position.gtids, &purged) {
             *gtids = gtids.union(purged);
         }
+
         let start = match start::find(database, &position).await? {
             Ok(start) => start,
             Err(Gap(reason)) => {
@@ -213,6 +221,7 @@ impl Server {
                 "it was copied without GTIDs up to {position} of another binlog"
             )));
         }
+
         if let Some(purged) = purged {
             let files = database.connection.query("SHOW BINARY LOGS").await?;
             if !is_same || files.iter().all(|row| row.text(0) != Some(&*offset.file)) {
@@ -220,6 +229,7 @@ impl Server {
             }
             offset.pass_unlogged(&purged);
         }
+
         match self.request(start).await? {
             Ok(reader) => Ok(Resumption::Resumed(Box::new(reader))),
             Err(error) if is_unavailable(&error) => {

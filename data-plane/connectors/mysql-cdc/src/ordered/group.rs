@@ -42,7 +42,7 @@ pub(super) struct HeldRows {
     pub(super) bytes: usize,
     /// The number of events that are no longer held.
     released: usize,
-    /// The number of events before each savepoint. `None` for a repeated name, which can be that of a trigger's own.
+    /// The number of events before each savepoint. `None` for a repeated name, which may be a trigger's own savepoint.
     savepoints: BTreeMap<String, Option<usize>>,
     maps: BTreeMap<u64, Arc<TableMap>>,
     /// The tables whose committed rows are unknown, and which must be reloaded.
@@ -104,7 +104,8 @@ impl HeldRows {
         self.unknown
             .extend(std::mem::take(&mut self.maps).values().map(|map| table_id(map)));
         self.events.clear();
-        (self.bytes, self.is_abandoned) = (0, true);
+        self.bytes = 0;
+        self.is_abandoned = true;
     }
 
     pub(super) fn tables(&self) -> Vec<TableId> {

@@ -27,7 +27,7 @@ use crate::database::Database;
 
 /// No further family joins a snapshot with this many estimated bytes.
 const MAX_GROUP_BYTES: u64 = 16 << 20;
-/// Each table costs a query while the stream waits.
+/// The maximum number of families in one snapshot. Each table costs a query while the stream waits.
 const MAX_GROUP_FAMILIES: usize = 64;
 
 /// Tables that must share a snapshot.
@@ -113,6 +113,7 @@ impl Loads {
         if families.is_empty() {
             return;
         }
+
         let database = match Box::pin(estimate(server, &mut families)).await {
             Ok(database) => database,
             Err(error) => {
@@ -122,12 +123,14 @@ impl Loads {
                 return;
             }
         };
+
         families.sort_by_key(|family| (!writer.is_resumed(family.ids[0]), family.bytes));
         let cursor = prepare(writer, &mut families);
         families.retain(|family| !family.loads.is_empty());
         if families.is_empty() {
             return database.connection.close().await;
         }
+
         let plan = Plan {
             server: server.clone(),
             definitions: families
@@ -144,6 +147,7 @@ impl Loads {
                 .any(|id| self.delays.retry_at(*id).is_some()),
             cursor,
         };
+
         let (sender, receiver) = oneshot::channel();
         let is_scan = plan.cursor.is_some();
         let read = |chunks| plan.run(database, sender, chunks);
@@ -153,6 +157,7 @@ impl Loads {
             let loads = families.iter().flat_map(|family| family.loads.clone());
             Reader::spawn(loads.collect(), self.readers.chunk_bytes, read)
         };
+
         self.opening = Some(Opening {
             families,
             reader,
@@ -168,6 +173,7 @@ impl Loads {
         wanted.retain(|ids| !ids.iter().any(|id| self.delays.is_waiting(*id)));
         let retry_at = |ids: &[u64]| ids.iter().filter_map(|id| self.delays.retry_at(*id)).max();
         wanted.sort_by_cached_key(|ids| (retry_at(ids), !writer.is_resumed(ids[0])));
+
         let mut families: Vec<Family> = Vec::new();
         for ids in wanted {
             let Some(definitions) = ids
@@ -180,11 +186,12 @@ impl Loads {
             if families.len() >= MAX_GROUP_FAMILIES || (retry_at(&ids).is_some() && !families.is_empty()) {
                 break;
             }
+
             if families
                 .first()
                 .is_none_or(|first| first.definitions[0].is_transactional && definitions[0].is_transactional)
             {
-                let mut watched = BTreeSet::from_iter(ids.iter().flat_map(|id| schema.ancestors(*id)));
+                let mut watched: BTreeSet<_> = ids.iter().flat_map(|id| schema.ancestors(*id)).collect();
                 watched.extend(definitions.iter().map(|definition| definition.name.clone()));
                 families.push(Family {
                     ids,
@@ -210,12 +217,14 @@ impl Loads {
         let Some(mut opening) = self.opening.take() else {
             return;
         };
+
         let is_wanted = opening.loads().all(|id| writer.is_loading(id));
         match opening.outcome.take().filter(|_| is_wanted) {
             Some(Ok(opened)) if has_read(&opened.end) => {
                 if !self.resolve_overlaps(writer, &opening.families, &opened) {
                     return opening.loads().for_each(|id| writer.abort_load(id, None));
                 }
+
                 let snapshot = Snapshot::new(writer.position(), move |transaction: &Transaction| {
                     precedes(transaction.id, opened.earliest)
                 });
@@ -251,6 +260,7 @@ impl Loads {
             }
             _ => {}
         }
+
         opening.loads().for_each(|id| writer.abort_load(id, None));
     }
 
@@ -259,6 +269,7 @@ impl Loads {
         let is_uncertain = |transaction: &Transaction| {
             !precedes(transaction.id, opened.earliest) && precedes(transaction.id, opened.latest)
         };
+
         let mut is_usable = true;
         for family in families.iter().filter(|_| opened.earliest != opened.latest) {
             let Err(error) = writer.resolve_overlap(family.loads[0], is_uncertain) else {
@@ -280,6 +291,7 @@ impl Loads {
                 OverlapError::Spool(error) => problem = spill_problem(error),
                 OverlapError::Cascade | OverlapError::UnknownRows => {}
             }
+
             for id in &family.ids {
                 self.delays.insert(*id, problem.clone());
             }
@@ -347,7 +359,12 @@ async fn estimate(server: &Server, families: &mut [Family]) -> Result<Database> 
             quote_literal(&definition.name.name)
         )
     };
-    let queries = Vec::from_iter(families.iter().flat_map(|family| &family.definitions).map(query));
+    let queries: Vec<_> = families
+        .iter()
+        .flat_map(|family| &family.definitions)
+        .map(query)
+        .collect();
+
     let mut database = server.connect().await?;
     // MySQL 8 caches sizes for a day, so a table that was just filled would not be scanned. Other servers reject this.
     drop(
@@ -356,6 +373,7 @@ async fn estimate(server: &Server, families: &mut [Family]) -> Result<Database> 
             .query("SET information_schema_stats_expiry = 0")
             .await,
     );
+
     // A locked table must not fail the others.
     let mut results = database
         .connection

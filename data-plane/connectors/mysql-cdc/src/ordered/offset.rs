@@ -24,7 +24,7 @@ pub(super) struct Offset {
     pub(super) engine: Arc<str>,
     /// Identifies the server that was copied first. It stays after a failover.
     pub(super) origin: Arc<str>,
-    /// 0 if the next run starts a new log.
+    /// The ID of the log, or 0 if the next run starts a new one.
     pub(super) log: u64,
     pub(super) run: u64,
     pub(super) position: u64,
@@ -44,18 +44,19 @@ pub(super) struct Offset {
     pub(super) restores: Restores,
     /// The last request to resync all tables.
     pub(super) resync: u64,
-    /// The last request to resync any.
+    /// The last request to resync any table.
     pub(super) request: u64,
     /// See [`Schema::stored`].
     pub(super) tables: Arc<str>,
 }
 
 impl Offset {
-    /// An offset of the default format counts as none, because no ordered sink has its rows.
+    /// Parses an offset. An offset of the default format counts as none, because no ordered sink has its rows.
     pub(super) fn parse(offset: &OffsetMap) -> Result<Self> {
         if !is_readable(offset)? {
             return Ok(Self::default());
         }
+
         let required = |key| text(offset, key).ok_or_else(|| invalid(key));
         let engine = required("engine")?;
         let flavor = if *engine == *Class::MariaDb.name() {
@@ -63,6 +64,7 @@ impl Offset {
         } else {
             Flavor::MySql
         };
+
         Ok(Self {
             engine,
             origin: required("origin")?,
@@ -90,6 +92,7 @@ impl Offset {
         let number = |number: u64| Some(OffsetValue::Long(number.cast_signed()));
         let shared = |text: &Arc<str>| Some(OffsetValue::String(Arc::clone(text)));
         let printed = |value: &dyn ToString| OffsetValue::String(value.to_string().into());
+
         let mut map = OffsetMap::of_distinct([
             (VERSION_KEY, Some(VERSION.into())),
             ("engine", shared(&self.engine)),
@@ -113,6 +116,7 @@ impl Offset {
             ("request", number(self.request)),
             ("tables", shared(&self.tables)),
         ]);
+
         self.restores.store(&mut map);
         map
     }

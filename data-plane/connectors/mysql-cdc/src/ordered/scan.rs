@@ -21,7 +21,7 @@ pub(super) enum Scan {
 }
 
 impl Scan {
-    /// A table without transactions is read to its end at once, because the query blocks its writers.
+    /// Starts a scan. A table without transactions is read to its end at once, because the query blocks its writers.
     pub(super) async fn start(
         connection: &mut Connection,
         definition: &Arc<Definition>,
@@ -33,14 +33,17 @@ impl Scan {
         if definition.is_transactional {
             return Ok(query);
         }
+
         let mut file = BufWriter::new(tempfile::tempfile().map_err(spill_problem)?);
-        let (mut row, mut remaining) = (Vec::new(), 0);
+        let mut row = Vec::new();
+        let mut remaining = 0;
         while query.next(connection, &mut row).await? {
             file.write_all(&row.len().to_ne_bytes())
                 .and_then(|()| file.write_all(&row))
                 .map_err(spill_problem)?;
             remaining += 1;
         }
+
         // Seeking also flushes the buffer.
         file.rewind().map_err(spill_problem)?;
         Ok(Self::Spilled {

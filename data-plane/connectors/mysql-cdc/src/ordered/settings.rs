@@ -90,7 +90,7 @@ pub(crate) fn read_settings(values: &Values<'_, Class>) -> Result<Settings, Sett
     Ok(settings)
 }
 
-/// Both classes have the same keys.
+/// Returns the warnings about keys. Both connector classes have the same keys.
 pub(crate) fn key_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
     RULES.warnings(config, &Class::MySql.keys())
 }

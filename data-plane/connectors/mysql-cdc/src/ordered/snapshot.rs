@@ -23,14 +23,14 @@ use crate::snapshot::view::REPEATABLE_READ;
 const BEGIN: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY";
 /// How long attempts without a lock are repeated.
 pub(super) const LOCK_FREE_TIME: Duration = Duration::from_secs(1);
-/// The same for attempts that delay the application.
+/// How long attempts that delay the application are repeated.
 const BRIEF_TIME: Duration = Duration::from_millis(30);
-/// The application's statements queue behind a waiting lock.
+/// The timeout for a lock. It is short, because the application's statements queue behind a waiting lock.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long a load waits for a logged transaction to become visible.
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_millis(1);
-/// The attempts between commits for each one that waits for them.
+/// The number of attempts between commits for each attempt that waits for commits.
 const QUICK_ATTEMPTS: usize = 20;
 /// With more events during an attempt, all tables count as changed.
 const MAX_EVENTS: usize = 1000;
@@ -56,9 +56,9 @@ pub(super) fn precedes(transaction: u64, place: u64) -> bool {
 pub(super) struct View {
     /// The snapshot sees every transaction before this place.
     pub(super) earliest: u64,
-    /// It sees none from this place on.
+    /// The snapshot sees no transaction from this place on.
     pub(super) latest: u64,
-    /// The watched tables for which the two may differ.
+    /// The watched tables that may have changed between `earliest` and `latest`.
     pub(super) busy: BTreeSet<TableId>,
 }
 
@@ -105,7 +105,9 @@ impl Server {
             if view.busy.is_empty() || self.settings.locking != Locking::Extended {
                 break;
             }
-            let tables = Vec::from_iter(if count == 1 { &view.busy } else { watched }.iter().take(count));
+
+            let candidates = if count == 1 { &view.busy } else { watched };
+            let tables: Vec<_> = candidates.iter().take(count).collect();
             let mut holder = self.connect().await?.connection;
             match lock(&mut holder, &tables, mode).await {
                 Ok(()) => {
@@ -135,6 +137,7 @@ impl Server {
         } else {
             "SHOW MASTER STATUS"
         };
+
         let anonymous = if has_gtids {
             "SELECT '', 0"
         } else {
@@ -149,6 +152,7 @@ impl Server {
             status,
         ]
         .map(str::to_owned);
+
         for _ in 0..QUICK_ATTEMPTS {
             if Instant::now() >= deadline {
                 break;
@@ -166,6 +170,7 @@ impl Server {
                     gtids: None,
                 })
             };
+
             if let (Some(from), Some(0), Some(0), Some(to)) = (position(1), number(2), number(3), position(5))
             {
                 let view = self.view(connection, &from, &to, watched).await?;
@@ -188,6 +193,7 @@ impl Server {
         database.connection.query("ROLLBACK").await?;
         let mut barrier = Barrier::at_log_end(database).await?;
         let connection = &mut database.connection;
+
         // A prepared XA transaction is awaited briefly, in case its commit has been logged.
         let mut is_visible = false;
         for limit in [BRIEF_TIME, commit_timeout] {
@@ -200,6 +206,7 @@ impl Server {
                  or has `binlog_order_commits=OFF`",
             ));
         }
+
         connection.query(BEGIN).await?;
         if connection.flavor() == Flavor::MariaDb {
             let reported = visible_position(connection).await?;
@@ -220,6 +227,7 @@ impl Server {
                 });
             }
         }
+
         let end = database.log_end().await?;
         self.view(&mut database.connection, &barrier.end, &end, watched)
             .await
@@ -250,7 +258,7 @@ impl Server {
 /// Locks tables until the connection is closed, which the caller must also do after an error.
 pub(super) async fn lock(connection: &mut Connection, tables: &[&TableId], mode: &str) -> Result<(), Error> {
     connection.query(&limit_silence(FROZEN_TIMEOUT)).await?;
-    let list = Vec::from_iter(tables.iter().map(|id| format!("{} {mode}", quoted(id))));
+    let list: Vec<_> = tables.iter().map(|id| format!("{} {mode}", quoted(id))).collect();
     let sql = format!("LOCK TABLES {}", list.join(", "));
     let locked = timeout(LOCK_TIMEOUT, connection.query(&sql)).await;
     locked
@@ -274,6 +282,7 @@ async fn table_maps(
     if from.file != to.file || from.position == to.position {
         return Ok((from.file == to.file).then(BTreeSet::new));
     }
+
     let sql = format!(
         "SHOW BINLOG EVENTS IN {} FROM {} LIMIT {MAX_EVENTS}",
         quote_literal(&from.file),
@@ -285,9 +294,11 @@ async fn table_maps(
         // The listing can run into an event that is still being written.
         Err(_) => return Ok(None),
     };
+
     // The events inside a compressed transaction are listed as starting at its end.
     let end = |event: &TextRow| event.text(4).and_then(|text| text.parse().ok());
     events.retain(|event| end(event) <= Some(to.position));
+
     let mut maps = BTreeSet::new();
     for event in &events {
         match (event.text(2), event.text(5).unwrap_or_default()) {

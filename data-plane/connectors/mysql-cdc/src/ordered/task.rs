@@ -57,6 +57,7 @@ impl Source {
             .offset(&Polls::partition(&settings.common))
             .await?
             .unwrap_or_default();
+
         // `Backlog` runs the checks, so that they do not delay the stream.
         let server = Findings::default().log();
         let metrics = Arc::new(Metrics::new(
@@ -65,6 +66,7 @@ impl Source {
             &settings.common.metric_tags,
         ));
         let start = Offset::parse(&offset)?.binlog().to_offset();
+
         Ok(Self {
             backlog: Backlog::watch(
                 Arc::clone(&settings),
@@ -89,18 +91,16 @@ impl Source {
     }
 
     async fn connect(&mut self) -> Result<()> {
-        let (mut offset, resyncs) = (
-            Offset::parse(&self.offset)?,
-            Resync::parse_all(&self.offset, SIGNALS)?,
-        );
+        let mut offset = Offset::parse(&self.offset)?;
+        let resyncs = Resync::parse_all(&self.offset, SIGNALS)?;
         offset.run = offset.run.max(self.run);
         // An earlier listing can be from another server.
         self.backlog.take_listing();
+
         let (server, mut database) = Server::identify(&self.settings).await?;
-        let (had_loss, is_accepted) = (
-            offset.loss.is_some(),
-            resyncs.iter().any(|one| one.tables.is_empty()),
-        );
+        let had_loss = offset.loss.is_some();
+        let is_accepted = resyncs.iter().any(|one| one.tables.is_empty());
+
         let loss = match self.hold.clone() {
             _ if is_accepted || offset.log != 0 => None,
             // The binlog can look valid again later.
@@ -111,6 +111,7 @@ impl Source {
             Some(reason) => Err(reason),
             None => Box::pin(server.open_log(&mut database, &mut offset, is_accepted)).await?,
         };
+
         match opened {
             Ok(reader) => {
                 let mut session = Box::pin(Session::start(
@@ -122,12 +123,15 @@ impl Source {
                     &resyncs,
                 ))
                 .await?;
-                (session.counts, self.offset) = (self.counts, session.offset.to_map());
-                (self.session, self.hold) = (Some(Box::new(session)), None);
+                session.counts = self.counts;
+                self.offset = session.offset.to_map();
+                self.session = Some(Box::new(session));
+                self.hold = None;
             }
             Err(reason) => {
                 if !had_loss && offset.loss.is_some() {
-                    (self.offset, self.has_unstored_loss) = (offset.to_map(), true);
+                    self.offset = offset.to_map();
+                    self.has_unstored_loss = true;
                 }
                 self.hold = Some((reason, Instant::now()));
                 database.connection.close().await;
@@ -145,6 +149,7 @@ impl Source {
         {
             Box::pin(self.connect()).await?;
         }
+
         let Some(session) = &mut self.session else {
             sleep_until(deadline).await;
             return Ok(Vec::new());
@@ -152,13 +157,16 @@ impl Source {
         if let Some(listing) = self.backlog.take_listing() {
             session.offset.restores.receive(listing);
         }
+
         let outcome = session.read(&self.context, deadline).await;
         self.metrics.set_connected(outcome.is_ok());
-        (self.run, self.counts) = (session.offset.run, session.counts);
+        self.run = session.offset.run;
+        self.counts = session.counts;
         if let Err(error) = outcome {
             self.session = None;
             return Err(error);
         }
+
         self.metrics.set_events(self.counts, session.commit_time / 1000);
         let records = session.take_records(&mut self.offset);
         let tables = text(&self.offset, "tables").unwrap_or_default();
@@ -214,12 +222,11 @@ impl SourceTask for OrderedTask {
             return Vec::new();
         };
         let connector = shell_word(source.context.connector());
-        let mut findings = Vec::from_iter(
-            source
-                .session
-                .iter()
-                .flat_map(|session| session.findings(&connector)),
-        );
+        let mut findings: Vec<_> = source
+            .session
+            .iter()
+            .flat_map(|session| session.findings(&connector))
+            .collect();
         findings.extend(
             source
                 .hold
@@ -232,7 +239,8 @@ impl SourceTask for OrderedTask {
         findings
     }
 
-    /// Every other offset belongs to a record, because a sink must have seen the position at which a run starts.
+    /// Returns the offset of an unstored loss. Every other offset belongs to a record, because a sink must have seen
+    /// the position at which a run starts.
     fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {
         let source = self.source.as_mut()?;
         std::mem::take(&mut source.has_unstored_loss).then(|| {

@@ -34,7 +34,7 @@ const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(10);
 struct Reader {
     server: Server,
     config: ConfigMap,
-    /// For queries outside the snapshot. `None` once the reader is closed.
+    /// The connection for queries outside the snapshot. `None` once the reader is closed.
     database: Option<Database>,
     snapshot: Option<Database>,
     guard: Option<Guard>,
@@ -45,7 +45,7 @@ struct Reader {
     table: Option<OpenTable>,
     /// The place from which the snapshot sees no transaction.
     latest: u64,
-    /// The same for the scan of each table without snapshots.
+    /// Like `latest`, for the scan of each table without snapshots.
     scanned_at: BTreeMap<u64, u64>,
 }
 
@@ -95,6 +95,7 @@ impl SnapshotReader for Reader {
             .find(|one| one.table.name == table.name)
             .cloned()
             .ok_or_else(unlisted)?;
+
         let own = &definition.table.columns;
         let columns = table
             .columns
@@ -102,6 +103,7 @@ impl SnapshotReader for Reader {
             .map(|column| own.iter().position(|own| own.name == column.name))
             .collect::<Option<_>>()
             .ok_or_else(unlisted)?;
+
         let snapshot = opened(&mut self.snapshot)?;
         let guard = opened(&mut self.guard)?;
         snapshot.connection.query(RELEASE_TABLES).await?;
@@ -113,6 +115,7 @@ impl SnapshotReader for Reader {
             .query(&lock_definition(&definition.name))
             .await;
         locked.map_err(|error| failure(unreadable(error)))?;
+
         let scan = Scan::start(&mut snapshot.connection, &definition)
             .await
             .map_err(failure)?;
@@ -123,6 +126,7 @@ impl SnapshotReader for Reader {
             self.scanned_at
                 .insert(table.id, self.server.place(&snapshot.log_end().await?));
         }
+
         self.table = Some(OpenTable {
             definition,
             scan,
@@ -132,8 +136,10 @@ impl SnapshotReader for Reader {
     }
 
     async fn read(&mut self, limit: usize, consumer: &mut dyn RowConsumer) -> Result<usize> {
-        let (snapshot, table) = (opened(&mut self.snapshot)?, opened(&mut self.table)?);
-        let (mut count, mut row) = (0, Vec::new());
+        let snapshot = opened(&mut self.snapshot)?;
+        let table = opened(&mut self.table)?;
+        let mut count = 0;
+        let mut row = Vec::new();
         while count < limit
             && table
                 .scan
@@ -141,8 +147,14 @@ impl SnapshotReader for Reader {
                 .await
                 .map_err(failure)?
         {
-            let cells = Vec::from_iter(Cells::new(&row).map(Cell::value));
-            consumer.take(&Vec::from_iter(table.columns.iter().map(|index| cells[*index])));
+            let cells: Vec<_> = Cells::new(&row).map(Cell::value).collect();
+            consumer.take(
+                &table
+                    .columns
+                    .iter()
+                    .map(|index| cells[*index])
+                    .collect::<Vec<_>>(),
+            );
             count += 1;
         }
         Ok(count)
@@ -152,7 +164,7 @@ impl SnapshotReader for Reader {
         self.guard.as_ref().map_or(Ok(false), Guard::is_blocking)
     }
 
-    /// Only closing the connection ends its query.
+    /// Ends the snapshot by closing its connection, which is the only way to end its query.
     async fn end(&mut self) -> Result<()> {
         self.table = None;
         if let Some(snapshot) = self.snapshot.take() {
@@ -191,7 +203,8 @@ impl SourceReader for Reader {
             .definitions()
             .flat_map(|one| schema.ancestors(one.table.id))
             .collect();
-        let created = BTreeMap::from_iter(list_tables(database, CREATION_TIME).await?);
+
+        let created: BTreeMap<_, _> = list_tables(database, CREATION_TIME).await?.into_iter().collect();
         let describe = |one: &Arc<Definition>| SourceTable {
             definition: Table {
                 id: one.table.id,
@@ -205,14 +218,16 @@ impl SourceReader for Reader {
         Ok(self.definitions.iter().map(describe).collect())
     }
 
-    /// Changes of rows with a key can be applied twice, so only a busy keyless table is worth a lock.
+    /// Begins the snapshot. Changes of rows with a key can be applied twice, so only a busy keyless table is worth a
+    /// lock.
     async fn begin(&mut self) -> Result<SourceSnapshot> {
-        let keyless = BTreeSet::from_iter(
-            self.definitions
-                .iter()
-                .filter(|one| one.table.key.is_empty() && one.is_transactional)
-                .map(|one| one.name.clone()),
-        );
+        let keyless: BTreeSet<_> = self
+            .definitions
+            .iter()
+            .filter(|one| one.table.key.is_empty() && one.is_transactional)
+            .map(|one| one.name.clone())
+            .collect();
+
         let snapshot = self.snapshot.insert(self.server.connect().await?);
         let watched = &keyless | &self.ancestors;
         let mut view = self
@@ -222,10 +237,12 @@ impl SourceReader for Reader {
         if !view.busy.is_disjoint(&keyless) {
             view = self.server.exact_snapshot(snapshot, &keyless).await?;
         }
-        let names = Vec::from_iter(self.definitions.iter().map(|one| one.name.clone()));
+
+        let names: Vec<_> = self.definitions.iter().map(|one| one.name.clone()).collect();
         let scans = slice::from_mut(&mut snapshot.connection);
         self.guard = Some(Guard::start(&self.server.settings.connection, scans, &names).await?);
         snapshot.connection.query("SAVEPOINT unlocked").await?;
+
         self.latest = view.latest;
         Ok(SourceSnapshot {
             position: server_time(&mut snapshot.connection).await?.unsigned_abs(),
@@ -235,7 +252,8 @@ impl SourceReader for Reader {
     }
 
     async fn uncertainty(&mut self) -> Result<Option<Uncertainty>> {
-        let (latest, scanned_at) = (self.latest, mem::take(&mut self.scanned_at));
+        let latest = self.latest;
+        let scanned_at = mem::take(&mut self.scanned_at);
         Ok(Some(Uncertainty {
             position: server_time(&mut opened(&mut self.database)?.connection)
                 .await?

@@ -24,17 +24,17 @@ pub(crate) struct ServerTime {
 #[derive(Clone)]
 pub(crate) struct Listing {
     pub(super) began: Instant,
-    /// Read before the tables.
+    /// The server's time, read before the tables.
     pub(super) time: ServerTime,
     /// The captured tables with their creation times, or with 0 if that time means nothing. `None` if there are too many.
     pub(super) tables: Option<Vec<(TableId, i64)>>,
-    /// Of the filters that selected `tables`.
+    /// The digest of the filters that selected `tables`.
     pub(super) filters_digest: u64,
     /// Whether a table was locked or damaged, so that its time is missing.
     pub(super) is_partial: bool,
     /// MySQL's `gtid_purged`.
     pub(super) purged: Option<GtidSet>,
-    /// Read last.
+    /// The end of the binlog, read after everything else.
     pub(super) end: LogPosition,
 }
 
@@ -53,7 +53,11 @@ async fn with_captured_tables(
     if databases.len() <= 1 {
         return Ok(databases.iter().cloned().collect());
     }
-    let names = Vec::from_iter(databases.iter().map(|name| quote_literal(name))).join(", ");
+    let names = databases
+        .iter()
+        .map(|name| quote_literal(name))
+        .collect::<Vec<_>>()
+        .join(", ");
     let sql = format!(
         "SELECT table_schema, table_name FROM information_schema.tables WHERE table_schema IN ({names})"
     );
@@ -79,7 +83,8 @@ impl Listing {
         databases: &[String],
         table_count: u64,
     ) -> Result<Option<Self>> {
-        let (began, time) = (Instant::now(), ServerTime::read(connection).await?);
+        let began = Instant::now();
+        let time = ServerTime::read(connection).await?;
         let is_mysql = connection.flavor() == Flavor::MySql;
         let has_dictionary = is_mysql && connection.server_version() >= 80_000;
         // Without a dictionary, the time is that of a file. Moving a stopped server's files or setting their owner changes it.
@@ -88,6 +93,7 @@ impl Listing {
         } else {
             time.seconds - number(connection, "SHOW GLOBAL STATUS LIKE 'Uptime'", 1).await? + 1
         };
+
         let is_affordable = has_dictionary || table_count <= MAX_OPENED_TABLES;
         let query = |name: &String| {
             format!(
@@ -98,8 +104,10 @@ impl Listing {
         };
         let databases = if is_affordable { databases } else { &[] };
         let databases = with_captured_tables(connection, settings, databases).await?;
-        let queries = Vec::from_iter(databases.iter().map(query));
-        let (mut tables, mut is_partial) = (Vec::new(), false);
+        let queries: Vec<_> = databases.iter().map(query).collect();
+
+        let mut tables = Vec::new();
+        let mut is_partial = false;
         for rows in connection.query_all(&queries).await? {
             for row in rows? {
                 let id = table_id(&row);
@@ -120,6 +128,7 @@ impl Listing {
                 ));
             }
         }
+
         let purged = if is_mysql {
             connection.query_value("SELECT @@GLOBAL.gtid_purged").await?
         } else {
@@ -128,6 +137,7 @@ impl Listing {
         let purged = purged
             .map(|text| GtidSet::parse(Flavor::MySql, &text))
             .transpose()?;
+
         Ok(connection.log_end().await?.map(|end| Self {
             began,
             time,

@@ -57,12 +57,13 @@ fn outcome(steps: Vec<Step>) -> Option<String> {
                 let names = (0..MAX_UNCAPTURED)
                     .map(|number| number.to_string())
                     .chain([last.to_owned()]);
-                let tables = Vec::from_iter(names.map(|name| TableId { name, ..table() }));
+                let tables: Vec<_> = names.map(|name| TableId { name, ..table() }).collect();
                 restores.follow_statement(&tables, 105, filters, &|_| false);
             }
             Step::Listed(listing) | Step::Ahead(listing) => restores.receive(listing),
         }
         restores.compare(&|_| has_read, &|_| None);
+
         let mut offset = OffsetMap::new();
         restores.store(&mut offset);
         restores = Restores::from_offset(&offset).unwrap();
@@ -75,6 +76,7 @@ fn outcome(steps: Vec<Step>) -> Option<String> {
 fn creation_time_is_a_gap_unless_a_statement_explains_it() {
     use Step::{Ahead, Listed, Logged};
     let seen = |created, now| Listed(listing(created, now));
+
     let overtaken = Listing {
         began: Instant::now(),
         ..listing(90, 104)
@@ -89,6 +91,7 @@ fn creation_time_is_a_gap_unless_a_statement_explains_it() {
     };
     let mut promoted = listing(105, 110);
     promoted.time.server_id = 2;
+
     for (case, steps, expected) in [
         ("before the snapshot", vec![seen(100, 110)], None),
         ("restored", vec![seen(105, 110), seen(105, 120)], Some("105")),

@@ -50,7 +50,8 @@ pub(crate) fn included(config: &ConfigMap) -> Vec<Included> {
 fn alternatives(entry: &str) -> Vec<String> {
     // `kcctl replicate` starts each entry with a lookahead for its exclusions.
     let entry = entry.rsplit_once("$)").map_or(entry, |(_, rest)| rest);
-    let (start, choices, end) = match Vec::from_iter(entry.split(['(', ')']))[..] {
+    let parts: Vec<_> = entry.split(['(', ')']).collect();
+    let (start, choices, end) = match parts[..] {
         [choices] => ("", choices, ""),
         [start, choices, end] if !choices.starts_with('?') || choices.starts_with("?:") => {
             (start, choices.trim_start_matches("?:"), end)
@@ -119,14 +120,16 @@ pub(super) fn seen_by_task(
             name: name.to_owned(),
         })
     };
+
     let start = format!("{}.", naming.prefix);
     let written = topics
         .iter()
         .filter_map(|topic| parse(topic.strip_prefix(&start)?));
     // Another dot more likely marks a derived topic, such as a DLQ, than a table's name.
-    let mut tables = Vec::from_iter(written.filter(|id| !id.name.contains('.')));
-    let known = BTreeSet::from_iter(visible.iter().map(|id| naming.topic(id)));
+    let mut tables: Vec<_> = written.filter(|id| !id.name.contains('.')).collect();
+    let known: BTreeSet<_> = visible.iter().map(|id| naming.topic(id)).collect();
     tables.retain(|id| !known.contains(&format!("{start}{id}")));
+
     let withheld = offset.map(Requests::withheld_in).unwrap_or_default();
     tables.extend(
         withheld
@@ -143,13 +146,15 @@ pub(super) async fn find(
     database: &mut Database,
     candidates: BTreeSet<TableId>,
 ) -> Result<Vec<(String, String)>> {
-    let (settings, connection) = (&database.settings, &mut database.connection);
+    let settings = &database.settings;
+    let connection = &mut database.connection;
     let account = connection
         .query_value("SELECT CURRENT_USER()")
         .await?
         .unwrap_or_default();
     let (user, host) = account.rsplit_once('@').unwrap_or((&account, "%"));
     let [user, host] = [user, host].map(|part| part.replace('\'', "''"));
+
     let mut hidden = Vec::new();
     for id in candidates {
         let (is_captured, object) = match id.name.as_str() {
@@ -165,6 +170,7 @@ pub(super) async fn find(
         if !is_captured {
             continue;
         }
+
         match connection.query(&lock_definition(&id)).await {
             Err(error) if is_denied(&error) => {
                 let reason = format!(
@@ -191,6 +197,7 @@ mod tests {
             namespace: "Shop".to_owned(),
             name: "a".to_owned(),
         }];
+
         for (key, list, expected) in [
             ("table", "shop.A", ""),
             ("table", r"(?-i)(?!(?:.*\.old)$)Shop\.a", ""),
@@ -205,7 +212,7 @@ mod tests {
             config.insert(format!("{key}.include.list"), list);
             let found = candidates(&included(&config), &visible);
             assert_eq!(
-                Vec::from_iter(found.iter().map(TableId::to_string)).join(" "),
+                found.iter().map(TableId::to_string).collect::<Vec<_>>().join(" "),
                 expected,
                 "{list}"
             );

@@ -94,7 +94,8 @@ impl Barrier {
 
     /// Returns whether the server has started another file, before which it completes all commits.
     async fn count_later(&mut self, connection: &mut Connection) -> Result<bool> {
-        let (file, from) = (quote_literal(&self.end.file), self.counted_to);
+        let file = quote_literal(&self.end.file);
+        let from = self.counted_to;
         let sql = format!("SHOW BINLOG EVENTS IN {file} FROM {from} LIMIT {LISTED_EVENTS}");
         let events = match connection.query(&sql).await {
             Ok(events) => events,
@@ -102,11 +103,10 @@ impl Barrier {
             // Without the count, the barrier waits for a moment without commits.
             Err(_) => Vec::new(),
         };
+
         for event in &events {
-            let (kind, end) = (
-                event.text(2).unwrap_or_default(),
-                number(event, 4).unwrap_or_default(),
-            );
+            let kind = event.text(2).unwrap_or_default();
+            let end = number(event, 4).unwrap_or_default();
             if kind == "Rotate" {
                 return Ok(true);
             }

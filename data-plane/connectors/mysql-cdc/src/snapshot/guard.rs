@@ -23,7 +23,7 @@ use super::tables::{is_table_missing, lock_definition};
 
 /// How long a scan has to close its own connections before they are killed.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
-/// The pause between probes grows with their cost, but has to stay well below the lease's timeout.
+/// The longest pause between probes. The pause grows with their cost, but has to stay well below the lease's timeout.
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 const TABLES_PER_PROBE: usize = 64;
 const TOO_MANY_USER_CONNECTIONS: u16 = 1203;
@@ -49,6 +49,7 @@ impl Guard {
         for scan in &mut *scans {
             scan.query(&limit_silence(STALL_TIMEOUT)).await?;
         }
+
         let (tables, locked) = watch::channel(Vec::new());
         let (report, outcome) = watch::channel(None);
         let mut guard = Self {
@@ -57,6 +58,7 @@ impl Guard {
             flavor: scans.first().map_or(Flavor::MySql, Connection::flavor),
             task: JoinSet::new(),
         };
+
         let connection = match Box::pin(Connection::open(settings)).await {
             Err(error) if matches!(error.code(), Some(TOO_MANY_USER_CONNECTIONS | USER_LIMIT_REACHED)) => {
                 tracing::warn!(%error, "this scan cannot yield to DDL; allow the user two more connections");
@@ -65,11 +67,13 @@ impl Guard {
             }
             opened => opened?,
         };
+
         let sessions = Sessions::register(scans, planned)
             .await
             .inspect_err(warn_unguarded)
             .ok();
         let mut watcher = Box::pin(Watcher::start(settings, connection, sessions)).await?;
+
         let watching = async move {
             tokio::select! {
                 biased;
@@ -114,7 +118,7 @@ impl Guard {
         self.is_blocking().map(drop)
     }
 
-    /// Close the scan's connections first.
+    /// Stops the guard. Close the scan's connections first.
     pub(crate) async fn close(mut self) {
         drop(self.outcome);
         self.task.join_next().await;
@@ -211,6 +215,7 @@ async fn report_waiter(
             Err(error) => break Err(error.to_string()),
         }
     };
+
     report.send_replace(Some(outcome));
     sleep(GRACE_PERIOD).await;
 }
@@ -229,5 +234,9 @@ async fn probe(watcher: &mut Connection, tables: &[TableId]) -> Result<(), Error
 }
 
 fn lock_definitions(tables: &[TableId]) -> String {
-    Vec::from_iter(tables.iter().map(|id| format!("({})", lock_definition(id)))).join(" UNION ALL ")
+    tables
+        .iter()
+        .map(|id| format!("({})", lock_definition(id)))
+        .collect::<Vec<_>>()
+        .join(" UNION ALL ")
 }

@@ -26,12 +26,15 @@ impl RangeKey {
             .iter()
             .take_while(|&&index| captured.converters[index].can_be_range_key());
         indexes.truncate(usable.count());
-        let (mut signature, mut names) = (String::new(), Vec::new());
+
+        let mut signature = String::new();
+        let mut names = Vec::new();
         for &index in &indexes {
             let name = &captured.table.columns[index].name;
             signature.extend([name, ":", live.columns.get(name)?.kind.trim_end(), ";"]);
             names.push(quote_identifier(name));
         }
+
         (!indexes.is_empty()).then_some(Self {
             indexes,
             signature,
@@ -84,6 +87,7 @@ impl RangeKey {
             let bound = bound.unwrap_or_default();
             bound.get(..self.names.len()).unwrap_or(bound)
         });
+
         let compare = |part: usize, operator: &str, text: &String| {
             captured.converters[self.indexes[part]].key_condition(
                 &self.names[part],
@@ -91,6 +95,7 @@ impl RangeKey {
                 &from_text(text)?,
             )
         };
+
         range_condition(after, through, compare).map_err(|part| {
             ConnectorError::config(format!(
                 "the stored position in the table {} is not a value of the column {}; correct or remove it with \
@@ -125,7 +130,8 @@ pub(crate) fn range_condition<T>(
 
 /// The start of a statement that reads a table. Naming the columns includes the invisible ones.
 pub(crate) fn select_all(captured: &Captured, key: Option<&RangeKey>) -> String {
-    let (table, used) = (&captured.table, captured.layout.used_columns());
+    let table = &captured.table;
+    let used = captured.layout.used_columns();
     // The user may have no right to read an excluded column.
     let column = |index: usize| {
         if used[index] || key.is_some_and(|key| key.indexes.contains(&index)) {

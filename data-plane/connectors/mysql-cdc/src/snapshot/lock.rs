@@ -79,6 +79,7 @@ impl Lock {
             Locking::Minimal | Locking::Extended => ("FLUSH TABLES WITH READ LOCK", Scope::Server),
             Locking::Percona { .. } => ("LOCK TABLES FOR BACKUP", Scope::Backup),
         };
+
         let mut connection = Connection::open(&settings.connection).await?;
         connection
             .query(&limit_lock_waits(settings.common.snapshot.lock_timeout))
@@ -86,6 +87,7 @@ impl Lock {
         if settings.locking != Locking::Extended {
             connection.query(&limit_silence(FROZEN_TIMEOUT)).await?;
         }
+
         // Behind a long statement, the global lock blocks all writes. In MySQL, it also blocks that table's readers until
         // the statement ends, even after a timeout. Table locks can deadlock a transaction, so they stay the fallback.
         let mut tables_error = None;
@@ -99,9 +101,11 @@ impl Lock {
             warn!(%error, "a table stays in use, so `{statement}` may block the application");
             tables_error = Some(error);
         }
+
         let Err(error) = connection.query(statement).await else {
             return Ok(Some(Self { connection, scope }));
         };
+
         let may_lock_tables = settings.locking
             != Locking::Percona {
                 may_lock_tables: false,
@@ -113,6 +117,7 @@ impl Lock {
                 &error,
             ));
         }
+
         info!(%error, "`{statement}` failed, so the snapshot needs locks on the captured tables");
         if let Some(error) = tables_error {
             return Err(error);
@@ -159,9 +164,11 @@ async fn lock_tables(connection: &mut Connection, settings: &Settings, tables: &
     if tables.is_empty() {
         return Ok(());
     }
+
     let explain = |error| refusal("lock the captured tables", "LOCK TABLES", &error);
     let list: Vec<_> = tables.iter().map(|id| format!("{} READ", quoted(id))).collect();
     let lock_all = format!("LOCK TABLES {}", list.join(", "));
+
     // Only without autocommit does InnoDB wait for the transactions that have written to the tables.
     connection.query("SET autocommit = 0").await?;
     if !settings.has_explicit_lock_timeout {
@@ -178,10 +185,11 @@ async fn lock_tables(connection: &mut Connection, settings: &Settings, tables: &
             connection.query(&lock_one).await.map_err(explain)?;
         }
     }
+
     connection.query(&lock_all).await.map(drop).map_err(explain)
 }
 
-/// The server counts these timeouts in whole seconds.
+/// Returns the statement that limits lock waits. The server counts these timeouts in whole seconds.
 pub(crate) fn limit_lock_waits(timeout: Duration) -> String {
     let seconds = timeout.as_secs().clamp(1, 31_536_000);
     format!("SET SESSION lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}")

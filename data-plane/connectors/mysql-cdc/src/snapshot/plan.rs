@@ -110,12 +110,14 @@ pub(super) async fn list(
             .query("SET SESSION information_schema_stats_expiry = 0")
             .await?;
     }
+
     let listed = list_tables(database, "table_rows").await?.into_iter();
     let listed = listed.map(|(id, estimated_rows)| ListedTable {
         progress_id: progress_id(&id, renames),
         id,
         estimated_rows,
     });
+
     let mut tables = listed
         .filter(|table| !progress.is_done(table.progress_id))
         .collect();
@@ -137,6 +139,7 @@ pub(super) async fn plan(
     let snapshot = &settings.common.snapshot;
     let ids: Vec<_> = tables.iter().map(|table| table.id.clone()).collect();
     limit_statements(&mut database.connection, &settings).await?;
+
     let mut reads = Vec::new();
     let mut described = describe(&mut database.connection, options, &ids)
         .await?
@@ -151,13 +154,16 @@ pub(super) async fn plan(
             }
             return Err(changed(&table.id.to_string()));
         };
+
         let captured = Captured::new(declared.definition(&live.definition), &settings, source)?;
         // The stream withholds the table when it reaches the statement that removed its key.
         if settings.backfills_automatically(&table.id) && captured.key_problem(&settings).is_some() {
             continue;
         }
+
         let name = &live.definition.id;
-        let (id, rows) = (table.progress_id, table.estimated_rows);
+        let id = table.progress_id;
+        let rows = table.estimated_rows;
         let custom_statement = snapshot.overrides.get(&name.to_string()).cloned();
         let key = RangeKey::primary(&captured, &live)
             .filter(|_| snapshot.uses_key_ranges && custom_statement.is_none());
@@ -172,6 +178,7 @@ pub(super) async fn plan(
             }
             _ => vec![Range::default()],
         };
+
         let plan = TablePlan {
             id,
             name: Arc::clone(&captured.layout.name),
@@ -201,7 +208,9 @@ async fn bounds(
     rows: i64,
 ) -> Result<Vec<Vec<String>>> {
     let count = i64::try_from(database.settings.common.snapshot.connections).unwrap_or(1);
-    let (table, first) = (quoted(&captured.table.id), &key.names()[0]);
+    let table = quoted(&captured.table.id);
+    let first = &key.names()[0];
+
     if captured.table.columns[key.indexes[0]].type_name.contains("INT") {
         let span = first_row(
             database,
@@ -217,7 +226,9 @@ async fn bounds(
             return Ok((1..count).map(bound).collect());
         }
     }
-    let (mut bounds, columns) = (Vec::<Vec<String>>::new(), key.list());
+
+    let mut bounds = Vec::<Vec<String>>::new();
+    let columns = key.list();
     for _ in 1..count {
         let condition = key.between(captured, bounds.last().map(Vec::as_slice), None)?;
         let sql = format!(

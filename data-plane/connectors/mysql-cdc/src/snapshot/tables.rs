@@ -122,10 +122,12 @@ pub(super) async fn table_property(
 
 /// The captured tables by name, each with the value of an expression on `information_schema.tables`.
 pub(crate) async fn list_tables(database: &mut Database, expression: &str) -> Result<Vec<(TableId, i64)>> {
-    let (settings, connection) = (&database.settings, &mut database.connection);
+    let settings = &database.settings;
+    let connection = &mut database.connection;
     let databases = connection.query("SHOW DATABASES").await?;
     let is_wanted =
         |name: &&str| settings.captures_database(name) || settings.common.signals.has_table_in(name);
+
     // The server opens every table of the databases that a query does not exclude by name.
     let query = |name| {
         format!(
@@ -140,6 +142,7 @@ pub(crate) async fn list_tables(database: &mut Database, expression: &str) -> Re
         .filter(is_wanted)
         .map(query)
         .collect();
+
     let mut tables = Vec::new();
     for rows in connection.query_all(&queries).await? {
         for row in rows? {
@@ -152,12 +155,13 @@ pub(crate) async fn list_tables(database: &mut Database, expression: &str) -> Re
             }
         }
     }
+
     tables.sort();
     tables.dedup_by(|a, b| a.0 == b.0);
     Ok(tables)
 }
 
-/// Omits the tables that do not exist.
+/// Describes the tables, omitting those that do not exist.
 pub(crate) async fn describe(
     connection: &mut Connection,
     options: &Options,
@@ -173,12 +177,20 @@ pub(crate) async fn describe(
         Some(Err(error)) if is_table_missing(&error) => Ok(Vec::new()),
         result => result.unwrap_or(Ok(Vec::new())),
     };
+
     let mut tables = Vec::new();
     for definition in definitions {
-        let (mut key, columns) = (next()?, next()?);
+        let mut key = next()?;
+        let columns = next()?;
         key.retain(|part| cell(part, 1) == "0");
-        let names = |parts: &[TextRow]| Vec::from_iter(parts.iter().map(|part| cell(part, 4).to_owned()));
+        let names = |parts: &[TextRow]| {
+            parts
+                .iter()
+                .map(|part| cell(part, 4).to_owned())
+                .collect::<Vec<_>>()
+        };
         let unique_indexes = key.chunk_by(|a, b| cell(a, 2) == cell(b, 2)).map(names).collect();
+
         key.retain(|part| cell(part, 2) == "PRIMARY");
         if key
             .iter()
@@ -186,6 +198,7 @@ pub(crate) async fn describe(
         {
             key.clear();
         }
+
         let column = |row: &TextRow| {
             let kind = format!("{} {}", cell(row, 1), cell(row, 2));
             (

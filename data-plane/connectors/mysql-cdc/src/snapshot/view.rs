@@ -85,15 +85,18 @@ impl View {
             0
         };
         let mut view = Self::connect(database, count).await?;
+
         let before = captured_definitions(database, schemas).await?;
         settings.common.check_table_count(before.len())?;
         let tables: Vec<_> = before.iter().map(|table| table.id.clone()).collect();
         let keeps_lock = reads_rows && settings.locking == Locking::Extended;
+
         // Writers wait while this connection waits for DDL on some other table.
         let limit = limit_lock_waits(settings.common.snapshot.lock_timeout);
         database.connection.query(&limit).await?;
         let mut lock = Lock::acquire(&settings, &tables).await?;
         let scope = lock.as_ref().map(|lock| lock.scope);
+
         let mut reading = Box::pin(async {
             let position = database.snapshot_position().await?;
             // No commit is in progress under these locks, but an XA transaction can be prepared.
@@ -112,6 +115,7 @@ impl View {
             }
             Ok((position, is_exact, definitions))
         });
+
         let (position, is_exact, definitions) = loop {
             match (timeout(FROZEN_TIMEOUT / 6, &mut reading).await, &mut lock) {
                 (Ok(outcome), _) => break outcome?,
@@ -120,6 +124,7 @@ impl View {
             }
         };
         drop(reading);
+
         if let Some(lock) = &mut lock {
             lock.check().await?;
         }
@@ -127,6 +132,7 @@ impl View {
             Some(lock) if !keeps_lock => lock.release().await,
             kept => view.lock = kept,
         }
+
         if !is_exact {
             if !position.file.is_empty() {
                 await_visibility(database).await?;

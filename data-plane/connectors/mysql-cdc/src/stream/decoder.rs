@@ -32,7 +32,7 @@ pub(super) struct Decoder {
     is_in_group: bool,
     /// Whether the current group's time comes from its GTID event, rather than from each event.
     has_commit_time: bool,
-    /// Whether `gtid.source.includes` or `gtid.source.excludes` leaves out the current group's rows.
+    /// Whether `gtid.source.includes` or `gtid.source.excludes` filters out the current group's rows.
     skips_rows: bool,
     /// Whether the current group is the start or the rollback of a two-phase `ALTER TABLE`, which changes nothing.
     is_void: bool,
@@ -97,11 +97,13 @@ impl Decoder {
         let records = &mut *state.records;
         if event.position != 0 && !matches!(event.body, Body::Heartbeat) {
             self.transaction.count_event();
-            (records.origin.pos, records.origin.server_id) = (event.position, event.server_id);
+            records.origin.pos = event.position;
+            records.origin.server_id = event.server_id;
             if !self.has_commit_time {
                 records.origin.time_us = i64::from(event.time) * 1_000_000;
             }
         }
+
         match event.body {
             Body::Rotate { file, position } => self.rotate(&file, position, records),
             Body::Gtid {
@@ -111,7 +113,8 @@ impl Decoder {
                 is_void,
                 ..
             } => {
-                (self.is_void, self.is_in_group) = (is_void, true);
+                self.is_void = is_void;
+                self.is_in_group = true;
                 self.start_group(gtid, commit_time_us, records);
                 if !self.has_commit_time {
                     records.origin.time_us = i64::from(event.time) * 1_000_000;
@@ -134,6 +137,7 @@ impl Decoder {
                     sql_mode,
                     server_charset: server_collation.and_then(charset_of_collation),
                 };
+
                 let statement = Statement {
                     sql: sql.trim(),
                     session,
@@ -172,7 +176,8 @@ impl Decoder {
     /// Moves the position past an event between groups, such as the header of a file, so that the offset of an idle
     /// stream is the end of the binlog.
     fn pass_over(&self, end: u64, records: &mut Records) {
-        let (file, position) = (&self.transaction.file, &mut records.position);
+        let file = &self.transaction.file;
+        let position = &mut records.position;
         let is_between_groups = !self.is_in_group && self.transaction.opening().is_none();
         // A restarted stream repeats the transaction that its position names.
         let is_repeating = self.is_seeking || position.done.is_some() || position.gtid.is_some();
@@ -183,13 +188,15 @@ impl Decoder {
 
     /// While MariaDB passes over the transactions of a GTID position, it still sends the incidents between them.
     fn is_before_position(&self, records: &Records) -> bool {
-        let (file, position) = (&self.transaction.file, &records.position);
+        let file = &self.transaction.file;
+        let position = &records.position;
         self.is_seeking
             && (file.len(), file, records.origin.pos) < (position.file.len(), &position.file, position.pos)
     }
 
     fn rotate(&mut self, file: &str, pos: u64, records: &mut Records) {
-        (records.origin.file, records.origin.row) = (file.into(), 0);
+        records.origin.file = file.into();
+        records.origin.row = 0;
         if *self.transaction.file != *file {
             self.transaction.file = file.into();
             if !self.is_seeking {
@@ -204,22 +211,24 @@ impl Decoder {
                 "the server has logged a transaction without a GTID; the position is now valid only on this server"
             );
         }
+
         // As in Debezium, the MySQL class ignores MariaDB's GTIDs, and the times of anonymous transactions.
         let is_foreign = self.settings.class == Class::MySql && commit_time_us.is_none();
         let gtid = gtid.filter(|_| !is_foreign || records.position.gtids.is_some());
-        let (gtids, commit_time) = (
-            &self.settings.gtids,
-            commit_time_us.filter(|time| *time != 0 && gtid.is_some()),
-        );
+        let gtids = &self.settings.gtids;
+        let commit_time = commit_time_us.filter(|time| *time != 0 && gtid.is_some());
+
         self.skips_rows =
             gtids.filters_rows && gtid.as_ref().is_some_and(|gtid| !gtids.admits(&gtid.source()));
-        (self.is_seeking, self.has_commit_time) = (false, commit_time.is_some());
+        self.is_seeking = false;
+        self.has_commit_time = commit_time.is_some();
         records.origin.time_us = commit_time.unwrap_or_default();
         self.transaction.set_gtid(gtid, records);
     }
 
     fn start_rows(&mut self, rows: Rows, state: &mut State<'_>) -> Result<Option<TableId>> {
-        let (records, repeated) = (&mut *state.records, self.transaction.repeated_rows());
+        let records = &mut *state.records;
+        let repeated = self.transaction.repeated_rows();
         let mut is_withheld = false;
         if self.settings.common.auto_backfill.is_some() && !self.skips_rows {
             let id = table_id(rows.table());
@@ -227,6 +236,7 @@ impl Decoder {
             records.cascades.follow_rows(&rows, &id, state.schemas.catalog());
             is_withheld = records.is_withheld(&id, state.schemas);
         }
+
         if repeated != i64::MAX && !self.skips_rows && !is_withheld {
             // As in Debezium, `skipped.operations` applies to events. A skipped update gives no records even if it
             // changes the key.
@@ -250,6 +260,7 @@ impl Decoder {
                 Found::Captured(_) | Found::Skipped => records.common.emitter.counts.filtered += 1,
             }
         }
+
         self.transaction.finish_step(&mut state.records.position);
         Ok(None)
     }
@@ -257,7 +268,8 @@ impl Decoder {
     /// Withholds a table whose rows do not fit its definition, which is then read from the server.
     #[cold]
     fn withhold_unfit(&self, table: &Captured, map: &TableMap, difference: &str, state: &mut State<'_>) {
-        let (id, mut reason) = (table_id(map), versioning_problem(&table.table.id));
+        let id = table_id(map);
+        let mut reason = versioning_problem(&table.table.id);
         if !table.is_versioned(map) {
             reason = format!(
                 "{difference}; its definition is read from the server once the connector has caught up"
@@ -276,7 +288,8 @@ impl Decoder {
         batch: &mut Batch,
     ) -> Result<Option<TableId>> {
         let records = &mut *state.records;
-        let (kind, is_open) = (classify(statement.sql), self.transaction.opening().is_some());
+        let kind = classify(statement.sql);
+        let is_open = self.transaction.opening().is_some();
         match kind {
             StatementKind::Other if self.is_void => self.finish_statement(statement, records, batch)?,
             StatementKind::Other => return Box::pin(self.define(statement, state, batch)).await,
@@ -371,16 +384,21 @@ impl Decoder {
         } else {
             let mut after = records.position.clone();
             self.transaction.pass(statement.end, &mut after);
-            (after.server_id, after.time) = (records.origin.server_id, records.origin.time_us / 1_000_000);
+            after.server_id = records.origin.server_id;
+            after.time = records.origin.time_us / 1_000_000;
             after.to_history()
         };
-        let (sql, mut session, schemas) = (statement.sql, statement.session, &mut *state.schemas);
+
+        let sql = statement.sql;
+        let mut session = statement.session;
+        let schemas = &mut *state.schemas;
         // A table inherits the session's character set only if that of its database is unknown.
         let charset = lookups::missing_charset(&self.settings, schemas.catalog(), sql, session).await?;
         session.server_charset = charset.as_deref().or(session.server_charset);
         let applied = schemas
             .apply(sql, session, statement.is_atomic_ddl, &position)
             .await?;
+
         let rebuilt = rebuilt_tables(sql, session);
         records.restores.follow_statement(
             &rebuilt,
@@ -394,6 +412,7 @@ impl Decoder {
                 .tables
                 .note_removed(rebuilt, applied.previous.as_ref(), state.schemas);
         }
+
         if self.transaction.repeated_rows() != i64::MAX {
             state.tables.reconsider(statement.sql, statement.session);
             let mut truncated = Vec::new();
@@ -409,6 +428,7 @@ impl Decoder {
                     Found::Skipped | Found::Unfit(..) => {}
                 }
             }
+
             // Debezium gives truncations and schema changes the time in milliseconds.
             let time_us = records.origin.time_us;
             records.origin.time_us -= time_us % 1000;
@@ -427,6 +447,7 @@ impl Decoder {
             }
             records.origin.time_us = time_us;
         }
+
         self.finish_statement(statement, records, batch)?;
         Ok(None)
     }

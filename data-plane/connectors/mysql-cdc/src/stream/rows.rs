@@ -47,11 +47,13 @@ impl PendingRows {
                 RowsKind::Update => self.rows.next_image()?,
                 RowsKind::Write | RowsKind::Delete => None,
             };
+
             records.origin.row = i32::try_from(self.next).unwrap_or(i32::MAX);
             self.next += 1;
             if self.next <= self.repeated {
                 continue;
             }
+
             batch.add_bytes(image.byte_len() + new.as_ref().map_or(0, Image::byte_len));
             match self.change(&image, new.as_ref()) {
                 Ok(change) => {
@@ -82,6 +84,7 @@ impl PendingRows {
                     }
                 }
             }
+
             transaction.advance(self.next, &mut records.position);
         }
         Ok(false)

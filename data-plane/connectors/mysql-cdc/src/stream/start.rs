@@ -58,6 +58,7 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
             &database.variable("gtid_binlog_pos").await?,
         )?),
     };
+
     let (Some(stored), Some(executed)) = (stored, executed) else {
         // The protocol cannot send a position beyond 4 GiB, so the stream would skip changes until it reached one.
         if *end.file == *position.file && end.position < position.pos {
@@ -68,6 +69,7 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
             position: position.pos,
         }));
     };
+
     let admitted = |mut set: GtidSet| {
         set.retain_sources(&|source| settings.gtids.admits(source));
         set
@@ -89,9 +91,11 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
             settings.connection
         )));
     }
+
     if settings.class.flavor() == Flavor::MariaDb {
         return Ok(Ok(Start::Gtids(stored.clone())));
     }
+
     let purged = GtidSet::parse(Flavor::MySql, &database.variable("gtid_purged").await?)?;
     if let Some(lost) = unread(&purged, position, &settings) {
         return Ok(Err(Gap(format!("it has purged the transactions {lost}"))));
@@ -127,6 +131,6 @@ async fn committing(database: &mut Database) -> Result<GtidSet> {
     let rest = parts.map(|part| part.trim_start_matches(|letter: char| letter.is_ascii_digit()));
     Ok(GtidSet::parse(
         flavor,
-        &String::from_iter([first].into_iter().chain(rest)),
+        &[first].into_iter().chain(rest).collect::<String>(),
     )?)
 }

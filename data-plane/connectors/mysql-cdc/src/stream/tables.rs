@@ -16,9 +16,9 @@ use super::lookups;
 use crate::captured::Captured;
 use crate::settings::Settings;
 
-/// The most table maps that are remembered. The server assigns a new id whenever it reopens a table.
+/// The maximum number of table maps that are remembered. The server assigns a new id whenever it reopens a table.
 const MAX_MAPS: usize = 1 << 15;
-/// The most names of dropped or renamed tables that are remembered.
+/// The maximum number of names of dropped or renamed tables that are remembered.
 const MAX_REMOVED: usize = 1000;
 
 #[derive(Clone)]
@@ -101,7 +101,7 @@ impl Tables {
 
     pub(crate) fn finding(&self) -> Option<Finding> {
         (!self.inconsistent.is_empty()).then(|| {
-            let names = Vec::from_iter(self.inconsistent.iter().map(TableId::to_string));
+            let names: Vec<_> = self.inconsistent.iter().map(TableId::to_string).collect();
             let message = format!(
                 "the changes of {} are skipped, because the schema history has no matching definition",
                 listed(&names)
@@ -164,6 +164,7 @@ impl Tables {
         {
             return Ok(found.clone());
         }
+
         let found = match self.of_id(table_id(map), schemas)? {
             Found::Unknown(id) => {
                 self.possible_sequence =
@@ -180,6 +181,7 @@ impl Tables {
             },
             other => other,
         };
+
         if self.by_map.len() >= MAX_MAPS {
             self.by_map.clear();
         }

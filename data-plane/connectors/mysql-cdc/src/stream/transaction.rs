@@ -74,7 +74,8 @@ impl Transaction {
         records: &mut Records,
         batch: &mut Batch,
     ) -> Result<()> {
-        let (position, gtid) = (&mut records.position, self.gtid.as_ref().map(|(_, text)| text));
+        let position = &mut records.position;
+        let gtid = self.gtid.as_ref().map(|(_, text)| text);
         // Another server can split the same transaction into other events, so there it is repeated as a whole.
         let is_resumed = position.pos == pos
             && position.file == self.file
@@ -89,18 +90,22 @@ impl Transaction {
             }
             position.move_to(&self.file, pos);
         }
+
         match (gtid, &position.gtid) {
             (Some(gtid), _) => position.gtid = Some(Arc::clone(gtid)),
             (None, Some(stored)) => records.origin.gtid = Value::from(&**stored),
             (None, None) => {}
         }
-        (position.server_id, position.time) = (records.origin.server_id, records.origin.time_us / 1_000_000);
+        position.server_id = records.origin.server_id;
+        position.time = records.origin.time_us / 1_000_000;
+
         self.open = Some(Open {
             opening,
             event: 0,
             step: 0,
             repeated: position.done,
         });
+
         let transactions = &mut records.common.emitter.transactions;
         if let Some(transactions) = transactions.as_mut().filter(|_| opening != Opening::Standalone) {
             let by_position = || format!("file={},pos={pos}", self.file);
@@ -120,7 +125,7 @@ impl Transaction {
         self.open.as_ref().and_then(rows).unwrap_or_default()
     }
 
-    /// Records that so many of the current event's rows have been processed.
+    /// Records that `rows` of the current event's rows have been processed.
     #[inline]
     pub(super) fn advance(&self, rows: i64, position: &mut Position) {
         if let Some(open) = &self.open {
@@ -139,7 +144,7 @@ impl Transaction {
         }
     }
 
-    /// Moves a position behind the current group, which ends at `end`.
+    /// Moves a position past the current group, which ends at `end`.
     pub(super) fn pass(&self, end: u64, position: &mut Position) {
         match (&mut position.gtids, &self.gtid, &position.gtid) {
             (Some(gtids), Some((gtid, _)), _) => {
@@ -159,7 +164,9 @@ impl Transaction {
 
     /// Ends the current group at `end`.
     pub(super) fn commit(&mut self, end: u64, records: &mut Records, batch: &mut Batch) -> Result<()> {
-        let (position, origin, common) = (&mut records.position, &mut records.origin, &mut records.common);
+        let position = &mut records.position;
+        let origin = &mut records.origin;
+        let common = &mut records.common;
         common.metrics.set_log_time(Some(origin.time_us / 1000));
         if matches!(self.opening(), Some(Opening::Begin | Opening::Xa))
             && let Some(transactions) = &mut common.emitter.transactions
@@ -167,9 +174,14 @@ impl Transaction {
         {
             batch.push(record);
         }
+
         self.pass(end, position);
-        (position.server_id, position.time) = (origin.server_id, origin.time_us / 1_000_000);
-        (self.open, self.gtid, origin.thread, origin.query) = (None, None, Value::Null, Value::Null);
+        position.server_id = origin.server_id;
+        position.time = origin.time_us / 1_000_000;
+        self.open = None;
+        self.gtid = None;
+        origin.thread = Value::Null;
+        origin.query = Value::Null;
         Ok(())
     }
 }

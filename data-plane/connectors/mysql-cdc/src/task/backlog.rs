@@ -45,6 +45,7 @@ impl Backlog {
         let (listing, listings) = watch::channel(None);
         let (checked, has_checked) = watch::channel(!settings.common.snapshot.mode.streams);
         let (replica_sender, replica) = watch::channel(None);
+
         let mut watcher = JoinSet::new();
         if settings.common.snapshot.mode.streams {
             let measurements = async move {
@@ -77,6 +78,7 @@ impl Backlog {
             };
             watcher.spawn(measurements.in_current_span());
         }
+
         Self {
             committed,
             listed_at,

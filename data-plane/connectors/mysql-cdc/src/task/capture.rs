@@ -102,6 +102,7 @@ impl Capture {
         let mut database = Database::open(&settings).await?;
         let settings = database.complete_settings().await?;
         let common = &settings.common;
+
         let position = match stored {
             Some(stored) => Position::from_offset(settings.class.flavor(), stored)?,
             None if settings.needs_offset => {
@@ -111,6 +112,7 @@ impl Capture {
             }
             None => Position::at(database.snapshot_position().await?),
         };
+
         let mut records = Records::new(&settings, position)?;
         records.common.requests = Requests::restore(&mut records.common.emitter, stored)?;
         records.restores = stored.map(Restores::from_offset).transpose()?.unwrap_or_default();
@@ -122,9 +124,11 @@ impl Capture {
                 .requests
                 .disable_auto_backfill(&common.skipped_operations),
         }
+
         let scope = scope(&mut database, &records).await?;
         let mut schemas = Schemas::open(&settings.history, scope, context.topic_logs()).await?;
         schemas.set_connector(context.connector());
+
         let snapshot = Progress::at_start(common.snapshot.mode.when, stored);
         let pending = match stored.filter(|stored| snapshots::keeps_position(stored, snapshot.is_some())) {
             None => Some(Pending::Snapshot),
@@ -138,6 +142,7 @@ impl Capture {
         } else {
             Duration::ZERO
         };
+
         let mut capture = Self {
             tables: Tables::new(&settings, records.source.schema()),
             records,
@@ -156,6 +161,7 @@ impl Capture {
             phase: Phase::Disconnected,
             settings,
         };
+
         if stored.is_none() {
             capture.check_predecessor().await;
         }
@@ -165,7 +171,8 @@ impl Capture {
     }
 
     fn report_reads(&mut self) {
-        let (records, recovery) = (&self.records, &self.recovery);
+        let records = &self.records;
+        let recovery = &self.recovery;
         let is_checked = !recovery.is_enabled()
             || matches!(&self.phase, Phase::Streaming(stream, _)
                 if !stream.has_backlog(records) && !recovery.is_busy(records) && !recovery.has_failed());
@@ -280,10 +287,12 @@ impl Capture {
         if mode.streams {
             database.check_row_logging().await?;
         }
+
         if Instant::now() < self.delayed_until {
             self.phase = Phase::Disconnected;
         } else if self.is_in_snapshot {
-            let (began, is_locking) = (Instant::now(), matches!(self.pending, Some(Pending::Snapshot)));
+            let began = Instant::now();
+            let is_locking = matches!(self.pending, Some(Pending::Snapshot));
             let outcome = Box::pin(self.start_snapshot(&mut database)).await;
             if outcome.is_err() && is_locking {
                 // Writers queue behind each attempt to take the lock, so the attempts may take only a small part of the time.
@@ -300,6 +309,7 @@ impl Capture {
             self.start_over(&gap.0, (mode.when != SnapshotWhen::Never).then(Progress::default));
             self.records.common.notifier.snapshot("STARTED");
         }
+
         database.connection.close().await;
         Ok(())
     }
@@ -311,6 +321,7 @@ impl Capture {
         {
             self.pending = None;
         }
+
         let start = match start::find(database, &self.records.position).await? {
             Ok(start) => start,
             Err(gap) => return Ok(Err(gap)),
@@ -322,6 +333,7 @@ impl Capture {
         if matches!(start, Start::File { .. }) {
             self.check_server(database).await?;
         }
+
         if self.pending.is_some() {
             // The server has accepted the position. It allows only one reader for each server id.
             stream.close().await;
@@ -335,7 +347,8 @@ impl Capture {
 
     /// Reads missing definitions from the server. They are valid only if the rest of the binlog does not change them.
     async fn restore_definitions(&mut self, start: Start) -> Result<()> {
-        let (connection, id) = (&self.settings.connection, self.settings.server_id);
+        let connection = &self.settings.connection;
+        let id = self.settings.server_id;
         let position = self.records.position.to_history();
         if let Some(Pending::Adopt(tables)) = &mut self.pending {
             while let Some(table) = tables.last() {
@@ -361,8 +374,10 @@ impl Capture {
             warn!("the schema history is missing; rebuilding it from the server's definitions");
             self.schemas.rebuild(connection, id, start, &position).await?;
         }
+
         self.tables.refresh(&self.schemas);
-        (self.pending, self.recovery.has_new_catalog) = (None, true);
+        self.pending = None;
+        self.recovery.has_new_catalog = true;
         Ok(())
     }
 
@@ -370,7 +385,8 @@ impl Capture {
     pub(super) async fn read(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
         self.records.cascades.begin_poll();
         let outcome = self.read_phase(batch, deadline).await;
-        let (common, time_us) = (&mut self.records.common, self.records.origin.time_us);
+        let common = &mut self.records.common;
+        let time_us = self.records.origin.time_us;
         let outcome = common.end_read(outcome, self.is_in_snapshot, time_us, batch);
         if outcome.is_err() {
             self.phase = Phase::Disconnected;
@@ -385,6 +401,7 @@ impl Capture {
         if self.recovery.is_enabled() {
             Box::pin(self.check_tables()).await;
         }
+
         match &mut self.phase {
             Phase::Disconnected if Instant::now() < self.delayed_until => {
                 sleep_until(deadline.min(self.delayed_until)).await;
@@ -421,6 +438,7 @@ impl Capture {
                         }
                     }
                 }
+
                 if self.records.common.beat_if_due(batch)? {
                     self.records.common.heartbeat_error =
                         Box::pin(run_heartbeat_query(&self.settings)).await?;
@@ -453,12 +471,14 @@ async fn run_heartbeat_query(settings: &Settings) -> Result<Option<String>> {
     let Some(query) = &settings.common.heartbeat_query else {
         return Ok(None);
     };
+
     let mut connection = Connection::open(&settings.connection).await?;
     connection
         .query(&format!("SET time_zone = {ORIGINAL_TIME_ZONE}"))
         .await?;
     let outcome = connection.query(query).await;
     connection.close().await;
+
     match outcome {
         Ok(_) => {}
         Err(error) if error.is_transient() => return Err(error.into()),

@@ -13,8 +13,11 @@ const KEY_COLUMNS: &str = "message.key.columns";
 
 impl Checker<'_> {
     pub(super) async fn check_customized(&mut self, ids: &[TableId]) {
-        let (settings, options) = (self.settings, self.ddl_options());
-        let (mut tables, mut shared_keys, mut failure) = (Vec::new(), Vec::new(), None);
+        let settings = self.settings;
+        let options = self.ddl_options();
+        let mut tables = Vec::new();
+        let mut shared_keys = Vec::new();
+        let mut failure = None;
         for id in ids {
             let live = match describe(self.connection, &options, std::slice::from_ref(id)).await {
                 Ok(mut live) => live.pop(),
@@ -26,18 +29,21 @@ impl Checker<'_> {
                 }
             };
             let Some(live) = live else { continue };
+
             // A table that gives no records is reported elsewhere. The schema of `source` does not matter here.
             let Ok(captured) =
                 Captured::new(live.definition.clone(), settings, &Schema::optional(Type::String))
             else {
                 continue;
             };
+
             // Other consumers than copies may use a key only for partitioning.
             if settings.backfills_automatically(id) {
                 shared_keys.extend(shared_key(&captured, &live));
             }
             tables.push(captured.table);
         }
+
         expressions(settings, self.config).check_masks(&settings.common, &tables, self.findings);
         if let Some(message) = failure {
             self.findings.warning(super::USER, message);
@@ -56,8 +62,12 @@ impl Checker<'_> {
 
 /// Describes a record key that several rows can share. Its fix changes the key, which reloads the table.
 fn shared_key(captured: &Captured, live: &LiveTable) -> Option<String> {
-    let (table, key) = (&captured.table, captured.layout.key_columns());
-    let names = Vec::from_iter(key.iter().map(|&index| table.columns[index].name.as_str()));
+    let table = &captured.table;
+    let key = captured.layout.key_columns();
+    let names: Vec<_> = key
+        .iter()
+        .map(|&index| table.columns[index].name.as_str())
+        .collect();
     let is_in_key = |name: &String| {
         names.contains(&name.as_str()) && live.columns.get(name).is_some_and(|column| !column.is_nullable)
     };
@@ -69,6 +79,7 @@ fn shared_key(captured: &Captured, live: &LiveTable) -> Option<String> {
     {
         return None;
     }
+
     let first = if table.key.is_empty() {
         format!("{}, and then ", add_key_advice(&table.id))
     } else {

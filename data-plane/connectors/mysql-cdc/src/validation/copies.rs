@@ -22,7 +22,9 @@ impl Checker<'_> {
     pub(super) async fn check_copies(&mut self, tables: &BTreeSet<TableId>) -> Result<(), Error> {
         let settings = self.settings;
         let options = self.ddl_options();
-        let (mut names, mut types, mut problems) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut types = BTreeSet::new();
+        let mut problems = Vec::new();
         if settings.class == Class::MariaDb && !tables.is_empty() {
             let rows = self.describe(tables, "table_type", "tables").await?;
             let versioned = rows.iter().filter(|row| text(row, 2) == "SYSTEM VERSIONED");
@@ -31,6 +33,7 @@ impl Checker<'_> {
                 format!("the table {id} cannot be copied: {}", versioning_problem(&id))
             }));
         }
+
         for id in tables.iter().filter(|id| settings.backfills_automatically(id)) {
             names.push(id.to_string());
             let definition = match read_tables(self.connection, &options, std::slice::from_ref(id)).await {
@@ -41,12 +44,14 @@ impl Checker<'_> {
                 }
             };
             let Some(definition) = definition else { continue };
+
             types.extend(
                 definition
                     .columns
                     .iter()
                     .map(|column| format!("{id}.{}", column.type_name)),
             );
+
             // The schema of `source` does not matter here.
             let captured = Captured::new(definition, settings, &Schema::optional(Type::String));
             let problem = match &captured {
@@ -60,12 +65,14 @@ impl Checker<'_> {
             }
             problems.push(message);
         }
+
         let others = problems.len().saturating_sub(MAX_LISTED);
         problems.truncate(MAX_LISTED);
         problems.extend((others > 0).then(|| format!("{others} more tables cannot be copied")));
         for problem in problems {
             self.findings.error(TABLES, problem);
         }
+
         self.findings.recommend(TABLES, names);
         self.findings
             .recommend("datatype.propagate.source.type", types.into_iter().collect());
@@ -92,9 +99,10 @@ impl Checker<'_> {
         if logs_cascades(self.connection).await? {
             return Ok(());
         }
+
         let keys = read_keys(self.connection, tables).await?;
         let names: BTreeSet<_> = keys.iter().map(|key| key.child.to_string()).collect();
-        let names = Vec::from_iter(names);
+        let names: Vec<_> = names.into_iter().collect();
         if !names.is_empty() {
             let message = format!(
                 "these tables have foreign keys with `CASCADE` or `SET NULL`, whose changes the server does not log, so \

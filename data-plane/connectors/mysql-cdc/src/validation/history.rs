@@ -16,11 +16,13 @@ pub(super) async fn check_brokers(settings: &HistorySettings) -> Result<(), Sett
         .into_iter()
         .map(|(host, port)| (host, port.unwrap_or(DEFAULT_BROKER_PORT)))
         .collect();
+
     // An allowlist need not name the worker's own brokers, so an unlisted broker is no error here, but is not probed.
     let is_unlisted = |&(host, port): &(&str, u16)| hosts::check(Some(host), Some(port)).is_err();
     if brokers.is_empty() || brokers.iter().any(is_unlisted) {
         return Ok(());
     }
+
     let mut attempts = Vec::new();
     for broker in brokers {
         attempts.push(Box::pin(TcpStream::connect(broker)));
@@ -30,6 +32,7 @@ pub(super) async fn check_brokers(settings: &HistorySettings) -> Result<(), Sett
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()),
     };
+
     Err(SettingError {
         key: BROKERS.to_owned(),
         message: format!(

@@ -94,6 +94,7 @@ impl Checker<'_> {
                 hosting.advice("binlog_expire_logs_seconds", "604800"),
             )
         };
+
         if let Some(seconds) = seconds.filter(|seconds| *seconds < MIN_RETENTION) {
             let when = if seconds > 0.0 {
                 format!("after {seconds:.0} seconds, so a longer outage of the connector requires")

@@ -85,6 +85,7 @@ impl Checker<'_> {
             self.findings.error(USER, message);
             self.script.grants.insert(format!("{privilege} ON *.*"));
         };
+
         let end = match self.connection.log_end().await {
             Err(error) if is_denied(&error) => {
                 missing("REPLICATION CLIENT", "read the binlog's position");
@@ -92,6 +93,7 @@ impl Checker<'_> {
             }
             end => end?,
         };
+
         if self.settings.common.snapshot.mode.streams
             && !account.has("REPLICATION SLAVE", "*.*")
             && let Ok(Err(error)) =
@@ -127,7 +129,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Only a warning, because the connector takes no snapshot if it has an offset.
+    /// Checks the lock privileges. This gives only a warning, because the connector takes no snapshot if it has an offset.
     pub(super) fn check_locking(&mut self, account: &Account) {
         if !account.has_any_lock_privilege() && self.settings.locking != Locking::None {
             let message = format!(
@@ -153,13 +155,15 @@ impl Checker<'_> {
         if !locks_tables || !account.has_any_lock_privilege() {
             return Ok(());
         }
+
         let mut grants = Vec::new();
-        for database in BTreeSet::from_iter(tables.iter().map(|id| &id.namespace)) {
+        for database in tables.iter().map(|id| &id.namespace).collect::<BTreeSet<_>>() {
             if !self.may_lock_tables(database).await? {
                 let name = quote_identifier(database);
                 grants.push(format!("GRANT LOCK TABLES ON {name}.* TO {};", account.quoted));
             }
         }
+
         if !grants.is_empty() {
             let message = format!(
                 "without `RELOAD`, and on RDS and Aurora, a snapshot locks the captured tables, which the user may not \

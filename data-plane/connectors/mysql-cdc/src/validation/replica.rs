@@ -33,12 +33,14 @@ pub(crate) async fn replica_finding(connection: &mut Connection) -> Result<Optio
         }
         outcome => outcome?,
     };
+
     let notice =
         |message: &str, fix: &str| Finding::new(FindingKind::Setting, Severity::Notice, message, fix);
     let degraded =
         |message: &str, fix: &str| Finding::new(FindingKind::NoProgress, Severity::Degraded, message, fix);
     let stopped =
         "the server is a replica that is not replicating, so the changes of its primary are not captured";
+
     let finding = match state {
         State::Current => return Ok(None),
         State::Unmeasured => notice(
@@ -69,6 +71,7 @@ async fn read_channels(connection: &mut Connection) -> Result<State, Error> {
         Flavor::MySql if connection.server_version() >= 80_022 => "SHOW REPLICA STATUS",
         Flavor::MySql => "SHOW SLAVE STATUS",
     };
+
     let mut worst = State::Current;
     for row in connection.query(sql).await? {
         // The rest of a column's name depends on the version.
@@ -84,6 +87,7 @@ async fn read_channels(connection: &mut Connection) -> Result<State, Error> {
                 .parse()
                 .is_ok_and(|seconds: u64| seconds >= MAX_DELAY_SECONDS)
         };
+
         worst = worst.max(match (value("_IO_Running"), value("_SQL_Running")) {
             ("Yes", "Yes") if is_long("Seconds_Behind_") || is_long("SQL_Delay") => State::Delayed,
             ("Yes", "Yes") => State::Current,
@@ -94,7 +98,8 @@ async fn read_channels(connection: &mut Connection) -> Result<State, Error> {
     Ok(worst)
 }
 
-/// MariaDB shows these without a privilege. Only `Slaves_running`, the number of appliers, includes named channels.
+/// Derives the state from status counters, which MariaDB shows without a privilege. Only `Slaves_running`, the number of
+/// appliers, includes named channels.
 async fn read_counters(connection: &mut Connection) -> Result<State, Error> {
     let rows = connection.query("SHOW GLOBAL STATUS LIKE 'Slave%'").await?;
     let value = |name: &str| {

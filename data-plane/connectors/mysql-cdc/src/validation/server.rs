@@ -13,7 +13,7 @@ use super::{Checker, HOSTNAME, text};
 
 const SERVER_ID: &str = "database.server.id";
 
-/// Each server version has only some of these.
+/// The query for the variables that are checked. Each server version has only some of them.
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE variable_name IN ('log_bin', 'binlog_format', 'binlog_row_image', \
     'log_replica_updates', 'log_slave_updates', 'server_id', 'binlog_expire_logs_seconds', 'expire_logs_days', \
     'binlog_expire_logs_auto_purge', 'binlog_rows_query_log_events', 'binlog_annotate_row_events', 'version', \
@@ -49,11 +49,13 @@ impl Checker<'_> {
         if !self.settings.common.snapshot.mode.streams {
             return Ok(());
         }
+
         let hosting = server.hosting();
         if server.get("log_bin") == Some("OFF") {
             let message = format!("the server has no binlog; {}", hosting.binlog_advice());
             self.findings.error(HOSTNAME, message);
         }
+
         for (name, accepted) in self.settings.row_logging() {
             if let Some(value) = server.get(name).filter(|value| !accepted.contains(value)) {
                 let fix = hosting.advice(name, &format!("'{}'", accepted[0]));
@@ -70,6 +72,7 @@ impl Checker<'_> {
                 }
             }
         }
+
         self.check_retention(server, account).await?;
         let queries = server.first_if_off(["binlog_rows_query_log_events", "binlog_annotate_row_events"]);
         if let Some(name) = queries.filter(|_| self.settings.includes_query) {
@@ -113,6 +116,7 @@ impl Checker<'_> {
             );
             self.findings.data_loss(HOSTNAME, message);
         }
+
         let id = self.settings.server_id.to_string();
         // The connector does not register as a replica, so it is not in this list itself.
         let replicas = self.show(["SHOW REPLICAS", "SHOW SLAVE HOSTS"]).await?;
@@ -123,6 +127,7 @@ impl Checker<'_> {
         } else {
             return Ok(());
         };
+
         let message = format!(
             "{owner} has the id {id}, and readers of a binlog that share an id can disconnect each other; set \
              `{SERVER_ID}` to a number that no server, replica or other connector has"
@@ -153,13 +158,16 @@ impl Checker<'_> {
             .show(["SHOW BINARY LOG STATUS", "SHOW MASTER STATUS"])
             .await?;
         let Some(row) = status.first() else { return Ok(()) };
-        let (logged, ignored) = (text(row, 2), text(row, 3));
+
+        let logged = text(row, 2);
+        let ignored = text(row, 3);
         if self.settings.ordered.is_some() && !(logged.is_empty() && ignored.is_empty()) {
             let message = "the server has `binlog_do_db` or `binlog_ignore_db`, so a copy misses `TRUNCATE` and other DDL \
                            from sessions whose default database is not logged; remove the option, or run `kcctl resync` \
                            after such a statement";
             self.findings.warning(HOSTNAME, message.to_owned());
         }
+
         // The server disregards the second list if the first is set.
         let is_hidden = |name: &&String| match logged {
             "" => ignored.split(',').any(|entry| entry == *name),
@@ -176,6 +184,7 @@ impl Checker<'_> {
                  and restart it, or exclude them from the capture",
                 listed(&hidden)
             );
+
             // Without an include list, the databases are captured only because they happen to be on the server.
             let is_listed = self.settings.common.filters.has_include_list();
             let severity = if is_listed {

@@ -45,6 +45,7 @@ impl Checker<'_> {
         if databases.is_empty() {
             return Ok(Some(BTreeSet::new()));
         }
+
         let from = format!(
             "FROM information_schema.tables WHERE table_schema IN ({})",
             literals(databases.iter().collect())
@@ -56,6 +57,7 @@ impl Checker<'_> {
         {
             return Ok(None);
         }
+
         let sql = format!(
             "SELECT table_schema, table_name {from} AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED')"
         );
@@ -64,6 +66,7 @@ impl Checker<'_> {
             .iter()
             .map(table_id)
             .partition(|id| self.settings.captures(id));
+
         self.findings
             .recommend_omitted(omitted.iter(), &self.settings.common);
         Ok(Some(captured))
@@ -106,6 +109,7 @@ impl Checker<'_> {
         if tables.is_empty() {
             return Ok(());
         }
+
         // As in Debezium, a unique index serves as the key of a table without a primary key.
         let mut keyless: BTreeSet<&TableId> = tables.iter().collect();
         for row in self.describe(tables, "non_unique", "statistics").await? {
@@ -113,10 +117,14 @@ impl Checker<'_> {
                 keyless.remove(&table_id(&row));
             }
         }
+
         if has_column_expressions {
-            let (common, mut columns, mut customized) = (&self.settings.common, Vec::new(), BTreeSet::new());
+            let common = &self.settings.common;
+            let mut columns = Vec::new();
+            let mut customized = BTreeSet::new();
             for row in self.describe(tables, "column_name", "columns").await? {
-                let (id, column) = (table_id(&row), text(&row, 2));
+                let id = table_id(&row);
+                let column = text(&row, 2);
                 let is_key = common.filters.has_key_column(&id, column);
                 if is_key {
                     keyless.remove(&id);
@@ -128,8 +136,10 @@ impl Checker<'_> {
                 }
             }
             expressions(self.settings, self.config).check_columns(&columns, self.findings);
-            self.check_customized(&Vec::from_iter(customized)).await;
+            self.check_customized(&customized.into_iter().collect::<Vec<_>>())
+                .await;
         }
+
         // With `auto.backfill`, a stricter check of the keys follows.
         if !keyless.is_empty() && self.settings.common.auto_backfill.is_none() {
             let names: Vec<String> = keyless.iter().map(ToString::to_string).collect();
@@ -140,6 +150,7 @@ impl Checker<'_> {
             );
             self.findings.warning("table.include.list", message);
         }
+
         self.check_select(tables, account).await
     }
 
@@ -161,12 +172,14 @@ impl Checker<'_> {
         Ok(rows)
     }
 
-    /// Only a warning, because the connector takes no snapshot if it has an offset.
+    /// Checks the `SELECT` privilege. This gives only a warning, because the connector takes no snapshot if it has an
+    /// offset.
     async fn check_select(&mut self, tables: &BTreeSet<TableId>, account: &Account) -> Result<(), Error> {
         let snapshot = &self.settings.common.snapshot;
         if snapshot.mode.when == SnapshotWhen::Never || account.has_everywhere("SELECT") {
             return Ok(());
         }
+
         let is_read = |name: &String| {
             (snapshot.tables.is_empty() || snapshot.tables.matches(name))
                 && !snapshot.overrides.contains_key(name)
@@ -178,6 +191,7 @@ impl Checker<'_> {
                 quote_identifier(&id.name)
             )
         };
+
         let read: BTreeMap<String, String> = tables
             .iter()
             .map(|id| (id.to_string(), quoted(id)))
@@ -187,6 +201,7 @@ impl Checker<'_> {
             .values()
             .map(|table| format!("SELECT * FROM {table} LIMIT 0"))
             .collect();
+
         // The server checks the privilege before it waits for a table's lock.
         self.connection.query("SET lock_wait_timeout = 1").await?;
         let outcomes = self.connection.query_all(&statements).await?;
@@ -195,6 +210,7 @@ impl Checker<'_> {
             .zip(outcomes)
             .filter(|(_, outcome)| outcome.as_ref().is_err_and(is_denied));
         let (names, quoted): (Vec<String>, Vec<String>) = denied.map(|(table, _)| table).unzip();
+
         if !names.is_empty() {
             let grants = quoted
                 .iter()

@@ -119,6 +119,7 @@ impl Credentials {
                 format!("must be set for `{ASSUME_ROLE}`"),
             ));
         }
+
         Ok(Self {
             provider,
             context,

@@ -55,6 +55,7 @@ pub(super) fn store(
             ),
         )
     };
+
     let account = label(values, ACCOUNT)?;
     let url = connection
         .endpoint

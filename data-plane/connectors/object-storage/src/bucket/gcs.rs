@@ -68,6 +68,7 @@ pub(super) fn store(
             ),
         )
     };
+
     // Always set the base URL, because `object_store` would otherwise take it from the credentials.
     let url = connection
         .endpoint
@@ -78,6 +79,7 @@ pub(super) fn store(
         .with_bucket_name(connection.bucket)
         .with_http_connector(connection.transport)
         .with_retry(connection.retry);
+
     // Discard the `object_store` error, which may quote the private key.
     let store = match builder.clone().build() {
         Ok(store) => Some(store),

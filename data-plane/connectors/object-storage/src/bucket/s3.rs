@@ -67,6 +67,7 @@ pub(super) fn store(
     let region = label(values, values.flavour.pick("s3.region", "aws.s3.region"))?;
     let context = towpath_aws_credentials::context(connection.transport.clone());
     let credentials = Arc::new(Credentials::read(values, region, context)?);
+
     let mut builder = AmazonS3Builder::new()
         .with_region(region)
         .with_bucket_name(connection.bucket)
@@ -87,6 +88,7 @@ pub(super) fn store(
     if values.flag("s3.send.digest") {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
+
     // The encryption keys are the only settings that `object_store` can still reject here.
     let store = encrypted(builder, values)?
         .build()

@@ -30,7 +30,8 @@ const MAX_ERROR_CHARS: usize = 1000;
 #[derive(Clone, Debug)]
 pub(super) struct Transport {
     client: Client,
-    /// Never uses a proxy. Through one, a credentials endpoint would be unreachable, or be that of the proxy's machine.
+    /// The client that never uses a proxy. Through one, a credentials endpoint would be unreachable, or be that of the
+    /// proxy's machine.
     direct: Client,
     /// The store's URL, if the configuration sets one.
     endpoint: Option<Url>,
@@ -131,6 +132,7 @@ impl Transport {
                 )
             })
         };
+
         Ok(Self {
             // Honor the proxy environment variables, as the cloud SDKs do.
             client: build(towpath_http_client::Proxy::Environment, proxy(values, endpoint)?)?,
@@ -249,12 +251,14 @@ fn proxy(values: &Values<'_>, endpoint: Option<&Url>) -> Result<Option<Proxy>, S
         .filter(|url| matches!(url.scheme(), "http" | "https"))
         .ok_or_else(|| SettingError::new(&key("proxy.url"), "must be an http or https URL"))?;
     check_host(&key("proxy.url"), &url)?;
+
     if let Some(user) = values.optional(&key("proxy.user")) {
         let password = values.text(&key("proxy.password"));
         url.set_username(&user.replace('%', "%25"))
             .and_then(|()| url.set_password(Some(&password.replace('%', "%25"))))
             .expect("an http URL can have a login");
     }
+
     // Proxy only HTTPS and store requests. Other HTTP requests go to a local credentials endpoint, out of a proxy's
     // reach.
     let host = endpoint.and_then(Url::host_str).map(str::to_owned);

@@ -113,6 +113,7 @@ impl<'a> Upload<'a> {
             ..PutOptions::default()
         };
         let payload = std::mem::take(&mut self.part).freeze();
+
         match self
             .bucket
             .store

@@ -98,6 +98,7 @@ impl Encoder {
                 format!("{extension}{}", compression.extension()),
             ))
         };
+
         let (format, extension) = match class_name(values, &key) {
             "JsonFormat" => {
                 let converter =
@@ -150,6 +151,7 @@ impl Encoder {
             }
             _ => return Err(SettingError::unknown_class(&key, CLASSES)),
         };
+
         Ok(Self {
             format,
             extension: part
@@ -189,6 +191,7 @@ impl Encoder {
         {
             return Ok(Arc::clone(known));
         }
+
         let file = match &self.format {
             Format::Json(lines, _) | Format::Bytes(lines) => File::Lines(lines.clone()),
             Format::Avro(mapping, codec) => File::Avro(Container::new(schema, mapping)?, *codec),
@@ -198,6 +201,7 @@ impl Encoder {
         if let (Some(schema), File::Avro(..) | File::Parquet(_)) = (schema, &file) {
             append_outline(schema, &mut outline);
         }
+
         let layout = Arc::new(Layout {
             outline,
             extension: self.extension.clone(),

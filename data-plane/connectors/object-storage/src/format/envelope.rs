@@ -72,6 +72,7 @@ impl Envelope {
                 "must list some of `key`, `value`, `offset`, `timestamp` and `headers`",
             )
         })?;
+
         let format = values.word("format.output.type");
         let style = match format.as_str() {
             "csv" if values.word("format.output.fields.value.encoding") == "none" => Style::CsvWithPlainValue,
@@ -91,6 +92,7 @@ impl Envelope {
                 ));
             }
         };
+
         let punctuation = if format == "json" {
             ["[\n", ",\n", "\n]"]
         } else {

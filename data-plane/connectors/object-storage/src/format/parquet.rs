@@ -132,6 +132,7 @@ impl Writer {
             }?;
             column.close()?;
         }
+
         self.bytes = 0;
         group.close().map(drop)
     }
@@ -169,12 +170,15 @@ fn write<T: DataType>(
     decode: impl Fn(&[u8]) -> T::T,
 ) -> Result<(), ParquetError> {
     let present = out.get_descriptor().max_def_level();
-    let (mut values, mut definitions, mut repetitions) = (Vec::new(), Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut definitions = Vec::new();
+    let mut repetitions = Vec::new();
     let mut frames = &cells.values[..];
     let levels = cells
         .runs
         .iter()
         .flat_map(|run| std::iter::repeat_n(run, run.length.into()));
+
     for Run {
         repetition,
         definition,
@@ -196,6 +200,7 @@ fn write<T: DataType>(
             ));
         }
     }
+
     out.write_batch(&values, Some(&definitions), Some(&repetitions))
         .map(drop)
 }
@@ -215,7 +220,8 @@ mod tests {
     #[test]
     fn mostly_null_rows_are_encoded_compactly_in_one_row_group() {
         // Use more columns than one cell's null count (255) can cover.
-        let (columns, rows) = (300, 8000);
+        let columns = 300;
+        let rows = 8000;
         let field = |schema: SchemaBuilder, n| schema.field(format!("c{n}"), Schema::optional(Type::Int32));
         let schema = (0..columns)
             .fold(SchemaBuilder::new_struct(), field)
@@ -231,7 +237,8 @@ mod tests {
         for n in 0..rows {
             let mut values = vec![Value::Null; columns];
             values[n % columns] = Value::Int32(7);
-            let (value, mut row) = (Struct::of(Arc::clone(&schema), values).unwrap(), Vec::new());
+            let value = Struct::of(Arc::clone(&schema), values).unwrap();
+            let mut row = Vec::new();
             table.shred(&Value::Struct(value), &mut row).unwrap();
             assert!(row.len() < 40, "{} bytes", row.len());
             writer.push(&row).unwrap();
@@ -247,7 +254,7 @@ mod tests {
             let row = row.unwrap();
             let filled = row.get_column_iter().filter(|(_, field)| **field != Field::Null);
             assert_eq!(
-                Vec::from_iter(filled),
+                filled.collect::<Vec<_>>(),
                 [(&format!("c{}", n % columns), &Field::Int(7))]
             );
         }

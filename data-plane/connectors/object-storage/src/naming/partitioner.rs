@@ -106,10 +106,12 @@ impl Partitioner {
         let time = self
             .timestamps()
             .map_or(Ok(now), |timestamps| timestamps.extract(record, now))?;
-        let (origin, partition) = (sink_record.original_topic(), sink_record.original_partition());
+        let origin = sink_record.original_topic();
+        let partition = sink_record.original_partition();
         let Self {
             root, slash, plus, ..
         } = self;
+
         let directory = match &mut self.by {
             _ if record.value.is_null() => self.tombstones.clone(),
             By::Partition => format!("partition={partition}"),
@@ -119,6 +121,7 @@ impl Partitioner {
             }
             By::Time(periods) => periods.directory(time)?.to_owned(),
         };
+
         let schema = || {
             escaped(
                 record
@@ -133,6 +136,7 @@ impl Partitioner {
             "suffix" => format!("{directory}{slash}schema_name={}", schema()),
             _ => directory,
         };
+
         let before = format!(
             "{root}{}{slash}{directory}{slash}{origin}{plus}{partition}{plus}",
             record.topic
@@ -152,6 +156,7 @@ impl By {
     fn read(values: &Values<'_>, slash: &str) -> Result<Self, SettingError> {
         let missing = |key| SettingError::new(key, "must be set for this `partitioner.class`");
         let daily = format!("'year='YYYY'{slash}month='MM'{slash}day='dd");
+
         let (duration_ms, pattern) = match class_name(values, "partitioner.class") {
             "DefaultPartitioner" => return Ok(Self::Partition),
             "FieldPartitioner" => {
@@ -174,6 +179,7 @@ impl By {
             ),
             _ => return Err(SettingError::unknown_class("partitioner.class", CLASSES)),
         };
+
         let format = PathFormat::parse(&pattern).map_err(|rest| SettingError::new("path.format", rest))?;
         match format.format(0, UTC).unwrap_or_default().as_str() {
             "" => return Err(missing("path.format")),
@@ -186,6 +192,7 @@ impl By {
                 "must be English when `path.format` has names of months or days",
             ));
         }
+
         Ok(Self::Time(Box::new(Periods {
             timestamps: Timestamps::read(values)?,
             duration_ms,

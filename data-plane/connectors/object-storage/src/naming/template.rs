@@ -76,6 +76,7 @@ impl Template {
                     .map_or(default, str::to_owned),
             )
         };
+
         let has_prefix = key == "aws.s3.prefix";
         let variables = if has_prefix { PREFIX_VARIABLES } else { VARIABLES };
         let pieces = parse(&usable(key, &template)?).ok_or_else(|| SettingError::new(key, variables))?;
@@ -88,6 +89,7 @@ impl Template {
                 format!("file.name.{own}")
             }
         });
+
         Ok(Self {
             pieces,
             timestamps: match values.word(&source).as_str() {
@@ -114,7 +116,8 @@ impl Template {
                 }
                 Piece::UtcDate(format) => name.after += &format.format(now, UTC)?,
                 Piece::Offset { digits } => {
-                    (name.before, name.digits) = (std::mem::take(&mut name.after), *digits);
+                    name.before = std::mem::take(&mut name.after);
+                    name.digits = *digits;
                 }
             }
         }
@@ -139,6 +142,7 @@ fn parse(mut template: &str) -> Option<Vec<Piece>> {
         template = rest;
     }
     pieces.push(Piece::Text(template.to_owned()));
+
     let is_unique = pieces.iter().any(|piece| matches!(piece, Piece::Topic))
         && pieces
             .iter()

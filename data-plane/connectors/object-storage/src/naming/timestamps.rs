@@ -104,7 +104,8 @@ fn millis_of_day(text: &str) -> Option<i64> {
     }
     let (clock, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
     let mut units = [(24, 3_600_000), (60, 60_000), (60, 1000)].into_iter();
-    let (mut millis, mut last_unit) = (0, 0);
+    let mut millis = 0;
+    let mut last_unit = 0;
     for digits in clock.split(':') {
         let (limit, unit) = units.next()?;
         millis += i64::from(number_below(digits, limit)?) * unit;
@@ -149,6 +150,7 @@ mod tests {
         ] {
             assert_eq!(time(&value), Some(expected), "{value:?}");
         }
+
         for text in [
             "",
             "soon",

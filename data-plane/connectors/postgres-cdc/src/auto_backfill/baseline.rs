@@ -102,7 +102,8 @@ impl Baseline {
         empty: &BTreeSet<u64>,
     ) -> BTreeMap<TableKey, Fingerprint> {
         let entries = survey.tables.iter().map(|table| {
-            let (key, mut print) = (TableKey::new(&table.name), table.fingerprint());
+            let key = TableKey::new(&table.name);
+            let mut print = table.fingerprint();
             if let Some(old) = self.tables.get(&key) {
                 print.retire_names_of(old, self.may_be_replay);
             }
@@ -116,22 +117,24 @@ impl Baseline {
 
     pub(super) fn replace(&mut self, tables: BTreeMap<TableKey, Fingerprint>) {
         if tables != self.tables {
-            (self.tables, self.generation) = (tables, self.generation + 1);
+            self.tables = tables;
+            self.generation += 1;
             self.encode();
         }
     }
 
     fn encode(&mut self) {
         let tables = self.tables.iter().map(|(key, print)| print.encode(key.0));
-        self.text = Vec::from_iter(tables).join(";").into();
+        self.text = tables.collect::<Vec<_>>().join(";").into();
     }
 
-    /// Makes the next check react to the table at least in this way.
+    /// Makes the next check apply at least this reaction to the table.
     pub(crate) fn demand(&mut self, table: TableKey, reaction: Reaction) {
         if let Some(print) = self.tables.get_mut(&table)
             && print.evidence.reaction < reaction
         {
-            (print.evidence.reaction, self.is_check_wanted) = (reaction, true);
+            print.evidence.reaction = reaction;
+            self.is_check_wanted = true;
             self.encode();
         }
     }
@@ -169,6 +172,7 @@ impl Baseline {
             self.is_check_wanted = true;
             return;
         };
+
         let columns = relation.columns.iter();
         let columns: Vec<_> = columns
             .map(|one| Column::new(&one.name, one.type_oid, one.type_modifier))
@@ -176,6 +180,7 @@ impl Baseline {
         if key.is_empty() || !print.has_key(relation.oid, &columns, key) {
             return self.demand(table, Reaction::Reload);
         }
+
         // Columns keep their order, so whatever follows the known ones must have been added.
         let mut known = print.columns.iter();
         let added = columns
@@ -188,11 +193,13 @@ impl Baseline {
             .zip(&added)
             .all(|(old, new)| old.is_continued_by(new));
         let count = earlier.len();
+
         for column in added {
             if !earlier.iter().any(|old| old.is_continued_by(&column)) {
                 earlier.push(column);
             }
         }
+
         if earlier.len() > count {
             self.is_check_wanted = true;
             self.encode();
@@ -315,6 +322,7 @@ pub(crate) async fn select_for_snapshot(
         baseline.durable = Some(Arc::clone(&baseline.text));
         records.baseline = Some(baseline);
     }
+
     withhold_flawed(&survey, database, records);
     let copied = survey
         .tables

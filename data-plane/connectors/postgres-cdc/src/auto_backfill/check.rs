@@ -52,6 +52,7 @@ impl Check {
         if update_publication(database, &survey).await? {
             (survey, position, oldest_xid) = read_survey(database).await?;
         }
+
         let mut check = Self {
             position: None,
             intact: intact_relations(database, baseline, &survey).await?,
@@ -60,6 +61,7 @@ impl Check {
             survey,
             oldest_xid,
         };
+
         let successors = baseline.successors(&check.survey, &check.empty);
         let actions = check.actions(baseline, &successors, requests, &database.settings);
         let has_changed = successors != baseline.tables || !actions.is_empty();
@@ -70,6 +72,7 @@ impl Check {
             // The stream would otherwise send the last rows of a detached partition after the truncate event.
             position = await_flush(database, FLUSH_TIMEOUT).await?.flushed.max(position);
         }
+
         check.position = has_changed.then_some(position);
         Ok(check)
     }
@@ -79,6 +82,7 @@ impl Check {
         let (Some(baseline), requests) = (&mut records.baseline, &mut records.common.requests) else {
             return;
         };
+
         let successors = baseline.successors(&self.survey, &self.empty);
         for (Surveyed { name, .. }, action) in self.actions(baseline, &successors, requests, settings) {
             match action {
@@ -89,17 +93,20 @@ impl Check {
                 Action::React((Reaction::Nothing, _)) => {}
             }
         }
+
         for name in requests.names().into_iter().chain(requests.withheld_tables()) {
             if !successors.contains_key(&TableKey::new(&name)) {
                 requests.forget(&name);
             }
         }
+
         let names = self.survey.tables.iter().map(|table| table.name.clone());
         records.common.metrics.set_tables(names);
         baseline.replace(successors);
         baseline.truncations.clear();
         baseline.inheritance = self.inheritance;
-        (baseline.oldest_xid, baseline.may_be_replay) = (Some(self.oldest_xid), false);
+        baseline.oldest_xid = Some(self.oldest_xid);
+        baseline.may_be_replay = false;
     }
 
     /// A complete backfill must follow a truncate event, even after a crash. If a replay might not find the reason for a
@@ -113,11 +120,13 @@ impl Check {
     ) -> Vec<(&Surveyed, Action)> {
         let durable = LazyCell::new(|| baseline.durable_tables());
         let action = |table: &Surveyed| {
-            let (key, name) = (TableKey::new(&table.name), &table.name);
+            let key = TableKey::new(&table.name);
+            let name = &table.name;
             if let Some(flaw) = self.survey.flaw(table, settings) {
                 return (requests.withheld_reason(name) != Some(flaw.as_str()))
                     .then_some(Action::Withhold(flaw));
             }
+
             let prints = baseline.tables.get(&key).zip(successors.get(&key));
             let comparison = prints.map(|(old, new)| Comparison {
                 old,
@@ -137,6 +146,7 @@ impl Check {
                     comparison.is_reload_repeated(stored, &baseline.streamed)
                 })
             };
+
             if verdict.0 == Reaction::Reload && durable.as_ref().is_some_and(is_repeated) {
                 return Some(Action::React(verdict));
             }
@@ -151,6 +161,7 @@ impl Check {
             }
             (verdict.0 != Reaction::Nothing).then_some(Action::React(verdict))
         };
+
         let tables = self.survey.tables.iter();
         tables.filter_map(|table| Some((table, action(table)?))).collect()
     }

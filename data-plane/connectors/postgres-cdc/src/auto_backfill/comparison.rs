@@ -63,7 +63,8 @@ impl Comparison<'_> {
 
     /// The reasons for a reload that leave a lasting trace in the catalog.
     fn redefinition(&self) -> Option<&'static str> {
-        let (old, new) = (self.old, self.new);
+        let old = self.old;
+        let new = self.new;
         if old.oid != new.oid || old.name_version != new.name_version && old.owner == new.owner {
             Some("it was replaced or renamed")
         } else if old.publication != new.publication {
@@ -78,14 +79,14 @@ impl Comparison<'_> {
     }
 
     pub(crate) fn has_new_key(&self) -> bool {
-        let (old, new) = (self.old, self.new);
+        let old = self.old;
+        let new = self.new;
         let numbers = |print: &Fingerprint| {
             let numbered = print.columns.iter().enumerate();
-            Vec::from_iter(
-                numbered
-                    .filter(|(_, column)| column.is_key)
-                    .map(|(number, _)| number),
-            )
+            numbered
+                .filter(|(_, column)| column.is_key)
+                .map(|(number, _)| number)
+                .collect::<Vec<_>>()
         };
         let key = || self.pairs().filter(|(old, _)| old.is_key);
         // A longer `varchar` gets a new constraint.
@@ -130,12 +131,14 @@ impl Comparison<'_> {
     }
 
     fn backfill(&self) -> Option<&'static str> {
-        let (old, new) = (self.old, self.new);
+        let old = self.old;
+        let new = self.new;
         let has_new_form = |(old, Attribute { column, .. }): (&Column, &Attribute)| {
             !column.is_dropped()
                 && column.treatment != EXCLUDED
                 && (old.treatment != column.treatment || self.has_new_mode(column))
         };
+
         let added = self
             .table
             .own
@@ -149,6 +152,7 @@ impl Comparison<'_> {
         } else {
             &BTreeSet::new()
         };
+
         if self
             .pairs()
             .any(|(old, new)| !new.column.is_dropped() && !keeps_values(old, new))
@@ -239,6 +243,7 @@ impl Fingerprint {
         if may_be_replay && self.columns.iter().enumerate().any(had_other_name) {
             former.insert(ANY_NAME);
         }
-        self.retired = Vec::from_iter(&former - &self.names().collect());
+        let current: BTreeSet<u64> = self.names().collect();
+        self.retired = former.difference(&current).copied().collect();
     }
 }

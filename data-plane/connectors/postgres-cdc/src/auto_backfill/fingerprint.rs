@@ -101,7 +101,8 @@ pub(crate) fn digest(numbers: impl IntoIterator<Item = u64>) -> u64 {
 
 /// The low half ignores case. The high half is 0 for a name in lower case.
 pub(crate) fn name_digest(name: &str) -> u64 {
-    let (lower, short) = (name.to_lowercase(), |name: &str| digest([hash(name.bytes())]));
+    let lower = name.to_lowercase();
+    let short = |name: &str| digest([hash(name.bytes())]);
     short(&lower) | if lower == name { 0 } else { short(name) << 32 }
 }
 
@@ -147,7 +148,8 @@ impl Column {
     }
 
     fn to_numbers(self) -> [u64; 7] {
-        let (is_key, (count, digest)) = (self.is_key.into(), self.parts);
+        let is_key = self.is_key.into();
+        let (count, digest) = self.parts;
         [
             self.name,
             self.type_oid,
@@ -195,6 +197,7 @@ impl Fingerprint {
             self.modes,
             self.evidence.reaction as u64,
         ];
+
         let lists = [
             pack(&[header], |header| header),
             pack(&self.columns, Column::to_numbers),
@@ -222,6 +225,7 @@ impl Fingerprint {
             modes,
             reaction,
         ] = unpack(lists.next()?, |header| header)?.pop()?;
+
         let fingerprint = Self {
             oid,
             name_version,
@@ -255,7 +259,7 @@ pub(crate) fn pack<T: Copy, const N: usize>(items: &[T], numbers: impl Fn(T) -> 
         let text = numbers(*item).map(|number| format!("{number:x}")).join(".");
         text.trim_end_matches(".0").to_owned()
     };
-    Vec::from_iter(items.iter().map(tuple)).join(",")
+    items.iter().map(tuple).collect::<Vec<_>>().join(",")
 }
 
 pub(crate) fn unpack<T, const N: usize>(text: &str, item: impl Fn([u64; N]) -> T) -> Option<Vec<T>> {

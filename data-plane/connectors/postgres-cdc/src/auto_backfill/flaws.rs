@@ -77,7 +77,8 @@ impl Survey {
     }
 
     fn publication_flaw(&self, table: &Surveyed, settings: &Settings) -> Option<String> {
-        let (id, publication) = (&table.listed.id, quote_identifier(&settings.publication.name));
+        let id = &table.listed.id;
+        let publication = quote_identifier(&settings.publication.name);
         if let Some(Relation { quoted, .. }) = table.relations().find(|one| !one.is_logged) {
             return Some(format!(
                 "{quoted} is unlogged; run `ALTER TABLE {quoted} SET LOGGED;`"
@@ -96,6 +97,7 @@ impl Survey {
                  {publication} SET (publish = 'insert, update, delete, truncate');`"
             ));
         }
+
         let is_omitted = |one: &&Attribute| {
             !one.is_published && !one.is_generated && settings.common.filters.admits_column(id, &one.name)
         };

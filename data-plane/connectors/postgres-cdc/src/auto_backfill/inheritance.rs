@@ -17,7 +17,9 @@ const CHILDREN: &str = "SELECT h.inhparent, n.nspname, c.relname FROM pg_catalog
 pub(crate) async fn inheritance_finding(database: &mut Database, survey: &Survey) -> Result<Option<Finding>> {
     let copied = survey.tables.iter().map(|table| (table.listed.oid, &table.name));
     let copied: BTreeMap<u32, &String> = copied.collect();
-    let (mut parents, mut children) = (BTreeSet::new(), BTreeSet::new());
+    let mut parents = BTreeSet::new();
+    let mut children = BTreeSet::new();
+
     for row in database.connection.query(CHILDREN).await? {
         let child = TableId {
             namespace: parsed(&row, 1).unwrap_or_default(),
@@ -32,11 +34,12 @@ pub(crate) async fn inheritance_finding(database: &mut Database, survey: &Survey
             children.insert(child.to_string());
         }
     }
+
     Ok((!children.is_empty()).then(|| {
         let message = format!(
             "the rows that {} shows from these inheriting tables are not copied, because the filters do not match them: {}",
-            listed(&Vec::from_iter(parents)),
-            listed(&Vec::from_iter(children))
+            listed(&parents.into_iter().collect::<Vec<_>>()),
+            listed(&children.into_iter().collect::<Vec<_>>())
         );
         let fix = "add them to the filters, which gives each its own copy, or to `table.exclude.list`. For `kcctl \
                    replicate`, add them to `--tables` or `--exclude-tables`, and pass the output of `--dry-run` to \

@@ -24,6 +24,7 @@ pub(super) async fn intact_relations(
     let Some(oldest_xid) = baseline.oldest_xid else {
         return Ok(intact);
     };
+
     for table in &survey.tables {
         let Some(old) = baseline.tables.get(&TableKey::new(&table.name)) else {
             continue;
@@ -33,6 +34,7 @@ pub(super) async fn intact_relations(
             if !old.storage.iter().any(|old| old.oid == oid && old.file != file) {
                 continue;
             }
+
             let sql = format!(
                 "SET LOCAL lock_timeout = 200; SELECT FROM (SELECT xmin FROM ONLY {} WHERE tableoid = {oid} LIMIT 1000) s (xid) \
                  WHERE pg_catalog.age(xid) > pg_catalog.age('{oldest_xid}'::xid) LIMIT 1",
@@ -66,6 +68,7 @@ pub(super) async fn empty_partitions(
                 .iter()
                 .zip(table.relations())
                 .all(|(old, new)| old.is_unchanged(&new.storage));
+
         for partition in table.partitions.iter().filter(|one| !one.is_partitioned) {
             let measured = if is_unchanged {
                 None

@@ -47,7 +47,9 @@ pub(crate) async fn update_publication(database: &mut Database, survey: &Survey)
     if database.settings.publication.creation != Creation::Filtered {
         return Ok(false);
     }
-    let (publication, mut has_changed) = (quote_identifier(&database.settings.publication.name), false);
+
+    let publication = quote_identifier(&database.settings.publication.name);
+    let mut has_changed = false;
     for table in &survey.tables {
         let Some(action) = survey.publication_action(table) else {
             continue;
@@ -61,7 +63,8 @@ pub(crate) async fn update_publication(database: &mut Database, survey: &Survey)
             let rows = rows_of(&table.listed, &database.settings);
             lock = format!("SET LOCAL lock_timeout = 100; LOCK TABLE {rows} IN SHARE MODE; ");
         }
-        // The stream stands still meanwhile, so the statement waits neither for a lock nor for a standby.
+
+        // The stream is stopped meanwhile, so the statement must not wait for a lock or for a standby.
         let sql =
             format!("{lock}SET LOCAL lock_timeout = 1; SET LOCAL synchronous_commit = local; {statement}");
         match database.connection.query(&sql).await {

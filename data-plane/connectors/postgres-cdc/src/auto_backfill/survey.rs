@@ -76,7 +76,7 @@ pub(crate) struct Surveyed {
     /// The qualified name without quotes.
     pub(crate) name: String,
     pub(crate) own: Relation,
-    /// At all levels. Empty unless the table is published through its root.
+    /// The partitions at all levels. Empty unless the table is published through its root.
     pub(crate) partitions: Vec<Relation>,
     /// See [`Fingerprint::publication`].
     pub(crate) publication: Option<u64>,
@@ -134,11 +134,13 @@ impl Survey {
         listed.retain(|table| settings.captures(&table.id) && !settings.common.signals.is_table(&table.id));
         let publication = Publication::read(connection, settings).await?;
         let partitions = Partitions::read(connection).await?;
+
         let captured: BTreeSet<u32> = listed.iter().map(|table| table.oid).collect();
         let is_via_root = publication.is_via_root;
         listed.retain(|table| {
             !is_via_root || !partitions.ancestors(table.oid).any(|oid| captured.contains(&oid))
         });
+
         let members = |table: &ListedTable| {
             if is_via_root && table.is_partitioned {
                 partitions.tree(table.oid).collect()
@@ -148,7 +150,9 @@ impl Survey {
         };
         let members: Vec<Vec<u32>> = listed.iter().map(members).collect();
         let mut relations = read_relations(connection, settings, &members.concat()).await?;
-        let (mut tables, modes) = (Vec::new(), modes_digest(&settings.types));
+
+        let mut tables = Vec::new();
+        let modes = modes_digest(&settings.types);
         for (listed, members) in listed.into_iter().zip(members) {
             let Some(mut own) = relations.remove(&listed.oid) else {
                 continue;
@@ -168,6 +172,7 @@ impl Survey {
                 listed,
             });
         }
+
         let role = connection
             .query("SELECT pg_catalog.quote_ident(current_user)")
             .await?;
@@ -198,6 +203,7 @@ impl Publication {
                 ..Self::default()
             });
         };
+
         let oid = number(&row, 0);
         let mut sql = format!("SELECT prrelid, oid FROM pg_catalog.pg_publication_rel WHERE prpubid = {oid}");
         if connection.server_version() >= 150_000 {
@@ -207,6 +213,7 @@ impl Publication {
             );
         }
         let entries = connection.query(&sql).await?;
+
         Ok(Self {
             exists: true,
             is_via_root: is_true(&row, 2),
@@ -276,6 +283,7 @@ impl Relation {
             let words = row.text(index).unwrap_or_default().split(' ');
             words.filter_map(|word| word.parse().ok()).collect()
         };
+
         Self {
             quoted: parsed(row, 1).unwrap_or_default(),
             storage: Storage {
@@ -326,7 +334,9 @@ impl Relation {
         let configured = (1..).zip(&self.attributes).filter(is_configured);
         let configured: Vec<_> = configured.map(|(number, _)| number).collect();
         if !configured.is_empty() {
-            (self.key, self.key_columns, self.has_partial_key) = (0, configured, false);
+            self.key = 0;
+            self.key_columns = configured;
+            self.has_partial_key = false;
         }
         for (number, attribute) in (1..).zip(&mut self.attributes) {
             attribute.column.is_key = self.key_columns.contains(&number);
@@ -337,13 +347,15 @@ impl Relation {
 impl Attribute {
     fn from_row(row: &Tuple, types: &HashMap<u32, (Vec<u64>, bool)>) -> Self {
         let name: String = parsed(row, 1).unwrap_or_default();
-        let (type_oid, expression) = (parsed(row, 2).unwrap_or_default(), parsed::<u64>(row, 7));
+        let type_oid = parsed(row, 2).unwrap_or_default();
+        let expression = parsed::<u64>(row, 7);
         let (mut parts, is_enum) = types.get(&type_oid).cloned().unwrap_or_default();
         parts.extend(expression);
         let column = Column {
             parts: (parts.len() as u64, digest(parts.iter().copied())),
             ..Column::new(&name, type_oid, parsed(row, 3).unwrap_or(-1))
         };
+
         Self {
             column: if column.is_dropped() {
                 Column::default()
@@ -395,6 +407,7 @@ pub(crate) async fn read_relations(
         .iter()
         .filter_map(|row| Some((parsed(row, 0)?, Relation::from_row(row))));
     let mut relations: HashMap<u32, Relation> = relations.collect();
+
     let sql = format!("{ATTRIBUTES} AND a.attrelid = ANY ({array}) ORDER BY a.attrelid, a.attnum");
     let rows = connection.query(&sql).await?;
     let types = rows.iter().filter_map(|row| parsed(row, 2));
@@ -404,6 +417,7 @@ pub(crate) async fn read_relations(
             relation.attributes.push(Attribute::from_row(row, &types));
         }
     }
+
     for unpublished in unpublished_columns(connection, settings, oids).await? {
         let relation = relations.get_mut(&unpublished.table).into_iter();
         for attribute in relation.flat_map(|relation| &mut relation.attributes) {
@@ -422,6 +436,7 @@ async fn type_parts(
     if types.is_empty() {
         return Ok(parts);
     }
+
     let sql = format!(
         "WITH RECURSIVE contained (root, member) AS (SELECT t, t FROM pg_catalog.unnest({}) t UNION \
            SELECT root, x.member FROM contained c JOIN pg_catalog.pg_type t ON t.oid = c.member CROSS JOIN LATERAL ( \
@@ -434,6 +449,7 @@ async fn type_parts(
            JOIN pg_catalog.pg_attribute a ON a.attrelid = t.typrelid AND a.attnum > 0 ORDER BY 4, 5",
         oid_array(types.into_iter())
     );
+
     for row in connection.query(&sql).await? {
         let entry = parts.entry(parsed(&row, 0).unwrap_or_default()).or_default();
         entry.0.push(number(&row, 1));

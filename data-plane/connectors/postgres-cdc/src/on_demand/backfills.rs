@@ -37,13 +37,11 @@ pub(crate) async fn check_backfills(config: &ConfigMap, offset: &OffsetMap) -> R
     Ok(())
 }
 
-/// The backfilled rows of a table that is not published would never be updated or deleted.
+/// Fails if the table is not published, because its backfilled rows would never be updated or deleted.
 async fn check_published(database: &mut Database, reader: &Reader) -> Result<()> {
-    let (publication, oid, id) = (
-        &database.settings.publication,
-        reader.oid,
-        &reader.captured.table.id,
-    );
+    let publication = &database.settings.publication;
+    let oid = reader.oid;
+    let id = &reader.captured.table.id;
     // The changes of a partitioned table are published under the name of its root or of its partitions.
     let sql = format!(
         "SELECT relpersistence = 'u', EXISTS (SELECT FROM pg_catalog.pg_publication_tables t \
@@ -57,6 +55,7 @@ async fn check_published(database: &mut Database, reader: &Reader) -> Result<()>
          FROM pg_catalog.pg_class WHERE oid = {oid}",
         quote_literal(&publication.name)
     );
+
     let rows = database.connection.query(&sql).await?;
     let is_set = |index| rows.first().is_some_and(|row| is_true(row, index));
     let fix = if is_set(0) {
@@ -71,6 +70,7 @@ async fn check_published(database: &mut Database, reader: &Reader) -> Result<()>
             quoted(id)
         )
     };
+
     let identities = rows.first().and_then(|row| row.text(2)).unwrap_or_default();
     Err(ConnectorError::config(format!(
         "the table {id} is not published, so its later changes would not be captured; run `{identities}{fix};`"

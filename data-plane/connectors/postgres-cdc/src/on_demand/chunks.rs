@@ -19,8 +19,8 @@ use crate::database::{Database, LIMIT_UNREAD, LOCK_NOT_AVAILABLE, joined, parsed
 use crate::publication::row_filters;
 use crate::settings::Settings;
 
-/// Each statement sees at least what the one before it saw. The stream stands still during a chunk, so a lock is not
-/// awaited for long.
+/// Begins a chunk's transaction, in which each statement sees at least what the one before it saw. The stream is
+/// stopped during a chunk, so the wait for a lock is short.
 const BEGIN: &str =
     "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY; SET LOCAL lock_timeout = 200; SET LOCAL jit = off";
 const QUERY_CANCELED: &str = "57014";
@@ -90,8 +90,10 @@ impl Reader {
     ) -> Result<Self, Unreadable> {
         let settings = database.settings.clone();
         let unknown = || request.not_found("schema");
-        let (oid, rows) = (listed.oid, rows_of(&listed, &settings));
+        let oid = listed.oid;
+        let rows = rows_of(&listed, &settings);
         let definition = database.value(&format!("SELECT {}", definition(oid))).await?;
+
         let mut described = database
             .catalog
             .describe_tables(&mut database.connection, &[listed])
@@ -102,6 +104,7 @@ impl Reader {
             .into_iter()
             .flatten()
             .filter(|filter| !filter.trim().is_empty());
+
         Ok(Self {
             oid,
             rows,
@@ -185,13 +188,14 @@ impl Reader {
         Ok(Chunk::Altered)
     }
 
-    /// The outer error is that of a statement.
+    /// Reads the next chunk. The outer error is that of a statement.
     async fn try_read(
         &mut self,
         database: &mut Database,
         cursor: &mut Cursor,
     ) -> Result<Result<Chunk<Rows>>, Error> {
-        let (id, filter) = (&self.captured.table.id, &self.filter);
+        let id = &self.captured.table.id;
+        let filter = &self.filter;
         let table = self.rows.clone();
         let may_be_null = |column: &Column| column.schema.as_ref().is_none_or(|schema| schema.is_optional());
         if !self.is_checked && !self.is_sample && self.key_columns().any(may_be_null) {
@@ -202,8 +206,10 @@ impl Reader {
             }
         }
         self.is_checked = true;
+
         if cursor.maximum.is_none() && !self.is_sample {
-            let (key, order) = (self.key_list(""), self.key_list(" USING >"));
+            let key = self.key_list("");
+            let order = self.key_list(" USING >");
             let sql = format!(
                 "SELECT {key} FROM {table} WHERE {filter} AND ({key}) IS NOT NULL ORDER BY {order} LIMIT 1"
             );
@@ -212,20 +218,25 @@ impl Reader {
             };
             cursor.maximum = (0..row.len()).map(|index| parsed(&row, index)).collect();
         }
+
         let size = if self.is_sample { 1 } else { self.size };
         let has_ties = !self.is_sample
             && self.key != self.captured.table.key
             && database.connection.server_version() >= 130_000;
         let ties = if has_ties { "WITH TIES" } else { "ONLY" };
-        let (preamble, select) = (self.preamble, self.select(cursor));
+        let preamble = self.preamble;
+        let select = self.select(cursor);
         let sql = format!("{preamble}{select} FETCH FIRST {size} ROWS {ties}");
+
         let (received, horizon) = match self.query_rows(database, &sql).await? {
             Ok(Some(found)) => found,
             Ok(None) => return Ok(Ok(Chunk::Altered)),
             Err(error) => return Ok(Err(error)),
         };
+
         self.size = received.next_size(self.max_size);
-        let (rows, is_cut) = (received.rows, received.is_cut);
+        let rows = received.rows;
+        let is_cut = received.is_cut;
         // Only the server can tell where the rows that share a key end.
         if is_cut && has_ties {
             self.size = self.size.min(size / 2).max(1);
@@ -235,7 +246,9 @@ impl Reader {
                 Err(too_many_ties(id, &self.key_list("")))
             });
         }
-        let (is_last, rows) = (!is_cut && rows.len() < size, rows.into_iter());
+
+        let is_last = !is_cut && rows.len() < size;
+        let rows = rows.into_iter();
         let rows = ChunkRows { rows, is_last };
         Ok(Ok(Chunk::Rows((rows, horizon))))
     }
@@ -263,9 +276,10 @@ impl Reader {
         Ok(Horizon::parse(header.as_ref()).map(|horizon| Some((received, horizon))))
     }
 
-    /// Ends with a condition, to which others can be added.
+    /// Builds the query for all rows. It ends with a condition, to which others can be added.
     fn select_all(&self) -> String {
-        let (table, used) = (&self.captured.table, self.captured.layout.used_columns());
+        let table = &self.captured.table;
+        let used = self.captured.layout.used_columns();
         // The role may have no right to read an excluded column.
         let columns = joined(table.columns.iter().enumerate().map(|(index, column)| {
             if used[index] || self.key.contains(&index) {
@@ -278,7 +292,8 @@ impl Reader {
     }
 
     fn select(&self, cursor: &Cursor) -> String {
-        let (mut sql, key) = (self.select_all(), self.key_list(""));
+        let mut sql = self.select_all();
+        let key = self.key_list("");
         if self.is_sample {
             return format!("{sql} AND ({key}) IS NOT NULL");
         }
@@ -293,7 +308,8 @@ impl Reader {
     }
 
     fn failure(&self, error: Error) -> ConnectorError {
-        let (table, cause) = (&self.captured.table.id, ConnectorError::from(error));
+        let table = &self.captured.table.id;
+        let cause = ConnectorError::from(error);
         ConnectorError::new(cause.kind(), format!("the table {table} cannot be read: {cause}"))
     }
 }

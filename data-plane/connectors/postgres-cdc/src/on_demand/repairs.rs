@@ -21,6 +21,7 @@ impl OnDemand {
         if requests.is_withheld(&table) || requests.awaits_truncation(&table) {
             return Err(Repairs::withheld_error());
         }
+
         self.repairer
             .take_if(|reader| *reader.captured.layout.name != *table);
         if self.repairer.is_none() {
@@ -30,6 +31,7 @@ impl OnDemand {
             }
             self.repairer = Some(open(&table, stream, records).await?);
         }
+
         let (true, Some(reader)) = (self.await_visibility(stream).await?, &self.repairer) else {
             return Ok(());
         };
@@ -37,6 +39,7 @@ impl OnDemand {
         let chunk = reader
             .fetch(&mut stream.database, Wanted::Keys(repairs.keys()))
             .await?;
+
         match chunk {
             Chunk::Rows((rows, horizon)) => {
                 let repaired = repairs.convert(reader, rows.as_slice())?;
@@ -51,7 +54,8 @@ impl OnDemand {
 }
 
 async fn open(table: &str, stream: &mut Stream, records: &mut Records) -> Result<Reader> {
-    let (database, request) = (&mut stream.database, Collection::automatic(table, Extent::Table));
+    let database = &mut stream.database;
+    let request = Collection::automatic(table, Extent::Table);
     let listed = find(database, &request)
         .await
         .map_err(|unreadable| unreadable.error)?;

@@ -84,7 +84,7 @@ pub(crate) struct Gate {
     pub(super) until: Until,
     /// The transactions that may have been streamed although queries do not see them yet.
     pub(crate) unseen: Vec<u32>,
-    /// The first of them when the last wait gave up.
+    /// The first entry of `unseen` when the last wait timed out.
     overdue: Option<u32>,
 }
 
@@ -138,6 +138,7 @@ impl Gate {
             .first()
             .copied()
             .filter(|xid| self.overdue == Some(*xid));
+
         for pause in PAUSES_MS {
             if self.unseen.is_empty() {
                 break;
@@ -153,6 +154,7 @@ impl Gate {
             let horizon = Horizon::parse(rows.first())?;
             self.unseen.retain(|xid| !horizon.sees(*xid));
         }
+
         self.overdue = self.unseen.first().copied();
         Ok(self.unseen.is_empty())
     }

@@ -20,7 +20,8 @@ const LOCK_WAIT: Duration = Duration::from_secs(2);
 /// How long the stream waits for a streamed commit to become visible, before the task reports it.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(20);
-/// Concurrent DDL can fail a survey, because the server's functions do not use its snapshot.
+/// The maximum number of attempts at a survey. Concurrent DDL can fail one, because the server's functions do not use
+/// its snapshot.
 const MAX_ATTEMPTS: u32 = 5;
 /// A periodic check is repeated no sooner than this multiple of its checksum's duration.
 const PAUSE_FACTOR: u32 = 20;
@@ -80,7 +81,7 @@ pub(super) struct Checks {
     /// Whether the stream has yet to reach `moment`.
     pub(super) is_pending: bool,
     pub(super) due_at: Instant,
-    /// Has the streamed transactions that `moment` does not see.
+    /// The gate, which holds the streamed transactions that `moment` does not see.
     gate: Gate,
     interval: Duration,
     changed_at: Instant,
@@ -114,19 +115,24 @@ impl Checks {
             && checksum(&mut self.database).await? != self.latest.checksum;
         let pause = self.interval.max(began.elapsed() * PAUSE_FACTOR);
         let retry_at = self.surveyed_at + (self.surveyed_at - self.changed_at).min(MAX_RETRY_PAUSE);
+
         if has_changed || (self.latest.needs_retry && began >= retry_at) {
             let reading;
             (moment, reading) =
                 Box::pin(read_catalog(&mut self.database, Some(&self.latest.definitions))).await?;
-            (self.latest, self.surveyed_at) = (Arc::new(reading), Instant::now());
+            self.latest = Arc::new(reading);
+            self.surveyed_at = Instant::now();
         }
         if has_changed {
             self.changed_at = began;
         }
+
         request_flush(&mut self.database, &moment).await?;
         self.gate.unseen.retain(|xid| !moment.horizon.sees(*xid));
         let pause = pause.min(self.interval.max(MAX_RETRY_PAUSE));
-        (self.moment, self.is_pending, self.due_at) = (moment, true, Instant::now() + pause);
+        self.moment = moment;
+        self.is_pending = true;
+        self.due_at = Instant::now() + pause;
         Ok(())
     }
 
@@ -190,6 +196,7 @@ async fn checksum(database: &mut Database) -> Result<Option<String>> {
         format!("pg_constraint WHERE contype = 'f' AND conrelid NOT IN {TEMPORARY}"),
         format!("pg_type WHERE oid >= 16384 AND typelem = 0 AND typrelid NOT IN {TEMPORARY}"),
     ];
+
     let whole = [
         "pg_namespace",
         "pg_enum",
@@ -202,6 +209,7 @@ async fn checksum(database: &mut Database) -> Result<Option<String>> {
     if database.connection.server_version() >= 150_000 {
         sources.push("pg_publication_namespace".to_owned());
     }
+
     let sums = sources
         .iter()
         .map(|source| format!("(SELECT sum(hashtext(xmin::text)) FROM {source})"));
@@ -214,7 +222,9 @@ async fn checksum(database: &mut Database) -> Result<Option<String>> {
 }
 
 async fn read_catalog(database: &mut Database, previous: Option<&Definitions>) -> Result<(Moment, Reading)> {
-    let (deadline, mut failures, mut may_publish) = (Instant::now() + LOCK_WAIT, 0, true);
+    let deadline = Instant::now() + LOCK_WAIT;
+    let mut failures = 0;
+    let mut may_publish = true;
     loop {
         match try_read(database, previous, std::mem::take(&mut may_publish)).await {
             Ok(None) => continue,
@@ -251,6 +261,7 @@ async fn try_read(
     database.connection.query(BEGIN_CHECK).await?;
     let moment = Moment::read(&mut database.connection).await?;
     let survey = Survey::read(&mut database.connection, &settings).await?;
+
     let needs_publishing = settings.publication.creation == Creation::Filtered
         && survey
             .tables
@@ -260,16 +271,16 @@ async fn try_read(
         database.connection.query("COMMIT").await?;
         return update_publication(database, &survey).await.map(|_| None);
     }
-    let (checksum, inheritance) = (
-        checksum(database).await?,
-        inheritance_finding(database, &survey).await?,
-    );
+
+    let checksum = checksum(database).await?;
+    let inheritance = inheritance_finding(database, &survey).await?;
     let connection = &mut database.connection;
     let definitions = Definitions::from_survey(connection, &settings, survey, previous).await?;
     let writers = grouped(connection, WRITERS, |row| field(row, 1)).await?;
     let existing = connection
         .query("SELECT oid FROM pg_class WHERE relkind IN ('r', 'p'); COMMIT")
         .await?;
+
     let reading = Reading {
         needs_retry: needs_publishing || !definitions.incomplete.is_empty(),
         existing: existing.iter().map(|row| field(row, 0)).collect(),

@@ -61,8 +61,10 @@ pub(super) async fn find_loss(
     if server.is_standby {
         return Err(ConnectorError::retriable(NEEDS_PRIMARY));
     }
+
     let origin = origin(&server, database).await?;
-    let (mut loss, mut is_continuous) = (None, false);
+    let mut loss = None;
+    let mut is_continuous = false;
     if offset.database() == origin {
         // A restored backup usually has no slot, and its log must be examined all the same.
         let restart = slot::find(database)
@@ -77,6 +79,7 @@ pub(super) async fn find_loss(
             });
             position
         });
+
         loss = offset.gap.as_deref().map(str::to_owned);
         is_continuous = loss.is_none() && server.find_gap(database, &position, restart).await?.is_none();
         if loss.is_none()
@@ -92,14 +95,19 @@ pub(super) async fn find_loss(
             offset.database()
         ));
     }
+
     if loss.is_some() {
         if !is_accepted {
             return Ok(loss);
         }
-        (offset.gap, offset.changed, offset.tables) = (None, Lsn(0), Arc::default());
+        offset.gap = None;
+        offset.changed = Lsn(0);
+        offset.tables = Arc::default();
     }
+
     if !is_continuous {
-        (offset.log, offset.position) = (0, offset.changed);
+        offset.log = 0;
+        offset.position = offset.changed;
     }
     if offset.database() != origin {
         offset.origin = origin.into();
@@ -187,15 +195,18 @@ impl SlotSetup {
                 Some(_) => slot::drop_slot(&settings).await?,
                 None => {}
             }
+
             if offset.run != 0 {
                 warn!(
                     slot = settings.slot.name,
                     "the replication slot is lost; all tables will be reloaded"
                 );
             }
-            (offset.log, self.is_unreadable) = (0, false);
+            offset.log = 0;
+            self.is_unreadable = false;
             self.pending = Some(PendingSlot::request(&settings).await?);
         }
+
         let created = slot::await_creation(&mut self.pending, database).await?;
         context.report_created(resources::slot(&settings));
         offset.position = created.start;

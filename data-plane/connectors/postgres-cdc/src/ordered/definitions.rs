@@ -33,7 +33,7 @@ use crate::settings::Settings;
 const MAX_STATEMENTS: usize = 20;
 
 pub(crate) struct Definitions {
-    /// Its tables have moved into the definitions.
+    /// The survey, whose tables have moved into the definitions.
     pub(crate) survey: Survey,
     pub(crate) tables: BTreeMap<u32, Definition>,
     pub(super) types: Types,
@@ -43,7 +43,7 @@ pub(crate) struct Definitions {
 }
 
 pub(crate) struct Definition {
-    /// Without `generation`, `refresh` and `withheld`.
+    /// The table's definition in the stream, without `generation`, `refresh` and `withheld`.
     pub(crate) table: Table,
     pub(crate) surveyed: Surveyed,
     pub(crate) flaws: Vec<Flaw>,
@@ -66,7 +66,7 @@ impl Definitions {
         Box::pin(Self::from_survey(connection, settings, survey, None)).await
     }
 
-    /// Call it in the survey's transaction.
+    /// Builds the definitions. Call this in the survey's transaction.
     pub(super) async fn from_survey(
         connection: &mut Connection,
         settings: &Settings,
@@ -80,7 +80,9 @@ impl Definitions {
         let mut indexes = indexes::read(connection, &surveyed).await?;
         let mut foreign_keys = foreign_keys::read(connection).await?;
         let inspector = Inspector::read(connection, &survey, settings).await?;
-        let (mut tables, mut wanted) = (BTreeMap::new(), Vec::new());
+
+        let mut tables = BTreeMap::new();
+        let mut wanted = Vec::new();
         for table in surveyed {
             let oid = table.listed.oid;
             let mut definition = Definition::new(table, &columns, &types, settings);
@@ -89,6 +91,7 @@ impl Definitions {
             let indexes = indexes::take(&mut indexes, &definition.surveyed);
             definition.discards_generated = survey.publication.discards_generated;
             definition.choose_key(&indexes);
+
             definition.is_named = inspector.named.contains_key(&oid);
             definition.coverage = survey
                 .publication
@@ -97,6 +100,7 @@ impl Definitions {
             definition.flaws = inspector.flaws(&definition);
             let flaw = definition.default_flaw(&columns, connection.server_version());
             definition.flaws.extend(flaw);
+
             definition.add_indexes(indexes, &mut wanted);
             definition.add_generators(members, &mut wanted);
             let mut keys = foreign_keys.remove(&oid).unwrap_or_default();
@@ -105,6 +109,7 @@ impl Definitions {
             definition.shrink_to_fit();
             tables.insert(oid, definition);
         }
+
         let objects = wanted.iter().map(|(object, _)| object.clone()).collect();
         let expressions =
             expressions::read(connection, objects, previous.map(|all| &all.expressions)).await?;
@@ -117,6 +122,7 @@ impl Definitions {
                 definition.set_texts(place, texts);
             }
         }
+
         Ok(Self {
             survey,
             tables,
@@ -163,12 +169,14 @@ impl Definition {
         types: &Types,
         settings: &Settings,
     ) -> Self {
-        let (oid, id) = (surveyed.listed.oid, &surveyed.listed.id);
+        let oid = surveyed.listed.oid;
+        let id = &surveyed.listed.id;
         let mut table = Table {
             id: oid.into(),
             name: Some(Name::new(id.namespace.as_str(), id.name.as_str())),
             ..Table::default()
         };
+
         // Only the partitions of a partitioned table have the values of added columns.
         let members = surveyed
             .relations()
@@ -177,6 +185,7 @@ impl Definition {
         let fills: HashMap<_, _> = members
             .filter_map(|member| Some((&member.name, member.fill.as_ref()?)))
             .collect();
+
         let mut attributes = Vec::new();
         for (member, attribute) in columns
             .get(&oid)
@@ -191,6 +200,7 @@ impl Definition {
                 attributes.push((Treatment::Skip, member.length));
                 continue;
             }
+
             let mut column = Column {
                 is_nullable: !attribute.is_required,
                 fill: fills.get(&member.name).map(|&fill| fill.clone()),
@@ -204,9 +214,11 @@ impl Definition {
             if mask.is_none() {
                 types.collect(member.type_oid, &mut table.types);
             }
+
             attributes.push((mask.map_or(Treatment::Keep, Treatment::Mask), member.length));
             table.columns.push(column);
         }
+
         Self {
             table,
             surveyed,
@@ -220,7 +232,7 @@ impl Definition {
         }
     }
 
-    /// The task keeps every table's definition, whose short lists have more spare capacity than items.
+    /// Frees spare capacity. The task keeps every table's definition, whose short lists have more capacity than items.
     fn shrink_to_fit(&mut self) {
         // `Vec::shrink_to_fit` would keep any block that is at least half used.
         self.table = self.table.clone();
@@ -240,11 +252,13 @@ impl Definition {
                     && self.surveyed.relations().all(is_logged)
             })
         };
+
         let candidates = indexes
             .iter()
             .filter(|row| row.is_strictly_unique && row.columns().all(identifies));
         // Among equals the oldest wins, so that a new index does not cause a reload.
         let best = candidates.min_by_key(|row| (!row.is_identity, !row.index.is_primary, row.constraint));
+
         self.surveyed.own.key = best.map_or(0, |row| row.constraint);
         let mut seen = BTreeSet::new();
         self.table.key = best
@@ -381,7 +395,7 @@ impl Definition {
         })
     }
 
-    /// Omits what only the default format reacts to.
+    /// Returns the table's fingerprint, without the parts that only the default format reacts to.
     pub(super) fn fingerprint(&self) -> Fingerprint {
         Fingerprint {
             name_version: 0,
@@ -400,23 +414,29 @@ impl Definition {
                 || flaw.kind != FlawKind::Unpublished
                 || self.flaws.iter().all(|other| other.kind > FlawKind::Unlogged)
         };
+
         let flaws: Vec<_> = self.flaws.iter().filter(is_shown).collect();
         let statements = flaws
             .iter()
             .flat_map(|flaw| &flaw.statements)
             .take(MAX_STATEMENTS);
-        let sql = Vec::from_iter(statements.map(String::as_str)).join(" ");
+        let sql = statements.map(String::as_str).collect::<Vec<_>>().join(" ");
         let run =
             (!sql.is_empty()).then(|| format!("as an administrator of the source database, run `{sql}`"));
         let advice = flaws
             .iter()
             .map(|flaw| flaw.advice.clone())
             .filter(|advice| !advice.is_empty());
-        let reason = Vec::from_iter(flaws.iter().map(|flaw| flaw.reason.as_str())).join(", and ");
+
+        let reason = flaws
+            .iter()
+            .map(|flaw| flaw.reason.as_str())
+            .collect::<Vec<_>>()
+            .join(", and ");
         (!flaws.is_empty()).then(|| {
             Problem::new(
                 reason,
-                Vec::from_iter(run.into_iter().chain(advice)).join(", and "),
+                run.into_iter().chain(advice).collect::<Vec<_>>().join(", and "),
             )
         })
     }
@@ -458,7 +478,8 @@ impl Definition {
 
 /// Gives the column a type that holds its masked values. Returns the mask for its texts, unless it has no effect.
 fn mask_column(column: &mut Column, mut mask: TextMask) -> Option<TextMask> {
-    let (original, mut masked) = (column.r#type.as_ref()?, (TypeKind::Text, "text"));
+    let original = column.r#type.as_ref()?;
+    let mut masked = (TypeKind::Text, "text");
     if let TextMask::Truncate(limit) = &mut mask {
         let length = original
             .modifiers
@@ -468,15 +489,14 @@ fn mask_column(column: &mut Column, mut mask: TextMask) -> Option<TextMask> {
             _ if original.is_array || length.is_some_and(|length| length <= *limit) => return None,
             // The text has `\x` and two digits for each byte.
             TypeKind::Binary => {
-                (*limit, masked) = (
-                    limit.saturating_add(1).saturating_mul(2),
-                    (TypeKind::Binary, "bytea"),
-                );
+                *limit = limit.saturating_add(1).saturating_mul(2);
+                masked = (TypeKind::Binary, "bytea");
             }
             TypeKind::Text | TypeKind::Json => {}
             _ => return None,
         }
     }
+
     column.r#type = Some(Type {
         kind: masked.0.into(),
         name: Some(Name::new("pg_catalog", masked.1)),

@@ -40,6 +40,7 @@ impl Mapping {
             &relation.columns,
             |oid| definitions.types.length(oid),
         )?;
+
         // Discarded generated columns are skipped like dropped ones.
         for id in ids.iter_mut().filter(|id| !definition.is_streamed(**id)) {
             *id = 0;
@@ -51,10 +52,12 @@ impl Mapping {
                     .clone(),
             )
         };
+
         let mut tests = Vec::new();
         for test in definition.filter.iter().flat_map(Filter::tests) {
             tests.push((ids.iter().position(|id| *id == test.column)?, test.clone()));
         }
+
         let mut enums = Vec::new();
         for (index, column) in relation.columns.iter().enumerate() {
             let is_tested = tests.iter().any(|(position, _)| *position == index);
@@ -72,6 +75,7 @@ impl Mapping {
                 ));
             }
         }
+
         let mapping = Self {
             key: definition.table.key.iter().map(name).collect::<Option<_>>()?,
             encoder: definition.encoder_for(&ids),
@@ -189,6 +193,7 @@ fn column_ids(
             }
         })
     };
+
     // Whether the slots from the first index on can explain the columns from the second on.
     let mut fits = vec![vec![false; columns.len() + 2]; slots.len() + 1];
     fits[slots.len()][columns.len()] = true;
@@ -199,7 +204,9 @@ fn column_ids(
                 || (fits[slot + 1][index + 1] && may_take(slot, index));
         }
     }
-    let (mut ids, mut reached) = (vec![None; columns.len()], BTreeSet::from([0]));
+
+    let mut ids = vec![None; columns.len()];
+    let mut reached = BTreeSet::from([0]);
     for (slot, number) in (0..slots.len()).zip(1..) {
         let id = if may_skip(slot) { 0 } else { number };
         for index in std::mem::take(&mut reached) {
@@ -236,6 +243,7 @@ mod tests {
                 Slot::Live((step == 0).then_some(name), Column::new("", kind, -1))
             }
         });
+
         let sent = (1..).zip(&history[at]).filter(|(_, column)| !column.3);
         let (ids, columns): (Vec<u32>, Vec<_>) = sent
             .map(|(id, &(name, type_oid, ..))| {
@@ -249,7 +257,7 @@ mod tests {
             })
             .unzip();
         (
-            column_ids(&Vec::from_iter(slots), history[0].len(), &columns, |oid| {
+            column_ids(&slots.collect::<Vec<_>>(), history[0].len(), &columns, |oid| {
                 Some(length(oid))
             }),
             ids,
@@ -281,7 +289,8 @@ mod tests {
         for step in 1..=4 {
             let extend = |history: &Vec<State>| {
                 let next = successors(history.last().unwrap(), step).into_iter();
-                Vec::from_iter(next.map(|state| [&history[..], &[state]].concat()))
+                next.map(|state| [&history[..], &[state]].concat())
+                    .collect::<Vec<_>>()
             };
             histories = histories.iter().flat_map(extend).collect();
             for (history, at) in histories
@@ -300,7 +309,9 @@ mod tests {
 
     #[test]
     fn replaced_column_is_told_apart_by_its_size_or_by_a_later_column() {
-        let (a, b, dropped) = (("a", 4, 0, false), ("b", 4, 0, false), ("", 4, 1, true));
+        let a = ("a", 4, 0, false);
+        let b = ("b", 4, 0, false);
+        let dropped = ("", 4, 1, true);
         let after = |state: State| map(&[vec![a, b], state], 1).0;
         assert_eq!(after(vec![dropped, b, ("a", 4, 1, false)]), Some(vec![2, 3]));
         assert_eq!(after(vec![a, dropped, ("b", 8, 1, false)]), Some(vec![1, 3]));

@@ -24,10 +24,10 @@ use super::tables::Tables;
 use crate::database::LOCK_NOT_AVAILABLE;
 use crate::settings::Settings;
 
-/// No further table joins a snapshot with this many estimated bytes or locks. The application's sessions need locks from
-/// the same pool.
+/// The limits of a snapshot's group of tables, in estimated bytes and in locks. The application's sessions need locks
+/// from the same pool.
 const MAX_GROUP: (i64, usize) = (16 << 20, 400);
-/// A migration often has a short `lock_timeout`.
+/// How long DDL may wait for a load. A migration often has a short `lock_timeout`.
 const MAX_DDL_WAIT: Duration = Duration::from_millis(200);
 const END_TRANSACTION: &str = "end that transaction; `pg_locks` and `pg_stat_activity` show it";
 
@@ -55,6 +55,7 @@ impl Loads {
         if group.is_empty() {
             return Ok(());
         }
+
         let opened = if checks.is_all_visible().await? {
             let fix = "make sure that the connector's role can open more connections";
             self.open(&mut group, &checks.database.settings)
@@ -66,6 +67,7 @@ impl Loads {
                 "check the standbys in `synchronous_standby_names`",
             ))
         };
+
         match opened {
             Err(problem) => {
                 for definition in group {
@@ -101,7 +103,8 @@ impl Loads {
         if !self.readers.has_room(writer) {
             return Vec::new();
         }
-        let wanted = BTreeSet::from_iter(writer.wanted_loads());
+
+        let wanted: BTreeSet<_> = writer.wanted_loads().into_iter().collect();
         self.delays.retain(&wanted);
         let mut wanted: Vec<_> = wanted
             .into_iter()
@@ -115,6 +118,7 @@ impl Loads {
                 listed.bytes,
             )
         });
+
         let mut group = Vec::new();
         let mut bytes = 0;
         let mut locks = 0;
@@ -132,10 +136,12 @@ impl Loads {
                 checks.hasten(Duration::ZERO);
                 continue;
             }
+
             // The smaller tables would stay locked until a large one has been read.
             if listed.bytes >= MAX_GROUP.0 && !group.is_empty() {
                 break;
             }
+
             group.push(definition);
             bytes += listed.bytes;
             // Planning a query also locks the indexes of each partition.
@@ -160,6 +166,7 @@ impl Loads {
             .query("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = 5")
             .await?;
         let moment = Moment::read(&mut connection).await?;
+
         let guard = Guard::start(
             &settings.connection,
             slice::from_mut(&mut connection),
@@ -167,6 +174,7 @@ impl Loads {
             Guard::INDEX_WINDOW,
         )
         .await;
+
         if lock(&mut connection, group).await?.is_some() {
             for definition in group.clone() {
                 let problem = match lock(&mut connection, &[definition]).await? {
@@ -180,6 +188,7 @@ impl Loads {
                 group.retain(|one| one.table.id != definition.table.id);
             }
         }
+
         let plans = ScanPlan::read(&mut connection, group).await?;
         connection.query("SET LOCAL lock_timeout = '10s'").await?;
         let snapshot = OpenSnapshot {
@@ -205,6 +214,7 @@ fn begin_work(
     let snapshot = Snapshot::new(end.0, move |transaction: &Transaction| {
         u32::try_from(transaction.id).is_ok_and(|xid| horizon.sees(xid))
     });
+
     let mut whole = Vec::new();
     let mut scanned = None;
     for definition in group {
@@ -221,6 +231,7 @@ fn begin_work(
     if !whole.is_empty() {
         return Some(Work::Whole(whole));
     }
+
     let (definition, scannable) = scanned?;
     let (id, request) = writer.prepare_scan(&[definition.table.id], scannable)?;
     let plan = plans.remove(&id.table());
@@ -228,6 +239,7 @@ fn begin_work(
         writer.refuse_scan(id);
         return None;
     };
+
     writer.begin_load(id, snapshot, plan.scannable().rows);
     let table = TableRead::new(id, definition);
     Some(if request.keys.is_empty() {
@@ -241,11 +253,10 @@ fn begin_work(
 ///
 /// The first plan of a table inlines and caches the SQL functions in its indexes, which can need the usual search path.
 async fn lock(connection: &mut Connection, group: &[&Definition]) -> Result<Option<Error>> {
-    let queries = String::from_iter(
-        group
-            .iter()
-            .map(|definition| definition.select_all() + " LIMIT 0;"),
-    );
+    let queries: String = group
+        .iter()
+        .map(|definition| definition.select_all() + " LIMIT 0;")
+        .collect();
     let error = connection
         .query(&format!("SAVEPOINT s; SET LOCAL search_path TO DEFAULT; {queries} SET LOCAL search_path = pg_catalog; RELEASE s"))
         .await

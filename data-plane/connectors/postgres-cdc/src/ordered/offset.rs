@@ -17,7 +17,7 @@ use crate::settings::Settings;
 pub(crate) struct Offset {
     /// The system identifier and the database's OID. Empty before the first connection.
     pub(super) origin: Arc<str>,
-    /// The same after an accepted `pg_upgrade`. The stream keeps `origin`, so that sinks continue.
+    /// Like `origin`, after an accepted `pg_upgrade`. The stream keeps `origin`, so that sinks continue.
     pub(super) upgraded: Option<Arc<str>>,
     pub(super) server: Option<Run>,
     /// Why the server no longer has the history that was sent. Its log can look valid again later.
@@ -30,7 +30,7 @@ pub(crate) struct Offset {
     pub(super) changed: Lsn,
     /// The last request to resync all tables.
     pub(super) resync: u64,
-    /// The last request to resync any.
+    /// The last request to resync any table.
     pub(super) request: u64,
     /// See [`tables::decode`].
     pub(super) tables: Arc<str>,
@@ -51,6 +51,7 @@ impl Offset {
         if !offset::is_readable(offset)? {
             return Ok(Self::default());
         }
+
         let number = |key| offset::number(offset, key);
         let server = offset
             .get_long("timeline")

@@ -11,10 +11,10 @@ use crate::auto_backfill::probes::probe;
 use crate::auto_backfill::survey::oid_array;
 use crate::database::Database;
 
-/// Reading a bound locks its partition, and the server's lock table is small.
+/// The maximum number of bounds per query. Reading a bound locks its partition, and the server's lock table is small.
 const MAX_BOUNDS_PER_QUERY: usize = 200;
 
-/// By table.
+/// The partition bounds, by table OID.
 #[derive(Default)]
 pub(super) struct Bounds(HashMap<u32, TableBounds>);
 
@@ -35,13 +35,15 @@ impl Bounds {
             .iter()
             .filter(|(_, one)| one.surveyed.own.is_partitioned)
         {
-            let (bounds, columns) = (self.0.entry(*oid).or_default(), verbatim_columns(definition));
+            let bounds = self.0.entry(*oid).or_default();
+            let columns = verbatim_columns(definition);
             if bounds.columns != columns {
                 *bounds = TableBounds {
                     columns,
                     predicates: HashMap::new(),
                 };
             }
+
             let partitions = &definition.surveyed.partitions;
             let current: BTreeSet<_> = partitions.iter().map(|one| one.storage.oid).collect();
             bounds.predicates.retain(|oid, _| current.contains(oid));
@@ -52,6 +54,7 @@ impl Bounds {
             if missing.is_empty() {
                 continue;
             }
+
             match database
                 .connection
                 .query(&bounds_query(definition, &bounds.columns, missing))
@@ -96,6 +99,7 @@ impl Bounds {
         let Some(bounds) = self.0.get_mut(&definition.surveyed.listed.oid) else {
             return Ok(None);
         };
+
         let known = lost.iter().filter_map(|oid| bounds.predicates.remove(oid));
         let predicates: Vec<_> = known.filter(|predicate| !predicate.is_empty()).collect();
         if predicates.len() < lost.len()
@@ -104,8 +108,9 @@ impl Bounds {
         {
             return Ok(None);
         }
-        // The stream stands still meanwhile, and a default partition can be large. The transaction ID moves even an
-        // idle server's log on, so that a sink that misses the prune also misses a position.
+
+        // The stream is stopped meanwhile, and a default partition can be large. The transaction ID advances even an
+        // idle server's log, so that a sink that misses the prune also misses a position.
         let sql = format!(
             "SET LOCAL lock_timeout = 0; SET LOCAL statement_timeout = '2s'; SET LOCAL synchronous_commit = local; \
              SELECT txid_current() WHERE NOT EXISTS (SELECT FROM {} WHERE ({}))",

@@ -67,6 +67,7 @@ impl Session {
         let feed = Feed::start(monitor, offset.position).await?;
         // The slot is held by now, so no other task can start a run with a later time.
         let checks = Checks::start(database, ordered.check_interval).await?;
+
         offset.run = checks.moment.time.unsigned_abs().max(offset.run + 1);
         let tables = Tables::restore(&offset, Arc::clone(&checks.latest), ordered.column_rules);
         if offset.log == 0 {
@@ -76,6 +77,7 @@ impl Session {
             offset.request = offset.request.max(*id);
             offset.resync = if tables.is_empty() { *id } else { offset.resync };
         }
+
         let start = Start {
             engine: "postgresql".to_owned(),
             origin: offset.origin.to_string(),
@@ -103,6 +105,7 @@ impl Session {
             commit_time: 0,
             is_slot_unreadable: false,
         };
+
         session.send_first_catalog(resyncs).await?;
         Ok(session)
     }
@@ -112,6 +115,7 @@ impl Session {
         self.needs_maintenance = true;
         self.scheduled
             .take_if(|run| Some(run.number) != context.current_run());
+
         let mut has_read = false;
         while !self.writer.is_full() {
             if !self.writer.is_in_transaction() && std::mem::take(&mut self.needs_maintenance) {
@@ -139,7 +143,9 @@ impl Session {
         if !self.checks.is_pending && !self.writer.is_in_transaction() {
             deadline = deadline.min(self.checks.due_at);
         }
-        let (pause, feed) = (&self.pause, &mut self.feed);
+
+        let pause = &self.pause;
+        let feed = &mut self.feed;
         let input = async move {
             pause.wait(deadline).await;
             feed.wait(deadline).await
@@ -149,6 +155,7 @@ impl Session {
             () = self.loads.readers.ready(), if self.writer.has_load_room() => false,
             () = context.copy_reports_changed() => false,
         };
+
         if has_input {
             self.pause.note_read(self.feed.buffered_bytes(), &self.writer);
         } else {
@@ -166,6 +173,7 @@ impl Session {
             self.writer.restart(self.offset.run);
         }
         self.send_catalog(self.writer.unknown_tables(), false);
+
         if let Some(number) = context.current_run().filter(|_| self.scheduled.is_none()) {
             self.checks.run().await?;
             self.scheduled = Some(ScheduledRun::new(number, self.checks.moment.time));
@@ -178,6 +186,7 @@ impl Session {
         if !self.checks.is_pending && Instant::now() >= self.checks.due_at {
             self.checks.run().await?;
         }
+
         self.settle_if_reached().await?;
         self.counts.read += self.loads.readers.pump(&mut self.writer);
         Ok(self
@@ -211,7 +220,8 @@ impl Session {
     #[inline]
     fn store_tables(&mut self) {
         if self.stored_version != self.tables.version && !self.writer.is_in_transaction() {
-            (self.offset.tables, self.stored_version) = (self.tables.encode(), self.tables.version);
+            self.offset.tables = self.tables.encode();
+            self.stored_version = self.tables.version;
         }
     }
 

@@ -94,22 +94,22 @@ pub(crate) fn read_settings(values: &Values<'_, Postgres>) -> Result<Settings, S
              replica identity; remove it",
         ));
     }
+
     let mut config = RULES.effective(values.given)?;
     if config.get(PUBLICATION_MODE).is_none() {
         config.insert(PUBLICATION_MODE, "filtered");
     }
     let invalid = |error: ConnectorError| SettingError::new(ORDERED, error.message());
     let mut settings = Settings::read(&Values::parse(Postgres, &config).map_err(invalid)?)?;
-    let (topic, partition) = (
-        topic(&settings.common.naming.prefix),
-        Polls::partition(&settings.common),
-    );
+
+    let topic = topic(&settings.common.naming.prefix);
+    let partition = Polls::partition(&settings.common);
     let writer =
         towpath_copy::source::Settings::from_config(topic.as_str().into(), Arc::new(partition), values.given);
     let rules = config.iter().filter(|(key, _)| key.starts_with("column."));
     let rules = rules.map(|(key, value)| hash(key.bytes().chain(value.unwrap_or_default().bytes())));
     settings.ordered = Some(OrderedSettings {
-        column_rules: digest(BTreeSet::from_iter(rules)),
+        column_rules: digest(rules.collect::<BTreeSet<_>>()),
         writer: writer.map_err(invalid)?,
         check_interval: values.duration_ms(CHECK_INTERVAL),
     });
@@ -148,7 +148,10 @@ mod tests {
                 ("snapshot.mode", "initial"),
             ]);
             assert_eq!(
-                Vec::from_iter(key_warnings(&config).into_iter().map(|warning| warning.key)),
+                key_warnings(&config)
+                    .into_iter()
+                    .map(|warning| warning.key)
+                    .collect::<Vec<_>>(),
                 [ignored]
             );
             let state = TableId {
@@ -160,6 +163,7 @@ mod tests {
                 is_ordered == "false"
             );
         }
+
         for entry in [
             ("skipped.operations", "d"),
             ("snapshot.mode", "no_data"),

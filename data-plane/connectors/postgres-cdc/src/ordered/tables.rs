@@ -27,7 +27,7 @@ pub(super) struct Tracked {
     hidden: BTreeSet<u32>,
     /// The row condition, which protects the rows even after a rename.
     condition: Option<Mark>,
-    /// Not stored.
+    /// Why the table is withheld. Not stored.
     withheld: Option<Problem>,
     /// The versions of the columns at the last check that the stream has passed. `None` until it has passed one in this
     /// generation. The table has neither changes nor loads until then, so a load supplies what is skipped.
@@ -51,7 +51,7 @@ pub(super) struct Tables {
 }
 
 impl Tables {
-    /// [`Self::apply`] must follow.
+    /// Restores the tables from an offset. The caller must then call [`Self::apply`].
     pub(super) fn restore(offset: &Offset, reading: Arc<Reading>, column_rules: u64) -> Self {
         let mut tracked = decode(&offset.tables).unwrap_or_default();
         let token = tracked
@@ -135,8 +135,10 @@ impl Tables {
         self.version += 1;
         self.tracked
             .retain(|oid, _| reading.definitions.tables.contains_key(oid));
+
         for (&oid, definition) in &reading.definitions.tables {
-            let (tracked, print) = (self.tracked.entry(oid).or_default(), definition.fingerprint());
+            let tracked = self.tracked.entry(oid).or_default();
+            let print = definition.fingerprint();
             if is_first || tracked.print.publication != print.publication {
                 let writers = definition
                     .surveyed
@@ -144,6 +146,7 @@ impl Tables {
                     .filter_map(|one| reading.writers.get(&oid_of(one)));
                 tracked.writers = writers.flatten().copied().collect();
             }
+
             let was_withheld = tracked.withheld.is_some();
             tracked.hidden.extend(definition.hidden_columns());
             let previous = tracked.condition;
@@ -153,6 +156,7 @@ impl Tables {
             tracked.withheld = escape
                 .or_else(|| tracked.exposure(definition))
                 .or_else(|| definition.problem());
+
             let need = if tracked.generation == 0 {
                 Need::Generation("its earlier changes are not in the stream")
             } else if tracked.condition != previous {
@@ -162,6 +166,7 @@ impl Tables {
             } else {
                 tracked.compare(definition, &reading.definitions.types, empty)
             };
+
             tracked.print = Fingerprint {
                 modes: self.column_rules,
                 ..print
@@ -181,7 +186,8 @@ impl Tables {
 
     /// A detached partition is a new table with its parent's rows, which the parent's masks no longer match.
     fn hide_in_detached_partitions(&mut self) {
-        let (definitions, mut found) = (&self.reading.definitions.tables, Vec::new());
+        let definitions = &self.reading.definitions.tables;
+        let mut found = Vec::new();
         for (oid, tracked) in &self.tracked {
             let Some(parent) = definitions.get(oid) else {
                 continue;
@@ -191,6 +197,7 @@ impl Tables {
                 .iter()
                 .filter_map(|id| Some(&parent.attribute(*id)?.0.name))
                 .collect();
+
             let former = tracked.print.storage.iter().skip(1);
             for table in former.filter_map(|one| definitions.get(&one.oid.try_into().ok()?)) {
                 let columns = table
@@ -201,6 +208,7 @@ impl Tables {
                 found.extend(columns.map(|column| (table.surveyed.listed.oid, column.id)));
             }
         }
+
         for (oid, column) in found {
             self.tracked.entry(oid).or_default().hidden.insert(column);
         }
@@ -213,7 +221,9 @@ impl Tables {
         ) else {
             return;
         };
-        let (token, is_known) = (self.token + 1, tracked.generation != 0);
+
+        let token = self.token + 1;
+        let is_known = tracked.generation != 0;
         let reason = match need {
             Need::Nothing => return,
             Need::Prune(partitions) => {
@@ -225,17 +235,21 @@ impl Tables {
                 Some(reason)
             }
             Need::Generation(reason) => {
-                (tracked.generation, tracked.settled, tracked.lost) = (token, None, BTreeSet::new());
+                tracked.generation = token;
+                tracked.settled = None;
+                tracked.lost = BTreeSet::new();
                 Some(reason)
             }
         };
+
         if let Some(reason) = reason.filter(|_| is_known) {
             info!(
                 table = definition.surveyed.name,
                 reason, "the table needs a reload"
             );
         }
-        (self.token, self.version) = (token, self.version + 1);
+        self.token = token;
+        self.version += 1;
     }
 
     /// Notes that the stream has passed a check with the applied catalog. Returns the lost partitions of each table.
@@ -293,7 +307,10 @@ impl Tracked {
         let Some(settled) = &self.settled else {
             return Need::Nothing;
         };
-        let (old, mut new, intact) = (&self.print, definition.fingerprint(), &BTreeSet::new());
+
+        let old = &self.print;
+        let mut new = definition.fingerprint();
+        let intact = &BTreeSet::new();
         for storage in &mut new.storage {
             storage.is_empty = empty.contains(&storage.oid);
         }
@@ -305,6 +322,7 @@ impl Tracked {
             truncation: None,
             may_be_replay: false,
         };
+
         let has_new_values = comparison.pairs().any(|(old, new)| {
             !new.column.is_dropped()
                 && (old.treatment != new.column.treatment
@@ -316,6 +334,7 @@ impl Tracked {
         // A new table's file is named after its OID.
         let is_new_and_rewritten =
             |one: &Storage| ![0, one.oid].contains(&one.file) && !self.has_partition(one.oid);
+
         if self.withheld.is_some() {
             Need::Generation("it is withheld")
         } else if old.publication != new.publication {
@@ -371,11 +390,10 @@ impl Tracked {
         for index in 1..versions.len() {
             versions[index] ^= versions[index - 1];
         }
+
         let (generation, mut print) = Fingerprint::decode(parts.next()?)?;
-        let (oid, lost) = (
-            print.oid.try_into().ok()?,
-            print.evidence.partitions.drain(..).collect(),
-        );
+        let oid = print.oid.try_into().ok()?;
+        let lost = print.evidence.partitions.drain(..).collect();
         let hidden = print
             .retired
             .drain(..)
@@ -384,6 +402,7 @@ impl Tracked {
         let settled = (is_settled != 0).then_some(versions);
         let mark = |numbers: [u64; 3]| numbers.map(|number| number.try_into().unwrap_or_default());
         let condition = unpack(parts.next().unwrap_or_default(), mark)?.pop();
+
         Some((
             oid,
             Self {
@@ -411,14 +430,14 @@ fn versions(definition: &Definition) -> Vec<u64> {
 }
 
 pub(super) fn encode(tables: &BTreeMap<u32, Tracked>) -> String {
-    Vec::from_iter(tables.values().map(Tracked::encode)).join(";")
+    tables.values().map(Tracked::encode).collect::<Vec<_>>().join(";")
 }
 
 pub(super) fn decode(text: &str) -> Option<BTreeMap<u32, Tracked>> {
     text.split_terminator(';').map(Tracked::decode).collect()
 }
 
-/// The most room that the table needs in an offset.
+/// The maximum space that the table needs in an offset.
 pub(super) fn stored_bytes(definition: &Definition) -> usize {
     let tracked = Tracked {
         generation: u64::MAX,

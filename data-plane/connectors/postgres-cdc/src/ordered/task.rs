@@ -77,6 +77,7 @@ impl Source {
             .offset(&ordered.writer.partition)
             .await?
             .unwrap_or_default();
+
         // `Backlog` runs the checks, so that they do not delay the stream.
         let server = Findings::default().log();
         let metrics = Arc::new(Metrics::new(
@@ -85,6 +86,7 @@ impl Source {
             &settings.common.metric_tags,
         ));
         let monitor = Monitor::new(&settings);
+
         Ok(Self {
             offset: Offset::parse(&stored)?,
             before_switch: Position::from_offset(&stored).ok(),
@@ -115,12 +117,11 @@ impl Source {
     async fn connect(&mut self) -> Result<()> {
         let mut database = Database::open(&self.settings).await?;
         prepare_session(&mut database.connection).await?;
-        // The stream stands still while this connection waits.
+        // The stream is stopped while this connection waits for a lock.
         database.connection.set(&["lock_timeout = 500"]).await?;
-        let (had_gap, is_accepted) = (
-            self.offset.gap.is_some(),
-            self.resyncs.iter().any(|one| one.tables.is_empty()),
-        );
+
+        let had_gap = self.offset.gap.is_some();
+        let is_accepted = self.resyncs.iter().any(|one| one.tables.is_empty());
         let stored = self.offset.server;
         let mut loss = find_loss(&mut database, &mut self.offset, is_accepted).await?;
         self.former_primary
@@ -134,12 +135,14 @@ impl Source {
         {
             loss = Box::pin(find_loss_before_switch(&mut database, position)).await?;
         }
+
         self.hold = loss.map(|reason| (reason, Instant::now()));
         if self.hold.is_some() {
             self.has_unstored_gap |= !had_gap && self.offset.gap.is_some();
             database.connection.close().await;
             return Ok(());
         }
+
         self.slot
             .prepare(&mut database, &mut self.offset, &self.context)
             .await?;
@@ -151,9 +154,12 @@ impl Source {
             &self.resyncs,
         ))
         .await?;
+
         session.counts = self.counts;
-        (self.offset, self.resyncs) = (session.offset.clone(), Vec::new());
-        (self.session, self.before_switch) = (Some(Box::new(session)), None);
+        self.offset = session.offset.clone();
+        self.resyncs = Vec::new();
+        self.session = Some(Box::new(session));
+        self.before_switch = None;
         Ok(())
     }
 
@@ -180,10 +186,12 @@ impl Source {
         {
             Box::pin(self.connect()).await?;
         }
+
         let Some(session) = &mut self.session else {
             sleep_until(deadline).await;
             return Ok(Vec::new());
         };
+
         // The feed cannot notice silence while the session waits for a catalog query.
         let limit = deadline.saturating_duration_since(Instant::now()) + self.settings.replication_timeout;
         let outcome = timeout(limit, session.read(&self.context, deadline)).await;
@@ -191,10 +199,12 @@ impl Source {
         self.backlog.note_read(false);
         self.metrics.set_connected(outcome.is_ok());
         if let Err(error) = outcome {
-            (self.slot.is_unreadable, self.offset.run) = (session.is_slot_unreadable, session.offset.run);
+            self.slot.is_unreadable = session.is_slot_unreadable;
+            self.offset.run = session.offset.run;
             self.session = None;
             return Err(error);
         }
+
         self.counts = session.counts;
         self.metrics.set_events(self.counts, session.commit_time / 1000);
         let records = session.take_records(&mut self.offset);

@@ -81,7 +81,9 @@ impl SnapshotReader for Reader {
             .ok()
             .and_then(|oid| self.definitions.get(&oid));
         let definition = definition.ok_or_else(|| ConnectorError::bug("the table was not listed"))?;
-        self.encoder = definition.encoder_for(&Vec::from_iter(table.columns.iter().map(|column| column.id)));
+        self.encoder =
+            definition.encoder_for(&table.columns.iter().map(|column| column.id).collect::<Vec<_>>());
+
         // The rollback releases the previous table's lock, but keeps the snapshot. The planner inlines the SQL functions
         // of indexes, which may omit schemas.
         let sql = format!(
@@ -99,6 +101,7 @@ impl SnapshotReader for Reader {
             .connection
             .start_query(&format!("FETCH {limit} FROM verified"))
             .await?;
+
         let mut count = 0;
         let mut encoded = Vec::new();
         let mut spare = Vec::new();
@@ -166,8 +169,9 @@ impl SourceReader for Reader {
     }
 
     async fn begin(&mut self) -> Result<SourceSnapshot> {
-        let oids = Vec::from_iter(self.definitions.keys().copied());
+        let oids: Vec<_> = self.definitions.keys().copied().collect();
         let unsettled = await_visibility(self.database(), &oids).await?;
+
         self.run(BEGIN).await?;
         let Moment { horizon, end, .. } = Moment::read(&mut self.database().connection).await?;
         let database = self.database();
@@ -175,6 +179,7 @@ impl SourceReader for Reader {
         let settings = &database.settings.connection;
         self.guard = Some(Guard::start(settings, scans, MAX_DDL_WAIT, Guard::INDEX_WINDOW).await);
         self.run("SAVEPOINT unlocked").await?;
+
         Ok(SourceSnapshot {
             position: end.0,
             sees: Box::new(move |transaction| {

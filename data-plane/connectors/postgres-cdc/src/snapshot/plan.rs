@@ -18,7 +18,7 @@ const MIN_SPLIT_BYTES: i64 = 1 << 20;
 const SAMPLE_BYTES: i64 = 128 << 10;
 
 /// The primary keys by which a table can be read in ranges: those whose comparison operators are certain to agree with
-/// `ORDER BY`. Rows of inheriting tables can repeat a key, so their parents are left out.
+/// `ORDER BY`. Rows of inheriting tables can repeat a key, so their parents are excluded.
 const RANGE_KEYS: &str = "SELECT i.indrelid, a.attname, pg_catalog.format('%s:%s', a.atttypid, a.attcollation), \
      t.typtype = 'e' OR COALESCE(b.typnamespace, t.typnamespace) = 'pg_catalog'::regnamespace \
      FROM pg_catalog.pg_index i JOIN pg_catalog.pg_class c ON c.oid = i.indrelid \
@@ -99,7 +99,8 @@ impl TableRead {
     /// its storage since the snapshot began, a partition has been attached, or another table has taken its name. Queries
     /// see the catalog of the snapshot, while the catalog functions see the current one.
     pub(super) fn rewrite_check(&self) -> String {
-        let (oid, table) = (self.oid, quoted(&self.captured.table.id));
+        let oid = self.oid;
+        let table = quoted(&self.captured.table.id);
         let storage = format!(
             "WITH RECURSIVE known (member) AS (SELECT {oid}::oid UNION \
                SELECT inhrelid FROM pg_catalog.pg_inherits JOIN known ON inhparent = member) \
@@ -120,6 +121,7 @@ impl TableRead {
         if let Some(statement) = &self.custom_statement {
             return format!("SET LOCAL enable_sort = on; {statement}");
         }
+
         let table = &self.captured.table;
         let is_key = |index| self.key.as_ref().is_some_and(|key| key.indexes.contains(&index));
         let used = self.captured.layout.used_columns();
@@ -131,7 +133,12 @@ impl TableRead {
                 "NULL".to_owned()
             }
         });
-        let mut conditions = Vec::from_iter(self.row_filter.iter().map(|filter| format!("({filter})")));
+
+        let mut conditions: Vec<_> = self
+            .row_filter
+            .iter()
+            .map(|filter| format!("({filter})"))
+            .collect();
         let mut order = String::new();
         if let Some(key) = &self.key {
             for (bound, operator) in [(&range.after, ">"), (&range.through, "<=")] {
@@ -146,6 +153,7 @@ impl TableRead {
         } else {
             conditions.join(" AND ")
         };
+
         // Reading the index avoids a sort of the whole table before the first row.
         format!(
             "SET LOCAL enable_sort = off; SELECT {} FROM {} WHERE {filter}{order}",
@@ -181,12 +189,14 @@ pub(super) async fn plan(
         .into_iter()
         .map(|one| (one.table.id.clone(), one))
         .collect();
+
     let mut keys = if snapshot.uses_key_ranges {
         range_keys(database).await?
     } else {
         HashMap::new()
     };
     let mut row_filters = row_filters(database).await?;
+
     let mut reads = Vec::new();
     for listed in tables {
         let Some(described) = described.remove(&listed.id) else {
@@ -194,6 +204,7 @@ pub(super) async fn plan(
         };
         let captured = Captured::new(described, &settings, source)?;
         let custom_statement = snapshot.overrides.get(&listed.id.to_string()).cloned();
+
         let key = keys
             .remove(&listed.oid)
             .flatten()
@@ -209,6 +220,7 @@ pub(super) async fn plan(
                 key.indexes = key.names.iter().map(index).collect::<Option<_>>()?;
                 Some(key)
             });
+
         let signature = key.as_ref().map(|key| key.signature.clone());
         let left = signature
             .as_ref()
@@ -220,6 +232,7 @@ pub(super) async fn plan(
             }
             _ => vec![Range::default()],
         };
+
         let plan = TablePlan {
             id: listed.oid.into(),
             name: captured.layout.name.clone(),

@@ -19,7 +19,7 @@ use crate::settings::Settings;
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// A shorter time between reads is ordinary backpressure.
 const MAX_READ_PAUSE: Duration = Duration::from_secs(3);
-/// Long enough to finish a small table instead.
+/// How long DDL may wait for the snapshot: long enough to finish a small table instead of yielding.
 const MAX_DDL_WAIT: Duration = Duration::from_secs(1);
 const MAX_YIELDS: u32 = 3;
 
@@ -63,6 +63,7 @@ impl Yields {
             );
             return None;
         }
+
         // An index build is not worth repeating the rows of a table that cannot be resumed.
         let index_window = if tables.iter().all(|table| table.key.is_some()) {
             Guard::INDEX_WINDOW

@@ -37,6 +37,7 @@ impl Bookmark {
                 return Ok(true);
             }
         };
+
         match *message {
             Message::Begin { final_lsn, .. } if self.is_in_transaction => {
                 self.restart(final_lsn)?;
@@ -65,6 +66,7 @@ impl Bookmark {
                 return Ok(self.skip_through.is_none());
             }
         }
+
         Ok(true)
     }
 
@@ -99,6 +101,7 @@ mod tests {
             lsn: Lsn(lsn),
             message,
         };
+
         let mut all = Vec::new();
         for (commit, changes) in [(50, [30, 30, 40]), (60, [10, 20, 20])] {
             all.push(Received::Keepalive {
@@ -108,6 +111,7 @@ mod tests {
             if Lsn(commit) < start {
                 continue;
             }
+
             all.push(data(
                 0,
                 Message::Begin {
@@ -116,6 +120,7 @@ mod tests {
                     xid: 1,
                 },
             ));
+
             for (oid, lsn) in (0..).zip(changes) {
                 all.push(data(
                     0,
@@ -127,6 +132,7 @@ mod tests {
                 ));
                 all.push(data(lsn, Message::Truncate { relations: vec![oid] }));
             }
+
             all.push(data(
                 0,
                 Message::Commit {
@@ -135,6 +141,7 @@ mod tests {
                 },
             ));
         }
+
         all
     }
 
@@ -150,6 +157,7 @@ mod tests {
                     let sent = log(bookmark.resume).into_iter().take(count);
                     delivered.extend(sent.filter(|one| bookmark.admit(one).unwrap()).filter(is_data));
                 }
+
                 // The announcement of the next change may be repeated.
                 delivered.dedup_by(|a, b| {
                     a == b

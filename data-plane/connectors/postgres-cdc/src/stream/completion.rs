@@ -13,9 +13,9 @@ use crate::database::Database;
 use crate::publication::unpublished_columns;
 use crate::settings::Settings;
 
-/// The stream of all tables stands still during a query. A longer lock costs the table a backfill.
+/// A query blocks the stream of all tables. If a lock is held for longer than this, the table needs a backfill.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
-/// After a failure, the table needs that backfill anyway.
+/// The lock timeout after a failure, when the table needs a backfill anyway.
 const NO_WAIT: Duration = Duration::from_millis(1);
 
 pub(super) struct Completion {
@@ -99,7 +99,9 @@ impl Completion {
             Message::Delete { old, .. } => (Some(old), None),
             _ => return Ok(true),
         };
-        let (width, sent) = (self.is_required.len(), new.as_ref().map_or(0, |new| new.len()));
+        let width = self.is_required.len();
+        let sent = new.as_ref().map_or(0, |new| new.len());
+
         for (tuple, filler) in [(&mut old, Cell::Null), (&mut new, Cell::Unchanged)] {
             if let Some(tuple) = tuple.as_mut().filter(|tuple| tuple.len() < width) {
                 let mut cells: Vec<_> = tuple.cells().collect();
@@ -107,11 +109,13 @@ impl Completion {
                 **tuple = rebuilt(&cells)?;
             }
         }
+
         let Some(new) = new else { return Ok(true) };
         let mut cells: Vec<_> = match &old {
             Some(old) => updated_cells(old, new).map(|(cell, _)| cell).collect(),
             None => new.cells().collect(),
         };
+
         // An update has an old row if it changes the key, and a sink has no value to keep under the new key.
         let is_lost = |&index: &usize| {
             cells[index] == Cell::Unchanged
@@ -122,6 +126,7 @@ impl Completion {
         if missing.is_empty() {
             return Ok(true);
         }
+
         let key: Vec<_> = self.key.iter().map(|&index| (index, cells[index])).collect();
         let selected = select(
             &self.described.table,
@@ -132,9 +137,11 @@ impl Completion {
             database,
         )
         .await?;
+
         // If the row is gone, a later change deletes it.
         let mut is_complete = !matches!(selected, Selected::Failed(_));
         self.lock_timeout = if is_complete { LOCK_TIMEOUT } else { NO_WAIT };
+
         for &index in &missing {
             cells[index] = Cell::Null;
         }
@@ -148,6 +155,7 @@ impl Completion {
                 }
             }
         }
+
         *new = rebuilt(&cells)?;
         Ok(is_complete)
     }

@@ -138,6 +138,7 @@ impl Decoder {
         let before = batch.len();
         let doubt = self.inspect_key(&message, records);
         let mut announced = None;
+
         match message {
             Message::Begin { time, xid, .. } => self.begin(lsn, xid, time, records, batch)?,
             Message::Commit { end_lsn, time } => self.commit(end_lsn, time, records, batch)?,
@@ -195,6 +196,7 @@ impl Decoder {
                 self.message(lsn, is_transactional, &prefix, content, records, batch)?;
             }
         }
+
         self.announced = announced;
         if batch.len() > before {
             batch.set_offset(records.offset());
@@ -210,14 +212,18 @@ impl Decoder {
         records: &mut Records,
         batch: &mut Batch,
     ) -> Result<()> {
-        (self.is_in_transaction, self.counted, records.origin) = (true, (Lsn(0), 0), None);
+        self.is_in_transaction = true;
+        self.counted = (Lsn(0), 0);
+        records.origin = None;
         self.repeated = self.repeated.filter(|repeated| repeated.xid == i64::from(xid));
         if self.repeated.is_some() {
             records.position.time = time;
             return Ok(());
         }
+
         records.position.begin(lsn, xid, time);
         records.label_transaction();
+
         if let Some(transactions) = &mut records.common.emitter.transactions
             && let Some(record) = transactions.begin(&xid.to_string(), time.div_euclid(1000))?
         {
@@ -227,9 +233,12 @@ impl Decoder {
     }
 
     fn commit(&mut self, end: Lsn, time: i64, records: &mut Records, batch: &mut Batch) -> Result<()> {
-        (self.is_in_transaction, self.repeated, self.new_keys) = (false, None, NewKeys::new());
+        self.is_in_transaction = false;
+        self.repeated = None;
+        self.new_keys = NewKeys::new();
         records.position.commit(Kind::Commit, end);
         records.common.emitter.counts.transactions += 1;
+
         records.label_transaction();
         if let Some(transactions) = &mut records.common.emitter.transactions
             && let Some(record) = transactions.end(time.div_euclid(1000))?
@@ -266,9 +275,11 @@ impl Decoder {
                 "the server sent a change at {lsn} outside a transaction"
             )));
         }
+
         let Some(count) = self.admit(lsn, false) else {
             return Ok(false);
         };
+
         let is_dropped = self.is_dropped(kind, relation, records);
         let Some(table) = self.relations.get(relation)?.filter(|_| !is_dropped) else {
             // With `auto.backfill`, such a partition is withheld.
@@ -279,6 +290,7 @@ impl Decoder {
             records.position.change(kind, lsn, count);
             return Ok(false);
         };
+
         // Convert first: the position must not pass a change that fails the task.
         let change = match convert(table) {
             Ok(Some(change)) => change,
@@ -294,12 +306,14 @@ impl Decoder {
             }
         };
         records.position.change(kind, lsn, count);
+
         if table.has_signals
             && let Change::Create(row) = &change
         {
             let signals = Vec::from_iter(Signal::from_row(row));
             records.common.requests.receive(signals);
         }
+
         records.label_transaction();
         records.emit(table, change, batch)?;
         Ok(false)
@@ -358,9 +372,11 @@ impl Decoder {
             };
             records.position.change(Kind::Message, lsn, count);
         } else {
-            (records.position.xid, self.repeated) = (None, None);
+            records.position.xid = None;
+            self.repeated = None;
             records.position.commit(Kind::Message, lsn);
         }
+
         if self.message_prefixes.admits(prefix) {
             records.label_transaction();
             batch.push(self.messages.record(prefix, content, records)?);

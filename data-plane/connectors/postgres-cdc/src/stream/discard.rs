@@ -30,7 +30,7 @@ impl Discarded {
         let key = database.settings.common.filters.key_of(&described.table);
         let is_discarded =
             |index: &usize| names.contains(&relation.columns[*index].name) && !key.contains(index);
-        let positions = Vec::from_iter((0..relation.columns.len()).filter(is_discarded));
+        let positions: Vec<_> = (0..relation.columns.len()).filter(is_discarded).collect();
         for &position in positions.iter().rev() {
             relation.columns.remove(position);
         }
@@ -42,7 +42,7 @@ impl Discarded {
             .cells()
             .enumerate()
             .filter(|(index, _)| !self.0.contains(index));
-        let cells = Vec::from_iter(kept.map(|(_, cell)| cell));
+        let cells: Vec<_> = kept.map(|(_, cell)| cell).collect();
         *tuple = Tuple::from_cells(&cells)
             .ok_or_else(|| ConnectorError::bug("a row grew when columns were removed"))?;
         Ok(())

@@ -23,7 +23,7 @@ use crate::standby_names::StandbyMatch;
 /// The pause after a read that emptied the socket. The server writes each message separately, so without a pause a busy
 /// stream would cost a system call and a poll for every few changes.
 const READ_PAUSE: Duration = Duration::from_millis(4);
-/// Short enough that a task which waits for input counts as reading.
+/// The longest wait for input. It is short enough that a waiting task still counts as reading.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 /// Under a wildcard, a connection streams for this many times `status.update.interval.ms`: a minute by default.
 const ADVANCE_INTERVALS: u32 = 6;

@@ -59,11 +59,14 @@ impl KeyGuard {
         relation: &Relation,
         database: &mut Database,
     ) -> Result<Option<Self>> {
-        let (table, settings) = (&described.table, &*database.settings);
-        let (filters, mode) = (&settings.common.filters, settings.on_unreliable_key);
+        let table = &described.table;
+        let settings = &*database.settings;
+        let filters = &settings.common.filters;
+        let mode = settings.on_unreliable_key;
         if mode == UnreliableKeyMode::Allow {
             return Ok(None);
         }
+
         let omitted = record_key::omitted_columns(described, filters);
         if !omitted.is_empty() {
             let all = unpublished_columns(&mut database.connection, settings, &[relation.oid]).await?;
@@ -74,6 +77,7 @@ impl KeyGuard {
                 )));
             }
         }
+
         let column = |index: usize| {
             let column = &table.columns[index];
             KeyColumn {
@@ -83,6 +87,7 @@ impl KeyGuard {
                 is_required: column.schema.as_ref().is_some_and(|schema| !schema.is_optional()),
             }
         };
+
         let checks_old_rows = !settings.common.skipped_operations.contains(&Operation::Delete);
         Ok(Some(Self {
             table: table.id.clone(),
@@ -125,7 +130,8 @@ impl KeyGuard {
         Some(Reason::Unchanged(column.name.clone()))
     }
 
-    /// The cells decide, because a partition can have another identity than the table under whose name it is published.
+    /// Checks the row's cells, because a partition's replica identity can differ from that of the table under whose name
+    /// it is published.
     fn check_old_row(&self, old: &Tuple, is_update: bool) -> Option<Reason> {
         let is_missing = |column: &&KeyColumn| {
             (column.is_required || !column.is_identity) && old.cells().nth(column.index) == Some(Cell::Null)
@@ -196,6 +202,7 @@ impl Doubt {
                  two rows never share a key, even within a transaction, set `unreliable.key.handling.mode=allow`"
             ),
         };
+
         if self.mode == UnreliableKeyMode::SkipDelete {
             tracing::warn!("skipped a delete: {problem}");
             return Ok(());

@@ -91,7 +91,7 @@ impl Login {
         )))
     }
 
-    /// A failure only retains WAL, which the task reports separately.
+    /// Advances the slot. A failure only retains WAL, which the task reports separately.
     ///
     /// A cancelled advance loses its progress, so there is no timeout while the server is seen to work. After that, the
     /// next query waits for the result, and its timeout detects a broken connection.
@@ -120,6 +120,7 @@ impl Login {
         if connection.server_version() >= 140_000 && settings.ordered.is_none() {
             options.push(("messages", "true"));
         }
+
         options.extend(
             settings
                 .slot
@@ -127,6 +128,7 @@ impl Login {
                 .iter()
                 .map(|(name, value)| (name.as_str(), value.as_str())),
         );
+
         // The replication grammar has no escape strings, so `quote_literal` does not apply.
         let option = |(name, value): (&str, &str)| {
             format!("{} '{}'", quote_identifier(name), value.replace('\'', "''"))
@@ -137,10 +139,12 @@ impl Login {
             "START_REPLICATION SLOT {} LOGICAL {start} ({options})",
             quote_identifier(slot)
         );
+
         let server_timeout = limit_server_timeout(&mut connection, settings.replication_timeout).await?;
         let interval = settings
             .status_interval
             .min(settings.replication_timeout.min(server_timeout) / 3);
+
         let (reader, writer) = connection.start_replication(&sql).await?;
         let status = Status::start(
             writer,

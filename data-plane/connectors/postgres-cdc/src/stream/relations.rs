@@ -54,16 +54,19 @@ impl Announced {
     ) -> Result<Self> {
         let settings = database.settings.clone();
         let is_copied = settings.common.auto_backfill.is_some() && !settings.common.signals.is_table(id);
+
         let mut complete = relation.clone();
         let discarded = Discarded::take_from(&mut complete, xid, database).await?;
         if is_copied {
             complete = with_generated_columns(complete, database).await?;
         }
+
         let described = database
             .catalog
             .describe_relation(&mut database.connection, &complete)
             .await?;
         let key_guard = KeyGuard::new(&described, &complete, database).await?;
+
         let kept = is_copied.then(|| described.clone());
         let captured = Captured::new(described, &settings, source)?;
         Ok(Self {
@@ -95,6 +98,7 @@ impl Relations {
             name: relation.name.clone(),
         };
         self.undescribed.remove(&relation.oid);
+
         if !database.settings.captures(&id) {
             self.tables.insert(relation.oid, None);
             let excluded = &database.settings.common.filters.tables.excluded;
@@ -103,6 +107,7 @@ impl Relations {
             }
             return Ok(());
         }
+
         let oid = relation.oid;
         let announced = match Announced::new(relation, &id, xid, database, source).await {
             Err(error)
@@ -114,6 +119,7 @@ impl Relations {
             }
             announced => Some(announced?),
         };
+
         self.has_discarded |= announced.as_ref().is_some_and(|table| table.discarded.is_some());
         self.tables.insert(oid, announced);
         Ok(())
@@ -146,16 +152,19 @@ impl Relations {
         let (Some(baseline), requests) = (&mut records.baseline, &records.common.requests) else {
             return true;
         };
+
         let partition = partition.filter(|partition| *partition != oid);
         if let Some(partition) = partition {
             baseline.mark_streamed(partition);
         }
+
         if let Some(name) = self.undescribed.get(&oid) {
             if !requests.is_withheld(name) {
                 baseline.demand(TableKey::new(name), Reaction::Reload);
             }
             return false;
         }
+
         let Some(Some(Announced {
             relation,
             captured,
@@ -168,12 +177,14 @@ impl Relations {
         if requests.is_withheld(&captured.layout.name) {
             return false;
         }
+
         if copied.observed.replace(baseline.generation) != Some(baseline.generation) {
             baseline.observe(copied.key, relation, &copied.completion.key_names());
         }
         if let Some(partition) = partition {
             baseline.observe_partition(copied.key, partition);
         }
+
         !baseline.awaits_reload(copied.key) && !requests.awaits_truncation(&captured.layout.name)
     }
 
@@ -198,9 +209,11 @@ impl Relations {
         else {
             return Ok(Reaction::Nothing);
         };
+
         let xid = records.position.xid.and_then(|xid| u32::try_from(xid).ok());
         let is_complete = !completion.is_needed(message)
             || Box::pin(completion.complete(message, captured, xid, database)).await?;
+
         let (Message::Insert { new, .. } | Message::Update { new, .. }) = message else {
             return Ok(Reaction::Nothing);
         };
@@ -245,6 +258,7 @@ impl Relations {
             } => (*relation, old.as_ref(), new),
             _ => return Ok(()),
         };
+
         match self.tables.get(&oid) {
             Some(Some(Announced {
                 captured,

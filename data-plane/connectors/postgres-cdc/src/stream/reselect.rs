@@ -60,6 +60,7 @@ impl Reselection {
                 *cell = kept;
             }
         }
+
         let is_missing = |index: &usize| match cells.get(*index) {
             Some(Cell::Unchanged) => self.reads_unavailable && self.is_wanted[*index],
             Some(Cell::Null) => self.reads_nulls && self.is_wanted[*index],
@@ -69,6 +70,7 @@ impl Reselection {
         if missing.is_empty() {
             return Ok(());
         }
+
         let key = self
             .key
             .iter()
@@ -79,6 +81,7 @@ impl Reselection {
             Selected::Gone => return self.tolerate(table, "the row no longer exists"),
             Selected::Failed(error) => return self.tolerate(table, &error),
         };
+
         for (index, cell) in missing.into_iter().zip(row.cells()) {
             cells[index] = cell;
         }
@@ -128,6 +131,7 @@ pub(super) async fn select(
         ),
         _ => format!("{} IS NULL", name(index)),
     };
+
     let sql = format!(
         "{LIMIT_UNREAD}; {}SELECT {HORIZON}; SELECT {} FROM {} WHERE {} LIMIT 1",
         limit.unwrap_or_default(),
@@ -135,6 +139,7 @@ pub(super) async fn select(
         quoted(&table.id),
         key.iter().map(condition).collect::<Vec<_>>().join(" AND ")
     );
+
     let mut pauses = PAUSES_MS.into_iter();
     loop {
         let mut rows = match database.connection.query(&sql).await {
@@ -145,10 +150,12 @@ pub(super) async fn select(
             Err(error) if error.is_transient() => return Err(error.into()),
             Err(error) => return Ok(Selected::Failed(error.to_string())),
         };
+
         let horizon = Horizon::parse(rows.next().as_ref())?;
         if xid.is_none_or(|xid| horizon.sees(xid)) {
             return Ok(rows.next().map_or(Selected::Gone, Selected::Row));
         }
+
         let Some(pause) = pauses.next() else {
             return Err(ConnectorError::retriable(format!(
                 "cannot reselect columns of the table {} yet: the commit is not visible to queries; check the \

@@ -71,6 +71,7 @@ impl Status {
             confirmed: Lsn(0),
             standby_match,
         };
+
         let shared = Arc::new(Shared {
             monitor,
             application_name,
@@ -80,6 +81,7 @@ impl Status {
             is_released: AtomicBool::new(false),
             closing: Notify::new(),
         });
+
         let reporter = Reporter {
             writer,
             reported: Lsn(0),

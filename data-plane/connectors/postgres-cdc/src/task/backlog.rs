@@ -77,16 +77,19 @@ impl Retention {
         if threshold == 0 {
             return next;
         }
+
         if let Some(safe) = sample.safe {
             let limit = sample.retained.saturating_add_signed(safe) / 2;
             // The finding clears at a lower level, so that it does not flap.
             next.is_near_limit = sample.retained > if self.is_near_limit { limit / 4 * 3 } else { limit };
             return next;
         }
+
         if sample.lag > threshold {
             let earlier = self.lowest_lag.filter(|(lowest, _)| *lowest <= sample.lag);
             next.lowest_lag = earlier.or(Some((sample.lag, now)));
         }
+
         next.transaction = sample.oldest_xid.map(|xid| {
             let earlier = self.transaction.filter(|(known, ..)| *known == xid);
             earlier.unwrap_or((xid, sample.wal_end, now))
@@ -176,6 +179,7 @@ impl Backlog {
                 format!("much WAL (over {mebibytes} MiB), which can fill the server's disk, because {cause}");
             (amount, RETENTION_KEY)
         };
+
         let message = format!("the slot `{}` retains {amount}", slot.name);
         let fix = format!(
             "check that the connector keeps up and commits its offsets, and end long transactions; if this amount is \
@@ -201,15 +205,18 @@ async fn measure(
         if let Err(error) = run_checks(&monitor, &config, &mut schedule).await {
             tracing::debug!(%error, "failed to check the server");
         }
+
         let (slot, error) = match read_slot(&monitor).await {
             Ok(slot) => (slot, None),
             Err(error) => (None, Some(error.to_string())),
         };
         schedule.note_connection(error);
         absent_standbys.send_replace(slot.as_ref().and_then(|row| parsed(row, 5)));
+
         let position = |index| parsed::<Lsn>(slot.as_ref()?, index);
         let bytes_after = |index| Some(position(0)?.0.saturating_sub(position(index)?.0));
         metrics.set_backlog(bytes_after(1), bytes_after(2));
+
         if let (Some(row), Some(end), Some(lag), Some(retained)) =
             (&slot, position(0), bytes_after(1), bytes_after(2))
         {
@@ -223,11 +230,12 @@ async fn measure(
             let threshold = monitor.settings.slot.retention_threshold;
             retention.send_modify(|state| *state = state.next(sample, threshold, Instant::now()));
         }
+
         sleep(INTERVAL).await;
     }
 }
 
-/// The connection is kept only on success.
+/// Runs the checks, and keeps the connection only if they succeed.
 async fn run_checks(monitor: &Monitor, config: &ConfigMap, schedule: &mut CheckSchedule) -> Result<()> {
     let mut kept = monitor.kept.lock().await;
     let Ok(opened) = timeout(TIMEOUT, monitor.take_or_open(&mut kept)).await else {
@@ -263,7 +271,8 @@ mod tests {
 
     /// The seconds with a finding in ten minutes of a reading task, on a server that writes 10 bytes a second.
     fn reported(lag_at: fn(u64) -> u64, xid_at: fn(u64) -> Option<u64>) -> Vec<u64> {
-        let (start, mut retention) = (Instant::now(), Retention::default());
+        let start = Instant::now();
+        let mut retention = Retention::default();
         let is_reported = |second: &u64| {
             let now = start + Duration::from_secs(*second);
             let sample = Sample {
@@ -294,7 +303,7 @@ mod tests {
     #[test]
     fn slot_that_falls_behind_or_is_held_by_a_long_transaction_is_reported_without_flapping() {
         let behind = reported(|second| 200 + second * 10 - second / 60 * 300, |_| None);
-        assert_eq!(behind, Vec::from_iter((300..600).step_by(5)));
+        assert_eq!(behind, (300..600).step_by(5).collect::<Vec<_>>());
         assert_eq!(reported(|_| 0, |second| (second < 75).then_some(7)), [60, 65, 70]);
     }
 
@@ -319,6 +328,7 @@ mod tests {
                 safe: Some(safe),
                 oldest_xid: None,
             };
+
             let after = before.next(sample, threshold, Instant::now());
             assert_eq!(
                 (after.is_near_limit, after.lowest_lag),

@@ -90,6 +90,7 @@ impl Capture {
         )?;
         records.common.requests = Requests::restore(&mut records.common.emitter, stored)?;
         records.is_resumed = stored.is_some();
+
         let mut discarded_baseline = None;
         if settings.common.auto_backfill.is_none() {
             // An invalid baseline must not fail a task that does not use it.
@@ -99,6 +100,7 @@ impl Capture {
         } else if let Some(stored) = stored {
             records.baseline = Baseline::from_offset(stored)?;
         }
+
         let snapshot = Progress::at_start(settings.common.snapshot.mode.when, stored);
         let status = if snapshot.is_some() { "STARTED" } else { "SKIPPED" };
         records.common.notifier.snapshot(status);
@@ -109,6 +111,7 @@ impl Capture {
         let is_first_capture = !settings.is_truncation_explicit
             && settings.common.previous_position.is_none()
             && !records.common.requests.is_snapshot_repeated();
+
         let mut capture = Self {
             records,
             monitor: Monitor::new(&settings),
@@ -128,6 +131,7 @@ impl Capture {
             discarded_baseline: discarded_baseline.map(Box::new),
             settings,
         };
+
         capture.report_reads();
         Ok(capture)
     }
@@ -209,12 +213,14 @@ impl Capture {
             self.phase = Phase::Finished;
             return Ok(());
         }
+
         let mut database = Database::open(&self.settings).await?;
         if let Some(baseline) = &self.discarded_baseline {
             let stale = auto_backfill::stale_tables(&mut database, baseline).await?;
             self.records.common.requests.report_abandoned_reloads(stale);
             self.discarded_baseline = None;
         }
+
         let created = if streams {
             Box::pin(self.prepare_publication(&mut database)).await?;
             self.prepare_slot(&mut database).await?
@@ -234,6 +240,7 @@ impl Capture {
         if self.failure.is_some() {
             return Ok(());
         }
+
         self.phase = if Instant::now() < self.delayed_until {
             // An exported snapshot would hold back vacuum for the whole delay.
             Phase::Disconnected
@@ -261,13 +268,15 @@ impl Capture {
         } else {
             Phase::Finished
         };
+
         if let Some(created) = created {
             created.connection.close().await;
         }
         Ok(())
     }
 
-    /// Remembers the tables that it publishes after the snapshot, because the stream lacks their earlier rows.
+    /// Prepares the publication. Tables that are published after the snapshot are remembered, because the stream lacks
+    /// their earlier rows.
     async fn prepare_publication(&mut self, database: &mut Database) -> Result<()> {
         let Prepared::Existing(added) = publication::prepare(database, self.has_position).await? else {
             self.is_first_capture |= !self.has_position && self.settings.common.previous_position.is_none();
@@ -290,7 +299,9 @@ impl Capture {
 
     fn start_at(&mut self, lsn: Lsn) {
         let server = self.records.position.server.take();
-        (self.records.position, self.has_position, self.durable) = (Position::at(lsn), true, None);
+        self.records.position = Position::at(lsn);
+        self.has_position = true;
+        self.durable = None;
         self.records.position.server = server;
         self.seen_slot = Some(lsn);
     }
@@ -300,12 +311,15 @@ impl Capture {
         if self.is_creating_slot() {
             return self.wait_for_slot(database).await.map(Some);
         }
+
         let settings = Arc::clone(&self.settings);
-        let (found, server) = (slot::find(database).await?, Server::read(database).await?);
+        let found = slot::find(database).await?;
+        let server = Server::read(database).await?;
         let usable = found
             .as_ref()
             .filter(|slot| slot.restart.is_some())
             .map(|slot| slot.confirmed);
+
         if self.has_position {
             let position = &mut self.records.position;
             let stored = position.server.as_ref().and_then(|stored| stored.run);
@@ -315,7 +329,8 @@ impl Capture {
             let gap = Gap::find(database, &server, found.as_ref(), position, self.seen_slot).await?;
             let Some(gap) = gap else {
                 self.seen_slot = usable;
-                (position.server, position.gap) = (Some(server.id()), None);
+                position.server = Some(server.id());
+                position.gap = None;
                 // When Debezium repeats a snapshot, its offset skips the changes to rows that it has already emitted.
                 if let Some(confirmed) =
                     usable.filter(|confirmed| is_first_snapshot && *confirmed < position.resume)
@@ -324,6 +339,7 @@ impl Capture {
                 }
                 return Ok(None);
             };
+
             let mode = settings.common.snapshot.mode;
             let is_expected = found.is_none() && settings.slot.is_dropped_on_stop;
             if !mode.recovers && !is_expected {
@@ -345,12 +361,14 @@ impl Capture {
                 .requests
                 .report_discontinuity(&settings.common);
         }
+
         self.records.position.server = Some(server.id());
         // An earlier attempt may have emitted rows without storing an offset, so none of the slot's changes is skipped.
         if let Some(confirmed) = usable {
             self.start_at(confirmed);
             return Ok(None);
         }
+
         if found.is_some() {
             slot::drop_slot(&settings).await?;
         }
@@ -364,15 +382,18 @@ impl Capture {
         }
         let mode = self.settings.common.snapshot.mode;
         let reads_again = self.snapshot.is_some() || (mode.recovers && mode.when != SnapshotWhen::Never);
-        (self.snapshot, self.is_first_capture) = (reads_again.then(Progress::default), false);
+        self.snapshot = reads_again.then(Progress::default);
+        self.is_first_capture = false;
     }
 
     /// Reports what copies lack after [`Self::start_over`].
     fn report_gap(&mut self) {
-        let (records, reads_again) = (&mut self.records, self.snapshot.is_some());
+        let records = &mut self.records;
+        let reads_again = self.snapshot.is_some();
         if reads_again {
             records.common.requests.mark_snapshot_repeated();
         }
+
         let skips_deletes = self
             .settings
             .common
@@ -409,16 +430,20 @@ impl Capture {
         if let Some(failure) = &mut self.failure {
             return failure.poll();
         }
+
         // Without a position there is no valid offset, so not even a notification may be emitted.
         if !self.has_position {
             Box::pin(self.connect()).await?;
         }
+
         let outcome = self.read_phase(batch, deadline).await;
-        let (common, time_us) = (&mut self.records.common, self.records.position.time);
+        let common = &mut self.records.common;
+        let time_us = self.records.position.time;
         let outcome = common.end_read(outcome, self.snapshot.is_some(), time_us, batch);
         if outcome.is_err() {
             self.phase = Phase::Disconnected;
         }
+
         let is_streaming = matches!(self.phase, Phase::Streaming(..));
         common.metrics.set_connected(is_streaming);
         self.report_reads();
@@ -483,10 +508,13 @@ impl Capture {
 
     /// Starts or resumes the first blocking snapshot.
     async fn start_blocking(&mut self) -> Result<Snapshot> {
-        let (mut settings, records) = (Settings::clone(&self.settings), &mut self.records);
-        let (requests, notifier) = (&records.common.requests, &mut records.common.notifier);
+        let mut settings = Settings::clone(&self.settings);
+        let records = &mut self.records;
+        let requests = &records.common.requests;
+        let notifier = &mut records.common.notifier;
         let progress = requests.start_blocking(&mut settings.common.snapshot, notifier)?;
-        (records.position.time, records.origin) = (towpath_clock::now_ms().saturating_mul(1000), None);
+        records.position.time = towpath_clock::now_ms().saturating_mul(1000);
+        records.origin = None;
         let database = Database::open(&Arc::new(settings)).await?;
         Snapshot::start(database, None, &progress, records).await
     }
@@ -539,7 +567,7 @@ impl Capture {
     }
 }
 
-/// Returns an error that does not fail the task as its text.
+/// Runs the heartbeat query. An error that does not fail the task is returned as text.
 async fn run_heartbeat_query(database: &mut Database) -> Result<Option<String>> {
     let Some(query) = &database.settings.common.heartbeat_query else {
         return Ok(None);

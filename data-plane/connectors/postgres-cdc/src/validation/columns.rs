@@ -45,6 +45,7 @@ pub(super) async fn check(
         .new_catalog()
         .describe_tables(connection, &tables)
         .await?;
+
     let sql = format!(
         "SELECT attrelid, attname FROM pg_catalog.pg_attribute WHERE attrelid = ANY ('{{{}}}') AND attlen = -1 \
          AND attstorage = 'p'",
@@ -52,6 +53,7 @@ pub(super) async fn check(
     );
     let inline = connection.query(&sql).await?;
     let unpublished = unpublished_columns(connection, settings, &oids).await?;
+
     let columns = Columns {
         settings,
         publication,
@@ -66,6 +68,7 @@ pub(super) async fn check(
             .filter_map(|row| parsed(row, 0).zip(parsed(row, 1)))
             .collect(),
     };
+
     columns.check_keys(findings);
     columns.check_old_keys(findings);
     columns.check_placeholders(findings);
@@ -137,6 +140,7 @@ impl<'a> Columns<'a> {
         {
             return;
         }
+
         let lacks_key = |(table, described): &(&Table, &Described)| {
             let mut key = self.key_names(described).into_iter();
             key.any(|column| self.identities.omits(table, column))
@@ -146,6 +150,7 @@ impl<'a> Columns<'a> {
         if affected.is_empty() {
             return;
         }
+
         let delete = match self.settings.on_unreliable_key {
             UnreliableKeyMode::Fail => "fails the task",
             UnreliableKeyMode::SkipDelete => "is skipped",
@@ -165,11 +170,13 @@ impl<'a> Columns<'a> {
         if common.skipped_operations.contains(&Operation::Update) || common.auto_backfill.is_some() {
             return;
         }
+
         let reselect = common
             .reselect
             .as_ref()
             .filter(|reselect| reselect.reads_unavailable);
-        let (mut tables, mut columns) = (Vec::new(), BTreeSet::new());
+        let mut tables = Vec::new();
+        let mut columns = BTreeSet::new();
         for (table, described) in self.changed() {
             let id = &described.table.id;
             let is_lost = |name: &&String| {
@@ -185,12 +192,13 @@ impl<'a> Columns<'a> {
             tables.extend((!lost.is_empty()).then_some(table));
             columns.extend(lost.into_iter().map(|name| format!("{id}.{name}")));
         }
+
         if !tables.is_empty() {
             let message = format!(
                 "the types of these columns have no placeholder, so a large (TOAST) value that an update does not change \
                  becomes null, or fails the task if the column is required: {}; {}, or reselect the columns with \
                  `post.processors`",
-                listed(&Vec::from_iter(columns)),
+                listed(&columns.into_iter().collect::<Vec<_>>()),
                 full_identity(&tables, self.publication.tables)
             );
             findings.warning("unavailable.value.placeholder", message);

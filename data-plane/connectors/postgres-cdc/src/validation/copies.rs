@@ -27,6 +27,7 @@ pub(super) async fn check(
         findings.error(TABLES, format!("{}; {}", finding.message, finding.fix));
         return Ok(());
     }
+
     let flaws = survey.tables.iter().filter_map(|table| {
         // The task may still set another identity.
         let is_final = settings.replica_identity(&table.listed.id).is_none();
@@ -46,14 +47,17 @@ pub(super) async fn check(
         }
         findings.error(TABLES, flaw);
     }
+
     let listed: Vec<_> = survey.tables.iter().map(|table| table.listed.clone()).collect();
     let mut catalog = settings.new_catalog();
     let mut types = BTreeSet::new();
     for described in catalog.describe_tables(connection, &listed).await? {
-        let (id, columns) = (&described.table.id, described.table.columns.iter());
+        let id = &described.table.id;
+        let columns = described.table.columns.iter();
         let columns = columns.filter(|column| settings.common.filters.admits_column(id, &column.name));
         types.extend(columns.map(|column| format!("{id}.{}", column.type_name.to_uppercase())));
     }
+
     findings.recommend(
         TABLES,
         survey.tables.into_iter().map(|table| table.name).collect(),
@@ -62,7 +66,7 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Warns even if the policies do not apply to the connector's role.
+/// Warns about row security policies, even if they do not apply to the connector's role.
 pub(super) fn check_policies(tables: &Tables, findings: &mut Findings) {
     let protected = tables.matching(&|table| table.is_captured && table.has_policies);
     let (first, others) = protected.split_at(first_listed(&protected).len());

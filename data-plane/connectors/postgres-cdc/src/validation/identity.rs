@@ -69,7 +69,8 @@ impl<'a> Identities<'a> {
     }
 
     fn configured(&self, table: &Table) -> Option<&'a ReplicaIdentity> {
-        let (publication, settings) = (self.publication, self.publication.settings);
+        let publication = self.publication;
+        let settings = self.publication.settings;
         let inherited = || {
             let lineage = publication.tables.with_ancestors(table);
             let mut identities = lineage.filter_map(|table| settings.replica_identity(&table.id));
@@ -179,6 +180,7 @@ async fn check_keyless(
         );
         findings.warning(KEY, message);
     }
+
     let (captured, uncaptured): (Vec<_>, Vec<_>) = keyless.into_iter().partition(|table| table.is_captured);
     let narrow =
         ", or use a publication with only the captured tables (`publication.autocreate.mode=filtered`)";

@@ -28,6 +28,7 @@ pub(super) async fn check(
     if version < 130_000 || !(is_required || settings.common.auto_backfill.is_some()) {
         return Ok(None);
     }
+
     let is_enabled = identity_trigger::is_enabled(connection, settings).await? == Some(true);
     if let Some(names) = captured(connection, tables, "c.relreplident = 'i'").await? {
         let fix = "set another replica identity first";
@@ -37,6 +38,7 @@ pub(super) async fn check(
             fix,
         );
     }
+
     if version >= 180_000 {
         let has_stored = Publication::read(connection, settings).await?.discards_generated;
         let kind = if has_stored { "virtual" } else { "generated" };
@@ -62,9 +64,11 @@ pub(super) async fn check(
             warn(findings, &format!("the primary key of {names} is dropped"), &fix);
         }
     }
+
     if is_enabled {
         return Ok(None);
     }
+
     let sql = identity_trigger::installation(settings, version);
     if is_required {
         let message = "the event trigger is missing or disabled; as a superuser, run the SQL script that `kcctl replicate` \
@@ -75,6 +79,7 @@ pub(super) async fn check(
         findings.recommend(KEY, vec![script.text()]);
         return Ok(Some(sql));
     }
+
     let Some(names) = captured(connection, tables, &format!("c.relkind = 'p' AND {KEYLESS}")).await? else {
         return Ok(None);
     };

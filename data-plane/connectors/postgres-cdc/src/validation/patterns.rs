@@ -36,7 +36,12 @@ pub(super) fn check_tables(
     config: &ConfigMap,
     findings: &mut Findings,
 ) -> bool {
-    let names = |tables: Vec<&Table>| Vec::from_iter(tables.iter().map(|table| table.id.to_string()));
+    let names = |tables: Vec<&Table>| {
+        tables
+            .iter()
+            .map(|table| table.id.to_string())
+            .collect::<Vec<_>>()
+    };
     let captured = names(tables.matching(&|table| table.is_captured));
     let excluded = names(tables.matching(&|table| settings.excludes(&table.id)));
     expressions(settings, config).check_tables_except(&captured, &excluded, findings)
@@ -56,6 +61,7 @@ pub(super) async fn check(
     if !check_tables(tables, settings, config, findings) {
         return Ok(());
     }
+
     let by_oid: BTreeMap<u32, _> = captured.iter().map(|table| (table.oid, &table.id)).collect();
     let sql = format!(
         "SELECT attrelid, attname FROM pg_catalog.pg_attribute WHERE attrelid = ANY ('{{{}}}') AND attnum > 0 \
@@ -63,7 +69,9 @@ pub(super) async fn check(
         joined(by_oid.keys().map(u32::to_string))
     );
     let rows = connection.query(&sql).await?;
-    let (mut columns, mut masked) = (Vec::new(), BTreeSet::new());
+
+    let mut columns = Vec::new();
+    let mut masked = BTreeSet::new();
     for row in &rows {
         let id = parsed::<u32>(row, 0).and_then(|oid| by_oid.get(&oid));
         let (Some(&id), Some(column)) = (id, row.text(1)) else {
@@ -72,6 +80,7 @@ pub(super) async fn check(
         columns.push(format!("{id}.{column}"));
         masked.extend(settings.common.mask_signature(id, column).map(|_| id));
     }
+
     let expressions = expressions(settings, config);
     expressions.check_columns(&columns, findings);
     // An ordered copy masks every type, and keys too.
@@ -82,7 +91,7 @@ pub(super) async fn check(
             .new_catalog()
             .describe_tables(connection, &listed)
             .await?;
-        let described = Vec::from_iter(described.into_iter().map(|described| described.table));
+        let described: Vec<_> = described.into_iter().map(|described| described.table).collect();
         expressions.check_masks(&settings.common, &described, findings);
     }
     Ok(())

@@ -65,6 +65,7 @@ impl<'a> Publication<'a> {
              pubinsert, pubupdate, pubdelete, (to_jsonb(p) ->> 'pubtruncate')::bool, {owner} \
              FROM pg_catalog.pg_publication p WHERE pubname = {name}"
         );
+
         let existing = connection.query(&sql).await?.first().map(|row| {
             let oids = |index| -> BTreeSet<u32> {
                 let list: String = parsed(row, index).unwrap_or_default();
@@ -81,6 +82,7 @@ impl<'a> Publication<'a> {
                 published: oids(5),
             }
         });
+
         Ok(Self {
             settings,
             tables,
@@ -158,6 +160,7 @@ impl<'a> Publication<'a> {
             .iter()
             .filter_map(|row| Some((parsed(row, 0)?, row)))
             .collect();
+
         let available = |table: &Table| {
             let row = rows.get(&table.oid)?;
             Some(Available {
@@ -189,7 +192,8 @@ impl<'a> Publication<'a> {
         )
     }
 
-    /// Unlike `SET TABLE`, these statements keep the other tables' row filters and column lists.
+    /// The statements that add and drop tables. Unlike `SET TABLE`, they keep the other tables' row filters and column
+    /// lists.
     fn alteration_sql(&self, added: &[&Table], dropped: &[&Table]) -> String {
         let changes = [("ADD", added), ("DROP", dropped)]
             .into_iter()
@@ -201,7 +205,7 @@ impl<'a> Publication<'a> {
                 publication_list(tables)
             )
         });
-        missing_identities(added, self.tables) + &Vec::from_iter(statements).join(" ")
+        missing_identities(added, self.tables) + &statements.collect::<Vec<_>>().join(" ")
     }
 
     /// Reports the captured tables and partitions for which `is_published` is false.
@@ -213,12 +217,14 @@ impl<'a> Publication<'a> {
         if lacking.is_empty() {
             return;
         }
+
         let message = format!(
             "the publication lacks {}, so their changes are not captured",
             names(&lacking)
         );
         let fix = format!("run `{}`", self.alteration_sql(first_listed(&lacking), &[]));
         findings.validation_only(NAME, format!("{message}; {fix}"));
+
         let common = &self.settings.common;
         // With `auto.backfill`, the task itself publishes or reports such tables.
         if common.auto_backfill.is_some() {
@@ -302,7 +308,8 @@ impl<'a> Publication<'a> {
     }
 
     fn check_operations(&self, existing: &Existing, findings: &mut Findings) {
-        let (mut omitted, mut wanted) = (Vec::new(), Vec::new());
+        let mut omitted = Vec::new();
+        let mut wanted = Vec::new();
         for ((operation, word), is_published) in OPERATIONS.into_iter().zip(existing.operations) {
             if !is_published {
                 if self.settings.common.skipped_operations.contains(&operation) {
@@ -312,6 +319,7 @@ impl<'a> Publication<'a> {
             }
             wanted.push(word);
         }
+
         if !omitted.is_empty() {
             let message = format!(
                 "the publication omits {}, so those changes are not captured; run `{}ALTER PUBLICATION {} SET \
@@ -326,9 +334,11 @@ impl<'a> Publication<'a> {
     }
 
     fn check_creation(&self, captured: &[&Table], server: &Server, findings: &mut Findings) {
-        let (name, Server { role, database, .. }) = (&self.quoted, server);
+        let name = &self.quoted;
+        let Server { role, database, .. } = server;
         let statements = self.creation_sql(captured);
         let create = format!("`{statements}`");
+
         match self.creation() {
             Creation::Disabled => {
                 let message = format!(
@@ -359,6 +369,7 @@ impl<'a> Publication<'a> {
             Creation::Filtered => self.check_ownership(captured, &statements, server, findings),
             Creation::AllTables | Creation::NoTables => {}
         }
+
         if !server.can_create {
             let message = format!(
                 "the role {role} may not create a publication; run `GRANT CREATE ON DATABASE {database} TO {role};`"
@@ -388,10 +399,12 @@ impl<'a> Publication<'a> {
             );
             return findings.error(MODE, message);
         }
+
         let wanted: BTreeSet<u32> = captured.iter().map(|table| table.oid).collect();
         if wanted.is_empty() || wanted == existing.listed {
             return;
         }
+
         let dropped = self
             .tables
             .matching(&|table| existing.listed.contains(&table.oid) && !wanted.contains(&table.oid));
@@ -403,6 +416,7 @@ impl<'a> Publication<'a> {
                 format!("the publication cannot be changed on a standby; run `{statements}` on the primary");
             return findings.error(MODE, message);
         }
+
         // A pipeline's generated publication serves only the slot of the same name.
         let slot = &self.settings.slot.name;
         let is_private = slot.starts_with("towpath_") && *slot == self.settings.publication.name;
@@ -414,6 +428,7 @@ impl<'a> Publication<'a> {
             );
             findings.warning(NAME, message);
         }
+
         if self.settings.ordered.is_none() {
             self.check_ownership(&added, &statements, server, findings);
         }
@@ -441,8 +456,10 @@ impl<'a> Publication<'a> {
 
     /// Warns about captured tables whose changes would never arrive.
     fn check_coverage(&self, findings: &mut Findings) {
-        let (name, tables) = (&self.quoted, self.tables);
+        let name = &self.quoted;
+        let tables = self.tables;
         self.check_lacking(&|table| self.will_publish(table), findings);
+
         let mut renamed = self.published();
         renamed.retain(|table| table.is_captured && !self.sender(table).is_captured);
         if let Some(first) = renamed.first() {
@@ -454,6 +471,7 @@ impl<'a> Publication<'a> {
             );
             findings.warning("table.include.list", message);
         }
+
         let is_via_root = self.is_via_root();
         let missed = tables.matching(&|table| {
             !is_via_root

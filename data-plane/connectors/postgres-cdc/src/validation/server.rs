@@ -137,7 +137,7 @@ pub(super) fn check_version(version: u32, findings: &mut Findings) -> bool {
 }
 
 impl Server {
-    /// Columns that only newer versions have are read through `to_jsonb`.
+    /// Reads the facts in one request. Columns that only newer versions have are read through `to_jsonb`.
     pub(super) async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self, Error> {
         let sql = format!(
             "SELECT (SELECT string_agg(rolname, ',') FROM pg_catalog.pg_roles WHERE rolname ~ {ADMIN_ROLES}), \
@@ -164,6 +164,7 @@ impl Server {
             quote_literal(&settings.slot.name)
         );
         let rows = connection.query(&sql).await?;
+
         let text = |index| rows.first().and_then(|row| row.text(index)).unwrap_or_default();
         let number = |index| text(index).parse().unwrap_or_default();
         Ok(Self {
@@ -227,7 +228,8 @@ impl Server {
         findings: &mut Findings,
     ) -> Option<String> {
         if self.wal_level != "logical" {
-            let (level, fix) = (&self.wal_level, self.hosting.how_to_set("wal_level", "logical"));
+            let level = &self.wal_level;
+            let fix = self.hosting.how_to_set("wal_level", "logical");
             findings.error(
                 HOSTNAME,
                 format!("the server's `wal_level` is `{level}`, but must be `logical`; {fix}"),
@@ -237,6 +239,7 @@ impl Server {
             let message = "the server is a standby, which cannot decode changes before PostgreSQL 16; connect to the primary";
             findings.error(HOSTNAME, message.to_owned());
         }
+
         // Hosted services have their own rules for who may replicate, so only a login gives a reliable answer.
         let login = Connection::open_replication(&settings.connection).await;
         let is_denied = login
@@ -246,6 +249,7 @@ impl Server {
             Ok(connection) => connection.close().await,
             Err(error) => self.explain_refused_login(&error, findings),
         }
+
         self.check_slot(settings, findings);
         is_denied.then(|| self.hosting.replication_sql(&self.login_role))
     }
@@ -253,7 +257,8 @@ impl Server {
     fn explain_refused_login(&self, error: &Error, findings: &mut Findings) {
         let is_denied = error.code() == Some(INSUFFICIENT_PRIVILEGE);
         if is_denied || !self.has_replication {
-            let (role, fix) = (&self.login_role, self.hosting.replication_grant(&self.login_role));
+            let role = &self.login_role;
+            let fix = self.hosting.replication_grant(&self.login_role);
             let is_certain = is_denied || self.hosting == Hosting::SelfManaged;
             findings.error_if(
                 is_certain,
@@ -261,6 +266,7 @@ impl Server {
                 format!("the role {role} may not replicate; run {fix}"),
             );
         }
+
         if error.code() == Some(TOO_MANY_CONNECTIONS) && error.to_string().contains("max_wal_senders") {
             // A running connector already has its WAL sender. Another one waits until a sender is free.
             if !self.slot.as_ref().is_some_and(|slot| slot.is_active) {
@@ -288,6 +294,7 @@ impl Server {
         let alternatives = format!(
             "set another `slot.name`, or run `SELECT pg_drop_replication_slot('{name}');` if nothing else needs the slot"
         );
+
         match &self.slot {
             None if self.used_slots >= self.max_slots => {
                 let max = self.max_slots;

@@ -203,6 +203,7 @@ impl Tables {
     ) -> Result<(), Error> {
         let snapshot = &settings.common.snapshot;
         self.check_row_security(server, findings);
+
         // Validation cannot see offsets. Without a slot, there is no position from which the task could resume.
         let is_certain = match snapshot.mode.when {
             SnapshotWhen::Never => return Ok(()),
@@ -211,11 +212,13 @@ impl Tables {
                 snapshot.mode.streams && server.slot.is_none() && !settings.slot.is_dropped_on_stop
             }
         };
+
         let read = self.matching(&|table| {
             let name = table.id.to_string();
             let is_selected = snapshot.tables.is_empty() || snapshot.tables.matches(&name);
             table.is_captured && is_selected && !snapshot.overrides.contains_key(&name)
         });
+
         let role = &server.role;
         let schemas = read.iter().filter(|table| !table.has_schema_usage);
         let schemas: BTreeSet<String> = schemas.map(|table| table.quoted_schema.clone()).collect();
@@ -226,6 +229,7 @@ impl Tables {
             );
             findings.error_if(is_certain, USER, message);
         }
+
         let denied = unreadable(connection, &read, settings).await?;
         if !denied.is_empty() {
             let message = format!(
@@ -238,7 +242,7 @@ impl Tables {
         Ok(())
     }
 
-    /// Applies to every `snapshot.mode`, because a backfill can read any captured table.
+    /// Checks row-level security in every `snapshot.mode`, because a backfill can read any captured table.
     fn check_row_security(&self, server: &Server, findings: &mut Findings) {
         let restricted = self.matching(&|table| table.is_captured && table.has_row_security);
         if !restricted.is_empty() {
@@ -263,6 +267,7 @@ async fn unreadable<'a>(
     if candidates.is_empty() {
         return Ok(candidates);
     }
+
     let sql = format!(
         "SELECT attrelid, attname FROM pg_catalog.pg_attribute WHERE attrelid IN ({}) AND attnum > 0 \
          AND NOT attisdropped AND NOT has_column_privilege(attrelid, attnum, 'SELECT')",
@@ -273,6 +278,7 @@ async fn unreadable<'a>(
     for (oid, column) in rows.iter().filter_map(|row| parsed(row, 0).zip(row.text(1))) {
         denied.entry(oid).or_default().push(column);
     }
+
     candidates.retain(|table| {
         let mut columns = denied.get(&table.oid).into_iter().flatten();
         columns.any(|column| settings.common.filters.admits_column(&table.id, column))

@@ -39,7 +39,8 @@ const TABLES: &str = "SELECT table_type, engine, table_name FROM information_sch
 const TRIGGERS: &str = "SELECT event_object_table FROM information_schema.triggers \
      WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table";
 
-/// Fewer tables are faster to describe separately, because MariaDB searches the database's folder for a list of names.
+/// The minimum number of tables to describe in one query. Fewer are faster to describe separately, because MariaDB
+/// searches the database's folder for a list of names.
 const MIN_LISTED_TABLES: usize = 8;
 const MAX_LISTED_TABLES: usize = 512;
 
@@ -83,7 +84,8 @@ pub(super) async fn describe(
     )))
 }
 
-/// The results have the server's spelling of the names, which differs if it converts them to lower case.
+/// Describes several tables. The results have the server's spelling of the names, which differs if it converts them
+/// to lower case.
 pub(super) async fn describe_many(
     session: &mut MySqlClient,
     tables: &[&TableId],
@@ -96,10 +98,12 @@ pub(super) async fn describe_many(
                 .filter(|list| list.len() >= MIN_LISTED_TABLES),
         );
     }
+
     let mut described = Descriptions::new();
     for list in lists {
         // Repeating names limits the number of different prepared statements.
-        let (container, count) = (&list[0].container, list.len().next_power_of_two());
+        let container = &list[0].container;
+        let count = list.len().next_power_of_two();
         let mut binds = vec![mysql_async::Value::from(container.as_deref())];
         binds.extend(
             list.iter()
@@ -108,10 +112,12 @@ pub(super) async fn describe_many(
                 .map(|table| table.name.as_str().into()),
         );
         let names = format!("IN ({}?)", "?,".repeat(count - 1));
+
         let triggers = session
             .rows(&format!("{TRIGGERS} {names}"), binds.clone())
             .await?;
         let triggered: HashSet<_> = triggers.iter().map(|row| text(row, 0)).collect();
+
         let mut columns: HashMap<_, Vec<_>> = HashMap::new();
         for row in session
             .rows(
@@ -122,6 +128,7 @@ pub(super) async fn describe_many(
         {
             columns.entry(text(&row, 6)).or_default().extend(column(&row));
         }
+
         for row in session.rows(&format!("{TABLES} {names}"), binds).await? {
             let name = text(&row, 2);
             let facts = facts(
@@ -129,14 +136,15 @@ pub(super) async fn describe_many(
                 triggered.contains(&name),
                 columns.remove(&name).unwrap_or_default(),
             );
-            let (container, name) = (container.clone(), name.unwrap_or_default());
+            let container = container.clone();
+            let name = name.unwrap_or_default();
             described.insert(TableId { container, name }, facts);
         }
     }
     Ok(described)
 }
 
-/// `table` begins with the table's type and engine.
+/// Builds a table's description. The row `table` begins with the table's type and engine.
 fn facts(table: &Row, has_triggers: bool, columns: Vec<TableColumn>) -> TableFacts {
     let [kind, engine] = [0, 1].map(|index| text(table, index).unwrap_or_default());
     let coupling = if ENGINES_WITHOUT_ROLLBACK

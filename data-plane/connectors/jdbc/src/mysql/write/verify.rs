@@ -69,6 +69,7 @@ impl TargetSession for MySqlTarget {
                 column.sql_type
             ));
         };
+
         let gets_instants = matches!(kind, Kind::Timestamp { .. } | Kind::Instant)
             && self.store.literals.writes_instant(column);
         if let Form::Instant(digits) = form
@@ -81,6 +82,7 @@ impl TargetSession for MySqlTarget {
             }
             form = Form::DateTime(digits);
         }
+
         if role == Role::Key && !form.can_be_key() {
             return Err(format!(
                 "rows cannot be read in the order of this {}",

@@ -42,6 +42,7 @@ impl Wire {
         let sql_type = column.sql_type.as_str();
         let is_text = matches!(sql_type, "text" | "character varying" | "bpchar" | "name");
         let is_number = is_integer(sql_type) || matches!(sql_type, "numeric" | "real" | "double precision");
+
         match &column.field_type.kind {
             Kind::Boolean if sql_type == "boolean" => Self::Bool,
             Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 if is_number => Self::Int8,
@@ -127,7 +128,7 @@ impl Column<'_> {
             _ => 12,
         };
         let bytes: usize = cells.clone().map(length).sum();
-        // The eighth is for the header and for the short columns that follow.
+        // The extra eighth is for the header and for the short columns that follow.
         out.reserve(bytes + bytes / 8);
         // Array header: one dimension, may contain nulls.
         out.put_i32(1);

@@ -70,9 +70,12 @@ pub(super) async fn unique_keys(
     })))
 }
 
-/// Omits only the tables that do not exist or have no columns.
+/// Describes the tables, omitting only those that do not exist or have no columns.
 pub(super) async fn describe(session: &PostgresClient, tables: &[&TableId]) -> Result<Descriptions, DbError> {
-    let names = Vec::from_iter(tables.iter().map(|table| table.quoted(Database::Postgres)));
+    let names: Vec<_> = tables
+        .iter()
+        .map(|table| table.quoted(Database::Postgres))
+        .collect();
     // The subqueries around `$1` make the planner expect one table. The estimated cost of hundreds would trigger
     // just-in-time compilation, which takes far longer than the query.
     let sql = format!(
@@ -83,6 +86,7 @@ pub(super) async fn describe(session: &PostgresClient, tables: &[&TableId]) -> R
     );
     let binds: [(&(dyn ToSql + Sync), Type); 1] = [(&names, Type::TEXT_ARRAY)];
     let rows = session.rows(&sql, &binds).await?;
+
     let described = rows.iter().filter_map(|row| {
         let table = *tables.get(usize::try_from(row.get::<_, i32>("place") - 1).ok()?)?;
         Some((table.clone(), facts(row)?))
@@ -97,6 +101,7 @@ fn facts(row: &Row) -> Option<TableFacts> {
         "m" => "MATERIALIZED VIEW",
         _ => "TABLE",
     };
+
     let [names, types, declared, fallbacks] = [0, 1, 2, 5].map(|index| row.get::<usize, Vec<&str>>(index));
     let [compares_bytes, is_nullable] = [3, 4].map(|index| row.get::<usize, Vec<bool>>(index));
     let column = |index: usize| TableColumn {
@@ -113,6 +118,7 @@ fn facts(row: &Row) -> Option<TableFacts> {
             _ => Fallback::Constant,
         },
     };
+
     Some(TableFacts {
         kind: kind.to_owned(),
         columns: (0..names.len()).map(column).collect(),

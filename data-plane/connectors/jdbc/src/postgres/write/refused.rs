@@ -48,6 +48,7 @@ fn problem(server: &ServerError, action: Option<Action>) -> Option<String> {
         .map(|name| format!(" \"{name}\""))
         .unwrap_or_default();
     let is_delete = matches!(action, Some(Action::Delete | Action::Truncate));
+
     Some(match state {
         "23502" => "must not be null; make it nullable, or give the field a default".to_owned(),
         "23505" => format!(

@@ -29,8 +29,8 @@ use crate::sink::verify::values::{self, JsonNumbers, Rounding};
 use crate::sink::writer::{self, Pass};
 
 const EPOCH_MICROS: i64 = EPOCH_SECONDS * 1_000_000;
-/// Without the extra digits, the text of floats in arrays and geometric types may be lossy. A new copy has no statistics,
-/// so the planner would read and sort the rest of the table for every page.
+/// The session settings for a verification. Without the extra digits, the text of floats in arrays and geometric types
+/// may be lossy. A new copy has no statistics, so the planner would read and sort the rest of the table for every page.
 const PREPARE: &str =
     "SET TRANSACTION READ ONLY; SET LOCAL extra_float_digits = 3; SET LOCAL enable_sort = off";
 
@@ -133,11 +133,13 @@ impl PostgresTarget {
                 .push(column_type.select(format!("{value}::{}", column_type.cast_type(target, rounding))));
             arrays.push(column(&part.step, *index, wire, part.rows.clone()));
         }
+
         let sql = format!("SELECT {} FROM {}", selected.join(","), relation(arrays.len()));
         let parameters: Vec<(&(dyn ToSql + Sync), Type)> = arrays
             .iter()
             .map(|array| (array as &(dyn ToSql + Sync), array.array_type()))
             .collect();
+
         let session = &self.session;
         let rows = session
             .with_socket_timeout(session.client().query_typed(&sql, &parameters))
@@ -179,6 +181,7 @@ impl ColumnType for PostgresType {
                 _ => None,
             };
         };
+
         let time = |micros, digits: &usize| self.temporal(values::round_to(micros, rounding.step(*digits)));
         match (capacity, cell) {
             (Capacity::Boolean, Cell::Boolean(value)) => Some(Value::Boolean(*value)),
@@ -219,7 +222,7 @@ impl ColumnType for PostgresType {
         }
     }
 
-    /// The cast to text also removes the padding of a `character`.
+    /// Returns the expression that selects a value. The cast to text also removes the padding of a `character`.
     fn select(&self, expression: String) -> String {
         match self.capacity {
             None | Some(Capacity::Decimal(_) | Capacity::Text(_) | Capacity::Uuid) => {
@@ -257,6 +260,7 @@ impl PostgresType {
         let Some(Raw(bytes)) = row.try_get::<_, Option<Raw<'_>>>(index).ok()? else {
             return Some(Value::Null);
         };
+
         let text = || ByteString::try_from(bytes).ok();
         match self.capacity {
             Some(Capacity::Boolean) => Some(Value::Boolean(bytes.first() == Some(&1))),

@@ -46,6 +46,7 @@ fn check_rejects_numbers_that_would_be_rounded_or_overflow() {
             [stored, changed].map(decimal),
         );
     }
+
     assert_limit(
         MySql,
         "int(10) unsigned",
@@ -65,6 +66,7 @@ fn check_rejects_numbers_that_would_be_rounded_or_overflow() {
         &Kind::Float64,
         [1e15, f64::NAN].map(Cell::Float64),
     );
+
     let arrays = ["2.0", "2.5"].map(|number| Cell::Array(vec![decimal(number)]));
     assert_limit(
         Postgres,
@@ -112,6 +114,7 @@ fn check_rejects_times_and_text_that_would_change() {
         &Kind::Time,
         [100_000_000, 110_000_000].map(Cell::Time),
     );
+
     for (declared, stored, changed) in [
         ("integer", "-7", "007"),
         ("numeric", "1.50", "1e3"),

@@ -57,6 +57,7 @@ impl Columns {
                     .to_owned(),
             );
         }
+
         let fields = Fields {
             keys: self.key_names(topic, &settings.fields, shapes)?,
             ..settings.fields.clone()
@@ -68,6 +69,7 @@ impl Columns {
                 ..shapes
             },
         )?;
+
         let others = (0..layout.fields.len())
             .filter(|index| !layout.is_key(*index) && self.includes(topic, &layout.fields[*index].name));
         let order = layout.keys.iter().copied().chain(others);
@@ -78,6 +80,7 @@ impl Columns {
                 "has no field to write; check `field.include.list` and `field.exclude.list`".to_owned(),
             );
         }
+
         for (index, field) in layout.fields.iter_mut().enumerate() {
             let Some(schema) = schema_of(field, shapes) else {
                 continue;
@@ -97,6 +100,7 @@ impl Columns {
                 column.apply(field, settings.database());
             }
         }
+
         if settings.database() == Database::MySql && !settings.events.keeps_source_types {
             types::fit_mysql_key(&mut layout.fields[..layout.keys.len()]);
         }

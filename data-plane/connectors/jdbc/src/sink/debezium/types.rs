@@ -55,8 +55,10 @@ impl Column<'_> {
             Database::MySql | Database::Sqlite => (self.mysql(), self.mysql_conversion()),
         };
         if let Some(conversion) = conversion {
-            (field.field_type, field.semantic) = (conversion, None);
+            field.field_type = conversion;
+            field.semantic = None;
         }
+
         // The event has no sequence, and the sink has no literals for these types. MySQL would read the literal of a
         // `TIMESTAMP` in the server's zone.
         let has_no_literal = self.source_type().ends_with("serial")
@@ -138,13 +140,15 @@ impl Column<'_> {
         }
     }
 
-    /// Unlike Debezium, this keeps a precision above 38, and makes room for the zeros of a negative scale.
+    /// Returns the decimal type. Unlike Debezium, this keeps a precision above 38, and makes room for the zeros of a
+    /// negative scale.
     fn decimal(&self, max_precision: i32, max_scale: i32) -> Option<String> {
         let scale = logical::decimal_scale(self.schema).ok()?;
         let precision = self.number::<i32>("connect.decimal.precision");
         let precision = precision.filter(|digits| *digits > 0);
         let precision = precision.map_or(DEFAULT_PRECISION, |digits| digits.saturating_sub(scale.min(0)));
-        let (precision, scale) = (precision.max(scale), scale.max(0));
+        let precision = precision.max(scale);
+        let scale = scale.max(0);
         (precision <= max_precision && scale <= max_scale).then(|| format!("decimal({precision},{scale})"))
     }
 
@@ -269,7 +273,9 @@ impl Column<'_> {
 /// Gives MySQL's text and binary key columns that have no length Debezium's 255, or as much as fits into the index.
 pub(super) fn fit_mysql_key(key: &mut [Field]) {
     const CHAR_BYTES: usize = 4;
-    let (mut room, mut bytes_per_position, mut without_length) = (MAX_KEY_CHARS * CHAR_BYTES, 0, Vec::new());
+    let mut room = MAX_KEY_CHARS * CHAR_BYTES;
+    let mut bytes_per_position = 0;
+    let mut without_length = Vec::new();
     for field in key {
         let declared = field.debezium_type.as_deref();
         let length = declared.and_then(|name| name.split(['(', ')']).nth(1)?.parse::<usize>().ok());
@@ -287,6 +293,7 @@ pub(super) fn fit_mysql_key(key: &mut [Field]) {
         };
         room = room.saturating_sub(bytes);
     }
+
     let length = (room / bytes_per_position.max(1)).clamp(1, 255);
     for field in without_length {
         field.debezium_type = Some(match field.field_type.kind {

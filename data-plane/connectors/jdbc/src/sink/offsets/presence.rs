@@ -15,7 +15,7 @@ use crate::sink::store::Store;
 use crate::sink::{plan, tables};
 use crate::table::TableId;
 
-/// An older worker has written the partition's records, without naming their table.
+/// The note of a partition whose records an older worker has written without naming their table.
 const UNWATCHED: &str = "unwatched";
 
 impl Offsets {
@@ -43,10 +43,12 @@ impl Offsets {
         settings: &SinkSettings,
         record: &SinkRecord,
     ) -> Result<(), DbError> {
-        let (partition, offset) = (partition_of(record), record.original_offset());
+        let partition = partition_of(record);
+        let offset = record.original_offset();
         if record.record.value.is_null() || !self.is_unwatched(&partition) {
             return Ok(());
         }
+
         if offset > 0 && !change_events::is_truncation(&record.record) {
             let table = plan::table_of(&record.record, store, settings).await?;
             if !tables::find_absent(store, self.database, [table.clone()].into())
@@ -60,6 +62,7 @@ impl Offsets {
                 );
             }
         }
+
         self.note_watched(&partition);
         Ok(())
     }
@@ -71,10 +74,8 @@ impl Offsets {
                 continue;
             };
             position.tables.extend(&row.tables - &survey.dropped);
-            let (count, is_missing) = (
-                changes(&self.context, partition),
-                !row.tables.is_disjoint(&survey.dropped),
-            );
+            let count = changes(&self.context, partition);
+            let is_missing = !row.tables.is_disjoint(&survey.dropped);
             if count % 2 != u64::from(is_missing) {
                 self.context.set_target_note(partition, (count + 1).to_string());
             }
@@ -93,7 +94,8 @@ pub(super) fn describe_drop(table: &TableId) -> String {
     format!("table \"{table}\" was dropped or renamed in the target, so its earlier rows are missing")
 }
 
-/// All of the task's partitions of a topic give the same occurrence, which changes with a write or the table's return.
+/// Identifies the occurrence of a dropped table. All of the task's partitions of a topic give the same one, which
+/// changes with a write or the table's return.
 pub(super) fn occurrence(
     context: &SinkTaskContext,
     survey: &Survey,

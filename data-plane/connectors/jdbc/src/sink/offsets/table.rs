@@ -24,7 +24,7 @@ pub(super) const UNWRITTEN: i64 = -1;
 const CHECK_COLUMNS: [&str; 2] = ["topic_id", "target_tables"];
 /// The pause after a failed attempt to add the [`CHECK_COLUMNS`].
 const ALTER_INTERVAL: Duration = Duration::from_secs(60);
-/// SQLite allows no more parts in a `UNION`.
+/// The most partitions in one query, because SQLite allows no more parts in a `UNION`.
 const PARTITIONS_PER_QUERY: usize = 500;
 
 #[derive(Clone, Debug)]
@@ -94,6 +94,7 @@ impl OffsetsTable {
             }
             self.inspect(store).await?;
         }
+
         if self.missing_columns.is_empty()
             || self
                 .alter_failed_at
@@ -101,6 +102,7 @@ impl OffsetsTable {
         {
             return Ok(());
         }
+
         match store
             .run(&format!("{}{}", self.lock_limit, self.alteration()))
             .await
@@ -136,10 +138,14 @@ impl OffsetsTable {
         }
     }
 
-    /// SQLite adds only one column per statement.
+    /// Returns the SQL that adds the missing columns, one per statement because SQLite allows no more.
     fn alteration(&self) -> String {
         let add = |column: &&str| format!("ALTER TABLE {} ADD {}", self.name, self.definition(column));
-        Vec::from_iter(self.missing_columns.iter().map(add)).join("; ")
+        self.missing_columns
+            .iter()
+            .map(add)
+            .collect::<Vec<_>>()
+            .join("; ")
     }
 
     pub(super) fn finding(&self) -> Option<Finding> {
@@ -180,7 +186,7 @@ impl OffsetsTable {
         suffix: &str,
     ) -> Result<Rows, DbError> {
         let mut rows = Rows::new();
-        for chunk in Vec::from_iter(partitions).chunks(PARTITIONS_PER_QUERY) {
+        for chunk in partitions.iter().collect::<Vec<_>>().chunks(PARTITIONS_PER_QUERY) {
             rows.extend(self.fetch(store, &self.select_each(chunk, suffix)).await?);
         }
         Ok(rows)
@@ -191,8 +197,8 @@ impl OffsetsTable {
             .iter()
             .map(|partition| self.select(&(self.condition(partition) + suffix)));
         match self.database {
-            Database::Sqlite => Vec::from_iter(selects).join(" UNION ALL "),
-            Database::MySql => format!("({})", Vec::from_iter(selects).join(") UNION ALL (")),
+            Database::Sqlite => selects.collect::<Vec<_>>().join(" UNION ALL "),
+            Database::MySql => format!("({})", selects.collect::<Vec<_>>().join(") UNION ALL (")),
             Database::Postgres => {
                 let keys = partitions.iter().map(|TopicPartition { topic, partition }| {
                     format!("('{}',{partition})", utf8_percent_encode(topic, PLAIN))
@@ -201,7 +207,8 @@ impl OffsetsTable {
                     "connector='{}' AND topic=wanted.t AND \"partition\"=wanted.p OFFSET 0{suffix}",
                     self.connector
                 );
-                let (keys, select) = (Vec::from_iter(keys).join(","), self.select(&condition));
+                let keys = keys.collect::<Vec<_>>().join(",");
+                let select = self.select(&condition);
                 format!("SELECT found.* FROM (VALUES {keys}) wanted (t, p), LATERAL ({select}) found")
             }
         }
@@ -213,7 +220,8 @@ impl OffsetsTable {
         } else {
             ["''"; 2]
         };
-        let (name, partition) = (&self.name, self.database.quoted("partition"));
+        let name = &self.name;
+        let partition = self.database.quoted("partition");
         format!("SELECT topic, {partition}, next_offset, {id}, {tables} FROM {name} WHERE {condition}")
     }
 
@@ -260,9 +268,11 @@ impl OffsetsTable {
         if rows.is_empty() {
             return Ok(());
         }
+
         let mut statements = vec![self.insertion(rows)];
         for (partition, row) in rows {
-            let (values, condition) = (self.assignments(row), self.condition(partition));
+            let values = self.assignments(row);
+            let condition = self.condition(partition);
             let earlier = read.map(|read| read.get(partition).map_or(UNWRITTEN, |row| row.next));
             statements.push(format!(
                 "UPDATE {} SET {values} WHERE {condition}{}",
@@ -289,7 +299,7 @@ impl OffsetsTable {
             "{insert} INTO {} (connector,topic,{},next_offset) VALUES {}{end}",
             self.name,
             self.database.quoted("partition"),
-            Vec::from_iter(values).join(",")
+            values.collect::<Vec<_>>().join(",")
         )
     }
 
@@ -308,7 +318,7 @@ impl OffsetsTable {
             .as_ref()
             .map(|id| format!("{id}@{next}"))
             .unwrap_or_default();
-        let tables = table::join(&Vec::from_iter(tables.iter().cloned()), self.database);
+        let tables = table::join(&tables.iter().cloned().collect::<Vec<_>>(), self.database);
         let [id, tables] = [id, tables].map(|text| self.database.literal(&text));
         format!("next_offset={next}, topic_id={id}, target_tables={tables}")
     }

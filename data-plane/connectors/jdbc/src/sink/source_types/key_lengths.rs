@@ -11,7 +11,7 @@ use crate::sink::store::TableFacts;
 
 /// The share that is reserved for a column that is not text, in characters of four bytes.
 const OTHER_CHARS: usize = 8;
-/// The least share of a short text column, so that it can also hold the numbers or dates of another type.
+/// The minimum share of a short text column, so that it can also hold the numbers or dates of another type.
 const SHORT_CHARS: usize = 64;
 const ER_TOO_LONG_KEY: u16 = 1071;
 
@@ -45,10 +45,12 @@ pub(super) fn fit(layout: &mut Layout, facts: Option<&TableFacts>) {
     });
     let (wanted, needed): (Vec<Option<usize>>, Vec<Option<usize>>) = lengths.unzip();
     let shares = divide(&needed);
+
     for (index, key) in layout.keys.iter().enumerate() {
         let Some(copied) = &mut layout.fields[*key].copied else {
             continue;
         };
+
         let equal = room(&wanted) / wanted[index].map_or(wanted.len(), |_| wanted.iter().flatten().count());
         let share = match (&shares, needed[index]) {
             (Some(shares), Some(_)) => shares[index],
@@ -59,6 +61,7 @@ pub(super) fn fit(layout: &mut Layout, facts: Option<&TableFacts>) {
             }
             (_, needed) => equal.max(needed.unwrap_or_default()),
         };
+
         copied.key_length = Some(share);
         // `TEXT`, `BLOB` and `JSON` cannot be indexed at any length.
         if wanted[index].is_some_and(|length| !copied.declared.contains('(') || length > share) {

@@ -49,6 +49,7 @@ impl Limit {
         let capacity = Capacity::parse(copied.target, &column.declared);
         let is_from_postgres = copied.engine == Engine::Postgres;
         let mut wider = copied.text_type();
+
         let rule = match (copied.target, capacity) {
             _ if !copied.labels.is_empty() => Rule::Labels(copied.labels.clone()),
             (_, Some(Capacity::Integer(_))) if is_from_postgres && copied.has_fixed_text => {
@@ -89,6 +90,7 @@ impl Limit {
             }
             _ => return None,
         };
+
         Some(Self {
             rule,
             retype: Retype::for_limit(column, copied, wider.clone()),
@@ -127,7 +129,8 @@ fn starts_with_calendar_date(text: &str) -> bool {
 }
 
 fn has_exact_numbers(json: &str) -> bool {
-    let (mut is_in_string, mut is_escaped) = (false, false);
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     let mut tokens = json.split(|c: char| {
         let was_in_string = is_in_string;
         is_in_string ^= c == '"' && !is_escaped;

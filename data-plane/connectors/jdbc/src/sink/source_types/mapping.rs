@@ -89,6 +89,7 @@ pub(super) fn mysql_to_postgres(source: &str, engine: Engine) -> Option<String> 
     let source = names::normalize_mysql(source)?;
     let name = TypeName::new(&source);
     let size = name.size().unwrap_or_default();
+
     let translated = match (name.base(), name.words.ends_with("unsigned")) {
         ("tinyint" | "year", _) | ("smallint", false) => "smallint",
         ("smallint" | "mediumint", _) | ("int", false) => "integer",

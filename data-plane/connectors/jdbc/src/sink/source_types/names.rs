@@ -84,7 +84,9 @@ impl<'t> TypeName<'t> {
         if !matches!(self.words.as_str(), "enum" | "set") {
             return None;
         }
-        let (mut labels, mut chars) = (Vec::new(), self.modifiers.chars().peekable());
+
+        let mut labels = Vec::new();
+        let mut chars = self.modifiers.chars().peekable();
         loop {
             chars.next_if_eq(&'\'')?;
             let mut label = String::new();
@@ -138,6 +140,7 @@ pub(super) fn normalize_mysql(declared: &str) -> Option<String> {
     if let Some(labels) = name.labels().filter(|_| !name.is_array) {
         return Some(with_labels(&name.words, &labels));
     }
+
     let words = name
         .words
         .split(" /*")
@@ -152,6 +155,7 @@ pub(super) fn normalize_mysql(declared: &str) -> Option<String> {
     } else {
         base
     };
+
     let is_known = [MYSQL_INTEGERS, MYSQL_SPATIAL, MYSQL_OTHERS]
         .iter()
         .any(|list| is_in(list, base));
@@ -187,6 +191,7 @@ mod tests {
         ] {
             assert!(TypeName::new(valid).is_postgres_syntax(), "{valid}");
         }
+
         for invalid in [
             "",
             "text primary key",
@@ -197,6 +202,7 @@ mod tests {
         ] {
             assert!(!TypeName::new(invalid).is_postgres_syntax(), "{invalid}");
         }
+
         for (declared, expected) in [
             ("int(10) unsigned zerofill", Some("int unsigned")),
             ("decimal(5,2) unsigned", Some("decimal(5,2) unsigned")),

@@ -9,7 +9,7 @@ use super::names::{self, TypeName};
 use super::{CopiedType, Engine};
 use crate::sink::capacity::{Capacity, MYSQL_PRECISION, covers, signed};
 
-/// The most members of a MySQL `SET`.
+/// The maximum number of members of a MySQL `SET`.
 const MAX_MEMBERS: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +54,7 @@ fn wider(database: Database, current: &str, wanted: &str) -> Option<Vec<String>>
     use Capacity::{
         Bytes, Date, Decimal, Float32, Float64, Instant, Integer, Rounded, Text, Time, Timestamp,
     };
+
     if current == wanted {
         return Some(Vec::new());
     }
@@ -65,12 +66,14 @@ fn wider(database: Database, current: &str, wanted: &str) -> Option<Vec<String>>
                 .collect(),
         );
     }
+
     let (Some(have), Some(need)) = (
         Capacity::parse(database, current),
         Capacity::parse(database, wanted),
     ) else {
         return wider_by_name(database, current, wanted);
     };
+
     let wanted_if = |is_wider: bool| Vec::from_iter(is_wider.then(|| wanted.to_owned()));
     let types = match (&have, &need) {
         (Integer(have), Integer(need)) => return Some(wider_integer(have, need, wanted)),
@@ -113,6 +116,7 @@ fn wider(database: Database, current: &str, wanted: &str) -> Option<Vec<String>>
         }
         _ => return None,
     };
+
     match current.strip_suffix(" unsigned") {
         Some(signed) if types.is_empty() && !wanted.ends_with(" unsigned") => Some(vec![signed.to_owned()]),
         _ => Some(types),
@@ -151,11 +155,14 @@ fn wider_decimal(database: Database, have: &Capacity, need: &Capacity, wanted: &
         _ => None,
     };
     let is_decimal = |capacity: &Capacity| matches!(capacity, Capacity::Decimal(_));
-    let ((have_whole, have_scale), (need_whole, need_scale)) = (digits(have)?, digits(need)?);
+    let (have_whole, have_scale) = digits(have)?;
+    let (need_whole, need_scale) = digits(need)?;
     if is_decimal(have) && have_whole >= need_whole && have_scale >= need_scale {
         return Some(Vec::new());
     }
-    let (whole, scale) = (have_whole.max(need_whole), have_scale.max(need_scale));
+
+    let whole = have_whole.max(need_whole);
+    let scale = have_scale.max(need_scale);
     let mut types = Vec::new();
     if need_scale > have_scale || (is_decimal(need) && (need_whole, need_scale) == (whole, scale)) {
         types.push(wanted.to_owned());
@@ -177,6 +184,7 @@ fn wider_by_name(database: Database, current: &str, wanted: &str) -> Option<Vec<
     if let (Some(have), Some(labels)) = (have.labels(), need.labels()) {
         return more_labels(&need.words, &have, labels);
     }
+
     let is_maximum = match database {
         Database::MySql => have.words == "bit",
         _ => {
@@ -221,6 +229,7 @@ mod tests {
              datetime;datetime(6);bit(3);bit(9);enum('a','b');enum('c','a')";
         let postgres = "smallint;bigint;numeric;numeric(4,2);numeric(3,-2);real;double precision;character(3);\
              character varying(9);text;integer[];numeric(4,2)[];bit varying(3);bit varying;interval(2);interval";
+
         for (database, types) in [(MySql, mysql), (Postgres, postgres)] {
             for current in types.split(';') {
                 for wanted in types.split(';') {

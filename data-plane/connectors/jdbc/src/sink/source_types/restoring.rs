@@ -11,7 +11,7 @@ use towpath_connector_kit::change_events;
 use super::retyping::Retyping;
 use crate::table::TableId;
 
-/// No event marks the end of a backfill, so a pause of this length in its rows is taken for it.
+/// No event marks the end of a backfill, so a pause of this length in its rows is treated as the end.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
 /// An attempt scans the table, so the pause before the next one is at least this multiple of its duration.
 const PAUSE_FACTOR: u32 = 10;

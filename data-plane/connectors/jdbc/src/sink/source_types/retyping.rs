@@ -87,6 +87,7 @@ impl Retype {
         let may_keep_bytes = is_mysql
             && TypeName::new(&column.declared).is_binary()
             && !TypeName::new(&copied.declared).is_binary();
+
         let mut attempts = match (relation, sight) {
             // The definition of a key column has a binary collation.
             (Relation::Holds | Relation::CatchAll, _) if merges_keys => {
@@ -107,6 +108,7 @@ impl Retype {
             (_, Sight::Mixed) => vec![Attempt::CatchAll],
             _ => vec![Attempt::Restorable, Attempt::CatchAll],
         };
+
         // The stored bytes may not be valid text.
         if may_keep_bytes && !is_optional {
             attempts.push(Attempt::Convert(copied.mysql_bytes_type()));
@@ -186,11 +188,13 @@ impl Retype {
         let Some(column) = column.filter(|column| column.declared == self.current) else {
             return Ok(());
         };
+
         let database = self.copied.target;
         let must_keep_spelling = self.copied.is_key
             && !is_replay
             && has_own_spelling(database, &self.current)
             && tables::has_rows(store, database, table).await?;
+
         let mut failure = None;
         for attempt in &self.attempts {
             if must_keep_spelling
@@ -207,9 +211,11 @@ impl Retype {
                     self.column, self.current
                 )));
             }
+
             if !self.is_lossless(store, table, &column, attempt).await? {
                 continue;
             }
+
             let sql = self.statements(attempt, table, &column).join("; ");
             let mut ran = evolution::attempt(store, database, &sql).await?;
             for other in shortened.iter().filter(|other| other.column != self.column) {
@@ -218,6 +224,7 @@ impl Retype {
                     ran = evolution::attempt(store, database, &sql).await?;
                 }
             }
+
             match ran {
                 Ok(()) => {
                     tracing::info!(%table, sql, "table altered");
@@ -229,6 +236,7 @@ impl Retype {
                 Err(error) => failure = Some(format!("`{sql}` failed: {}", Chain(&error))),
             }
         }
+
         if self.is_optional {
             tracing::info!(%table, column = self.column, "column keeps its type, which stores its old and new values");
             return Ok(());
@@ -272,10 +280,13 @@ impl Retype {
     }
 
     fn statements(&self, attempt: &Attempt, table: &TableId, column: &TableColumn) -> Vec<String> {
-        let (copied, database) = (&self.copied, self.copied.target);
-        let (table, name) = (table.quoted(database), database.quoted(&column.name));
+        let copied = &self.copied;
+        let database = self.copied.target;
+        let table = table.quoted(database);
+        let name = database.quoted(&column.name);
         let declared = self.declared(attempt);
         let mut statements = Vec::new();
+
         if database == Database::Postgres {
             let using = match attempt {
                 Attempt::Widen(_) => String::new(),
@@ -294,6 +305,7 @@ impl Retype {
             statements.push(format!("ALTER TABLE {table} ALTER {name} TYPE {declared}{using}"));
             return statements;
         }
+
         let steps = mysql_steps(attempt, column, &declared)
             .iter()
             .map(|step| (*step).to_owned());
@@ -323,11 +335,9 @@ impl Retype {
         attempt: &Attempt,
     ) -> Result<bool, DbError> {
         let database = self.copied.target;
-        let (name, from, to) = (
-            database.quoted(&column.name),
-            &column.declared,
-            &self.copied.declared,
-        );
+        let name = database.quoted(&column.name);
+        let from = &column.declared;
+        let to = &self.copied.declared;
         let is_changed = match attempt {
             Attempt::Widen(_) | Attempt::Convert(_) | Attempt::SourceText | Attempt::CatchAll => None,
             Attempt::Shorten(shorter) => {
@@ -350,10 +360,12 @@ impl Retype {
         let Some(is_changed) = is_changed else {
             return Ok(true);
         };
+
         let sql = format!(
             "SELECT 1 FROM {} WHERE {name} IS NOT NULL AND {is_changed} LIMIT 1",
             table.quoted(database)
         );
+
         evolution::savepoint(store, database).await?;
         let found = store.read(&sql).await;
         if let Err(error) = &found
@@ -361,6 +373,7 @@ impl Retype {
         {
             return found.map(|_| false);
         }
+
         evolution::undo(store, database).await?;
         Ok(found.is_ok_and(|rows| rows.is_empty()))
     }
@@ -441,6 +454,7 @@ fn mysql_date_text(name: &str, declared: &str) -> String {
 fn mysql_loss(name: &str, column: &TableColumn, copied: &CopiedType) -> Option<String> {
     let wanted = TypeName::new(&copied.declared);
     let is_text_or_bytes = names::mysql_length(&column.declared).is_some();
+
     let cast = match Capacity::parse(Database::MySql, &copied.declared) {
         Some(Capacity::Text(_) | Capacity::Bytes(_) | Capacity::Uuid) => return None,
         Some(Capacity::Integer(_)) => format!("CAST({name} AS DECIMAL(65,0))"),
@@ -468,6 +482,7 @@ fn mysql_loss(name: &str, column: &TableColumn, copied: &CopiedType) -> Option<S
         _ if wanted.labels().is_some() || (wanted.is_spatial() && is_text_or_bytes) => return None,
         _ => return Some("TRUE".to_owned()),
     };
+
     Some(if is_text_or_bytes {
         format!("NOT (CAST({cast} AS BINARY) <=> CAST({name} AS BINARY))")
     } else {

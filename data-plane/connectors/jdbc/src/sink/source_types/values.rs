@@ -44,12 +44,11 @@ pub(crate) enum Form {
 pub(crate) fn field_type(field: &Field, copied: &CopiedType, column: &TableColumn) -> Option<FieldType> {
     let source = TypeName::new(field.source_type.as_deref().unwrap_or_default());
     let capacity = Capacity::parse(copied.target, &column.declared);
-    let (is_text, is_bytes) = (
-        matches!(capacity, Some(Capacity::Text(_))),
-        matches!(capacity, Some(Capacity::Bytes(_))),
-    );
+    let is_text = matches!(capacity, Some(Capacity::Text(_)));
+    let is_bytes = matches!(capacity, Some(Capacity::Bytes(_)));
     let is_postgres = copied.target == Database::Postgres;
     let reading = field.field_type.reading;
+
     let (kind, form) = match (copied.engine, reading) {
         (Engine::Postgres, Reading::Days) if is_text || (is_postgres && column.sql_type != "date") => {
             (Kind::Text, Form::DateText)
@@ -82,6 +81,7 @@ pub(crate) fn field_type(field: &Field, copied: &CopiedType, column: &TableColum
         _ if is_postgres && is_bytes && field.field_type.kind == Kind::Text => (Kind::Bytes, Form::Utf8),
         _ => return None,
     };
+
     Some(FieldType {
         kind,
         reading: Reading::Copied(form),
@@ -98,6 +98,7 @@ impl Form {
             }
             .cell(value, clocks, false)
         };
+
         let cell = match (self, value) {
             (Self::Spatial, _) => {
                 spatial(value).map(|(srid, wkb)| Cell::Bytes([&srid.to_le_bytes(), wkb].concat().into()))

@@ -22,6 +22,7 @@ impl Started {
         if self.offsets.is_none() {
             return Ok(());
         }
+
         let committed = match self.context.consumer_group() {
             Some(group) => group.committed(partitions).await?,
             None => TopicPartitionOffsets::new(),
@@ -29,8 +30,10 @@ impl Started {
         if self.needs_beginning {
             seek_beginning(&self.context, partitions, &committed);
         }
+
         loop {
-            let (was_connected, attempt) = (self.store.is_some(), "could not load the stored offsets");
+            let was_connected = self.store.is_some();
+            let attempt = "could not load the stored offsets";
             let mut store = match self.connect().await {
                 Ok(store) => store,
                 // A host that has never resolved may be a typo, so do not retry.
@@ -39,6 +42,7 @@ impl Started {
                 }
                 Err(error) => return Err(error.during(attempt)),
             };
+
             let offsets = self.offsets.as_mut().expect("`offsets.table` is set");
             match offsets.open(store.as_mut(), partitions, &committed).await {
                 Ok(()) => {
@@ -66,19 +70,23 @@ impl Started {
         let Some(offsets) = self.offsets.as_mut().filter(|_| !self.are_positions_confirmed) else {
             return Ok(());
         };
+
         // Comparing all partitions for each new table would take quadratic time.
         if self.is_surveyed && offsets.is_intact_for(store, &self.settings, batch).await? {
             self.are_positions_confirmed = true;
             return Ok(());
         }
+
         offsets.prepare(store).await?;
         let survey = offsets.survey(store).await?;
         let moved = offsets.adopt(&survey);
         self.check.record(Ok::<(), DbError>(()));
         if moved.is_empty() {
-            (self.are_positions_confirmed, self.is_surveyed) = (true, true);
+            self.are_positions_confirmed = true;
+            self.is_surveyed = true;
             return Ok(());
         }
+
         self.start_over(&moved);
         self.context.timeout(Duration::ZERO);
         let message = "the target has lost commits, so their records are read again";
@@ -106,6 +114,7 @@ impl Started {
         if !self.offsets.as_ref().is_some_and(Offsets::has_partitions) {
             return Ok(());
         }
+
         let mut store = self.connect().await?;
         let offsets = self.offsets.as_mut().expect("`offsets.table` is set");
         let surveyed = async {
@@ -123,6 +132,7 @@ impl Started {
                 return Err(error);
             }
         };
+
         self.store = Some(store);
         self.is_surveyed &= !differs;
         // Act on the second sighting, so that a short restore or a table swap can finish first.
@@ -134,16 +144,17 @@ impl Started {
         Ok(())
     }
 
-    /// After a failure, the next task reads the skipped records again.
+    /// Stores the offsets of skipped records. If that fails, the next task reads those records again.
     pub(super) async fn store_skipped_at_close(&mut self) {
         let mut skipped = self.offsets.as_ref().map(Offsets::skipped).unwrap_or_default();
         if skipped.is_empty() {
             return;
         }
+
         let stored = async {
             // Outside of `put`, only the group's commit shows that the dead letters are in Kafka.
             if self.context.keeps_reports() {
-                let partitions = Vec::from_iter(skipped.keys().cloned());
+                let partitions: Vec<_> = skipped.keys().cloned().collect();
                 let committed = self.context.consumer_group()?.committed(&partitions).await.ok()?;
                 skipped.retain(|partition, next| {
                     committed.get(partition).is_some_and(|offset| *offset >= *next)
@@ -158,6 +169,7 @@ impl Started {
             self.store = Some(store);
             Some(())
         };
+
         if !matches!(tokio::time::timeout(CLOSE_TIMEOUT, stored).await, Ok(Some(()))) {
             tracing::info!(
                 "the offsets of skipped records were not stored, so the records will be read again"

@@ -8,18 +8,21 @@ use super::Started;
 use crate::sink::plan::Precondition;
 
 impl Started {
-    /// A failure is only logged, because the columns store their values in either type.
+    /// Restores the column types that are due. A failure is only logged, because the columns store their values in
+    /// either type.
     pub(super) async fn restore_types(&mut self) {
         while let Some((table, record, retyping)) = self.plans.types.restorations.next_due()
             && let Some(mut store) = self.store.take()
         {
-            let (began, change) = (Instant::now(), Precondition::NewTypes(retyping));
+            let began = Instant::now();
+            let change = Precondition::NewTypes(retyping);
             let followed = Box::pin(self.follow(store.as_mut(), &record, &table, &change)).await;
             let was_interrupted = followed
                 .as_ref()
                 .is_err_and(|error| error.remedy() != Remedy::Fail);
             let restorations = &mut self.plans.types.restorations;
             restorations.mark_attempted(&table, began.elapsed(), was_interrupted);
+
             match followed {
                 Ok(_) => self.store = Some(store),
                 Err(error) => {

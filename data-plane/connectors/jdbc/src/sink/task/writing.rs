@@ -91,11 +91,13 @@ impl Started {
         records: &[SinkRecord],
         can_retry: bool,
     ) -> Result<usize, BatchError> {
-        let (mut pass, mut rewrites) = (Pass::Optimistic, 0);
+        let mut pass = Pass::Optimistic;
+        let mut rewrites = 0;
         loop {
             let plans = self.plan(store, records).await?;
             let attempt = Attempt { pass, can_retry };
             let mut narrow = Vec::new();
+
             match self
                 .transact(store, &records[..plans.len()], &plans, attempt)
                 .await
@@ -108,7 +110,8 @@ impl Started {
                     return Ok(plans.len());
                 }
                 Ok(Outcome::TooNarrow(columns)) if rewrites < MAX_REWRITES => {
-                    (narrow, rewrites) = (columns, rewrites + 1);
+                    narrow = columns;
+                    rewrites += 1;
                 }
                 Ok(Outcome::Outdated) if rewrites < MAX_REWRITES => rewrites += 1,
                 Ok(Outcome::Outdated | Outcome::TooNarrow(_)) => {
@@ -129,6 +132,7 @@ impl Started {
                     _ => return Err(with_locked_topics(failure, records, &plans)),
                 },
             }
+
             store.run("ROLLBACK").await?;
             // Refresh after a rejected row too, so that no record is rejected because of an outdated column type.
             self.forget_tables();
@@ -200,6 +204,7 @@ impl Started {
                 // Boxed, so that the state of this rare path does not enlarge the future of every record.
                 None => Ok(Box::pin(self.add_plan(store, record, records)).await?),
             };
+
             if let Ok(plan) = &plan
                 && let Some(precondition) = &plan.precondition
             {
@@ -221,6 +226,7 @@ impl Started {
                     continue;
                 }
             }
+
             plans.push(plan);
             if self.tables.take_changed() {
                 // Discard the plans, which were made before the table changed.
@@ -241,10 +247,12 @@ impl Started {
         change: &Precondition,
     ) -> Result<NextOffsets, DbError> {
         self.forget_tables();
-        let (settings, history) = (&self.settings, &mut self.plans.types.history);
+        let settings = &self.settings;
+        let history = &mut self.plans.types.history;
         if let Precondition::NewKey(layout) = change {
             tables::prepare_key(store, settings, table, layout).await?;
         }
+
         let lock = evolution::lock(store, settings, table).await?;
         let followed = async {
             let written = match &self.offsets {
@@ -271,7 +279,8 @@ impl Started {
         plan: &Plan,
         precondition: &Precondition,
     ) -> Result<(), BatchError> {
-        let (settings, table) = (&self.settings, &plan.table);
+        let settings = &self.settings;
+        let table = &plan.table;
         let (event, fix) = match precondition {
             Precondition::Truncation if !settings.events.truncates => {
                 tracing::warn!(%table, "truncate event skipped, so the table keeps rows that its source has lost");
@@ -296,7 +305,9 @@ impl Started {
                 return Ok(());
             }
         };
-        let (sources, routing) = (&mut self.plans.sources, settings.routing());
+
+        let sources = &mut self.plans.sources;
+        let routing = settings.routing();
         let asked = sources.ask_kafka(&self.context, record, routing).await;
         asked.map_err(BatchError::Refused)?;
         sources.verify(record, table, routing).map_err(|reason| {
@@ -346,10 +357,12 @@ impl Started {
         } else {
             Order::OfRecords
         };
+
         self.begin(store, attempt.pass, coupling).await?;
         if !can_roll_back && !self.tables.are_current(store, &targets).await? {
             return Ok(Outcome::Outdated);
         }
+
         let before = match &self.offsets {
             Some(offsets) => offsets.lock(store, records).await?,
             None => Some(NextOffsets::new()),
@@ -357,6 +370,7 @@ impl Started {
         let Some(before) = before else {
             return Ok(Outcome::Outdated);
         };
+
         let due = records.iter().enumerate().zip(plans);
         let due = due.filter(|((_, record), _)| {
             !offsets::is_written(&before, record) && !self.reported.contains(&place(record))
@@ -369,6 +383,7 @@ impl Started {
         if !batch.narrow.is_empty() {
             return Ok(Outcome::TooNarrow(batch.narrow));
         }
+
         // A record must not be rejected because of a column that has been widened since.
         if !batch.refused.is_empty() && !self.tables.are_current(store, &targets).await? {
             return Ok(Outcome::Outdated);
@@ -385,6 +400,7 @@ impl Started {
         for refused in batch.refused {
             refuse(refused).map_err(BatchError::Refused)?;
         }
+
         if is_optimistic {
             writer::write(store, batch.steps, self.settings.batch_rows).await?;
         } else {
@@ -392,10 +408,12 @@ impl Started {
             let can_retry = attempt.can_retry && can_roll_back;
             writer::write_isolating(store, batch.steps, can_retry, refuse).await?;
         }
+
         // Check after writing, when the writes' locks block DDL. An earlier check could race with DDL.
         if can_roll_back && !self.tables.are_current(store, &targets).await? {
             return Ok(Outcome::Outdated);
         }
+
         self.commit(store, records, plans, &before).await?;
         for (target, index) in batch.rounded {
             self.rounded.add(&self.settings, &target, index);
@@ -414,6 +432,7 @@ impl Started {
         let Some(offsets) = &mut self.offsets else {
             return Ok(store.run("COMMIT").await?);
         };
+
         // Defer the commit until new dead letters are in Kafka. A restart resumes at the stored offset, so a crash
         // after the commit would lose them.
         if self.context.keeps_reports() && self.reported.len() > self.reported_earlier {
@@ -422,6 +441,7 @@ impl Started {
                 "the batch is written once its refused records have been reported",
             )));
         }
+
         // Other sinks append records to tables that their users may drop on purpose, for example after a month.
         if self.settings.mode == InsertMode::Upsert {
             watch_copies(offsets, records, plans);

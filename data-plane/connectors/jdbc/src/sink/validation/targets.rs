@@ -44,7 +44,8 @@ pub(super) async fn check(
     topics: &[&str],
     accepts_copies: bool,
 ) -> Result<Findings, DbError> {
-    let (database, current) = (settings.database(), settings.connection.url.name.as_deref());
+    let database = settings.database();
+    let current = settings.connection.url.name.as_deref();
     let mysql_foreign_keys = match database {
         Database::MySql => store.read(MYSQL_FOREIGN_KEYS).await?,
         Database::Postgres | Database::Sqlite => Vec::new(),
@@ -58,6 +59,7 @@ pub(super) async fn check(
         accepts_copies,
         findings: Findings::default(),
     };
+
     let copies = topics.iter().map(|topic| {
         let table = settings.names.table(topic, None, database, current)?;
         naming::check_table(&table, database).map(|()| (table, true))
@@ -66,14 +68,16 @@ pub(super) async fn check(
     let offsets =
         offsets.map(|name| crate::table::parse(name, database, current).map(|table| (table, false)));
     let tables: Vec<Result<(TableId, bool), String>> = copies.chain(offsets).collect();
+
     if database == Database::Postgres {
-        let ids = Vec::from_iter(tables.iter().flatten().map(|(table, _)| table));
+        let ids: Vec<_> = tables.iter().flatten().map(|(table, _)| table).collect();
         match checker.store.describe_many(&ids).await {
             // The separate queries find the table that has caused the error.
             Err(error) if error.remedy() == Remedy::Fail => {}
             described => checker.described = Some(described?),
         }
     }
+
     for table in tables {
         match table {
             Err(problem) => checker.findings.errors.push(problem),
@@ -101,6 +105,7 @@ impl Checker<'_> {
             self.findings.errors.push(message);
             return Ok(());
         }
+
         let grants = match self.settings.database() {
             Database::MySql => self.mysql_grants(table, facts.as_ref()).await?,
             Database::Postgres if facts.is_none() => {
@@ -125,6 +130,7 @@ impl Checker<'_> {
                 grants.join("; ")
             ));
         }
+
         match facts {
             Some(facts) if is_copy && grants.is_empty() => {
                 tables::check_kind(self.settings, table, &facts)?;
@@ -168,12 +174,14 @@ impl Checker<'_> {
              LEFT JOIN pg_catalog.pg_class c ON c.oid = to_regclass({name}) \
              LEFT JOIN pg_catalog.pg_namespace n ON n.nspname = {schema}"
         );
+
         let mut grants = self.store.read(&sql).await?.concat();
         grants.retain(|grant| !grant.is_empty());
         Ok(grants)
     }
 
-    /// The catalog omits the privileges of roles, so this prepares statements, which checks them without running them.
+    /// Returns the statement that gives the user the missing privileges. The catalog omits the privileges of roles, so
+    /// this prepares statements, which checks them without running them.
     async fn mysql_grants(
         &mut self,
         table: &TableId,
@@ -193,6 +201,7 @@ impl Checker<'_> {
                 .is_none()
                 .then(|| format!("CREATE TABLE {name} (id INT PRIMARY KEY)")),
         );
+
         for statement in statements {
             let sql = format!(
                 "SET @probe = {}; PREPARE probe FROM @probe",
@@ -245,6 +254,7 @@ impl Checker<'_> {
                  `GRANT SET ON PARAMETER session_replication_role`";
             (self.store.read(&sql).await?.concat(), fix)
         };
+
         if !names.is_empty() {
             self.findings.errors.push(format!(
                 "table \"{table}\" is part of the foreign keys {}, but tables are copied independently of each other; \
@@ -255,7 +265,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// This is a warning, because a column that only the copy has is harmless.
+    /// Warns about generated columns. They are not an error, because a column that only the copy has is harmless.
     fn check_generated_columns(&mut self, table: &TableId, facts: &TableFacts) {
         let generated = facts
             .columns
@@ -282,6 +292,7 @@ impl Checker<'_> {
                  choose another table, or empty it before a new copy starts"
             ));
         }
+
         let (indexes, triggers) = if database == Database::MySql {
             let schema = table
                 .container
@@ -310,6 +321,7 @@ impl Checker<'_> {
             );
             (indexes, triggers)
         };
+
         if let [_key, extra @ ..] = &self.store.read(&indexes).await?.concat()[..]
             && !extra.is_empty()
         {
@@ -318,6 +330,7 @@ impl Checker<'_> {
                 listed(extra)
             ));
         }
+
         let triggers = self.store.read(&triggers).await?.concat();
         if !triggers.is_empty() {
             warnings.push(format!(
@@ -325,6 +338,7 @@ impl Checker<'_> {
                 listed(&triggers)
             ));
         }
+
         let warnings = warnings
             .iter()
             .map(|warning| format!("table \"{table}\" {warning}"));

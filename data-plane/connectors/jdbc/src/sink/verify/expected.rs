@@ -86,6 +86,7 @@ impl<T: ColumnType> Expected<T> {
             self.push(binding.change(decision.action, row));
             return Ok(());
         }
+
         let is_same = |pending: &Pending<T>| Arc::ptr_eq(&pending.binding, binding);
         let index = self
             .pending
@@ -99,6 +100,7 @@ impl<T: ColumnType> Expected<T> {
                 rows: Vec::new(),
             });
         }
+
         let pending = &mut self.pending[index];
         pending.step.cells.append(cells);
         pending.step.records.push(self.changes.len());
@@ -115,7 +117,8 @@ impl<T: ColumnType> Expected<T> {
     /// Completes the pending rows with one query for each binding. Values that cannot be cast are found by bisection.
     pub(super) async fn cast<S: TargetSession<Type = T>>(&mut self, session: &mut S) -> Result<(), DbError> {
         for mut pending in std::mem::take(&mut self.pending) {
-            let (binding, step) = (pending.binding, Arc::new(pending.step));
+            let binding = pending.binding;
+            let step = Arc::new(pending.step);
             let mut ranges: Vec<Range<usize>> = std::iter::once(0..step.len()).collect();
             while let Some(rows) = ranges.pop() {
                 let part = Part {
@@ -136,6 +139,7 @@ impl<T: ColumnType> Expected<T> {
                                 }
                             }
                         }
+
                         for (index, values) in rows.zip(results) {
                             let mut row = std::mem::take(&mut pending.rows[index]);
                             for ((column, _), value) in columns.iter().zip(values) {
@@ -259,6 +263,7 @@ impl<T: ColumnType> Binding<T> {
                 "has no value for a column of the key of table \"{table}\""
             ));
         };
+
         if action == Action::Delete {
             return TargetChange::Delete(table, key);
         }
@@ -270,6 +275,7 @@ impl<T: ColumnType> Binding<T> {
                 values::normalize(value);
             }
         }
+
         let mut cells = Vec::with_capacity(row.len());
         for ((name, comparison), value) in self.columns.iter().zip(row) {
             if !matches!(comparison, Comparison::Omitted) {

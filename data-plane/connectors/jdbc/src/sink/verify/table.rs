@@ -97,6 +97,7 @@ impl<S: TargetSession> ComparedTable<S> {
             coupling: Coupling::Independent,
             has_single_key: true,
         });
+
         let fields = layout.fields.iter();
         let absent = fields.filter(|field| layout.column(&facts, &field.name).is_none());
         let absent = absent.map(|field| TableColumn {
@@ -109,6 +110,7 @@ impl<S: TargetSession> ComparedTable<S> {
         });
         let absent: Vec<TableColumn> = absent.collect();
         facts.columns.extend(absent);
+
         let wanted = Wanted {
             table: &self.id,
             layout,
@@ -126,6 +128,7 @@ impl<S: TargetSession> ComparedTable<S> {
         if self.has_key() {
             return Ok(());
         }
+
         let key: Vec<String> = target.key_names().map(str::to_owned).collect();
         if self.facts.is_some() {
             self.index_order = index_order(&self.unique_keys, &key).ok_or_else(|| {
@@ -165,6 +168,7 @@ impl<S: TargetSession> ComparedTable<S> {
             if self.position(&name).is_some() || self.is_omitted(&name) {
                 continue;
             }
+
             let column_type = match target.columns.iter().find(|column| column.name == name) {
                 Some(column) => session.column_type(column, role(layout, column)),
                 None => Err("the database generates its values".to_owned()),
@@ -286,9 +290,11 @@ impl<S: TargetSession> ComparedTable<S> {
         if self.facts.is_none() {
             return Ok(None);
         }
+
         // A unique index allows any number of nulls, and no comparison finds them.
         for name in &self.key {
-            let (table, column) = (self.id.quoted(S::DATABASE), S::DATABASE.quoted(name));
+            let table = self.id.quoted(S::DATABASE);
+            let column = S::DATABASE.quoted(name);
             let sql = format!("SELECT 1 FROM {table} WHERE {column} IS NULL LIMIT 1");
             let is_nullable = self.column(name).is_some_and(|column| column.is_nullable);
             if is_nullable && !session.store().read(&sql).await?.is_empty() {
@@ -297,6 +303,7 @@ impl<S: TargetSession> ComparedTable<S> {
                 )));
             }
         }
+
         let clauses = format!("ORDER BY {} LIMIT 1", self.order("DESC"));
         let (mut rows, _) = self.read(session, &clauses, MAX_PAGE_BYTES).await?;
         Ok(rows.pop().map(|row| Scan {

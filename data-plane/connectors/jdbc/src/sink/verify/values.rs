@@ -160,7 +160,8 @@ fn digits(number: &Decimal) -> String {
 /// Returns a text that is the same for two JSON documents if they differ only in spaces, escapes, the notation of numbers
 /// and the order of members. The last of repeated members counts. Text that is not JSON becomes bytes.
 pub(crate) fn json(text: &ByteString, numbers: JsonNumbers) -> Value {
-    let (mut cursor, mut out) = (Cursor::new(text), String::with_capacity(text.len()));
+    let mut cursor = Cursor::new(text);
+    let mut out = String::with_capacity(text.len());
     if append_json(&mut out, &mut cursor, numbers, 0).is_ok() && cursor.is_blank() {
         return Value::string(out);
     }
@@ -183,6 +184,7 @@ fn append_json<'a>(
                 members.insert(name, value);
                 Ok(())
             })?;
+
             out.push('{');
             for (name, value) in &members {
                 append_string(out, name);
@@ -247,6 +249,7 @@ mod tests {
             canonical(r#"{"b":[1.50,1e2,-0],"a":0,"a":"\u00e9\""}"#),
             canonical(r#" { "a": "é\"", "b": [1.5, 100, 0.0] } "#)
         );
+
         for (one, other) in [
             ("-10000000.1", "-10000000.09999999962747097015380859375"),
             ("1e23", "99999999999999991611392"),
@@ -256,6 +259,7 @@ mod tests {
         ] {
             assert_eq!(canonical(one), canonical(other), "{one}");
         }
+
         for (one, other) in [
             ("1234567890123456700", "1234567890123456768"),
             ("0.10000000000000000001", "0.1"),

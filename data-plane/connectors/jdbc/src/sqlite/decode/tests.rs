@@ -31,6 +31,7 @@ fn timestamps_are_parsed_from_text_epoch_and_julian_day_values() {
             "{text}"
         );
     }
+
     for text in [
         "2024-02-29T11:00:00Z",
         "2024-02-29 13:00:00+02:00",
@@ -42,6 +43,7 @@ fn timestamps_are_parsed_from_text_epoch_and_julian_day_values() {
             "{text}"
         );
     }
+
     assert_eq!(
         micros(ValueRef::Integer(1_709_204_400_000)).unwrap(),
         Some(noon_in_berlin)
@@ -87,6 +89,7 @@ fn values_are_converted_to_the_declared_type_or_rejected() {
         precision: 10,
     };
     let number = |text: &str| Value::Decimal(text.parse().unwrap());
+
     for (value, target, expected) in [
         (ValueRef::Integer(5), &decimal, Some(number("5.00"))),
         (ValueRef::Real(19.99), &decimal, Some(number("19.99"))),

@@ -30,7 +30,7 @@ pub(crate) struct SqliteType {
 
 #[derive(Clone, Copy, Debug)]
 enum Affinity {
-    /// Also that of an integer column, which stores the same values.
+    /// Also the affinity of an integer column, which stores the same values.
     Numeric,
     Real,
     Text,
@@ -97,7 +97,8 @@ impl TargetSession for SqliteTarget {
         columns: &[(usize, SqliteType)],
         _rounding: Rounding,
     ) -> Result<Vec<Vec<Value>>, DbError> {
-        let (part, columns) = (part.clone(), columns.to_vec());
+        let part = part.clone();
+        let columns = columns.to_vec();
         self.0.query(move |db| cast_rows(db, &part, &columns)).await
     }
 

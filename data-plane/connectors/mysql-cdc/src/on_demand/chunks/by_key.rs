@@ -40,6 +40,7 @@ pub(crate) async fn describe_unlocked(
         }
         _ => {}
     }
+
     match describe(connection, options, std::slice::from_ref(id))
         .await?
         .pop()
@@ -102,6 +103,7 @@ impl Reader {
         let request = Collection::automatic(&table.id.to_string(), Extent::Table);
         let key = request.key_of(table, &settings.common.filters);
         let key = key.map_err(|unreadable| unreadable.error)?;
+
         let is_nullable = |column: &Column| live.columns.get(&column.name).is_none_or(|one| one.is_nullable);
         let index = unique_index(table, &captured.layout, &live.unique_indexes, &is_nullable)?;
         let is_searchable = key
@@ -112,6 +114,7 @@ impl Reader {
                           `TEXT`; name other unique columns in `message.key.columns`";
             return Err(incomparable(&table.id, reason));
         };
+
         Ok(Self {
             size: FIRST_SCAN_ROWS,
             ..Self::with_key(live, captured, range, &request, MAX_SCAN_ROWS)

@@ -41,6 +41,7 @@ impl Cursor {
     pub(super) fn new(definition: &Definition) -> Option<Self> {
         let table = &definition.table;
         let primary = table.indexes.iter().find(|index| index.is_primary)?;
+
         let mut columns = Vec::new();
         let mut signature = String::new();
         for part in &primary.parts {
@@ -50,6 +51,7 @@ impl Cursor {
             if part.prefix_length != 0 || part.is_descending || !codec.can_be_range_key() {
                 return None;
             }
+
             let collation = column.collation.as_ref().map_or("", |collation| &collation.name);
             // MariaDB indexes a `CHAR` with its padding, but these collations compare it without.
             if collation.contains("_nopad_") && column.r#type.as_ref()?.name.as_ref()?.name == "char" {
@@ -62,6 +64,7 @@ impl Cursor {
                 codec: codec.clone(),
             });
         }
+
         definition.is_transactional.then_some(Self {
             columns,
             signature,
@@ -108,10 +111,12 @@ impl Cursor {
                 .await?
                 .unwrap_or_default();
         }
+
         let remaining = self.rows_through(&self.maximum, "TRUE").ok_or_else(malformed)?;
         let Some(condition) = definition.condition() else {
             return Ok((remaining, None));
         };
+
         let boundary = format!("{remaining} LIMIT 1 OFFSET {RANGE_ROWS}");
         let end = self.read_key(connection, definition, &boundary).await?;
         let clauses = self.rows_through(end.as_ref().unwrap_or(&self.maximum), &condition);
@@ -148,8 +153,8 @@ impl Cursor {
 
     /// The clauses that select the unread rows up to the key `end`. Returns `None` if a key is malformed.
     fn rows_through(&self, end: &[u8], condition: &str) -> Option<String> {
-        let after = Vec::from_iter(Cells::new(&self.after));
-        let end = Vec::from_iter(Cells::new(end));
+        let after: Vec<_> = Cells::new(&self.after).collect();
+        let end: Vec<_> = Cells::new(end).collect();
         let compare = |index: usize, operator: &str, cell: &Cell<'_>| {
             let column = self.columns.get(index)?;
             let literal = column.codec.key_literal(cell.value()?)?;
@@ -163,7 +168,11 @@ impl Cursor {
     }
 
     fn names(&self, separator: &str) -> String {
-        Vec::from_iter(self.columns.iter().map(|column| column.quoted_name.as_str())).join(separator)
+        self.columns
+            .iter()
+            .map(|column| column.quoted_name.as_str())
+            .collect::<Vec<_>>()
+            .join(separator)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Opens one snapshot and reads its tables, until they are in the application's way.
+//! Opens one snapshot and reads its tables, until the snapshot blocks the application.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -27,7 +27,8 @@ const ALLOW_LOCKS: &str = "wait for a pause in its writes, or set `snapshot.lock
     make transactions of the application fail with a deadlock";
 const NO_SNAPSHOTS: &str = "its storage engine has no snapshots, and the connector may not lock it";
 
-/// A table without transactions is alone, because locking several can deadlock with the application.
+/// The tables to read in one snapshot. A table without transactions is read alone, because locking several can
+/// deadlock with the application.
 pub(super) struct Plan {
     pub(super) server: Server,
     pub(super) definitions: Vec<Arc<Definition>>,
@@ -41,16 +42,16 @@ pub(super) struct Plan {
 pub(super) struct Opened {
     /// The rows include every transaction before this place.
     pub(super) earliest: u64,
-    /// They include none from this place on.
+    /// The rows include no transaction from this place on.
     pub(super) latest: u64,
-    /// How the operator can prevent transactions between the two.
+    /// How the operator can prevent transactions between `earliest` and `latest`.
     pub(super) overlap_fix: String,
     /// The end of the binlog once the definitions were locked.
     pub(super) end: LogPosition,
 }
 
 pub(super) struct OpenError {
-    /// Empty if it concerns all.
+    /// The affected tables. Empty if the error concerns all of them.
     pub(super) tables: BTreeSet<TableId>,
     pub(super) problem: Problem,
     pub(super) is_permanent: bool,
@@ -107,6 +108,7 @@ impl Plan {
             return drop(opened.send(outcome));
         }
         drop(opened.send(outcome));
+
         let blocking = OptionFuture::from(guard.as_mut().map(Guard::wait_until_blocking));
         let last = tokio::select! {
             outcome = self.read(&mut database.connection, &mut chunks) => outcome.err().map(Event::Failed),
@@ -115,6 +117,7 @@ impl Plan {
                 Err(error) => Event::Failed(unreadable(error.message())),
             }),
         };
+
         database.connection.close().await;
         if let Some(guard) = guard {
             guard.close().await;
@@ -141,7 +144,8 @@ impl Plan {
             ),
             _ => ALLOW_LOCKS.to_owned(),
         };
-        let names = Vec::from_iter(self.definitions.iter().map(|one| one.name.clone()));
+
+        let names: Vec<_> = self.definitions.iter().map(|one| one.name.clone()).collect();
         let scans = slice::from_mut(&mut database.connection);
         let guard = guard.insert(Guard::start(&self.server.settings.connection, scans, &names).await?);
         for definition in &self.definitions {
@@ -155,6 +159,7 @@ impl Plan {
             })?;
             guard.watch(&definition.name);
         }
+
         Ok(Opened {
             earliest: view.earliest,
             latest: view.latest,
@@ -164,7 +169,11 @@ impl Plan {
     }
 
     async fn lock_tables(&self, database: &mut Database) -> Result<Opened, OpenError> {
-        let tables = Vec::from_iter(self.definitions.iter().map(|definition| &definition.name));
+        let tables: Vec<_> = self
+            .definitions
+            .iter()
+            .map(|definition| &definition.name)
+            .collect();
         if self.server.settings.locking != Locking::None {
             match lock(&mut database.connection, &tables, "READ").await {
                 Ok(()) => {
@@ -180,6 +189,7 @@ impl Plan {
                 Err(error) => return Err(error.into()),
             }
         }
+
         let fix = self.lock_advice(&mut database.connection, tables[0]).await?;
         Err(OpenError {
             is_permanent: true,
@@ -243,6 +253,7 @@ async fn read_from(
             cursor.advance(&row);
             push_row(chunks, &mut row);
         }
+
         let Some(next) = next else { break };
         cursor = next;
         if chunks.send_scanned(cursor.encode()).await.is_break() {
@@ -253,7 +264,7 @@ async fn read_from(
     Ok(())
 }
 
-/// A row that exceeds a chunk is moved, not copied.
+/// Adds a row to the current chunk. A row that exceeds a chunk is moved, not copied.
 fn push_row(chunks: &mut Chunks, row: &mut Vec<u8>) {
     chunks.push(|rows| {
         if rows.is_empty() && row.len() > rows.capacity() {

@@ -23,17 +23,17 @@ const MAX_SHORT_MASK: usize = 255;
 pub(crate) struct Definition {
     pub(crate) table: Table,
     pub(crate) name: TableId,
-    /// Whether its engine has snapshots.
+    /// Whether the table's engine has snapshots.
     pub(crate) is_transactional: bool,
     pub(super) view: Arc<View>,
 }
 
-/// What depends only on a table's own shape and name.
+/// The properties of a table that depend only on its own shape and name.
 pub(super) struct View {
-    /// Whether the table filters select it.
+    /// Whether the table filters select the table.
     pub(super) is_admitted: bool,
     pub(super) is_shadow: bool,
-    /// One for each column of the shape.
+    /// One field for each column of the shape.
     pub(super) fields: Vec<Field>,
     pub(super) filter: Option<Filter>,
     /// The columns, the key and the indexes, and a problem with them.
@@ -44,7 +44,7 @@ pub(super) struct Field {
     pub(super) name: String,
     pub(super) codec: TextCodec,
     pub(super) treatment: Treatment,
-    /// Whether the stream's old rows need its value.
+    /// Whether the stream's old rows need the field's value.
     pub(super) identifies: bool,
 }
 
@@ -57,10 +57,10 @@ pub(super) enum Treatment {
 impl Definition {
     /// The query for the rows that [`Self::encode`] takes, without [`Self::condition`].
     pub(crate) fn select(&self) -> String {
-        let columns = Vec::from_iter(
-            self.fields()
-                .map(|field| field.codec.select(&quote_identifier(&field.name))),
-        );
+        let columns: Vec<_> = self
+            .fields()
+            .map(|field| field.codec.select(&quote_identifier(&field.name)))
+            .collect();
         format!("SELECT {} FROM {}", columns.join(", "), quoted(&self.name))
     }
 
@@ -152,7 +152,8 @@ impl Entry {
             .filter(|column| column.hidden_by != 0)
         {
             if Treatment::new(common, &self.name, column).digest() == 0 {
-                (column.hidden_by, is_revealed) = (0, true);
+                column.hidden_by = 0;
+                is_revealed = true;
             }
         }
         if is_revealed {
@@ -160,14 +161,16 @@ impl Entry {
         }
     }
 
-    /// `original` is the table whose rules apply to a shadow table.
+    /// Builds the table's view. `original` is the table whose rules apply to a shadow table.
     pub(super) fn build_view(
         &mut self,
         common: &CommonSettings,
         is_admitted: bool,
         original: Option<&TableId>,
     ) -> View {
-        let (mut fields, mut exposed, mut is_remasked) = (Vec::new(), Vec::new(), false);
+        let mut fields = Vec::new();
+        let mut exposed = Vec::new();
+        let mut is_remasked = false;
         for column in &mut self.shape.columns {
             // `column.include.list` has no reason to name the columns of a parent that is not copied.
             let mut treatment = match original.or(is_admitted.then_some(&self.name)) {
@@ -185,6 +188,7 @@ impl Entry {
                     column.hidden_by = digest;
                 }
             }
+
             fields.push(Field {
                 name: column.name.clone(),
                 codec: TextCodec::new(&column.r#type),
@@ -192,6 +196,7 @@ impl Entry {
                 identifies: true,
             });
         }
+
         let mut table = describe(&self.shape, &fields);
         for (field, column) in fields.iter_mut().zip(&self.shape.columns) {
             field.identifies = table.key.is_empty() || table.key.contains(&column.id);
@@ -200,6 +205,7 @@ impl Entry {
             self.key.clone_from(&table.key);
             self.reload(Reload::Generation, "its key or a mask has changed");
         }
+
         if !exposed.is_empty() {
             let fix = format!(
                 "make the masks or column filters cover {}. Do so for all such tables at once, because any change of a \
@@ -216,6 +222,7 @@ impl Entry {
                 "include a column, or exclude the table",
             ));
         }
+
         View {
             is_admitted,
             is_shadow: original.is_some(),
@@ -238,6 +245,7 @@ fn describe(shape: &Shape, fields: &[Field]) -> Table {
             .collect(),
         ..Table::default()
     };
+
     for index in &shape.indexes {
         let method = match index.kind {
             IndexKind::Primary | IndexKind::Unique | IndexKind::Plain => "btree",
@@ -258,6 +266,7 @@ fn describe(shape: &Shape, fields: &[Field]) -> Table {
                 ..IndexPart::default()
             })
         };
+
         let Some(parts) = index.parts.iter().map(part).collect::<Option<Vec<_>>>() else {
             continue;
         };
@@ -270,6 +279,7 @@ fn describe(shape: &Shape, fields: &[Field]) -> Table {
         if table.key.is_empty() && is_unique && parts.iter().all(is_required) {
             table.key = parts.iter().map(|part| part.column).collect();
         }
+
         table.indexes.push(Index {
             name: index.name.clone(),
             method: method.to_owned(),
@@ -318,6 +328,7 @@ fn masked_type(original: &ColumnType, mask: &TextMask) -> ColumnType {
         TextMask::Truncate(length) | TextMask::Asterisks(length) => *length,
         TextMask::Hash(_) => mask.signature().len(),
     };
+
     let short = u32::try_from(length.max(1))
         .ok()
         .filter(|_| length <= MAX_SHORT_MASK);

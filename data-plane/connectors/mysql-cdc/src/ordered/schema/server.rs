@@ -22,7 +22,7 @@ const LOCKED: [u16; 3] = [1205, 1213, 1684];
 /// The engines whose tables have other rows than the binlog shows under their names.
 const INDIRECT_ENGINES: [&str; 5] = ["blackhole", "connect", "federated", "mrg_myisam", "spider"];
 
-/// What stays the same during a run.
+/// The settings and server properties that stay the same during a run.
 pub(super) struct Scope {
     pub(super) settings: Arc<Settings>,
     pub(super) server: Server,
@@ -35,7 +35,7 @@ pub(super) struct Scope {
     pub(super) collations: BTreeMap<String, String>,
 }
 
-/// What a survey reads.
+/// The tables that a survey reads.
 pub(crate) struct Request {
     pub(super) scope: Arc<Scope>,
     pub(super) wanted: Vec<TableId>,
@@ -51,10 +51,12 @@ impl Scope {
         let rows = connection.query(sql).await?;
         let [collation, engine, case, account] =
             [0, 1, 2, 3].map(|index| rows.first().map(|row| text(row, index)).unwrap_or_default());
+
         let charsets =
             "SELECT character_set_name, default_collate_name FROM information_schema.character_sets";
         let databases = "SELECT IF(@@lower_case_table_names, LOWER(schema_name), schema_name), default_collation_name \
                          FROM information_schema.schemata";
+
         Ok(Self {
             settings: Arc::clone(settings),
             server: Server {
@@ -141,6 +143,7 @@ impl Scope {
         let Some(Edited { mut shape, .. }) = edited else {
             return unsupported("has a definition that is not understood");
         };
+
         if INDIRECT_ENGINES.contains(&shape.engine.as_str()) {
             return unsupported(&format!(
                 "has the engine {}, whose rows the binlog does not describe",
@@ -169,13 +172,15 @@ impl Request {
         connection
             .query("SET lock_wait_timeout = 1, sql_mode = ''")
             .await?;
+
         let mut survey = Survey {
             tables: BTreeMap::new(),
             is_listing: self.expected.is_some(),
             time_ms: towpath_clock::now_ms(),
         };
+
         if let Some(mut expected) = self.expected.take() {
-            // Only names, for which MariaDB opens no table.
+            // Select only the names, so that MariaDB opens no table.
             for row in connection
                 .query("SELECT table_schema, table_name FROM information_schema.tables")
                 .await?
@@ -192,6 +197,7 @@ impl Request {
             }
             self.wanted.extend(expected);
         }
+
         let mut kinds = BTreeMap::new();
         while let Some(name) = self.wanted.pop() {
             let shown = match self.show(connection, &name, &mut kinds).await {
@@ -202,6 +208,7 @@ impl Request {
                 Err(error) if error.is_transient() || error.code().is_none() => return Err(error.into()),
                 Err(error) => unsupported(&format!("cannot be opened: {error}")),
             };
+
             if let Shown::Table(shape) = &shown {
                 let parents = self.scope.unlogged_keys(shape).map(|key| key.parent.clone());
                 self.wanted
@@ -212,7 +219,7 @@ impl Request {
         Ok(survey)
     }
 
-    /// `kinds` caches the type of each object, by database.
+    /// Reads a table's definition. `kinds` caches the type of each object, by database.
     async fn show(
         &self,
         connection: &mut Connection,
@@ -223,6 +230,7 @@ impl Request {
             let sql = format!("SHOW FULL TABLES IN {}", quote_identifier(&name.namespace));
             kinds.insert(name.namespace.clone(), pairs(connection, &sql).await?);
         }
+
         // A table can be missing from the list while the statement that creates it is committing.
         match kinds[&name.namespace].get(&name.name).map(String::as_str) {
             Some("BASE TABLE") | None => {}
@@ -231,6 +239,7 @@ impl Request {
             }
             Some(_) => return Ok(Shown::OtherObject),
         }
+
         let rows = connection
             .query(&format!("SHOW CREATE TABLE {}", quoted(name)))
             .await?;
@@ -238,6 +247,7 @@ impl Request {
             &name.namespace,
             &rows.first().map(|row| text(row, 1)).unwrap_or_default(),
         );
+
         if let Shown::Table(shape) = &mut shown {
             for column in &mut shape.columns {
                 clarify_labels(connection, name, column).await?;
@@ -254,7 +264,8 @@ async fn clarify_labels(
     column: &mut Column,
 ) -> Result<(), Error> {
     for index in std::mem::take(&mut column.r#type.unclear_labels) {
-        let (name, table) = (quote_identifier(&column.name), quoted(table));
+        let name = quote_identifier(&column.name);
+        let table = quoted(table);
         let sql = if column.r#type.name == "set" {
             format!(
                 "SELECT SUBSTRING_INDEX(SUBSTRING_INDEX({name}, ',', -BIT_COUNT(({name} + 0) >> {index})), ',', 1) \
@@ -280,7 +291,7 @@ async fn pairs(connection: &mut Connection, sql: &str) -> Result<BTreeMap<String
     Ok(rows.iter().map(|row| (text(row, 0), text(row, 1))).collect())
 }
 
-/// A binary default in a definition is not valid UTF-8.
+/// Returns a cell as text, even if it is not valid UTF-8, as with a binary default in a definition.
 fn text(row: &TextRow, index: usize) -> String {
     String::from_utf8_lossy(row.cells().nth(index).flatten().unwrap_or_default()).into_owned()
 }

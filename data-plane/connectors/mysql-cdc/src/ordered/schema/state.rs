@@ -42,19 +42,19 @@ pub(super) struct State {
 #[serde(default)]
 pub(super) struct Entry {
     pub(super) name: TableId,
-    /// 0 unless the table is copied.
+    /// The table's ID, or 0 unless the table is copied.
     pub(super) id: u64,
-    /// 0 until the next catalog assigns a new one. The same holds for `refresh`.
+    /// The table's generation, or 0 until the next catalog assigns a new one. The same holds for `refresh`.
     pub(super) generation: u64,
     pub(super) refresh: u64,
-    /// It has no columns if there is no such table.
+    /// The table's shape. It has no columns if there is no such table.
     pub(super) shape: Shape,
     /// The key in the last catalog.
     pub(super) key: Vec<u32>,
     pub(super) flaw: Option<Flaw>,
     /// Whether `shape` is outdated, so that rows cannot be read.
     pub(super) is_unknown: bool,
-    /// Whether it needs a survey.
+    /// Whether the table needs a survey.
     pub(super) is_unconfirmed: bool,
     /// Whether an ancestor is unknown, so that cascades are missed.
     pub(super) is_blocked: bool,
@@ -62,7 +62,7 @@ pub(super) struct Entry {
     pub(super) is_withheld: bool,
     /// Whether the name is that of a view or a sequence.
     pub(super) is_other_object: bool,
-    /// Whether statements with its name may be about a temporary table.
+    /// Whether statements with the table's name may be about a temporary table.
     pub(super) is_ambiguous: bool,
     /// Set while the name is free for its shadow table: when a survey first saw that, or 0 before.
     pub(super) vacated_at: Option<i64>,
@@ -82,7 +82,7 @@ pub(super) struct Entry {
 pub(super) enum Flaw {
     Denied,
     Vanished,
-    /// The text continues "it".
+    /// The reason, as text that follows the word "it" in a message.
     Unsupported(String),
 }
 
@@ -161,6 +161,7 @@ impl Entry {
             .iter()
             .filter(|column| new.column(&column.name).is_none());
         let suspected = gone.map(|column| column.hidden_by).max().unwrap_or(0);
+
         for column in &mut new.columns {
             let before = old.column(&column.name).cloned();
             if column.hidden_by == 0 {
@@ -171,6 +172,7 @@ impl Entry {
                 column.fill = before.fill.filter(|_| before.r#type.widens_to(&column.r#type));
             }
         }
+
         for key in &mut new.foreign_keys {
             let before = old
                 .foreign_keys
@@ -178,12 +180,16 @@ impl Entry {
                 .find(|before| before.name == key.name && before.columns == key.columns);
             key.id = before.map(|before| before.id).unwrap_or_else(|| old.next_id());
         }
+
         self.shape = Shape {
             last_id: old.last_id,
             ..new
         };
-        (self.is_unknown, self.is_other_object) = (false, false);
-        (self.flaw, self.vacated_at, self.view) = (None, None, None);
+        self.is_unknown = false;
+        self.is_other_object = false;
+        self.flaw = None;
+        self.vacated_at = None;
+        self.view = None;
         old
     }
 }

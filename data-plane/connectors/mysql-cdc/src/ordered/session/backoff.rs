@@ -54,6 +54,6 @@ mod tests {
         let seconds = (0..120).chain(500..520);
         let refreshes =
             seconds.filter(|second| backoff.try_refresh(200_000, start + Duration::from_secs(*second)));
-        assert_eq!(Vec::from_iter(refreshes), [0, 10, 30, 70, 110, 500, 510]);
+        assert_eq!(refreshes.collect::<Vec<_>>(), [0, 10, 30, 70, 110, 500, 510]);
     }
 }

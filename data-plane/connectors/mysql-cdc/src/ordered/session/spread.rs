@@ -49,7 +49,7 @@ mod tests {
                 sequence,
                 ..CopyReport::default()
             });
-            let mut sinks = Vec::from_iter(&reports);
+            let mut sinks: Vec<_> = reports.iter().collect();
             spread.remove_lagging(&mut sinks, start + Duration::from_secs(second));
             assert_eq!(sinks.len(), expected, "after {second} s");
         }

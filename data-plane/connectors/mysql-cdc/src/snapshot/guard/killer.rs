@@ -11,11 +11,11 @@ use towpath_mysql_wire::{Connection, Error, Settings, quote_literal};
 use super::lock_definitions;
 use crate::snapshot::lock::{MAX_TIMEOUT, limit_silence};
 
-/// The first probe takes another second to find a waiting session.
+/// How long the lease survives a silent worker. The first probe takes another second to find a waiting session.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The probes are a second apart.
+/// The number of probes, which are a second apart.
 const PROBE_COUNT: usize = 14;
-/// A probe opens all tables at once. With more, the scan is killed without one.
+/// The most tables that a probe opens, which it does all at once. With more tables, the scan is killed without a probe.
 const MAX_PROBED_TABLES: usize = 500;
 
 /// The scan's sessions. They are identified by named locks, because behind a proxy, an ID could belong to another client.

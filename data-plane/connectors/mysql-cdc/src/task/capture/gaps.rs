@@ -29,7 +29,9 @@ impl Capture {
         if !self.recovery.is_enabled() {
             requests.report_lost_changes(self.records.position.to_string());
         }
-        (self.snapshot, self.pending, self.is_in_snapshot) = (snapshot, Some(Pending::Snapshot), true);
+        self.snapshot = snapshot;
+        self.pending = Some(Pending::Snapshot);
+        self.is_in_snapshot = true;
     }
 
     /// Call this when the task starts without an offset. The control plane knows of earlier records from this cluster,
@@ -39,6 +41,7 @@ impl Capture {
         if !mode.streams || mode.when == SnapshotWhen::Always {
             return;
         }
+
         let mut writers = Writers::None;
         // A first start does not depend on the history's consumer.
         limit_start_checks(async {
@@ -48,10 +51,12 @@ impl Capture {
             }
         })
         .await;
+
         let has_previous = self.settings.common.previous_position.is_some();
         if (has_previous || writers != Writers::None) && self.snapshot.is_some() {
             self.records.common.requests.mark_snapshot_repeated();
         }
+
         let truncates = self.recovery.is_enabled() && self.snapshot.is_some();
         let is_replacement =
             writers == Writers::Other || (writers == Writers::Unnamed && self.settings.behavior_version >= 2);
@@ -91,6 +96,7 @@ impl Capture {
         let (Phase::Streaming(stream, _), true) = (&self.phase, self.records.restores.is_waiting()) else {
             return;
         };
+
         let mut restores = mem::take(&mut self.records.restores);
         restores.compare(&|end| stream.has_read(end, &self.records), &|purged| {
             unread(purged, &self.records.position, &self.settings)
@@ -98,6 +104,7 @@ impl Capture {
         let recovers = self.settings.common.snapshot.mode.recovers;
         let must_reconnect = restores.missed.take_if(|_| recovers).is_some();
         self.records.restores = restores;
+
         // After an error, the next listing causes another attempt.
         if self.records.restores.has_unchecked_definitions
             && !self.records.restores.is_waiting()
@@ -121,9 +128,10 @@ impl Capture {
                 Known::Unknown(_) => None,
             });
         let recreated = &self.records.restores.recreated;
-        let ids = Vec::from_iter(
-            defined.filter(|id| recreated.may_contain(&id.to_string()) && self.settings.captures(id)),
-        );
+        let ids: Vec<_> = defined
+            .filter(|id| recreated.may_contain(&id.to_string()) && self.settings.captures(id))
+            .collect();
+
         let mut database = connect(&self.settings).await?;
         let shown = read_tables(&mut database.connection, self.schemas.options(), &ids).await?;
         self.restored = Some((shown, database.log_end().await?));
@@ -144,18 +152,19 @@ impl Capture {
         else {
             return;
         };
+
         let layout = |table: &TableDef| {
-            Vec::from_iter(
-                table
-                    .columns
-                    .iter()
-                    .map(|column| (column.name.to_lowercase(), column.labels())),
-            )
+            table
+                .columns
+                .iter()
+                .map(|column| (column.name.to_lowercase(), column.labels()))
+                .collect::<Vec<_>>()
         };
         shown.retain(|live| matches!(self.schemas.get(&live.id), Some(Known::Table(known)) if layout(known) != layout(live)));
         if shown.is_empty() {
             return;
         }
+
         for table in &shown {
             self.schemas
                 .distrust(table.id.clone(), "it was restored with another definition");

@@ -72,9 +72,11 @@ impl Recovery {
 
     fn note_check(&mut self, outcome: Result<()>) {
         let Err(error) = outcome else {
-            (self.failures, self.finding) = (0, None);
+            self.failures = 0;
+            self.finding = None;
             return;
         };
+
         warn!(%error, "the tables could not be checked; retrying after `auto.backfill.interval.ms`");
         self.due_at = Instant::now() + self.interval.unwrap_or_default();
         self.failures = self.failures.saturating_add(1);
@@ -127,10 +129,13 @@ impl Capture {
             self.planner()
                 .reload(&stale, "a foreign key had cascaded changes to it");
         }
+
         if self.recovery.keys.is_none() && !self.records.cascades.is_current {
             self.read_cascades().await?;
         }
-        let (began, is_listed) = (Instant::now(), !self.recovery.waiting.is_empty());
+
+        let began = Instant::now();
+        let is_listed = !self.recovery.waiting.is_empty();
         if is_listed && !has_backlog {
             self.examine_tables().await?;
         } else if !is_listed && (self.records.lacks_definitions || began >= self.recovery.due_at) {
@@ -138,6 +143,7 @@ impl Capture {
         } else {
             return Ok(());
         }
+
         // The stream waits during a check, so it gets at least as much time before the next one.
         let interval = self.recovery.interval.unwrap_or_default();
         self.recovery.due_at = Instant::now() + interval.max(began.elapsed());
@@ -152,13 +158,15 @@ impl Capture {
         let mut keys = Vec::new();
         if let (Phase::Streaming(stream, _), false) = (&mut self.phase, self.settings.server.logs_cascades) {
             let mut database = connect(&self.settings).await?;
-            let tables = BTreeSet::from_iter(captured_tables(&mut database).await?);
+            let tables: BTreeSet<_> = captured_tables(&mut database).await?.into_iter().collect();
             keys = read_key_chains(&mut database.connection, tables).await?;
             stream.backlog_end = Some(database.log_end().await?);
             database.connection.close().await;
         }
+
         self.records.cascades.add(&keys, &self.settings);
-        (self.records.cascades.is_current, self.recovery.keys) = (true, Some(keys));
+        self.records.cascades.is_current = true;
+        self.recovery.keys = Some(keys);
         Ok(())
     }
 
@@ -170,35 +178,39 @@ impl Capture {
         let interval = self.recovery.interval.unwrap_or_default();
         let committed = self.recovery.committed.as_ref().map(Requests::from_offset);
         let committed = committed.transpose()?.unwrap_or_default();
+
         let mut database = Database::open(&self.settings).await?;
         let mut tables = captured_tables(&mut database).await?;
         tables.retain(|id| {
             // A table that is withheld for its definition is unpublished, and only DDL can fix it.
             let key = self.schemas.catalog().key(id);
-            let (name, requests) = (key.to_string(), &self.records.common.requests);
+            let name = key.to_string();
+            let requests = &self.records.common.requests;
             let is_retried = self.records.published.contains(&key)
                 && requests.is_withheld(&name)
                 && requests.is_retry_due(&name, interval)
                 && committed.is_withheld(&name);
             (is_retried || !self.is_known(id)) && self.settings.backfills_automatically(id)
         });
+
         if let (Phase::Streaming(stream, _), false) = (&mut self.phase, tables.is_empty()) {
             stream.backlog_end = Some(database.log_end().await?);
             self.recovery.waiting = tables;
         }
+
         self.records.lacks_definitions = false;
         database.connection.close().await;
         Ok(())
     }
 
     async fn examine_tables(&mut self) -> Result<()> {
-        let (tables, mut missing) = (mem::take(&mut self.recovery.waiting), Vec::new());
+        let tables = mem::take(&mut self.recovery.waiting);
+        let mut missing = Vec::new();
         let mut database = connect(&self.settings).await?;
+
         for id in tables {
-            let (key, options) = (
-                self.schemas.catalog().key(&id).into_owned(),
-                self.schemas.options(),
-            );
+            let key = self.schemas.catalog().key(&id).into_owned();
+            let options = self.schemas.options();
             let name = key.to_string();
             let outcome = if !self.is_known(&id) {
                 // This saves closing the stream for a table whose definition is unreadable.
@@ -215,12 +227,14 @@ impl Capture {
             } else {
                 Ok(())
             };
+
             match outcome {
                 Ok(()) => {}
                 Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
                 Err(error) => self.records.common.requests.withhold(&name, error.message()),
             }
         }
+
         database.connection.close().await;
         if !missing.is_empty() {
             self.pending = Some(Pending::Adopt(missing));

@@ -44,23 +44,29 @@ impl Capture {
                 }
             }
         }
-        // This can take long, so it precedes the snapshot's transactions.
+
+        // Finding renames can take long, so it precedes the snapshot's transactions.
         self.find_renamed(resumed.as_ref()).await?;
         let view = match (&self.pending, &self.snapshot) {
             (Some(Pending::Snapshot), _) => Some(self.take_position(database).await?),
             (_, Some(_)) => Some(View::current(database).await?),
             (_, None) => None,
         };
+
         self.records.origin = Origin::of_snapshot(&self.records.position);
         let Some((view, progress)) = view.zip(self.snapshot.as_ref()) else {
             self.phase = Phase::Definitions;
             return Ok(());
         };
+
         if self.recovery.is_enabled() {
             let mut planner = Planner::new(&self.settings, &self.schemas, &mut self.records);
             planner.withhold_denied(&mut database.connection).await?;
         }
-        let (renames, declared, records) = (&self.renames, Declared::default(), &self.records);
+
+        let renames = &self.renames;
+        let declared = Declared::default();
+        let records = &self.records;
         let snapshot = Snapshot::start(
             database,
             view,
@@ -71,11 +77,13 @@ impl Capture {
             &self.schemas,
         )
         .await?;
+
         // The plan is valid only if no table has been renamed while it was made.
         if let Some(id) = self.find_renamed(resumed.as_ref()).await? {
             snapshot.close().await;
             return Err(changed(&id.to_string()));
         }
+
         self.phase = Phase::Snapshot(Box::new(snapshot));
         Ok(())
     }
@@ -108,15 +116,20 @@ impl Capture {
     async fn take_position(&mut self, database: &mut Database) -> Result<View> {
         let (view, position, shown) =
             View::at_new_position(database, &self.schemas, self.snapshot.is_some()).await?;
-        (self.records.position, self.renames) = (Position::at(position), Renames::default());
+
+        self.records.position = Position::at(position);
+        self.renames = Renames::default();
         if self.settings.common.snapshot.mode.streams {
             self.records.restores = Restores::starting_at(ServerTime::read(&mut database.connection).await?);
         }
+
         let mut offset = self.records.position.to_offset();
         Progress::mark(self.settings.common.modes.release, &mut offset);
         self.definitions = self.schemas.store_server(&shown, &offset).await?.into();
         self.tables.refresh(&self.schemas);
-        (self.pending, self.recovery.has_new_catalog) = (None, true);
+        self.pending = None;
+        self.recovery.has_new_catalog = true;
+
         if self.recovery.is_enabled() {
             let mut planner = Planner::new(&self.settings, &self.schemas, &mut self.records);
             self.truncations = planner.start_over(self.snapshot.is_some());
@@ -126,10 +139,13 @@ impl Capture {
 
     /// Starts or resumes the first blocking snapshot. The stream must have stopped at a position that queries see.
     pub(super) async fn start_blocking(&mut self, declared: &Declared) -> Result<()> {
-        let (mut settings, records) = (Settings::clone(&self.settings), &mut self.records);
-        let (requests, notifier) = (&records.common.requests, &mut records.common.notifier);
+        let mut settings = Settings::clone(&self.settings);
+        let records = &mut self.records;
+        let requests = &records.common.requests;
+        let notifier = &mut records.common.notifier;
         let progress = requests.start_blocking(&mut settings.common.snapshot, notifier)?;
         records.origin = Origin::of_snapshot(&records.position);
+
         let mut database = Database::open(&Arc::new(settings)).await?;
         let view = View::current(&mut database).await?;
         let renames = Renames::default();
@@ -143,6 +159,7 @@ impl Capture {
             &self.schemas,
         )
         .await?;
+
         if progress == Progress::default() {
             self.definitions = self
                 .schemas
@@ -150,6 +167,7 @@ impl Capture {
                 .await?
                 .into();
         }
+
         database.connection.close().await;
         self.phase = Phase::Blocking(Box::new(snapshot));
         Ok(())
@@ -166,11 +184,13 @@ impl Capture {
                 self.records.emit(&table, Change::Truncate, batch)?;
             }
         }
+
         // Every row follows all schema change events, so its offset can already let the snapshot resume.
         let mut offset = self.records.offset();
         if let Some(progress) = &self.snapshot {
             progress.store(self.settings.common.modes.release, &[], &mut offset);
         }
+
         self.records.common.notifier.flush(batch)?;
         let mut output = Output {
             records: &mut self.records,
@@ -178,6 +198,7 @@ impl Capture {
             definitions: &mut self.definitions,
             batch,
         };
+
         match &mut self.phase {
             Phase::Snapshot(snapshot) => {
                 let outcome = snapshot.read(output, &offset, deadline).await;
@@ -209,7 +230,8 @@ impl Capture {
 
     async fn finish_snapshot(&mut self, batch: &mut Batch) -> Result<()> {
         info!("the snapshot is complete");
-        (self.snapshot, self.is_in_snapshot) = (None, false);
+        self.snapshot = None;
+        self.is_in_snapshot = false;
         self.delayed_until = Instant::now() + self.settings.common.snapshot.streaming_delay;
         self.records.common.complete_snapshot(batch)?;
         mem::replace(&mut self.phase, Phase::Disconnected).close().await;

@@ -107,10 +107,12 @@ fn mocked(keys: &[(&str, &str)], variables: &[(&str, &str)], answer: Box<Answer>
             .map(|&(name, value)| (name.to_owned(), value.to_owned()))
             .collect(),
     };
+
     let context = Context::new()
         .with_env(environment)
         .with_file_read(LocalSystem)
         .with_http_send(Mock(answer));
+
     let required = [
         ("s3.bucket.name", "lake"),
         ("format.class", "JsonFormat"),
@@ -217,6 +219,7 @@ async fn a_role_is_assumed_in_the_configured_region() {
         ),
         (STS_REGION, "ap-south-1"),
     ];
+
     let answer = |request: &http::Request<Bytes>| {
         assert_eq!(request.uri().host(), Some("sts.ap-south-1.amazonaws.com"));
         assert!(
@@ -227,6 +230,7 @@ async fn a_role_is_assumed_in_the_configured_region() {
         );
         Some(sts_answer("AssumeRole"))
     };
+
     let credential = mocked(&keys, &[], Box::new(answer))
         .get_credential()
         .await

@@ -102,11 +102,13 @@ impl Node {
         if depth > MAX_DEPTH || first_column == u16::MAX {
             return Err(unsupported("is nested too deeply or follows too many others"));
         }
+
         let scalar = schema
             .kind()
             .is_primitive()
             .then(|| Scalar::from_schema(schema, options.precision))
             .transpose()?;
+
         let mut columns = first_column..first_column + u16::from(scalar.is_some());
         let mut children = Vec::new();
         let is_union = schema.name() == Some(towpath_avro::UNION);
@@ -124,6 +126,7 @@ impl Node {
         if columns.is_empty() {
             return Err(unsupported("is a struct without fields"));
         }
+
         let fields = || children.iter().map(|child| Arc::clone(&child.parquet)).collect();
         let group = || GroupTypeBuilder::new(name).with_repetition(repetition);
         let repeated = |name, logical, fields| {
@@ -136,6 +139,7 @@ impl Node {
                 .with_fields(vec![Arc::new(entry)])
                 .build()
         };
+
         let parquet = match (scalar, schema.kind()) {
             (Some(scalar), _) => scalar.column(name).with_repetition(repetition).build(),
             (None, Type::Array) => repeated("list", LogicalType::List, fields()),
@@ -147,6 +151,7 @@ impl Node {
                 .and_then(|entry| repeated("list", LogicalType::List, vec![Arc::new(entry)])),
             (None, _) => group().with_fields(fields()).build(),
         };
+
         Ok(Self {
             schema: Arc::clone(schema),
             parquet: Arc::new(
@@ -169,6 +174,7 @@ impl Node {
             out.push_nulls(self.columns.clone(), levels);
             return Ok(());
         }
+
         let levels = Levels {
             definition: levels.definition + u8::from(self.is_optional),
             ..levels

@@ -64,7 +64,8 @@ impl Reader {
         row_filter: Option<String>,
         source: &SchemaRef,
     ) -> Result<Self> {
-        let (oid, id) = (listed.oid, &listed.id);
+        let oid = listed.oid;
+        let id = &listed.id;
         let children = format!("SELECT FROM pg_catalog.pg_inherits WHERE inhparent = {oid} LIMIT 1");
         let reads_children = !listed.is_partitioned && database.settings.common.auto_backfill.is_none();
         if reads_children && !database.connection.query(&children).await?.is_empty() {
@@ -72,9 +73,11 @@ impl Reader {
                           `auto.backfill=true`, or name the other tables";
             return Err(incomparable(id, reason));
         }
+
         let request = Collection::automatic(&id.to_string(), Extent::Table);
         let reader = Self::describe(database, listed, row_filter, &request, source).await;
         let reader = reader.map_err(|unreadable| unreadable.error)?;
+
         let indexes = unique_indexes(database, oid).await?;
         // With `lossy.type.handling.mode=string`, the schema of a `NOT NULL` column can be optional.
         let sql =
@@ -92,6 +95,7 @@ impl Reader {
             &indexes,
             &is_nullable,
         )?;
+
         Ok(Self {
             key,
             java_types: None,
@@ -102,7 +106,7 @@ impl Reader {
         })
     }
 
-    /// Also returns the transactions that the query saw.
+    /// Reads the wanted rows, and also returns the transactions that the query saw.
     pub(crate) async fn fetch(
         &self,
         database: &mut Database,
@@ -112,6 +116,7 @@ impl Reader {
             Wanted::AnyRow => format!("{} LIMIT 1", self.select_all()),
             Wanted::Keys(keys) => format!("{} AND {}", self.select_all(), self.key_condition(keys)?),
         };
+
         let began = Instant::now();
         let error = match self.query_rows(database, &sql).await {
             Ok(found) => {
@@ -123,15 +128,18 @@ impl Reader {
             }
             Err(error) => error,
         };
+
         if let Some(code) = error.code().filter(|code| code.starts_with(DATA_EXCEPTION)) {
             return Err(rejected_key(&self.captured.table.id, code));
         }
         self.classify(database, error, began).await
     }
 
-    /// The literals have no type, so the server reads them as values of the columns, and can use the index.
+    /// Builds the condition that selects these keys. The literals have no type, so the server reads them as values of
+    /// the columns, and can use the index.
     fn key_condition(&self, keys: &[RowKey]) -> Result<String> {
-        let (table, layout) = (&self.captured.table, &self.captured.layout);
+        let table = &self.captured.table;
+        let layout = &self.captured.layout;
         check_keys(layout, keys)?;
         if keys.is_empty() {
             return Ok("false".to_owned());
@@ -159,6 +167,11 @@ async fn unique_indexes(database: &mut Database, table: u32) -> Result<Vec<Vec<S
          AND k.place <= i.indnkeyatts ORDER BY i.indisprimary DESC, i.indexrelid, k.place"
     );
     let rows = database.connection.query(&sql).await?;
-    let names = |parts: &[Tuple]| Vec::from_iter(parts.iter().filter_map(|row| parsed::<String>(row, 1)));
+    let names = |parts: &[Tuple]| {
+        parts
+            .iter()
+            .filter_map(|row| parsed::<String>(row, 1))
+            .collect::<Vec<_>>()
+    };
     Ok(rows.chunk_by(|a, b| a.text(0) == b.text(0)).map(names).collect())
 }

@@ -37,10 +37,12 @@ impl Definition {
                 types.operand_type(member.type_oid).unwrap_or(OperandType::Other)
             },
         });
+
         let name = &self.surveyed.listed.id;
         let Some(filter) = conditions.filter(&name.namespace, &name.name, operands) else {
             return;
         };
+
         for (id, attribute) in (1..).zip(attributes) {
             if attribute.column.treatment == EXCLUDED && filter.tests_column(id) {
                 attribute.column.treatment = ONLY_TESTED;
@@ -49,23 +51,25 @@ impl Definition {
         self.filter = Some(filter);
     }
 
-    /// In an old row that predates a column, these server versions log null instead of the column's default. A row that
-    /// leaves the condition or is deleted would then stay in the copy.
+    /// Reports a tested column with a default. In an old row that predates a column, some server versions log null instead
+    /// of that default. A row that leaves the condition or is deleted would then stay in the copy.
     pub(super) fn default_flaw(&self, columns: &HashMap<u32, Vec<Member>>, version: u32) -> Option<Flaw> {
         let filter = self.filter.as_ref()?;
         if !matches!(version, 150_000..150_006 | 160_000..160_002) {
             return None;
         }
-        let fills = Vec::from_iter(
-            self.surveyed
-                .relations()
-                .filter_map(|relation| columns.get(&oid_of(relation)))
-                .flatten()
-                .filter(|member| member.fill.is_some()),
-        );
+
+        let fills: Vec<_> = self
+            .surveyed
+            .relations()
+            .filter_map(|relation| columns.get(&oid_of(relation)))
+            .flatten()
+            .filter(|member| member.fill.is_some())
+            .collect();
         let column = columns.get(&self.surveyed.listed.oid)?.iter().find(|member| {
             filter.tests_column(member.id) && fills.iter().any(|filled| filled.name == member.name)
         })?;
+
         Some(Flaw::with_advice(
             FlawKind::Unsupported,
             format!(

@@ -30,6 +30,7 @@ pub(super) async fn read(
     if objects.is_empty() {
         return Ok(Expressions::new());
     }
+
     let tables = oid_array(objects.iter().map(|object| object.table));
     let sql = format!(
         "WITH free (oid) AS (SELECT unnest({tables}) EXCEPT SELECT relation FROM pg_locks WHERE mode = 'AccessExclusiveLock' \
@@ -42,6 +43,7 @@ pub(super) async fn read(
         oids = oid_array(objects.iter().map(|object| object.oid))
     );
     let mut texts = grouped(connection, &sql, |row| row.text(2).map(str::to_owned)).await?;
+
     // The texts have the columns' latest names, which can be newer than the transaction's snapshot.
     let sql = format!(
         "SELECT attrelid, attname FROM pg_attribute WHERE attrelid = ANY ({tables}) AND CASE WHEN attnum > 0 AND NOT attisdropped \
@@ -49,6 +51,7 @@ pub(super) async fn read(
          IS DISTINCT FROM attname::text END"
     );
     let renamed = grouped(connection, &sql, |row| field::<String>(row, 1)).await?;
+
     let entry = |object: Object| {
         let current = texts
             .remove(&object.oid)

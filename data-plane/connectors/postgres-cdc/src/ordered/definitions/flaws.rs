@@ -13,7 +13,7 @@ use crate::database::{is_true, quoted};
 use crate::publication::{LACKS_IDENTITY, partly_published_tables, publish_generated_sql};
 use crate::settings::{Creation, Settings};
 
-/// In the order in which the statements must run.
+/// The kinds of flaws, in the order in which their statements must run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FlawKind {
     Identity,
@@ -99,6 +99,7 @@ impl<'a> Inspector<'a> {
             .iter()
             .map(|row| (field(row, 0), is_true(row, 1)))
             .collect();
+
         let sql = format!(
             "SELECT c.oid FROM pg_class c, pg_publication p WHERE {} AND p.pubname = {} AND c.relkind IN ('r', 'p') \
              AND pg_has_role(p.pubowner, 'USAGE') AND pg_has_role(c.relowner, 'USAGE')",
@@ -111,6 +112,7 @@ impl<'a> Inspector<'a> {
             .iter()
             .map(|row| field(row, 0))
             .collect();
+
         let reference = |row: &Tuple| Reference {
             target: field(row, 1),
             steps: [2, 3, 4].map(|index| field(row, index)),
@@ -126,9 +128,11 @@ impl<'a> Inspector<'a> {
     }
 
     pub(super) fn flaws(&self, definition: &Definition) -> Vec<Flaw> {
-        let (table, role) = (&definition.surveyed, &self.survey.role);
+        let table = &definition.surveyed;
+        let role = &self.survey.role;
         let mut flaws = Vec::from_iter(self.identity_flaw(definition));
         let may_publish = flaws.iter().all(|flaw| !flaw.statements.is_empty());
+
         let mut unlogged = Vec::from_iter(self.log_referenced_tables(table));
         unlogged.extend(alter_each(table, |relation| !relation.is_logged, "SET LOGGED"));
         if may_publish && !unlogged.is_empty() {
@@ -138,6 +142,7 @@ impl<'a> Inspector<'a> {
                 unlogged,
             ));
         }
+
         let mut grants = Vec::new();
         if !table.own.has_schema_usage {
             grants.push(format!(
@@ -155,6 +160,7 @@ impl<'a> Inspector<'a> {
                 grants,
             ));
         }
+
         if table.own.has_row_security {
             let bypass = vec![format!("ALTER ROLE {role} BYPASSRLS;")];
             flaws.push(Flaw::with_statements(
@@ -163,6 +169,7 @@ impl<'a> Inspector<'a> {
                 bypass,
             ));
         }
+
         flaws.extend(self.publication_flaw(table).filter(|_| may_publish));
         if let Some(problem) = definition.filter.as_ref().and_then(Filter::problem) {
             flaws.push(Flaw::with_advice(
@@ -177,7 +184,8 @@ impl<'a> Inspector<'a> {
     /// A logged table cannot refer to an unlogged one. References can form a cycle, so one atomic statement drops and
     /// restores them.
     fn log_referenced_tables(&self, table: &Surveyed) -> Option<String> {
-        let (mut queue, mut steps) = (Vec::from_iter(table.relations().map(oid_of)), BTreeSet::new());
+        let mut queue: Vec<_> = table.relations().map(oid_of).collect();
+        let mut steps = BTreeSet::new();
         while let Some(oid) = queue.pop() {
             for reference in self.references.get(&oid).into_iter().flatten() {
                 let known = steps.len();
@@ -198,6 +206,7 @@ impl<'a> Inspector<'a> {
             self.survey.rejects_writes(relation)
                 || (needs_old_rows && !relation.is_partitioned && !relation.has_full_identity)
         };
+
         let first = table.relations().find(|relation| is_lacking(relation))?;
         let is_restricted = table
             .relations()
@@ -215,6 +224,7 @@ impl<'a> Inspector<'a> {
         } else {
             "its replica identity has an excluded, masked or generated column"
         };
+
         if is_restricted {
             return Some(Flaw::with_advice(
                 FlawKind::Identity,
@@ -274,6 +284,7 @@ impl<'a> Inspector<'a> {
                 quoted(&table.listed.id)
             )
         };
+
         let is_unsuitable = !self.survey.publication.has_all_operations
             || (table.own.is_partitioned && !self.survey.publication.is_via_root);
         Some(if is_unsuitable {

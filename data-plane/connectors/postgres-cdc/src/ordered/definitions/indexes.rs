@@ -60,7 +60,11 @@ impl IndexRow {
 /// the copy keeps an index while a new partition still lacks it.
 pub(super) fn take(all: &mut HashMap<u32, Vec<IndexRow>>, table: &Surveyed) -> Vec<IndexRow> {
     let mut own = all.remove(&table.listed.oid).unwrap_or_default();
-    let mut leaves = Vec::from_iter(table.partitions.iter().filter(|one| !one.is_partitioned));
+    let mut leaves: Vec<_> = table
+        .partitions
+        .iter()
+        .filter(|one| !one.is_partitioned)
+        .collect();
     leaves.sort_by_key(|partition| partition.storage.oid);
     let mut shared = BTreeMap::new();
     for partition in &leaves {
@@ -88,6 +92,7 @@ pub(super) async fn read(
         oid_array(tables.iter().map(|table| table.listed.oid)),
         oid_array(tables.iter().flat_map(|table| &table.partitions).map(oid_of))
     );
+
     // An operator class can be the default of another type than the column's, as `text_ops` is for `citext`.
     let sql = format!(
         "SELECT i.indexrelid, i.indkey[k], i.indoption[k] & 1 > 0, i.indoption[k] & 2 > 0, cn.nspname, c.collname, \
@@ -108,6 +113,7 @@ pub(super) async fn read(
         ..IndexPart::default()
     };
     let mut parts = grouped(connection, &sql, part).await?;
+
     let sql = format!(
         "SELECT i.indrelid, x.oid, x.relname, m.amname, array_to_string((i.indkey::int2[])[i.indnkeyatts:], ' '), \
          i.indisunique, i.indisprimary, array_to_string(x.reloptions, chr(10)), i.indimmediate, i.indisreplident, \

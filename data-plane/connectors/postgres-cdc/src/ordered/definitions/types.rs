@@ -139,12 +139,14 @@ impl Types {
             };
             all.types.insert(field(row, 0), type_row);
         }
+
         let oids = oid_array(all.types.keys().copied());
         let sql = format!(
             "SELECT t.oid, {MEMBER} FROM pg_type t CROSS JOIN LATERAL ({MEMBERS}) a {COLLATION} \
              WHERE t.oid = ANY ({oids}) ORDER BY 1, 2"
         );
         all.members = grouped(connection, &sql, Member::from_row).await?;
+
         let sql = format!(
             "SELECT enumtypid, oid, enumlabel FROM pg_enum WHERE enumtypid = ANY ({oids}) ORDER BY enumsortorder"
         );
@@ -153,6 +155,7 @@ impl Types {
             text: field(row, 2),
         })
         .await?;
+
         let sql = format!(
             "SELECT t.oid FROM pg_enum e JOIN pg_type t ON t.oid = e.enumtypid, pg_replication_slots s \
              WHERE s.slot_name = {} AND NOT e.xmin = t.xmin AND age(e.xmin) BETWEEN 0 AND age(s.catalog_xmin)",
@@ -221,6 +224,7 @@ impl Types {
         else {
             return;
         };
+
         for used in self
             .members(oid)
             .iter()
@@ -229,6 +233,7 @@ impl Types {
         {
             self.collect(used, found);
         }
+
         let mut fields: Vec<_> = self
             .members(oid)
             .iter()
@@ -245,6 +250,7 @@ impl Types {
             'c' => Some(Kind::Composite(Composite { fields })),
             _ => None,
         };
+
         if kind.is_some() {
             found.push(UserType {
                 id: oid.into(),

@@ -16,11 +16,11 @@ use crate::ordered::definitions::Definition;
 use crate::ordered::rows::RowEncoder;
 use crate::settings::Settings;
 
-/// The server tests each row against every key of its query.
+/// The most keys in one query, because the server tests each row against every key.
 const KEYS_PER_QUERY: usize = 50;
 
 pub(super) struct OpenSnapshot {
-    /// Has the snapshot and the locks.
+    /// The connection that holds the snapshot and the locks.
     pub(super) connection: Connection,
     pub(super) guard: Guard,
     pub(super) settings: Arc<Settings>,
@@ -92,11 +92,11 @@ impl Work {
                 connection.query(PLAN_BY_KEY).await?;
                 for keys in keys.chunks(KEYS_PER_QUERY) {
                     let sql = format!("{} AND ({})", table.select, plan.key_condition(keys.len()));
-                    let texts = Vec::from_iter(
-                        keys.iter()
-                            .flat_map(|key| Cells::new(key))
-                            .filter_map(Cell::value),
-                    );
+                    let texts: Vec<_> = keys
+                        .iter()
+                        .flat_map(|key| Cells::new(key))
+                        .filter_map(Cell::value)
+                        .collect();
                     connection.start_bound_query(&sql, &texts).await?;
                     table.read_rows(connection, chunks).await?;
                 }
@@ -160,12 +160,14 @@ impl TableRead {
                     Fetched::End => break,
                 }
             }
+
             cursor = end;
             next = plan.next_range(cursor);
             if next.is_some() && chunks.send_scanned(cursor.encode()).await.is_break() {
                 return Ok(());
             }
         }
+
         chunks.finish_scan(cursor.encode());
         connection.query("COMMIT").await.map(drop)
     }

@@ -65,7 +65,7 @@ pub(super) struct Cursor {
 /// A partition with rows, or a table without partitions.
 struct Leaf {
     start: Cursor,
-    /// Includes TOAST data.
+    /// The leaf's size, including TOAST data.
     bytes: u64,
     rows: u64,
     /// The SQL after `FROM`, which ends in a condition.
@@ -142,6 +142,7 @@ impl ScanPlan {
         if tables.is_empty() || connection.server_version() < MIN_VERSION {
             return Ok(HashMap::new());
         }
+
         let values = joined(tables.iter().map(|Definition { surveyed, .. }| {
             let relations = joined(surveyed.relations().map(|one| one.storage.oid.to_string()));
             format!(
@@ -157,6 +158,7 @@ impl ScanPlan {
             equals: field(row, 3),
         };
         let keys = grouped(connection, &format!("{wanted} {KEY_COLUMNS}"), key_column).await?;
+
         let plans = tables.iter().filter_map(|definition| {
             let oid = definition.surveyed.listed.oid;
             let indexed = keys.get(&oid)?;
@@ -211,6 +213,7 @@ impl ScanPlan {
             };
             (from.page < from.end).then_some((leaf, from))
         })?;
+
         let page = from.end.min(from.page.saturating_add(RANGE_PAGES));
         let sql = format!(
             "SELECT {}, ctid FROM {} AND {} AND ctid >= '({},{})' AND ctid < '({page},0)'",
@@ -230,9 +233,12 @@ impl ScanPlan {
     pub(super) fn key_condition(&self, count: usize) -> String {
         let keys = (0..count).map(|index| {
             let numbered = self.key.iter().zip(index * self.key.len() + 1..);
-            Vec::from_iter(numbered.map(|(column, number)| column.condition(number))).join(" AND ")
+            numbered
+                .map(|(column, number)| column.condition(number))
+                .collect::<Vec<_>>()
+                .join(" AND ")
         });
-        Vec::from_iter(keys).join(" OR ")
+        keys.collect::<Vec<_>>().join(" OR ")
     }
 }
 

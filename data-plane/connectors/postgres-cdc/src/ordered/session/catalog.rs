@@ -44,16 +44,15 @@ impl Session {
 
     /// Returns the IDs of the former and the current tables.
     async fn adopt_latest(&mut self) -> Result<BTreeSet<u64>> {
-        let (previous, latest, mut empty) = (
-            Arc::clone(&self.tables.reading),
-            Arc::clone(&self.checks.latest),
-            BTreeSet::new(),
-        );
+        let previous = Arc::clone(&self.tables.reading);
+        let latest = Arc::clone(&self.checks.latest);
+        let mut empty = BTreeSet::new();
         for storage in self.tables.new_partitions(&latest) {
             if is_file_empty(&mut self.checks.database, storage).await? == Some(true) {
                 empty.insert(storage.oid);
             }
         }
+
         let former = self.tables.oids();
         self.tables
             .apply(&latest, &empty, &self.checks.database.settings.conditions);
@@ -62,6 +61,7 @@ impl Session {
                 self.bounds.forget_changed(old, new, &tracked.lost);
             }
         }
+
         self.relations.retain(&latest.existing);
         Ok(former
             .into_iter()
@@ -85,7 +85,7 @@ impl Session {
             }
         }
         if catalog != Catalog::default() {
-            // This position is beyond all that earlier runs have sent, so no sink takes the catalog for a replay.
+            // This position is beyond all that earlier runs have sent, so no sink mistakes the catalog for a replay.
             catalog.position = self.checks.moment.end.0;
             self.writer.catalog(catalog);
             self.has_new_definitions = true;
@@ -129,7 +129,9 @@ impl Session {
 
     async fn settle(&mut self) -> Result<()> {
         self.send_latest().await?;
-        let (reading, position) = (Arc::clone(&self.tables.reading), self.writer.position());
+
+        let reading = Arc::clone(&self.tables.reading);
+        let position = self.writer.position();
         for (oid, lost) in self.tables.settle(&self.checks.moment.horizon) {
             let definition = &reading.definitions.tables[&oid];
             let Some(predicates) = self
@@ -151,6 +153,7 @@ impl Session {
                 });
             }
         }
+
         self.bounds
             .update(&mut self.checks.database, &reading.definitions)
             .await?;
@@ -160,10 +163,12 @@ impl Session {
         if let Some(run) = &mut self.scheduled {
             run.is_reached = true;
         }
+
         self.writer.advance(position, self.checks.moment.time);
         self.writer.set_catalog_position(self.checks.moment.end.0);
         self.writer.flush();
-        (self.checks.is_pending, self.needs_maintenance) = (false, true);
+        self.checks.is_pending = false;
+        self.needs_maintenance = true;
         Ok(())
     }
 }

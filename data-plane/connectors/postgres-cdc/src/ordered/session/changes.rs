@@ -65,6 +65,7 @@ impl Session {
                 return self.settle_if_reached().await;
             }
         };
+
         let previous = self.relations.previous.take();
         match message {
             Message::Insert { relation, .. }
@@ -82,7 +83,8 @@ impl Session {
             Message::Commit { end_lsn, time } => {
                 self.writer.commit(end_lsn.0, time);
                 if std::mem::take(&mut self.relations.has_changes) {
-                    (self.offset.changed, self.commit_time) = (end_lsn, time);
+                    self.offset.changed = end_lsn;
+                    self.commit_time = time;
                 }
                 self.counts.transactions += 1;
                 self.settle_if_reached().await?;
@@ -123,6 +125,7 @@ impl Session {
                 "the server sent a change outside a transaction",
             ));
         }
+
         let version = self.relations.announced.get(&oid).and_then(|one| {
             one.version
                 .filter(|_| partition.is_none() && !one.may_have_new_label(message))
@@ -136,6 +139,7 @@ impl Session {
             self.map(oid, partition)?;
         }
         self.relations.has_changes |= is_copied;
+
         let announced = self.relations.announced.get(&oid).filter(|_| is_copied);
         let Some(mapping) = announced.and_then(|one| one.mapping.as_ref()) else {
             self.counts.filtered += 1;
@@ -152,6 +156,7 @@ impl Session {
                 return Ok(());
             }
         };
+
         match change {
             RowChange::Insert(_) => self.counts.created += 1,
             RowChange::Update { .. } => self.counts.updated += 1,
@@ -159,6 +164,7 @@ impl Session {
             RowChange::Truncate | RowChange::Cascade { .. } => {}
         }
         self.counts.streamed += 1;
+
         if self.writer.change(&mapping.layout, change).is_err() {
             // Its loads then fail with the reason, for as long as the row exists.
             self.demand(oid, Need::Generation("a row is too large"));
@@ -187,6 +193,7 @@ impl Session {
                 "the server sent a change of the table with the OID {oid} without describing the table"
             ))
         })?;
+
         announced.mapping = None;
         if let Some((_, tracked)) = self.tables.get(oid)
             && let Some(settled) = &tracked.settled
@@ -213,6 +220,7 @@ impl Session {
                 self.demand(oid, Need::Prune(vec![gone]));
             }
         }
+
         announced.version = Some(self.tables.version);
         self.relations.announced.insert(oid, announced);
         Ok(())
@@ -244,6 +252,7 @@ fn row_change(
             buffer.split().freeze()
         }
     };
+
     let admits = |row, old| mapping.admits(row, old).ok_or(INCOMPLETE);
     Ok(match message {
         // A row filter that the publication had at the time can turn an update into such an insert.

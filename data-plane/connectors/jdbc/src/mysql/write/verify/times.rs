@@ -102,7 +102,8 @@ pub(super) fn parse_time(text: &str) -> Option<i64> {
 
 pub(super) fn time_text(micros: i64) -> String {
     let sign = if micros < 0 { "-" } else { "" };
-    let (seconds, fraction) = (micros.abs() / 1_000_000, micros.abs() % 1_000_000);
+    let seconds = micros.abs() / 1_000_000;
+    let fraction = micros.abs() % 1_000_000;
     let whole = format!(
         "{sign}{:02}:{:02}:{:02}",
         seconds / 3600,

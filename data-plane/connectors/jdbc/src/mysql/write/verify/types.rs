@@ -30,23 +30,23 @@ pub(super) enum Form {
     Integer,
     Year,
     Bit,
-    /// The scale.
+    /// A decimal with this scale.
     Decimal(i32),
-    /// The scale of a `FLOAT(m,d)`.
+    /// A float, with the scale of a `FLOAT(m,d)`.
     Float32(Option<i32>),
     Float64(Option<i32>),
     Char,
-    /// The maximum length.
+    /// Text, with its maximum length.
     Text(Option<usize>),
     Json(JsonNumbers),
     Enum(Vec<String>),
     Set(Vec<String>),
     Uuid,
     Inet,
-    /// The length to which values are padded with zeros.
+    /// Bytes, with the length to which values are padded with zeros.
     Bytes(usize),
     Date,
-    /// The number of digits after the seconds.
+    /// A time with this many digits after the seconds.
     Time(usize),
     DateTime(usize),
     Instant(usize),
@@ -128,6 +128,7 @@ impl ColumnType for MySqlType {
                     .reduced(self.fractions, rounding.step(digits)),
             )
         };
+
         Some(match (&self.form, cell) {
             (Form::Year, Cell::Integer(year @ 1..=69)) => Value::Int64(year + 2000),
             (Form::Year, Cell::Integer(year @ 70..=99)) => Value::Int64(year + 1900),
@@ -246,7 +247,7 @@ impl MySqlType {
         }
     }
 
-    /// Only a key is formatted, because that is slow.
+    /// Returns the canonical form of a date. Only a key is formatted, because formatting is slow.
     fn canonical_date(&self, at: DateTime) -> Value {
         match self.form {
             _ if self.role != Role::Key => Value::Int64(at.packed()),
@@ -263,7 +264,7 @@ impl MySqlType {
     }
 }
 
-/// The number that the sink's literal for a cell denotes. That of a float has its shortest digits.
+/// The number that the sink's literal for a cell denotes. The literal of a float has its shortest digits.
 fn decimal(cell: &Cell) -> Option<Decimal> {
     match cell {
         Cell::Boolean(value) => Some(Decimal::new(u8::from(*value), 0)),
