@@ -31,11 +31,13 @@ impl Conditions {
     pub fn from_config(config: &ConfigMap) -> Result<Self, SettingError> {
         let rules = syntax::parse(config.get(WHERE).unwrap_or_default())
             .map_err(|error| SettingError::new(WHERE, format!("cannot be parsed: {error}; {SUPPORTED}")))?;
+
         if !rules.is_empty() && !config.is_ordered_copy() {
             let message = format!("needs `{ORDERED}=true`, because the other format would send every row");
             return Err(SettingError::new(WHERE, message));
         }
-        let mut sorted = Vec::from_iter(&rules);
+
+        let mut sorted: Vec<_> = rules.iter().collect();
         sorted.sort_by_key(|&rule| (&rule.table, &rule.schema));
         for pair in sorted.windows(2) {
             if pair[0].applies_to(pair[1].schema.as_deref().unwrap_or_default(), &pair[1].table) {
@@ -44,6 +46,7 @@ impl Conditions {
                 return Err(SettingError::new(WHERE, message));
             }
         }
+
         Ok(Self { rules })
     }
 
@@ -55,7 +58,8 @@ impl Conditions {
         columns: impl Iterator<Item = Operand<'a>>,
     ) -> Option<Filter> {
         let rule = self.rules.iter().find(|rule| rule.applies_to(schema, table))?;
-        Some(Filter::bind(rule, schema, &Vec::from_iter(columns)))
+        let columns: Vec<_> = columns.collect();
+        Some(Filter::bind(rule, schema, &columns))
     }
 
     /// Updates a table's stored mark. Returns a problem if the table has no filter only because it was renamed: it then
@@ -80,7 +84,9 @@ impl Conditions {
     /// Reports the first rule whose table has vanished or become ambiguous since validation.
     pub fn finding<'a>(&self, copied: impl Iterator<Item = &'a Table>) -> Option<Finding> {
         let names = copied.filter_map(|table| table.name.as_ref());
-        let names = Vec::from_iter(names.map(|name| (name.schema.as_str(), name.name.as_str())));
+        let names: Vec<_> = names
+            .map(|name| (name.schema.as_str(), name.name.as_str()))
+            .collect();
         let message = self.check_tables(&names).into_iter().next()?;
         Some(Finding::new(FindingKind::Setting, Severity::Notice, message, "").with_key(WHERE))
     }

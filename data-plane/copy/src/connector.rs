@@ -78,6 +78,7 @@ pub fn withheld_findings(writer: &Writer, listed: fn(&[String]) -> String) -> Ve
     let incomplete_copy = |message: String, fix: &str| {
         Finding::new(FindingKind::IncompleteCopy, Severity::Degraded, message, fix)
     };
+
     let mut withheld = writer
         .tables()
         .filter_map(|table| table.name.as_ref().zip(table.withheld.as_ref()));
@@ -90,6 +91,7 @@ pub fn withheld_findings(writer: &Writer, listed: fn(&[String]) -> String) -> Ve
             )
         })
         .collect();
+
     let others: Vec<_> = withheld.map(|(name, _)| name.to_string()).collect();
     if !others.is_empty() {
         findings.push(incomplete_copy(

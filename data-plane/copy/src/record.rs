@@ -86,6 +86,7 @@ impl Reader {
                 ..Cursor::default()
             });
         }
+
         let expected = self.cursor.sequence + self.fragments.len() as u64;
         if record.run < self.cursor.run || record.sequence < expected || self.cursor.wants_start {
             return Ok(Read::Ignored);
@@ -97,6 +98,7 @@ impl Reader {
             });
             return Ok(Read::Gap);
         }
+
         if self.fragment_bytes + record.payload.len() > MAX_BATCH_BYTES {
             return Err(DecodeError::Damaged("its batch is larger than the format allows"));
         }
@@ -105,6 +107,7 @@ impl Reader {
             self.fragments.push(record.payload);
             return Ok(Read::Fragment);
         }
+
         let batch = Batch::decode(self.join(record.payload))
             .map_err(|_| DecodeError::Damaged("its payload is not a batch"))?;
         self.validator

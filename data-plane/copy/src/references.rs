@@ -79,6 +79,7 @@ impl Folder {
             pads,
             ..
         } = &self.folding;
+
         let mut folded = Vec::with_capacity(text.len());
         for chunk in text.utf8_chunks() {
             for character in chunk.valid().chars() {
@@ -92,6 +93,7 @@ impl Folder {
             }
             folded.extend(chunk.invalid());
         }
+
         while *pads && folded.ends_with(b" ") {
             folded.pop();
         }
@@ -115,7 +117,7 @@ pub(crate) fn with_relays<'a>(id: u64, table: impl Fn(u64) -> Option<&'a Table>)
         let references = table(id).into_iter().flat_map(|child| &child.references);
         let parents = references
             .filter_map(|reference| table(reference.parent?).filter(|parent| relays(parent, reference)));
-        Vec::from_iter(parents.map(|parent| parent.id))
+        parents.map(|parent| parent.id).collect()
     })
 }
 

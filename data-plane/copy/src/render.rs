@@ -22,6 +22,7 @@ pub fn to_json(value: &[u8]) -> Option<Value> {
         shown["fragment"] = json!({"bytes": record.payload.len(), "continues": record.continues});
         return Some(shown);
     };
+
     let mut summary = Summary {
         batch: &batch,
         items_left: MAX_ITEMS,
@@ -33,12 +34,14 @@ pub fn to_json(value: &[u8]) -> Option<Value> {
             .map_while(|kind| (summary.items_left > 0).then(|| summary.entry(kind)));
         shown["entries"] = shortened(entries.collect(), batch.entries.len());
     }
+
     if let Some(commit) = batch.commit {
         shown["commit"] = json!({"position": commit.position, "time_us": commit.time});
         if commit.lineage != 0 {
             shown["commit"]["lineage"] = commit.lineage.into();
         }
     }
+
     Some(shown)
 }
 
@@ -96,7 +99,7 @@ impl Summary<'_> {
             "dropped": catalog.dropped,
             "released": catalog.released,
             "is_complete": catalog.is_complete,
-            "foldings": Vec::from_iter(catalog.foldings.iter().map(|folding| &folding.name)),
+            "foldings": catalog.foldings.iter().map(|folding| &folding.name).collect::<Vec<_>>(),
         })
     }
 
@@ -113,14 +116,20 @@ impl Summary<'_> {
             .trim_start_matches("OPERATION_")
             .to_lowercase();
         let mut shown = json!({"operation": verb, "table": self.name(layout.table)});
+
         if operation == Operation::Cascade {
-            let values = |cells: &Bytes| Vec::from_iter(Cells::new(cells).map(|cell| cell.value().map(text)));
+            let values = |cells: &Bytes| {
+                Cells::new(cells)
+                    .map(|cell| cell.value().map(text))
+                    .collect::<Vec<_>>()
+            };
             shown["reference"] = change.reference.into();
             shown["old"] = json!(change.old.as_ref().map(values));
             shown["new"] = json!((!change.new.is_empty()).then(|| values(&change.new)));
         } else if let Some(old) = &change.old {
             shown["old"] = row(old, &layout.columns, self.caption(layout.table));
         }
+
         if matches!(operation, Operation::Insert | Operation::Update) {
             shown["new"] = row(&change.new, &layout.columns, self.caption(layout.table));
         }
@@ -165,12 +174,13 @@ fn definition(table: &Table) -> Value {
         .iter()
         .map(|column| (column.name.clone(), json!(type_text(column))));
     let key = table.key.iter().filter_map(|&id| Some(&table.column(id)?.name));
+
     json!({
         "id": table.id,
         "name": table.name.as_ref().map(Name::to_string),
         "columns": Map::from_iter(columns),
-        "key": Vec::from_iter(key),
-        "indexes": Vec::from_iter(table.indexes.iter().map(|index| &index.name)),
+        "key": key.collect::<Vec<_>>(),
+        "indexes": table.indexes.iter().map(|index| &index.name).collect::<Vec<_>>(),
         "references": Vec::from_iter(table.references.iter().map(|reference| foreign_key(reference, table))),
         "withheld": table.withheld.as_ref().map(|problem| &problem.reason),
     })

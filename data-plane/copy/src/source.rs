@@ -301,6 +301,7 @@ impl Writer {
         } else if self.idle_at.is_none_or(|due| now >= due) {
             self.batcher.seal_idle();
         }
+
         let mut records = Vec::new();
         let mut bytes = 0;
         let mut last_commit = None;
@@ -312,9 +313,11 @@ impl Writer {
             records.push(self.source_record(value));
             self.idle_at = Some(now + IDLE_INTERVAL);
         }
+
         if let Some((index, commit)) = last_commit.filter(|_| !self.batcher.has_unsent_commit()) {
             records[index].source_offset = Some(offset(commit));
         }
+
         self.complete_loads();
         records
     }

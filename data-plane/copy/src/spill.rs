@@ -42,10 +42,12 @@ impl Spill {
         let (Some(file), Some(length)) = (&mut self.file, self.lengths.pop_front()) else {
             return Ok(None);
         };
+
         let mut page = vec![0; length];
         file.seek(SeekFrom::Start(self.read_offset))?;
         file.read_exact(&mut page)?;
         self.read_offset += length as u64;
+
         if self.is_empty() {
             *self = Self::default();
         }

@@ -15,7 +15,7 @@ pub enum SyntaxError {
     #[error("expected {expected} at character {position}, but found {found}")]
     Unexpected {
         expected: String,
-        /// Counts characters from 1.
+        /// The position in characters, counted from 1.
         position: usize,
         found: String,
     },

@@ -154,7 +154,7 @@ pub trait TargetReader: SnapshotReader {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutdatedDocument {
     pub id: String,
-    /// Changes with each write of the document.
+    /// The document's version, which changes with each write.
     pub version: i64,
     /// The values of the row's key.
     pub key: Vec<Vec<u8>>,
@@ -233,6 +233,7 @@ impl SinkState {
                 "the target is the copy of another source database; see the sink's verdict",
             ));
         }
+
         let is_following = stream.has_catalog && !stream.wants_start;
         Ok(is_following.then(|| Self {
             offset: stream.offset,

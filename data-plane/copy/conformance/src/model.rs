@@ -189,6 +189,7 @@ impl<T: Backend> Pipeline<T> {
                 reports,
             )
         });
+
         self.hung = Some((
             replace(&mut self.sink, sink),
             replace(&mut self.server, server),
@@ -200,7 +201,7 @@ impl<T: Backend> Pipeline<T> {
     /// Stops when `is_reached` returns `true`. Its argument says for each table whether the table is live.
     pub fn cascade_until(&mut self, is_reached: impl Fn(Vec<bool>) -> bool) {
         for round in 0..100 {
-            let ids = Vec::from_iter(self.database.tables.keys().copied());
+            let ids: Vec<_> = self.database.tables.keys().copied().collect();
             ids.iter().for_each(|id| self.database.insert_row(*id, [b'z'; 3]));
             for id in ids {
                 if let Some(index) = self.database.tables[&id]
@@ -213,11 +214,13 @@ impl<T: Backend> Pipeline<T> {
             }
             self.database.commit();
             self.source.catch_up(&self.database);
+
             // Loads take one step in each round. Their spools must drain faster than they fill, even with a tiny window.
             for steps in [2, 0, 0, 0, 0, 0] {
                 self.produce(steps);
                 self.consume(ALL);
             }
+
             let tables = self.report(0).unwrap().tables;
             if is_reached(
                 tables
@@ -251,7 +254,7 @@ impl<T: Backend> Pipeline<T> {
             .hung
             .as_ref()
             .and_then(|(_, _, reports)| reports.0.lock().unwrap().last().cloned());
-        let mut reports = Vec::from_iter(hung.into_iter().chain(self.report(report_age)));
+        let mut reports: Vec<_> = hung.into_iter().chain(self.report(report_age)).collect();
         for report in reports.iter_mut().filter(|_| self.has_old_leader) {
             let strip = |table: &TableReport| TableReport {
                 load_request: Vec::new(),
@@ -260,6 +263,7 @@ impl<T: Backend> Pipeline<T> {
             };
             report.tables = report.tables.iter().map(strip).collect();
         }
+
         self.source.writer.observe(&reports, Instant::now());
         if self.source.writer.wanted_run().is_some() {
             self.last_run += RUN_STEP;

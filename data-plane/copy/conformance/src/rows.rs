@@ -26,9 +26,10 @@ pub(crate) async fn read(
 ) -> Vec<Vec<TextRow>> {
     reader.begin().await.unwrap();
     let found = reader
-        .inspect(&Vec::from_iter(tables.iter().chain(absent)))
+        .inspect(&tables.iter().chain(absent).collect::<Vec<_>>())
         .await
         .unwrap();
+
     for table in absent {
         assert!(
             !found.contains_key(&table.id),
@@ -36,6 +37,7 @@ pub(crate) async fn read(
             table.name.as_ref().unwrap()
         );
     }
+
     let mut contents = Vec::new();
     for table in tables {
         let name = table.name.as_ref().unwrap();
@@ -48,6 +50,7 @@ pub(crate) async fn read(
                 "column {column} of table {name} differs from its definition: {mismatch:?}"
             );
         }
+
         let mut rows = Collector(Vec::new());
         reader.open(table).await.unwrap();
         while reader.read(PAGE_ROWS, &mut rows).await.unwrap() == PAGE_ROWS {}

@@ -98,6 +98,7 @@ impl<T: Backend> History<T> {
     pub(crate) fn new(seed: u64, mut server: Server, is_verbose: bool) -> Self {
         let is_real = server.real.is_some();
         let mut dice = Dice(seed);
+
         let mut kinds = vec![
             Kind::Crashes,
             Kind::ChangesInPlace,
@@ -110,11 +111,13 @@ impl<T: Backend> History<T> {
         if kinds.is_empty() {
             kinds.push(Kind::Crashes);
         }
+
         let mut database = Database::new();
         database.is_strict = is_real;
         let references = create_tables(&mut database, &mut dice);
         database.scans = dice.one_in(2).then(|| any_scans(&database, &mut dice));
         server.jobs = (!dice.one_in(4)).then(|| Pace::new(seed));
+
         let settings = Settings {
             job_min_rows: Some(dice.pick(&[0, 1, 3])),
             keeps_dropped: dice.one_in(4),
@@ -126,11 +129,13 @@ impl<T: Backend> History<T> {
             settings,
             dice.pick(&RECORD_BYTES),
         );
+
         let atomicity = dice.pick(&[Atomicity::Full, Atomicity::Full, Atomicity::Rows, Atomicity::None]);
         if !is_real {
             pipeline.server().atomicity = atomicity;
             pipeline.restart_sink();
         }
+
         let atomicity = pipeline.server().atomicity;
         pipeline.has_one_cohort = atomicity == Atomicity::Full
             && references.is_none()
@@ -138,6 +143,7 @@ impl<T: Backend> History<T> {
             && !kinds.contains(&Kind::Locks)
             && !kinds.contains(&Kind::TableErrors);
         pipeline.server().calls = is_verbose.then(Vec::new);
+
         let backups = vec![pipeline.contents()];
         Self {
             references,
@@ -211,6 +217,7 @@ impl<T: Backend> History<T> {
         if self.sink_count == 2 && dice.one_in(5) {
             pipeline.switch_sinks();
         }
+
         match dice.below(16) {
             0..3 => self.transact(None),
             3..7 => {
@@ -221,6 +228,7 @@ impl<T: Backend> History<T> {
                         .extend(stale.poll(&pipeline.database, dice.below(8)));
                     self.may_reload |= stale.has_overtaken(&pipeline.source);
                 }
+
                 let records = pipeline.poll(
                     dice.pick(&[1, 2, 5, 9, ALL, ALL]),
                     dice.pick(&[0, 0, 0, 0, 1, 6, ALL]),
@@ -265,13 +273,15 @@ impl<T: Backend> History<T> {
         if database.tables.is_empty() {
             database.create(NAMES[0], KEYS[0]);
         }
-        self.dice.pick(&Vec::from_iter(database.tables.keys().copied()))
+        self.dice
+            .pick(&database.tables.keys().copied().collect::<Vec<_>>())
     }
 
     fn transact(&mut self, kind: Option<Kind>) -> &'static str {
         if let Some(references) = self.references {
             return self.transact_with(references, kind);
         }
+
         for _ in 0..self.dice.pick(&[1, 3, 5, 9]) {
             let id = self.any_table();
             match kind.filter(|_| self.dice.one_in(3)) {
@@ -281,6 +291,7 @@ impl<T: Backend> History<T> {
                 _ => self.pipeline.database.change_row(id, &mut self.dice),
             }
         }
+
         // Prune only in memory, because a real target cannot evaluate the model's predicates.
         if kind == Some(Kind::ChangesInPlace) && self.dice.one_in(5) && !self.is_real {
             let id = self.any_table();
@@ -289,6 +300,7 @@ impl<T: Backend> History<T> {
             self.may_reload |= self.sink_count == 2 || self.pipeline.server().jobs.is_some();
             self.pipeline.database.prune(id, self.dice.pick(&[0, 1]));
         }
+
         self.pipeline.database.commit();
         "transaction"
     }
@@ -435,6 +447,7 @@ impl<T: Backend> History<T> {
         let dice = &mut self.dice;
         let pipeline = &mut self.pipeline;
         let name = name(dice.pick(&NAMES));
+
         match dice.below(6) {
             0 => {
                 pipeline
@@ -501,6 +514,7 @@ impl<T: Backend> History<T> {
     fn remove_causes(&mut self) {
         let pipeline = &mut self.pipeline;
         pipeline.server().failures.clear();
+
         // Edit the target only if necessary: an edit ends the sink's session, which can cause a reload.
         if pipeline
             .contents()
@@ -514,12 +528,14 @@ impl<T: Backend> History<T> {
                 .visible_mut()
                 .retain(|_, table| table.identity != 0);
         }
+
         for (id, table) in pipeline.database.tables.clone() {
             if table.definition.withheld.is_some() {
                 pipeline.database.alter(id).withheld = None;
             }
         }
         pipeline.database.commit();
+
         if pipeline.start.origin != "first" && pipeline.start.resync == 0 {
             pipeline.start.resync = 1;
             pipeline.restart_source(RECORD_BYTES[3]);

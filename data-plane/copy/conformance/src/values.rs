@@ -114,8 +114,8 @@ impl<T: TargetPlugin> Session<T> {
 
         // Similar texts are neighbors, so deleting every other row shows whether the target confuses them.
         for first in [0, 1] {
-            let deleted = Vec::from_iter(rows.iter().skip(first).step_by(2).cloned());
-            let kept = Vec::from_iter(rows.iter().skip(1 - first).step_by(2).cloned());
+            let deleted: Vec<_> = rows.iter().skip(first).step_by(2).cloned().collect();
+            let kept: Vec<_> = rows.iter().skip(1 - first).step_by(2).cloned().collect();
             let deletion = |row: &TextRow| Deletion {
                 key: encode(if is_keyed { &row[..1] } else { row }),
                 count: 1,
@@ -177,6 +177,7 @@ impl<T: TargetPlugin> Session<T> {
             engine: ENGINE.to_owned(),
             origin: String::new(),
         };
+
         // A target may discard a table that has no stored state.
         let table = places_of(&action).first().map(|place| {
             let state = TableState {
@@ -191,6 +192,7 @@ impl<T: TargetPlugin> Session<T> {
                 state: state.encode_to_vec().into(),
             }
         });
+
         let commit = Action::Commit(Checkpoint {
             stream: Bytes::new(),
             offset: 0,
@@ -226,6 +228,7 @@ impl Sample {
             is_nullable: !key.contains(&id),
             ..Column::default()
         });
+
         let source = Name::new("", name);
         let table = Table {
             id: number,
@@ -234,6 +237,7 @@ impl Sample {
             key,
             ..Table::default()
         };
+
         let (definition, translation) = translator.translate(ENGINE, &table);
         assert_eq!(definition.withheld, None, "the dialect refuses a table");
         let conversions = translation.expect("the model's engine is not native").conversions;
@@ -267,8 +271,12 @@ impl Sample {
                 Converted::Changed(_) | Converted::Rejected => None,
             }
         };
-        let rows =
-            (0..TEXTS.len()).map(|row| Vec::from_iter((0..COLUMNS.len()).map(|column| cell(row, column))));
+
+        let rows = (0..TEXTS.len()).map(|row| {
+            (0..COLUMNS.len())
+                .map(|column| cell(row, column))
+                .collect::<Vec<_>>()
+        });
         rows.filter(|row| row[0].is_some()).collect()
     }
 

@@ -8,7 +8,7 @@ use super::{Mark, checksum};
 use crate::keys::WHERE;
 use crate::messages::Problem;
 
-/// The most columns or labels that a message suggests.
+/// The maximum number of columns or labels that a message suggests.
 const MAX_CHOICES: usize = 30;
 
 /// A column of the source's table, before masks and column filters.
@@ -44,7 +44,7 @@ pub struct Dialect {
     pub quote_literal: fn(&str) -> String,
     /// Turns a quoted column into text that compares byte for byte.
     pub exact_text: fn(&str) -> String,
-    /// Follows a quoted column, and is true for nothing but null.
+    /// The SQL that follows a quoted column to test it for null. It is true for no other value.
     pub is_null: &'static str,
 }
 
@@ -105,37 +105,45 @@ impl Filter {
     /// The condition for a `WHERE` clause. It needs no parentheses beside `AND`.
     pub fn sql(&self, dialect: &Dialect) -> String {
         match &self.tests {
-            Ok(tests) => Vec::from_iter(tests.iter().map(|test| test.sql(dialect))).join(" AND "),
+            Ok(tests) => tests
+                .iter()
+                .map(|test| test.sql(dialect))
+                .collect::<Vec<_>>()
+                .join(" AND "),
             Err(_) => "FALSE".to_owned(),
         }
     }
 
-    /// Offsets store the result, so a change to this function reloads all filtered tables.
+    /// Returns the filter's mark. Offsets store it, so a change to this function reloads all filtered tables.
     pub fn mark(&self) -> Mark {
-        let tests = BTreeSet::from_iter(self.tests().iter().map(|test| {
-            let values = String::from_iter(test.values.iter().flat_map(|value| [value, "\0"]));
+        let describe = |test: &Test| {
+            let values: String = test.values.iter().flat_map(|value| [value, "\0"]).collect();
             format!(
                 "{} {} {} {values}",
                 test.column,
                 test.is_negated,
                 test.values.len()
             )
-        }));
-        [self.name[0], self.name[1], checksum(&String::from_iter(tests))]
+        };
+        let tests: BTreeSet<_> = self.tests().iter().map(describe).collect();
+        let text: String = tests.into_iter().collect();
+        [self.name[0], self.name[1], checksum(&text)]
     }
 }
 
 impl Test {
-    /// The error continues "the column".
+    /// Binds a comparison to its column. The error text completes a sentence that starts with "the column".
     fn bind(comparison: &Comparison, columns: &[Operand<'_>]) -> Result<Self, String> {
         let Some(position) = columns.iter().position(|column| column.name == comparison.column) else {
             let names = choices(columns.iter().map(|column| column.name));
             return Err(format!("does not exist (its columns are {names})"));
         };
+
         let Operand { id, r#type, .. } = &columns[position];
         if *r#type == OperandType::Generated {
             return Err("is generated, so the log lacks its values".to_owned());
         }
+
         let is_text = matches!(r#type, OperandType::Text | OperandType::PaddedText);
         if is_text && comparison.is_negated && !comparison.literals.is_empty() {
             return Err(
@@ -144,6 +152,7 @@ impl Test {
                     .to_owned(),
             );
         }
+
         let values = comparison.literals.iter().map(|literal| r#type.print(literal));
         Ok(Self {
             column: *id,
@@ -187,15 +196,18 @@ impl Test {
         if self.is_null_test() {
             return format!("{not}({column} {})", dialect.is_null);
         }
+
         let values = self.values.iter().map(String::as_str);
-        let list = |print: fn(&str) -> String| Vec::from_iter(values.map(print)).join(", ");
+        let list = |print: fn(&str) -> String| values.map(print).collect::<Vec<_>>().join(", ");
         match &self.r#type {
             OperandType::Integer | OperandType::Flag => format!("{column} {not}IN ({})", list(str::to_owned)),
             OperandType::Boolean => format!("{column} {not}IN ({})", list(dialect.quote_literal)),
             // No lock keeps a label from being renamed during a load, so the query lists the accepted ones.
             OperandType::Labels(labels) if self.is_negated => {
                 let accepted = labels.iter().filter(|label| !self.values.contains(*label));
-                let list = String::from_iter(accepted.map(|label| (dialect.quote_literal)(label) + ", "));
+                let list: String = accepted
+                    .map(|label| (dialect.quote_literal)(label) + ", ")
+                    .collect();
                 format!("{} IN ({list}NULL)", (dialect.exact_text)(&column))
             }
             _ => format!(
@@ -208,7 +220,7 @@ impl Test {
 }
 
 impl OperandType {
-    /// Returns the source's text for the literal. The error continues "the column".
+    /// Returns the source's text for the literal. The error text completes a sentence that starts with "the column".
     fn print(&self, literal: &Literal) -> Result<String, String> {
         let needs = |what: &str| Err(format!("must be compared with {what}"));
         match (self, literal) {
@@ -241,7 +253,7 @@ fn is_uuid(text: &str) -> bool {
 }
 
 fn choices<'a>(names: impl Iterator<Item = &'a str>) -> String {
-    let mut names = Vec::from_iter(names.filter(|name| !name.is_empty()));
+    let mut names: Vec<_> = names.filter(|name| !name.is_empty()).collect();
     if names.len() > MAX_CHOICES {
         names.truncate(MAX_CHOICES);
         names.push("…");

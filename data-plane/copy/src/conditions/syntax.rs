@@ -75,6 +75,7 @@ fn comparison(tokens: &mut Tokens<'_>) -> Result<Comparison, SyntaxError> {
     let column = tokens.name("a column name")?;
     let mut is_negated = tokens.take_symbol("<>") || tokens.take_symbol("!=");
     let mut literals = Vec::new();
+
     if is_negated || tokens.take_symbol("=") {
         literals.push(literal(tokens)?);
     } else if tokens.take_keyword("IS") {
@@ -93,6 +94,7 @@ fn comparison(tokens: &mut Tokens<'_>) -> Result<Comparison, SyntaxError> {
         }
         tokens.expect_symbol(")")?;
     }
+
     Ok(Comparison {
         column,
         is_negated,

@@ -160,6 +160,7 @@ impl Reader {
             .clone()
             .try_reserve_owned()
             .expect("a new channel has room");
+
         let mut task = JoinSet::new();
         task.spawn(read(Chunks {
             events: sender,
@@ -171,6 +172,7 @@ impl Reader {
             bytes: 0,
             chunk_bytes,
         }));
+
         Self {
             remaining: loads,
             events,
@@ -180,7 +182,7 @@ impl Reader {
         }
     }
 
-    /// Spawns `read`, which supplies the rows of a scan. Drops it if it has not paused in time.
+    /// Spawns `read`, which supplies the rows of a scan. Drops the future if the scan has not paused in time.
     pub fn spawn_scan<F: Future<Output = ()> + Send + 'static>(
         id: LoadId,
         settings: &Settings,
@@ -242,6 +244,7 @@ impl Readers {
             self.chunk_bytes.div_ceil(2)
         };
         let mut total = 0;
+
         for reader in &mut self.readers {
             while let Some(&id) = reader.remaining.front() {
                 if !writer.is_loading(id) {
@@ -253,10 +256,12 @@ impl Readers {
                         .for_each(|id| writer.abort_load(id, None));
                     break;
                 }
+
                 reader.is_waiting = !writer.has_begun(id);
                 if reader.is_waiting || budget == 0 || !writer.has_load_room() {
                     break;
                 }
+
                 if reader.received.is_empty() {
                     reader.received = reader.events.try_recv().unwrap_or_default().into();
                 }
@@ -300,6 +305,7 @@ impl Readers {
                 );
             }
         }
+
         self.readers.retain(|reader| !reader.remaining.is_empty());
         self.readers.rotate_left(self.readers.len().min(1));
         self.has_filled_poll = total > 0 && writer.is_full();
@@ -319,6 +325,7 @@ impl Readers {
                     reader.received = events.unwrap_or_else(stopped).into();
                 }
             }
+
             if self
                 .readers
                 .iter()

@@ -41,12 +41,14 @@ impl ScheduledRun {
         if !self.is_reached || self.is_complete {
             return false;
         }
+
         let needs_load = |table: &TableReport| {
             (table.state == TableState::Loading || table.load != LoadState::None)
                 && writer
                     .table(table.id)
                     .is_some_and(|table| table.withheld.is_none())
         };
+
         // A sink knows which loads it needs only after it has read the stream up to `self.time`.
         let is_served = |report: &CopyReport| {
             report.run == writer.run()
@@ -54,6 +56,7 @@ impl ScheduledRun {
                 && report.commit_time >= self.time
                 && !report.tables.iter().any(needs_load)
         };
+
         self.is_complete = !writer.has_loads()
             && reports.iter().all(is_served)
             && (!reports.is_empty() || self.began.elapsed() >= REPORT_WAIT);

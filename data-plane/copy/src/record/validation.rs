@@ -26,8 +26,10 @@ impl Validator {
     pub(super) fn check(&mut self, batch: &Batch, sequence: u64) -> Checked {
         const MISPLACED_START: &str = "a run must have one start, as its first entry";
         const DISORDER: &str = "its positions are out of order";
+
         require(sequence > 0 || !batch.entries.is_empty(), MISPLACED_START)?;
         batch.layouts.iter().try_for_each(check_layout)?;
+
         let mut position = 0;
         for (index, entry) in batch.entries.iter().enumerate() {
             let kind = entry.kind.as_ref().ok_or("an entry has an unknown kind")?;
@@ -35,6 +37,7 @@ impl Validator {
                 matches!(kind, Kind::Start(_)) == (sequence == 0 && index == 0),
                 MISPLACED_START,
             )?;
+
             match kind {
                 Kind::Start(_) | Kind::Prune(_) => {}
                 Kind::Catalog(catalog) => {
@@ -88,6 +91,7 @@ impl Validator {
                 }
             }
         }
+
         require(
             batch.commit.is_none_or(|commit| commit.position >= position),
             DISORDER,
@@ -130,6 +134,7 @@ fn check_change<'a>(change: &Change, batch: &'a Batch) -> Checked<&'a Layout> {
         .as_ref()
         .map(|old| count_cells(old, operation))
         .transpose()?;
+
     let fits = match operation {
         Operation::Unspecified => return Err("a change has an unknown operation"),
         Operation::Insert => old.is_none() && new == width,
@@ -169,6 +174,7 @@ fn check_table(table: &Table) -> Checked {
         are_distinct(table.columns.iter().map(|column| column.id)) && are_distinct(table.key.iter()),
         "a table or its key repeats a column",
     )?;
+
     let indexed = table.indexes.iter().flat_map(|index| {
         let parts = index.parts.iter().filter(|part| part.expression.is_empty());
         parts.map(|part| &part.column).chain(&index.included)
@@ -177,6 +183,7 @@ fn check_table(table: &Table) -> Checked {
         indexed.chain(&table.key).all(|&id| table.column(id).is_some()),
         "a key or an index has an unknown column",
     )?;
+
     require(
         are_distinct(table.references.iter().map(|reference| reference.id)),
         "a table repeats a reference",
@@ -185,6 +192,7 @@ fn check_table(table: &Table) -> Checked {
         .references
         .iter()
         .try_for_each(|reference| check_reference(reference, table))?;
+
     for user_type in &table.types {
         require(user_type.name.is_some(), "a type has no name")?;
         match user_type.kind.as_ref().ok_or("a type has an unknown kind")? {

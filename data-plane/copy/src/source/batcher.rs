@@ -289,9 +289,11 @@ impl Batcher {
                     Kind::LoadEnd(end) => Some(end.table),
                     Kind::Start(_) | Kind::Catalog(_) | Kind::Transaction(_) | Kind::LoadChanges(_) => None,
                 });
+
         let tables = others
             .chain(batch.layouts.iter().map(|layout| layout.table))
             .take(MAX_CAPTIONS);
+
         let mut captions: Vec<Caption> = Vec::new();
         for caption in tables.filter_map(|table| self.captions.get(&table)) {
             let bytes = draft::FIELD_BYTES + caption.encoded_len();

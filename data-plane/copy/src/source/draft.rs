@@ -100,6 +100,7 @@ impl Draft {
                 self.push(entry);
                 continue;
             };
+
             for change in changes {
                 self.push_change(
                     Owner::Transaction { position, id },
@@ -108,6 +109,7 @@ impl Draft {
                 );
             }
         }
+
         Batch {
             layouts: if count == 0 { Vec::new() } else { layouts },
             entries: entries.into_iter().map(Entry::from).collect(),

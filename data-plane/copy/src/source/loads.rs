@@ -122,14 +122,15 @@ impl Writer {
         if !self.can_send_load_data() {
             return Vec::new();
         }
+
         let mut ready = Vec::new();
         for mut wanted in self.sinks.wanted(&self.batcher.window, self.position()) {
             wanted.retain(|(table, _)| self.tables.streamed(*table).is_some());
             let busy = wanted
                 .iter()
                 .filter(|(table, is_due)| !is_due || self.loads.contains_key(table));
-            let busy = HashSet::from_iter(busy.map(|(table, _)| *table));
-            let families = self.group(&Vec::from_iter(wanted.iter().map(|(table, _)| *table)));
+            let busy: HashSet<_> = busy.map(|(table, _)| *table).collect();
+            let families = self.group(&wanted.iter().map(|(table, _)| *table).collect::<Vec<_>>());
             ready.extend(
                 families
                     .into_iter()
@@ -137,6 +138,7 @@ impl Writer {
                     .flatten(),
             );
         }
+
         self.group(&ready)
     }
 
@@ -150,10 +152,11 @@ impl Writer {
     /// loaded now.
     pub fn prepare_family(&mut self, tables: &[u64]) -> Vec<LoadId> {
         let idle = tables.iter().filter(|table| !self.loads.contains_key(table));
-        let definitions = Vec::from_iter(idle.filter_map(|&table| self.tables.streamed(table)));
+        let definitions: Vec<_> = idle.filter_map(|&table| self.tables.streamed(table)).collect();
         if self.is_in_transaction() || self.has_max_loads() || definitions.len() < tables.len() {
             return Vec::new();
         }
+
         self.family_count += 1;
         let run = self.run();
         let number = self.family_count;
@@ -170,11 +173,15 @@ impl Writer {
             spool: Spool::new(self.settings.max_record_bytes),
         };
         self.families.insert(number, family);
-        let ids = Vec::from_iter(tables.iter().map(|&table| LoadId {
-            table,
-            run,
-            family: number,
-        }));
+
+        let ids: Vec<_> = tables
+            .iter()
+            .map(|&table| LoadId {
+                table,
+                run,
+                family: number,
+            })
+            .collect();
         for (&id, definition) in ids.iter().zip(definitions) {
             self.loads.insert(
                 id.table,
@@ -246,6 +253,7 @@ impl Writer {
         let Some(table) = self.tables.get(id.table).filter(|_| self.is_loading(id)) else {
             return;
         };
+
         if rows.len() > MAX_ROW_BYTES {
             let layout = table.layout();
             let mut each = cells::rows(&rows, count, layout.columns.len());
@@ -254,6 +262,7 @@ impl Writer {
                 return;
             }
         }
+
         let (count, rows) = match self.families.get(&id.family) {
             Some(family) => family.overlap.filter(id.table, count, rows),
             None => (count, rows),
@@ -261,6 +270,7 @@ impl Writer {
         if count == 0 && cursor.is_empty() {
             return;
         }
+
         self.batcher.push(Kind::LoadRows(LoadRows {
             table: id.table,
             count,
@@ -320,7 +330,7 @@ impl Writer {
                 .families
                 .iter()
                 .filter(|(_, family)| family.number != 0 && family.scope.contains(&layout.table));
-            for number in Vec::from_iter(reached.map(|(number, _)| *number)) {
+            for number in reached.map(|(number, _)| *number).collect::<Vec<_>>() {
                 self.spool_for(number, transaction, layout, change);
             }
         } else if let Some(load) = self.loads.get(&layout.table) {
@@ -332,6 +342,7 @@ impl Writer {
         let Some(load) = self.loads.remove(&table) else {
             return;
         };
+
         // Recheck at the next commit: the rest of the family may have been waiting only for this load.
         self.loads_due_at = 0;
         if let Some(family) = self.families.get_mut(&load.id.family)
@@ -340,6 +351,7 @@ impl Writer {
         {
             self.families.remove(&load.id.family);
         }
+
         let is_pause = load.scan.is_some() && problem.is_none();
         if matches!(load.stage, Stage::Prepared | Stage::AwaitingPosition(_)) {
             if problem.is_none() {
@@ -350,6 +362,7 @@ impl Writer {
                 None => self.send_begin(load.layout, 0, 0),
             }
         }
+
         self.batcher.push(Kind::LoadEnd(LoadEnd {
             table,
             is_aborted: true,
@@ -381,19 +394,22 @@ impl Writer {
         if self.loads.is_empty() || self.is_in_transaction() {
             return;
         }
+
         self.loads_due_at = u64::MAX;
         self.begin_reached_scans();
+
         let finished = self.families.iter().filter(|(_, family)| {
             family
                 .members
                 .iter()
                 .all(|table| self.loads[table].stage == Stage::SendingChanges)
         });
-        for number in Vec::from_iter(finished.map(|(number, _)| *number)) {
+        for number in finished.map(|(number, _)| *number).collect::<Vec<_>>() {
             if let Err(error) = self.drain_spool(number) {
                 self.abort_family(number, &error);
                 continue;
             }
+
             let family = &self.families[&number];
             let end = family.snapshot.as_ref().map_or(0, |snapshot| snapshot.position);
             if family.spool.is_empty() && end <= self.position() {
@@ -417,7 +433,7 @@ impl Writer {
 
     /// Divides tables into families, and removes repeats.
     fn group(&self, tables: &[u64]) -> Vec<Vec<u64>> {
-        let mut ungrouped = HashSet::from_iter(tables.iter().copied());
+        let mut ungrouped: HashSet<_> = tables.iter().copied().collect();
         let mut links = HashMap::<u64, Vec<u64>>::default();
         for child in tables
             .iter()
@@ -434,9 +450,13 @@ impl Writer {
                 links.entry(relay).or_default().push(child.id);
             }
         }
+
         let families = tables.iter().map(|&first| {
             let members = reachable(first, |table| links.remove(&table).unwrap_or_default());
-            Vec::from_iter(members.into_iter().filter(|table| ungrouped.remove(table)))
+            members
+                .into_iter()
+                .filter(|table| ungrouped.remove(table))
+                .collect::<Vec<_>>()
         });
         families.filter(|family| !family.is_empty()).collect()
     }
@@ -482,6 +502,7 @@ impl Writer {
                 }
             }
         }
+
         Ok(())
     }
 

@@ -72,6 +72,7 @@ impl Overlap {
                     id,
                     changes,
                 } = transaction;
+
                 for change in changes {
                     let layout = &batch.layouts[change.layout as usize];
                     let kept = if is_certain {
@@ -89,6 +90,7 @@ impl Overlap {
                 }
             }
         }
+
         Ok(overlap)
     }
 
@@ -127,6 +129,7 @@ impl Overlap {
         {
             return Err(OverlapError::UnknownRows);
         }
+
         let changed = self.tables.entry(table.id).or_insert_with(|| ChangedKeys {
             is_key: layout.columns.iter().map(|id| table.key.contains(id)).collect(),
             keys: HashSet::default(),
@@ -137,6 +140,7 @@ impl Overlap {
             self.bytes += KEY_OVERHEAD_BYTES + key.len();
             changed.keys.insert(key)
         };
+
         let is_first = insert_key(change.old.as_ref().unwrap_or(&change.new));
         if operation == Operation::Delete {
             return Ok((!is_first).then_some(change));
@@ -144,6 +148,7 @@ impl Overlap {
         if change.old.is_some() {
             insert_key(&change.new);
         }
+
         if is_first {
             change.operation = Operation::Insert.into();
             change.old = None;

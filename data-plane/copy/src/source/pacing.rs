@@ -78,6 +78,7 @@ mod tests {
         let mut busy_until = 0;
         let mut chunks = 0;
         let mut longest_ms = 0;
+
         for now in 0..240_000 {
             if let Some((_, count, (sent_at, bytes))) = reports.pop_front_if(|(at, _, _)| *at <= now) {
                 in_flight -= count * CHUNK_BYTES;
@@ -85,6 +86,7 @@ mod tests {
                     pacing.measure(bytes, instant(sent_at), instant(now));
                 }
             }
+
             if now % 4 == 0
                 && in_flight
                     < pacing
@@ -95,6 +97,7 @@ mod tests {
                 in_flight += CHUNK_BYTES;
                 queue.push_back((now, in_flight));
             }
+
             let count = queue.len().min(POLL_CHUNKS);
             if now >= busy_until && count > 0 {
                 busy_until = now + costs.commit + costs.chunk * count as u64;
@@ -106,6 +109,7 @@ mod tests {
                 queue.drain(..count);
             }
         }
+
         (chunks, longest_ms)
     }
 

@@ -45,6 +45,7 @@ impl Writer {
             self.send_scan(table, scan);
             return None;
         }
+
         let request = scan.request.clone()?;
         self.family_count += 1;
         let id = LoadId {
@@ -60,6 +61,7 @@ impl Writer {
                 || (scannable?.may_repeat_keys && !request.cursor.is_empty()),
             scan: Some(scan),
         };
+
         self.loads.insert(table, load);
         Some((id, request))
     }
@@ -137,6 +139,7 @@ impl Writer {
                     LoadMode::Unspecified | LoadMode::Scans | LoadMode::OneSnapshot => return None,
                 },
             };
+
             let scan = Scan {
                 kind: kind.into(),
                 layout: Some(table.layout()),

@@ -8,7 +8,7 @@ use towpath_connector_kit::key::DefineAll as _;
 
 use crate::keys;
 
-/// The keys of a connector that limit the size of its records in Kafka.
+/// The connector configuration keys that limit the size of its records in Kafka.
 const KAFKA_LIMITS: [&str; 2] = [
     "producer.override.max.request.size",
     "topic.creation.default.max.message.bytes",

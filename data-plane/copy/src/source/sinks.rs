@@ -14,7 +14,7 @@ use super::tables::Tables;
 use crate::messages::entry::Kind;
 use crate::messages::{Batch, LoadRequest};
 
-/// How long loads continue without any report. A change of leader interrupts the reports for seconds.
+/// How long loads continue without any report. A change of leader interrupts the reports for several seconds.
 const REPORT_TIMEOUT: Duration = Duration::from_mins(2);
 /// How long loads keep their snapshots while a sink reports no progress. The sink may be busy building indexes.
 const PROGRESS_TIMEOUT: Duration = Duration::from_hours(1);
@@ -298,7 +298,7 @@ impl Sinks {
         position: u64,
     ) -> Option<&LoadRequest> {
         let is_due = |sink: &Sink| sink.sequence >= window.released && sink.is_due(table, window, position);
-        let due = Vec::from_iter(self.requests(table).filter(|(sink, _)| is_due(sink)));
+        let due: Vec<_> = self.requests(table).filter(|(sink, _)| is_due(sink)).collect();
         let turn = window.begin_counts.get(&table).copied().unwrap_or(0);
         Some(due[turn.checked_rem(due.len())?].1)
     }

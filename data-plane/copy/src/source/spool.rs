@@ -10,7 +10,7 @@ use super::draft::{Draft, Owner};
 use crate::messages::{Batch, Change, Layout};
 use crate::spill::Spill;
 
-/// The most that one spool keeps in memory. Each of [`MAX_LOADS`](super::MAX_LOADS) loads has one.
+/// The most bytes that one spool keeps in memory. Each of [`MAX_LOADS`](super::MAX_LOADS) loads has a spool.
 const MEMORY_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]

@@ -49,13 +49,15 @@ impl Translator {
         let Some(rules) = self.dialect.embed_rules().filter(|rules| !rules.is_empty()) else {
             return Embeddings::default();
         };
-        let sources = Vec::from_iter(sources);
+
+        let sources: Vec<_> = sources.collect();
         let mut resolver = Resolver {
             translator: self,
             engine,
             sources: &sources,
             resolved: Embeddings::default(),
         };
+
         for rule in &rules.0 {
             if let Err(mut problem) = resolver.add(rule) {
                 problem.reason = format!("cannot embed {rule}: {}", problem.reason);
@@ -127,6 +129,7 @@ impl<'a> Resolver<'a> {
     fn add(&mut self, rule: &Rule) -> Result<(), Problem> {
         let mut chain = vec![self.find(&rule.root)?];
         self.check_field(&chain[0].target, &rule.field)?;
+
         let mut joins = Vec::new();
         for (at, clause) in rule.joins.iter().enumerate() {
             let sibling = Name::new(chain[0].name().schema, &clause.table.name);
@@ -139,6 +142,7 @@ impl<'a> Resolver<'a> {
             joins.push(self.join(rule, &chain[at], &joined, &on)?);
             chain.push(joined);
         }
+
         let mut columns = Vec::new();
         for name in &rule.columns {
             let id = chain[joins.len()].column(name)?.id;
@@ -150,6 +154,7 @@ impl<'a> Resolver<'a> {
             }
             columns.push(id);
         }
+
         let mut passed_on = columns.clone();
         for (join, Pair { target, .. }) in joins.iter_mut().zip(&chain[1..]).rev() {
             passed_on.push(join.column);
@@ -161,6 +166,7 @@ impl<'a> Resolver<'a> {
                 .insert(join.column);
             passed_on = vec![join.outer_column];
         }
+
         let fields = self.resolved.fields.entry(chain[0].source.id).or_default();
         fields.push(Embedding {
             field: rule.field.clone(),
@@ -228,6 +234,7 @@ impl<'a> Resolver<'a> {
         };
         let outer = previous.column(&on.outer).map_err(explain_order)?;
         let own = joined.column(&on.own).map_err(explain_order)?;
+
         let both = format!(
             "\"{}.{}\" and \"{}.{}\"",
             previous.name(),
@@ -241,6 +248,7 @@ impl<'a> Resolver<'a> {
                 "join columns of the same type, other than floats, JSON and arrays, or cast both to text",
             ));
         }
+
         let sources = [previous.source.column(outer.id), joined.source.column(own.id)];
         if sources.into_iter().flatten().any(ignores_case) {
             self.resolved.warnings.push(format!(
@@ -248,6 +256,7 @@ impl<'a> Resolver<'a> {
                  are spelled differently are not embedded"
             ));
         }
+
         Ok(Join {
             table: None,
             outer_column: outer.id,
@@ -300,10 +309,14 @@ fn infer_on(previous: &Pair<'_>, joined: &Pair<'_>) -> Result<On, Problem> {
         .foreign_keys_to(previous)
         .into_iter()
         .map(|(own, outer)| On { outer, own });
-    let choices = BTreeSet::from_iter(to_parent.chain(to_children));
+    let choices: BTreeSet<_> = to_parent.chain(to_children).collect();
+
     let tables = format!("tables \"{}\" and \"{}\"", previous.name(), joined.name());
     if choices.len() > 1 {
-        let clauses = Vec::from_iter(choices.iter().map(|on| format!("`ON {}={}`", on.outer, on.own)));
+        let clauses: Vec<_> = choices
+            .iter()
+            .map(|on| format!("`ON {}={}`", on.outer, on.own))
+            .collect();
         return Err(Problem::new(
             format!("the join of {tables} is ambiguous"),
             format!("add {} to the rule in `{EMBED}`", clauses.join(" or ")),
@@ -321,7 +334,8 @@ fn infer_on(previous: &Pair<'_>, joined: &Pair<'_>) -> Result<On, Problem> {
 
 /// Keeps only what a join reads, so that other schema changes of a joined table do not alter its roots.
 fn projection(table: &Table, used: &[u32]) -> Table {
-    let ids = BTreeSet::from_iter(table.key.iter().chain(used));
+    let ids: BTreeSet<_> = table.key.iter().chain(used).collect();
+
     let columns = ids
         .into_iter()
         .filter_map(|id| table.column(*id))

@@ -26,6 +26,7 @@ pub(super) fn fit<'a>(conversion: &Conversion, text: &'a [u8]) -> Converted<'a> 
     let Ok(mut document) = serde_json::from_slice::<Value>(text) else {
         return Converted::Rejected;
     };
+
     let mut fits = true;
     let mut is_changed = false;
     let is_unfit = |text: &String| !conversion.holds_nul && text.contains('\0');
@@ -51,6 +52,7 @@ pub(super) fn fit<'a>(conversion: &Conversion, text: &'a [u8]) -> Converted<'a> 
             _ => {}
         }
     });
+
     match (fits, is_changed) {
         (false, _) => Converted::Rejected,
         (true, false) => Converted::Exact(text.into()),
@@ -74,6 +76,7 @@ fn visit(value: &mut Value, depth: u64, action: &mut impl FnMut(&mut Value, u64)
 pub(super) fn from_array(kind: TypeKind, text: &str) -> Option<String> {
     let mut characters = text.chars().skip_while(|character| *character != '{').peekable();
     let mut json = String::with_capacity(text.len());
+
     while let Some(first) = characters.next() {
         let mut element = String::new();
         match first {

@@ -44,6 +44,7 @@ impl Translator {
                 schema.clone_into(&mut name.schema);
             }
         }
+
         let parts = table.types.iter_mut().flat_map(|own| match &mut own.kind {
             Some(Kind::Domain(part) | Kind::Range(part)) => std::slice::from_mut(part),
             Some(Kind::Composite(composite)) => composite.fields.as_mut_slice(),
@@ -58,7 +59,12 @@ impl Translator {
         if moved.is_empty() {
             return false;
         }
-        let mut expressions = Vec::from_iter(table.columns.iter_mut().map(|column| &mut column.expression));
+
+        let mut expressions: Vec<_> = table
+            .columns
+            .iter_mut()
+            .map(|column| &mut column.expression)
+            .collect();
         for index in &mut table.indexes {
             expressions.push(&mut index.predicate);
             expressions.extend(index.parts.iter_mut().map(|part| &mut part.expression));
@@ -80,6 +86,7 @@ impl Translator {
         let mut taken = Vec::<(String, &str)>::new();
         let mut reason = None;
         let mut rules = Rules::default();
+
         for column in columns {
             let defect = match self.dialect.column_identity(&column.name) {
                 Err(defect) => defect,
@@ -94,11 +101,13 @@ impl Translator {
                     format!("collides with \"{rival}\" in the target")
                 }
             };
+
             reason.get_or_insert_with(|| format!("the name of its column \"{}\" {defect}", column.name));
             let original = &source.column(column.id).unwrap_or(column).name;
             let action = Action::Rename(substitute(original, original));
             rules.0.push(Rule::new(name, Some(original), action));
         }
+
         reason.map_or(Ok(()), |reason| Err(Problem::new(reason, rules.advice())))
     }
 }
@@ -119,6 +128,7 @@ fn with_moved_types(expression: &str, moved: &BTreeMap<Name, &str>) -> String {
             strip_name(rest, &old.name).map(|_| format!("{}.{rest}", quoted(schema)))
         })
     };
+
     let mut open_quote = None;
     let parts = expression.split(|character| {
         match open_quote {
@@ -128,6 +138,7 @@ fn with_moved_types(expression: &str, moved: &BTreeMap<Name, &str>) -> String {
         }
         character == ':' && open_quote.is_none()
     });
+
     let mut rewritten = Vec::new();
     for part in parts {
         let is_type = rewritten.last().is_some_and(String::is_empty);
@@ -160,7 +171,10 @@ fn table_advice(table: &Name) -> String {
 /// A similar name that every target accepts, with a hash of `identity` to keep it distinct.
 fn substitute(name: &str, identity: &str) -> String {
     let words = name.split(|character: char| !character.is_ascii_alphanumeric());
-    let mut stem = String::from_iter(words.filter(|word| !word.is_empty()).flat_map(|word| [word, "_"]));
+    let mut stem: String = words
+        .filter(|word| !word.is_empty())
+        .flat_map(|word| [word, "_"])
+        .collect();
     stem.truncate(MAX_STEM_CHARACTERS);
     format!(
         "{}{:06x}",

@@ -58,8 +58,9 @@ impl Rules {
             .0
             .iter()
             .filter_map(|rule| Some((rule.specificity(table, column)?, rule)));
-        let mut ranked = Vec::from_iter(ranked);
+        let mut ranked: Vec<_> = ranked.collect();
         ranked.sort_by_key(|(specificity, _)| *specificity);
+
         for (_, rule) in ranked {
             match &rule.action {
                 Action::Retype(kind) => choice.kind = Some(*kind),
@@ -122,6 +123,7 @@ impl Rule {
                 "must be `TYPE=ACTION` or `TABLE.COLUMN=ACTION`, with balanced quotes and parentheses",
             );
         };
+
         let selector: Vec<_> = split(selector, '.')
             .into_iter()
             .map(unquoted)
@@ -140,6 +142,7 @@ impl Rule {
                 )?
             }
         };
+
         match (&action, selector.len()) {
             (Action::RenameSchema(_), 2..) => Err("must begin with `SCHEMA`"),
             (Action::RenameTable(_), 3..) => Err("must begin with `TABLE` or `SCHEMA.TABLE`"),
@@ -211,13 +214,18 @@ impl FromStr for Rules {
 
 impl fmt::Display for Rules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&Vec::from_iter(self.0.iter().map(Rule::to_string)).join(","))
+        f.write_str(&self.0.iter().map(Rule::to_string).collect::<Vec<_>>().join(","))
     }
 }
 
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let selector = Vec::from_iter(self.selector.iter().map(|part| quoted(part))).join(".");
+        let selector = self
+            .selector
+            .iter()
+            .map(|part| quoted(part))
+            .collect::<Vec<_>>()
+            .join(".");
         match &self.action {
             Action::Rename(name) => write!(f, "{selector}=rename:{}", quoted(name)),
             Action::RenameTable(name) => write!(f, "{selector}=rename-table:{}", quoted(name)),
@@ -238,6 +246,7 @@ fn type_specificity(selector: &str, declared: &Type) -> Option<u8> {
     } else {
         selector
     };
+
     let (start, rest) = selector.split_once('(').unwrap_or((selector, ")"));
     let (modifiers, end) = rest.split_once(')')?;
     let selected = format!("{}{end}", start.trim_end());
@@ -252,6 +261,7 @@ fn type_specificity(selector: &str, declared: &Type) -> Option<u8> {
         | TypeKind::Json) => kind.as_str_name().trim_start_matches("TYPE_KIND_"),
         _ => name,
     };
+
     let candidates = [(2, name), (1, name.split(' ').next()?), (0, family)];
     let (rank, _) = candidates
         .into_iter()

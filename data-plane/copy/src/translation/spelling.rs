@@ -48,20 +48,24 @@ pub(super) fn decimal(text: &str) -> Option<Cow<'_, str>> {
     {
         return None;
     }
+
     if mantissa.len() == unsigned.len() && (!whole.starts_with('0') || (whole == "0" && sign.is_empty())) {
         return Some(without_trailing_zeros(text).into());
     }
+
     let exponent = exponent
         .parse::<i32>()
         .ok()
         .filter(|exponent| exponent.unsigned_abs() <= MAX_EXPONENT)?;
     let zeros = "0".repeat(exponent.unsigned_abs() as usize);
+
     let (digits, point) = if exponent < 0 {
         ([&zeros, whole, fraction].concat(), whole.len())
     } else {
         ([whole, fraction, &zeros].concat(), whole.len() + zeros.len())
     };
     let (whole, fraction) = digits.split_at(point);
+
     Some(
         match (whole.trim_start_matches('0'), fraction.trim_end_matches('0')) {
             ("", "") => "0".into(),

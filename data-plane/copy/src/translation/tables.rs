@@ -40,6 +40,7 @@ impl Translator {
         let name = source.name.clone().unwrap_or_default();
         let is_native = self.dialect.is_native(engine);
         table.name = Some(self.table_name(&name)?);
+
         // The names of the renamed and retyped columns, as expressions spell them.
         let mut altered = Vec::new();
         for column in &mut table.columns {
@@ -55,6 +56,7 @@ impl Translator {
                 name.clone_into(&mut column.name);
             }
         }
+
         translation.keeps_expressions = is_native && altered.is_empty();
         remove_expressions(table, translation, |expression| {
             expression.is_empty() || (is_native && !altered.iter().any(|name| expression.contains(name)))
@@ -65,6 +67,7 @@ impl Translator {
             // The predicate of a dropped partition has the types' old names.
             translation.keeps_expressions = false;
         }
+
         self.check_column_names(&name, source, &table.columns)?;
         translation.notes.extend(self.dialect.adapt(table, engine)?);
         for column in &mut table.columns {
@@ -114,6 +117,7 @@ impl Translator {
                 let rule = Rule::new(name, Some(&column.name), Action::Keep);
                 return Err(Problem::new(reason, Rules(vec![rule]).advice()));
             }
+
             if std::mem::take(&mut neutral.is_array) {
                 neutral.set_kind(TypeKind::Text);
             }
@@ -122,6 +126,7 @@ impl Translator {
                 neutral.modifiers.clear();
             }
         }
+
         let own = if neutral.is_array {
             TypeKind::Json
         } else {
@@ -137,6 +142,7 @@ impl Translator {
             holds_special_values: limits.holds_special_values || self.dialect.holds_special_values(),
             ..limits
         };
+
         neutral.is_array &= self.dialect.holds_arrays();
         if !neutral.is_array {
             neutral.set_kind(kind);
@@ -171,13 +177,15 @@ fn neutral_type(table: &Table, declared: &Type) -> Type {
             Some(Kind::Domain(domain)) if own.name == base.name => domain.r#type.as_ref().unwrap_or(base),
             Some(_) | None => base,
         });
+
     let numbers = base.modifiers.iter().filter_map(|text| text.parse::<i32>().ok());
     let is_enum = |own: &UserType| own.name == base.name && matches!(own.kind, Some(Kind::Enumeration(_)));
     let counts_bytes = base
         .name
         .as_ref()
         .is_some_and(|name| name.name.ends_with("binary"));
-    let modifiers = match (declared.kind(), &Vec::from_iter(numbers.map(i64::from))[..]) {
+    let numbers: Vec<_> = numbers.map(i64::from).collect();
+    let modifiers = match (declared.kind(), &numbers[..]) {
         _ if declared.is_array => Vec::new(),
         (TypeKind::Text, &[length]) => vec![length],
         (TypeKind::Text, _) if table.types.iter().any(is_enum) => vec![MAX_LABEL_CHARACTERS],
@@ -188,6 +196,7 @@ fn neutral_type(table: &Table, declared: &Type) -> Type {
         }
         _ => Vec::new(),
     };
+
     let is_known = declared.kind() != TypeKind::Unspecified;
     Type {
         kind: if is_known {
@@ -213,7 +222,8 @@ fn remove_expressions(
         !column.expression.is_empty()
             && (conversions.contains_key(&column.id) || !is_usable(&column.expression))
     };
-    let lost = Vec::from_iter(table.columns.extract_if(.., is_lost));
+
+    let lost: Vec<_> = table.columns.extract_if(.., is_lost).collect();
     for Column { id, name, .. } in &lost {
         let note =
             format!("column \"{name}\" is not copied, because the source generates it without logging it");
@@ -223,6 +233,7 @@ fn remove_expressions(
         conversions.remove(id);
         translation.notes.push(note);
     }
+
     table.indexes.retain_mut(|index| {
         let is_lost = |id: &u32| lost.iter().any(|column| column.id == *id);
         let is_computable = |expression: &str| {
@@ -270,6 +281,7 @@ fn finish_conversion(column: &mut Column, translation: &mut Translation) {
     else {
         return;
     };
+
     conversion.set_target_kind(if stored.is_array {
         TypeKind::Json
     } else {
@@ -279,6 +291,7 @@ fn finish_conversion(column: &mut Column, translation: &mut Translation) {
         conversion.precision = precision.parse().unwrap_or(0);
         conversion.scale = scale.parse().unwrap_or(0);
     }
+
     let Some(fill) = column.fill.take() else {
         return;
     };

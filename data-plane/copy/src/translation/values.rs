@@ -98,6 +98,7 @@ impl Conversion {
     fn store<'a>(&self, value: &'a [u8]) -> Option<Converted<'a>> {
         let kind = self.target_kind();
         let text = || str::from_utf8(value).ok();
+
         let ordinary = match kind {
             TypeKind::Json => return Some(json::fit(self, value)),
             TypeKind::Text if !self.holds_nul && value.contains(&0) => {
@@ -122,6 +123,7 @@ impl Conversion {
             },
             _ => Some(canonical(kind, value)),
         };
+
         ordinary
             .or_else(|| self.holds_special_values.then(|| canonical(kind, value)))
             .map(Converted::Exact)
@@ -147,6 +149,7 @@ impl Translation {
         let source = self.source.clone().unwrap_or_default();
         let conversion = self.conversions.get(&column).copied().unwrap_or_default();
         let text = Action::Retype(TypeKind::Text);
+
         let (what, action) = match (conversion.source_kind(), conversion.cast_kind()) {
             _ if conversion.is_array => ("an array that the target cannot hold as JSON", text),
             (_, TypeKind::Boolean) => ("a number other than 0 and 1", Action::Keep),
@@ -164,6 +167,7 @@ impl Translation {
                 text,
             ),
         };
+
         let name = source.column(column).map_or("", |column| &column.name);
         let rule = Rule::new(&source.name.clone().unwrap_or_default(), Some(name), action);
         let advice = Rules(vec![rule]).advice();

@@ -57,6 +57,7 @@ pub(crate) fn wait(
         Side::Source => ("source", &context.request.connector),
         Side::Sink => ("sink", &context.request.sink),
     };
+
     let began = Instant::now();
     while let Some(reason) = lag()? {
         if began.elapsed() >= context.lag_timeout {
@@ -66,6 +67,7 @@ pub(crate) fn wait(
                 context.lag_timeout
             )));
         }
+
         if began.elapsed() >= STALL_TIME {
             context
                 .progress

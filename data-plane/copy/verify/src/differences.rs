@@ -83,12 +83,14 @@ pub(crate) fn attribute(
 ) -> Outcome<Vec<Difference>> {
     drop_keys_of_other_tables(session, [&mut in_topics.keys, &mut in_targets.keys])?;
     let links = identify_extra_records(session, &mut in_topics.keys)?;
+
     let plan = &session.plan;
     let by_row = in_targets
         .keys
         .values()
         .filter_map(|suspect| Some(((suspect.table, suspect.source_key.clone()?), suspect.digest)));
     let by_row: HashMap<_, _> = by_row.collect();
+
     let mut differences = Vec::new();
     for suspect in in_topics.keys.into_values() {
         let row = suspect
@@ -103,6 +105,7 @@ pub(crate) fn attribute(
             ..Difference::new(plan, View::Topic, suspect)
         });
     }
+
     let retained = retained_keys(plan, scans, &in_targets.keys)?;
     for suspect in in_targets.keys.into_values() {
         let has_expired = scans.history.expired.contains(&plan.tables[&suspect.table].topic);
@@ -115,6 +118,7 @@ pub(crate) fn attribute(
             ..Difference::new(plan, View::Target, suspect)
         });
     }
+
     drop_doubtful(session, &mut differences);
     Ok(differences)
 }
@@ -143,6 +147,7 @@ pub(crate) fn report(differences: &[Difference], plan: &Plan) -> Vec<(usize, v1:
         let view = difference.view;
         let table = &plan.tables[&index];
         let place = plan.place(view, index);
+
         let (kind, columns) = match &difference.mismatch {
             Mismatch::Missing => ("MISSING", &[][..]),
             Mismatch::Extra => ("EXTRA", &[][..]),
@@ -158,6 +163,7 @@ pub(crate) fn report(differences: &[Difference], plan: &Plan) -> Vec<(usize, v1:
             Some(key) => key.text(),
             None => "[no longer in the topic]".to_owned(),
         };
+
         let names = columns.iter().filter_map(|column| place.columns.get(column));
         let difference = v1::RowDifference {
             table: table.name.clone(),
@@ -180,6 +186,7 @@ fn drop_keys_of_other_tables(session: &mut Session<'_>, suspects: [&mut Suspects
     if !suspects.iter().any(|keys| keys.values().any(is_extra)) {
         return Ok(());
     }
+
     let mut shared: [BTreeMap<Arc<str>, String>; 2] = Default::default();
     for name in session.plan.others.clone() {
         let probed = session.prober().probe(&name);
@@ -203,6 +210,7 @@ fn drop_keys_of_other_tables(session: &mut Session<'_>, suspects: [&mut Suspects
             Err(stop) => return Err(stop),
         }
     }
+
     for ((view, suspects), shared) in [View::Topic, View::Target].into_iter().zip(suspects).zip(shared) {
         suspects.retain(|_, suspect| {
             let place = &session.plan.place(view, suspect.table).name;
@@ -247,12 +255,14 @@ fn identify_extra_records(
                 .insert(position.offset);
         }
     }
+
     let mut topic_view = TopicView::new(context, Origin::Topic)?;
     let sink_view = session
         .target
         .as_ref()
         .map(|_| TargetView::new(context, Origin::Topic));
     let mut sink = sink_view.transpose()?.zip(session.target.as_mut());
+
     for (partition, offsets) in wanted {
         let tables = &session.plan.tables_by_topic[&partition.topic];
         for range in covering_ranges(&offsets) {

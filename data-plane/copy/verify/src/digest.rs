@@ -225,11 +225,13 @@ mod tests {
             vec![map(&[("a", 1), ("b", 2)]), map(&[("b", 2), ("a", 1)])],
             vec![map(&[("a", 2), ("b", 1)])],
         ];
+
         let mut digester = Digester::default();
         let mut cells = Vec::new();
         for (class, values) in classes.iter().enumerate() {
             cells.extend(values.iter().map(|value| (class, value, digester.cell(value))));
         }
+
         for (class, value, cell) in &cells {
             for (other_class, other, other_cell) in &cells {
                 assert_eq!(

@@ -155,7 +155,11 @@ impl Key {
                 vec![values]
             }
             Self::Target(key) => {
-                let mut readings = vec![Vec::from_iter(key.iter().map(|text| Value::from(text.as_str())))];
+                let mut readings = vec![
+                    key.iter()
+                        .map(|text| Value::from(text.as_str()))
+                        .collect::<Vec<_>>(),
+                ];
                 // The ID of a search document is a JSON array if its key has several columns.
                 if let [id] = key.as_slice()
                     && let Ok(columns) = serde_json::from_str::<Vec<Json>>(id)

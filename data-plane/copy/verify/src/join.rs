@@ -131,6 +131,7 @@ fn in_topics(session: &Session<'_>, scans: &Scans, bucket: usize) -> Outcome<Unm
     let plan = &session.plan;
     let mut latest = latest_records(&scans.history, bucket)?;
     let mut unmatched = Unmatched::default();
+
     for expected in expected_rows(context, &scans.expected.in_topics, bucket, &mut latest)? {
         let place = plan.place(View::Topic, expected.table);
         let found = latest.remove(&expected.digest);
@@ -149,6 +150,7 @@ fn in_topics(session: &Session<'_>, scans: &Scans, bucket: usize) -> Outcome<Unm
             unmatched.suspects.push(Suspect::in_topic(expected, found));
         }
     }
+
     let extra = latest.into_values().filter(|record| {
         record.row.is_some() && can_have_extra_keys(context, plan.place(View::Topic, record.table))
     });

@@ -82,10 +82,12 @@ impl Comparison<'_> {
         let leftovers = state.tables.values().map(|table| &table.definition);
         let leftovers = leftovers.filter(|table| !copied.contains_key(&table.id));
         let all = leftovers.chain(copied.values().map(|table| &table.definition));
-        let ids = BTreeMap::from_iter(all.map(|table| (name_of(table), table.id)));
+        let ids: BTreeMap<_, _> = all.map(|table| (name_of(table), table.id)).collect();
+
         if let Some(name) = named.iter().find(|name| !ids.contains_key(*name)) {
             return Err(unknown_table(name, ids.keys().next()));
         }
+
         let mut subjects = Subjects::new();
         for (name, id) in ids {
             if !named.is_empty() && !named.contains(&name) {
@@ -96,6 +98,7 @@ impl Comparison<'_> {
                 table.topic = topic.to_owned();
                 table.target = name.clone();
             });
+
             let subject = Subject {
                 name,
                 index,
@@ -119,10 +122,11 @@ impl Comparison<'_> {
 
     fn compare_rows(&mut self, subjects: &mut Subjects) -> Outcome<()> {
         loop {
-            let pending = Vec::from_iter(subjects.iter().filter(|(_, subject)| !subject.is_done));
+            let pending: Vec<_> = subjects.iter().filter(|(_, subject)| !subject.is_done).collect();
             if pending.is_empty() {
                 return Ok(());
             }
+
             let ready = self.target.await_state(|state| {
                 let is_loading = pending.iter().all(|(id, _)| is_loading(state, **id));
                 is_loading.then(|| format!("is loading {} table(s)", pending.len()))

@@ -116,6 +116,7 @@ impl Plan {
         if let Some(name) = named.iter().find(|name| !known.contains(name)) {
             return Err(unknown_table(name, captured.first()));
         }
+
         for (_, index) in again
             .into_iter()
             .flatten()
@@ -125,6 +126,7 @@ impl Plan {
                 .progress
                 .abandon(*index, "the source no longer captures it".to_owned());
         }
+
         let mut plan = Self::default();
         for name in captured {
             let index = match again {
@@ -140,12 +142,14 @@ impl Plan {
                 plan.others.push(name);
                 continue;
             };
+
             plan.examined.insert(name.clone(), index);
             match context.isolate(&[index], prober.probe_noting(&name, &mut plan.unfit_topics))? {
                 Some(routes) => plan.add(context, index, name, routes),
                 None => plan.others.push(name),
             }
         }
+
         if named.is_empty() && again.is_none() {
             for (name, reason) in prober.source.hidden_tables()? {
                 // `db.*` means that missing privileges may hide tables in `db`. If any table there is visible, the
@@ -163,6 +167,7 @@ impl Plan {
                 }
             }
         }
+
         Ok(plan)
     }
 
@@ -196,6 +201,7 @@ impl Plan {
                 progress.gap(index, reason);
             }
         }
+
         let Some(topic) = routes.topic.filter(|_| routes.not_copied.is_none()) else {
             return;
         };
@@ -210,6 +216,7 @@ impl Plan {
             columns: routes.columns,
             sink_example: routes.sink_example,
         };
+
         progress.update(index, |shown| {
             shown.topic = table.topic.to_string();
             shown.target = table.target.as_deref().unwrap_or_default().to_owned();

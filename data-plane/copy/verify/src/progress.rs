@@ -181,6 +181,7 @@ impl Progress {
             let note = "it was reloaded and still differs; the counts are those of the second comparison";
             return add_remark(&mut table.notes, note);
         }
+
         table.counts = earlier.counts;
         if table.gaps.is_empty() {
             table.counts.repaired = table.count_differences();
@@ -191,6 +192,7 @@ impl Progress {
         } else {
             table.notes = earlier.notes;
         }
+
         for gap in std::mem::take(&mut table.gaps) {
             add_remark(
                 &mut table.notes,
@@ -203,6 +205,7 @@ impl Progress {
     pub(crate) fn conclude(&self) -> v1::VerificationResult {
         let mut ledger = self.lock();
         ledger.tables.iter_mut().for_each(TableProgress::explain_counts);
+
         let count = |state| {
             ledger
                 .tables
@@ -223,6 +226,7 @@ impl Progress {
                 ("INCONCLUSIVE", Some(reason))
             }
         };
+
         let shown = std::mem::take(&mut ledger.differences).into_iter();
         v1::VerificationResult {
             differences: shown.map(|(_, difference)| difference).collect(),
@@ -307,6 +311,7 @@ impl TableProgress {
             unchecked,
             ..
         } = self.counts;
+
         if not_retained > 0 {
             let lost = format!("{not_retained} rows are no longer complete in the topic");
             if self.target.is_empty() {
@@ -321,6 +326,7 @@ impl TableProgress {
                 );
             }
         }
+
         if unchecked > 0 {
             let text = format!("{unchecked} more mismatches were not checked, because too many keys differ");
             add_remark(&mut self.gaps, &text);

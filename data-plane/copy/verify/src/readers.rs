@@ -36,10 +36,14 @@ impl<'a> Source<'a> {
         if !hidden.iter().any(|(name, _)| name.ends_with(".*")) {
             return Ok(hidden);
         }
+
         let host = self.context.host;
         let all = towpath_kafka_api::Subscription::Pattern(".*".to_owned());
         let partitions = host.topic_reader()?.partitions(&all)?;
-        let mut topics = Vec::from_iter(partitions.iter().map(|partition| partition.topic.to_string()));
+        let mut topics: Vec<_> = partitions
+            .iter()
+            .map(|partition| partition.topic.to_string())
+            .collect();
         topics.dedup();
         let offset = host.source_offset(&self.reader.partition())?;
         self.context

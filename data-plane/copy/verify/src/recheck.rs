@@ -60,15 +60,18 @@ impl Recheck<'_> {
         if suspects.is_empty() {
             return Ok(());
         }
+
         let view = self.view;
         let progress = session.context.progress;
         progress.begin(format!("checking {} keys again", suspects.len()));
         suspects.values_mut().for_each(Suspect::begin_round);
+
         session.source.await_visibility()?;
         let keys = by_table(suspects, |suspect| suspect.source_key.clone());
         self.fetch(session, keys, |session, table, keys| {
             read_source(session, view, table, keys, suspects)
         })?;
+
         let applied = session.catch_up(view)?;
         let mut to = applied.clone();
         if view == View::Target {
@@ -78,11 +81,13 @@ impl Recheck<'_> {
             })?;
             to = session.topics.ends()?;
         }
+
         for suspect in suspects.values_mut() {
             suspect.compare_with_last(session.plan.place(view, suspect.table), true);
         }
         read_events(session, view, [from, &applied, &to], suspects)?;
         *from = to;
+
         suspects.retain(|_, suspect| {
             let place = session.plan.place(view, suspect.table);
             if suspect.has_vanished(place) {
@@ -153,6 +158,7 @@ fn read_source(
         View::Topic => in_topic.clone(),
         View::Target => session.predictor.on_target(session.target.as_mut(), &records)?,
     };
+
     for (effect, in_topic) in effects.into_iter().zip(in_topic) {
         match (effect, in_topic) {
             (Effect::Update(update), Effect::Update(in_topic)) => {
@@ -207,6 +213,7 @@ fn read_events(
         Some(target) => Some((TargetView::new(context, Origin::Topic)?, target)),
         None => None,
     };
+
     session.topics.read_all(from, to, |batch| {
         for records in batch.chunk_by(|one, next| one.topic == next.topic) {
             let effects = match &mut sink {

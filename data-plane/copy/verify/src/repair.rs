@@ -19,7 +19,8 @@ use crate::scan::entries::RowEntry;
 use crate::session::Session;
 
 const DEFAULT_MAX_DELETES: u32 = 100;
-/// The most keys in one repair request. It is high because each request waits for polls of the leader and the source task.
+/// The maximum number of keys in one repair request. It is high because each request waits for polls of the leader and
+/// the source task.
 const KEYS_PER_REQUEST: usize = 5_000;
 const KEY_BYTES_PER_REQUEST: usize = 1 << 20;
 /// How many times a repair is tried. A restart of the source task discards pending repairs, and writing to a deleted
@@ -125,10 +126,12 @@ fn repair(
         jobs.partition(|job| job.difference.mismatch == Mismatch::Extra);
     *displaced = find_displaced(session, &deletes, record_bytes)?;
     writes.extend(choose(session, displaced, budget)?);
+
     let mut deleted = apply(session, &mut deletes, true, record_bytes);
     if deleted.is_ok() && !deletes.is_empty() {
         deleted = session.catch_up(View::Target).map(drop);
     }
+
     // If the source does have a row for a deleted key, resend the row for the topic's other consumers.
     send(session, &mut deletes, false);
     if deleted.is_err() {
@@ -179,6 +182,7 @@ fn find_displaced(
             keys.entry(*table).or_default().push(key.clone());
         }
     }
+
     let view = View::Target;
     let mut displaced = Vec::new();
     Recheck { view, record_bytes }.fetch(session, keys, |session, table, keys| {
@@ -186,7 +190,8 @@ fn find_displaced(
             return Ok(());
         };
         let name = &session.plan.place(view, table).name;
-        let deleted = BTreeSet::from_iter(keys);
+        let deleted: BTreeSet<_> = keys.iter().collect();
+
         for row in target
             .fetch(name, keys)?
             .into_iter()
@@ -232,6 +237,7 @@ fn confirm(
         let second = difference.in_target.iter();
         in_targets.extend(second.map(|suspect| (suspect.digest, suspect.for_repair(*table, key.clone()))));
     }
+
     let mut views = [
         (View::Topic, in_topics, start.clone()),
         (View::Target, in_targets, start),
@@ -245,6 +251,7 @@ fn confirm(
             let view = *view;
             Recheck { view, record_bytes }.round(session, suspects, from)?;
         }
+
         let now_left: usize = views.iter().map(|(_, suspects, _)| suspects.len()).sum();
         idle_rounds += 1;
         if now_left < left {
@@ -253,6 +260,7 @@ fn confirm(
             idle_rounds = 0;
         }
     }
+
     for Job { difference, .. } in jobs {
         let mut digests = difference
             .in_target
@@ -285,6 +293,7 @@ fn choose<'d>(
             progress.note(table, refusal);
             continue;
         }
+
         let found = match difference.suspect.source_key.clone() {
             Some(key) => Some((table, key)),
             None => find_source_key(session, difference)?,
@@ -312,17 +321,20 @@ fn find_source_key(session: &mut Session<'_>, difference: &Difference) -> Outcom
         .tables
         .iter()
         .flat_map(|&table| readings.iter().map(move |values| (table, values)));
+
     for (table, values) in guesses {
         let deletion = session.source.deletion(&session.plan.tables[&table].name, values);
         let Some(deletion) = session.context.isolate(&[table], deletion)?.flatten() else {
             continue;
         };
+
         let records = session.predictor.encode_all(deletion.events)?;
         let effects = match difference.view {
             View::Topic => session.predictor.on_topic(&records),
             View::Target => session.predictor.on_target(session.target.as_mut(), &records),
         };
         let effects = session.context.isolate(&[table], effects)?.unwrap_or_default();
+
         let last = effects
             .iter()
             .filter_map(Effect::update)
@@ -339,6 +351,7 @@ fn send(session: &Session<'_>, jobs: &mut Vec<Job<'_>>, deletes: bool) {
     let context = session.context;
     context.progress.begin(format!("repairing {} keys", jobs.len()));
     jobs.sort_by_key(|job| job.table);
+
     let mut accepted = Vec::new();
     for jobs in jobs.chunk_by(|one, next| one.table == next.table) {
         let table = jobs[0].table;
@@ -360,6 +373,7 @@ fn send(session: &Session<'_>, jobs: &mut Vec<Job<'_>>, deletes: bool) {
             }
         }
     }
+
     let mut accepted = accepted.into_iter();
     jobs.retain(|_| accepted.next() == Some(true));
 }

@@ -51,6 +51,7 @@ pub(crate) fn run(session: &mut Session<'_>, start: &TopicPartitionOffsets) -> O
         let expected = guarded(context, || source.run(&mut session.source));
         (expected, joined(history), joined(targets))
     });
+
     match (expected, history, targets) {
         (Ok(expected), Ok(history), Ok(targets)) => Ok(Scans {
             expected,
@@ -89,6 +90,7 @@ fn read_topics(context: &Context<'_>, plan: &Plan, ends: &TopicPartitionOffsets)
     let mut records = Spill::new(context)?;
     let mut truncations = BTreeMap::new();
     let mut pacer = Pacer::new(context);
+
     topics.read(between(&topics.starts(ends)?, ends), |batch| {
         let mut counts: BTreeMap<usize, u64> = BTreeMap::new();
         for record in batch {
@@ -104,6 +106,7 @@ fn read_topics(context: &Context<'_>, plan: &Plan, ends: &TopicPartitionOffsets)
                 continue;
             };
             *counts.entry(table).or_default() += 1;
+
             let position = Position {
                 partition: record.partition,
                 offset: record.offset,
@@ -132,6 +135,7 @@ fn read_topics(context: &Context<'_>, plan: &Plan, ends: &TopicPartitionOffsets)
                     .note(table, "the topic has records without a readable key"),
             }
         }
+
         for (table, count) in counts {
             context
                 .progress
@@ -139,6 +143,7 @@ fn read_topics(context: &Context<'_>, plan: &Plan, ends: &TopicPartitionOffsets)
         }
         pacer.after_batch(batch.len())
     })?;
+
     // Retention may have overtaken the reader, so the start offsets are read again.
     let starts = topics.starts(ends)?.into_iter().filter(|(_, start)| *start > 0);
     Ok(History {
@@ -176,12 +181,14 @@ fn read_target(
     for table in &place.tables {
         target.changes(plan.tables[table].sink_example.as_slice())?;
     }
+
     loop {
         let batch = target.scan(&place.name)?;
         let count = batch.len();
         if count == 0 {
             return Ok(());
         }
+
         let mut has_foreign_value = false;
         for row in batch {
             let update = Update::in_target(Arc::clone(&place.name), row, &mut digester);
@@ -197,6 +204,7 @@ fn read_target(
                 rows.push(entry.digest, |out| entry.write(out))?;
             }
         }
+
         if has_foreign_value {
             context
                 .progress

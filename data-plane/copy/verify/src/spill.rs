@@ -104,6 +104,7 @@ impl Spill {
 
     fn distribute_batch(&mut self) -> Outcome<()> {
         let mut file = BufWriter::with_capacity(BATCH_BYTES, &self.file);
+
         for (bucket, range) in self.batched.drain(..) {
             let bucket = &mut self.buckets[bucket];
             let mut rest = &self.batch[range];
@@ -125,6 +126,7 @@ impl Spill {
             }
             bucket.buffer.extend_from_slice(rest);
         }
+
         self.batch.clear();
         Ok(file.flush()?)
     }
@@ -179,7 +181,7 @@ mod tests {
             even.push(str::from_utf8(entry).unwrap().parse().unwrap());
         })
         .unwrap();
-        assert_eq!(even, Vec::from_iter((0..20_000).step_by(2)));
+        assert_eq!(even, (0..20_000).step_by(2).collect::<Vec<_>>());
 
         let without_zero = spill((1..20_000).rev());
         assert!(!all.has_same_entries(&without_zero, 0));

@@ -59,7 +59,7 @@ impl<'a> Topics<'a> {
     pub(crate) fn starts(&self, of: &TopicPartitionOffsets) -> Outcome<TopicPartitionOffsets> {
         Ok(self
             .reader
-            .offsets(&Vec::from_iter(of.keys().cloned()), Mark::Start)?)
+            .offsets(&of.keys().cloned().collect::<Vec<_>>(), Mark::Start)?)
     }
 
     /// Calls `take` with batches of all records between `from` and `to`.
@@ -93,6 +93,7 @@ impl<'a> Topics<'a> {
         let mut bytes = 0;
         let mut outcome = Ok(());
         let mut progressed = Instant::now();
+
         while !unread.is_empty() {
             let mut left = self.reader.read(unread.clone(), &mut |record| {
                 bytes += record.value.as_ref().map_or(0, bytes::Bytes::len);
@@ -109,6 +110,7 @@ impl<'a> Topics<'a> {
                     ControlFlow::Break(())
                 }
             })?;
+
             std::mem::replace(&mut outcome, Ok(()))?;
             self.context.check_cancellation()?;
             if left == unread {
@@ -119,6 +121,7 @@ impl<'a> Topics<'a> {
                 progressed = Instant::now();
             }
             unread = left;
+
             if let Some(partition) = unread.keys().next()
                 && progressed.elapsed() > self.context.lag_timeout
             {

@@ -73,11 +73,13 @@ pub fn check_commit(database: &Database, before: &Contents, after: &Contents, at
         if copy.is_none() && earlier.is_none() && stored.status != Status::Live {
             continue;
         }
+
         let table = summary(stored);
         // Skip a frozen table that may contain writes that the target could not roll back.
         if table.progress.is_frozen && (atomicity == Atomicity::None || after.interrupted.contains(&number)) {
             continue;
         }
+
         assert_eq!(
             table.visible.is_some(),
             copy.is_some(),
@@ -87,6 +89,7 @@ pub fn check_commit(database: &Database, before: &Contents, after: &Contents, at
             stored.status != Status::Live || (copy.is_some() && !table.progress.is_frozen),
             "table {number} is live, but takes no changes"
         );
+
         if let Some(position) = table.position(after) {
             let previous = before
                 .states
@@ -142,7 +145,8 @@ pub fn check_equal(database: &Database, contents: &Contents) {
         "journal pages remain: {:?}",
         contents.pages.keys()
     );
-    let copied = Vec::from_iter(database.tables.values().filter(|table| table.is_copied));
+
+    let copied: Vec<_> = database.tables.values().filter(|table| table.is_copied).collect();
     for source in &copied {
         let copy = &contents.visible[source.definition.name.as_ref().unwrap()];
         assert!(
@@ -151,6 +155,7 @@ pub fn check_equal(database: &Database, contents: &Contents) {
         );
         assert_eq!(contents.states[&copy.identity].status, Status::Live);
     }
+
     let unreleased = contents
         .visible
         .values()

@@ -69,11 +69,16 @@ impl<T: Backend> Consumer<T> {
         if !(topic.start..=topic.records.len()).contains(&self.offset) {
             self.offset = topic.start;
         }
-        let records = Vec::from_iter((self.offset..topic.records.len()).take(count).map(|offset| {
-            let value = Value::Bytes(topic.records[offset].clone());
-            let record = ConnectRecord::of_value(self.partition.topic.clone(), None, value);
-            SinkRecord::new(record, 0, offset.try_into().unwrap(), TimestampType::CreateTime)
-        }));
+
+        let records: Vec<_> = (self.offset..topic.records.len())
+            .take(count)
+            .map(|offset| {
+                let value = Value::Bytes(topic.records[offset].clone());
+                let record = ConnectRecord::of_value(self.partition.topic.clone(), None, value);
+                SinkRecord::new(record, 0, offset.try_into().unwrap(), TimestampType::CreateTime)
+            })
+            .collect();
+
         match self.task.put(&records).now_or_never().unwrap() {
             Ok(()) => self.offset += records.len(),
             Err(error) if error.kind() == ErrorKind::Retriable && !error.message().starts_with("table") => {}

@@ -75,11 +75,13 @@ impl Contents {
     /// Returns the selected pages, last page first.
     pub(super) fn read_journal(&self, pages: &Pages) -> Vec<Page> {
         let selected = self.pages.iter().rev().filter(|(id, _)| is_selected(pages, **id));
-        Vec::from_iter(selected.map(|(&(journal, offset), bytes)| Page {
-            journal,
-            offset,
-            bytes: bytes.clone(),
-        }))
+        selected
+            .map(|(&(journal, offset), bytes)| Page {
+                journal,
+                offset,
+                bytes: bytes.clone(),
+            })
+            .collect()
     }
 
     /// Simulates a commit by a release without journals, which drops unknown fields from the states that it rewrites.

@@ -295,6 +295,7 @@ impl Database {
         let position = self.end() + 1;
         let SourceTable { definition, rows, .. } = self.table(id);
         let key = &definition.key;
+
         let index = dice.below(rows.len() + 2);
         let old = (index < rows.len()).then(|| rows.swap_remove(index));
         let mut new = old.unwrap_or(FILLS);
@@ -305,6 +306,7 @@ impl Database {
         }
         let new = without_nulls(new, &required);
         let collides = !key.is_empty() && rows.iter().any(|row| agree(row, &new, key));
+
         let identity = |old: &Row| {
             let is_logged = |id| key.is_empty() || key.contains(id);
             let columns = definition.columns.iter();
@@ -316,6 +318,7 @@ impl Database {
                 }
             }))
         };
+
         let change = match old {
             None if collides => return,
             None => RowChange::Insert(encode(&new, definition)),
@@ -336,6 +339,7 @@ impl Database {
                 }
             }
         };
+
         if !matches!(change, RowChange::Delete(_)) {
             rows.push(new);
             self.table(id).written_at.insert(new, position);

@@ -81,26 +81,30 @@ impl Database {
                 .filter(|(id, value)| old[*id as usize] != *value)
                 .collect()
         };
+
         let slots = self
             .tables
             .iter()
             .map(|(id, table)| (*id, table.rows.iter().copied().map(Some).collect()));
-        let mut slots = Slots::from_iter(slots);
+        let mut slots: Slots = slots.collect();
         if self
             .apply(&mut slots, (id, index), &new.map(changed), &[], &mut order)
             .is_none()
         {
             return;
         }
+
         for (id, rows) in slots {
             self.table(id).rows = rows.into_iter().flatten().collect();
         }
+
         let whole = |row| encode(&row, &self.tables[&id].definition);
         let update = |new| RowChange::Update {
             old: Some(whole(old)),
             new: whole(new),
         };
         self.log_change(id, new.map_or(RowChange::Delete(whole(old)), update));
+
         for (child, reference) in self
             .triggered(id, &old, new)
             .into_iter()
@@ -131,6 +135,7 @@ impl Database {
         let key = &self.tables[&id].definition.key;
         let old = rows[index].take().unwrap();
         let mut updated = updated.to_vec();
+
         if let Some(cells) = assignment {
             let mut new = old;
             cells
@@ -145,6 +150,7 @@ impl Database {
             updated.push(id);
             rows[index] = Some(new);
         }
+
         let mut references = self.triggered(id, &old, rows[index]);
         while let Some(dice) = order.as_mut().filter(|_| !references.is_empty()) {
             let (child, reference) = references.swap_remove(dice.below(references.len()));
@@ -158,6 +164,7 @@ impl Database {
                         .collect()
                 })
             };
+
             let fold = |value| {
                 if self.folds && b"\x01A".contains(&value) {
                     b'a'

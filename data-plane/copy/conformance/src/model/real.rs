@@ -130,7 +130,7 @@ impl<T: Target + 'static> Target for RealConnection<T> {
         let server = &mut *server.lock().unwrap();
         server.real().switch_to(self.session)?;
         self.job
-            .check_unused(&Vec::from_iter(actions.iter().flat_map(places_of)));
+            .check_unused(&actions.iter().flat_map(places_of).collect::<Vec<_>>());
         let Some((count, error)) = next_fault(server, actions) else {
             return self.perform(server, actions);
         };

@@ -74,11 +74,13 @@ impl Scan {
         if !writer.has_begun(self.id) {
             return 0;
         }
-        let part = Vec::from_iter(unsent.drain(..unsent.len().min(dice.pick(&[1, 2]))));
+
+        let part: Vec<_> = unsent.drain(..unsent.len().min(dice.pick(&[1, 2]))).collect();
         let Some((cursor, _)) = part.last() else {
             writer.finish_load(self.id);
             return 0;
         };
+
         let definition = writer.table(self.id.table()).unwrap();
         let rows = part.iter().flat_map(|(_, row)| encode(row, definition)).collect();
         writer.scan_rows(self.id, part.len().try_into().unwrap(), rows, cursor.clone());
@@ -90,26 +92,33 @@ impl Scan {
 
     /// Opens a snapshot at any allowed position. The writer learns only an upper bound of that position.
     fn open(&mut self, writer: &mut Writer, database: &Database, dice: &mut Dice) {
-        let position = dice.pick(&Vec::from_iter(self.earliest..=database.end()));
+        let position = dice.pick(&(self.earliest..=database.end()).collect::<Vec<_>>());
         let position = dice.pick(&[position, database.end()]);
         let table = database.at(position).1.get(&self.id.table());
         let Some(table) = table.filter(|table| writer.table(self.id.table()) == Some(&*table.definition))
         else {
             return writer.abort_load(self.id, None);
         };
+
         let ScanRequest { cursor, keys, .. } = &self.request;
         if self.scans.is_physical && cursor.first().is_some_and(|file| *file != table.file) {
             return writer.refuse_scan(self.id);
         }
-        let mut rows = Vec::from_iter(table.rows.iter().filter_map(|row| {
-            if keys.is_empty() {
-                let next = self.scans.cursor(table, row);
-                return (next > *cursor).then_some((next, *row));
-            }
-            let key = cells::encode(project(row, &table.definition.key).iter().map(cell));
-            keys.contains(&key).then_some((Bytes::new(), *row))
-        }));
+
+        let mut rows: Vec<_> = table
+            .rows
+            .iter()
+            .filter_map(|row| {
+                if keys.is_empty() {
+                    let next = self.scans.cursor(table, row);
+                    return (next > *cursor).then_some((next, *row));
+                }
+                let key = cells::encode(project(row, &table.definition.key).iter().map(cell));
+                keys.contains(&key).then_some((Bytes::new(), *row))
+            })
+            .collect();
         rows.sort();
+
         self.unsent = Some(rows);
         writer.begin_load(
             self.id,

@@ -44,6 +44,7 @@ impl Source {
             scan_min_bytes: 1,
             scan_max_time: Duration::from_secs(60),
         };
+
         let mut source = Self {
             offset: start.position,
             surveyed_at: if database.logs_definitions {
@@ -60,6 +61,7 @@ impl Source {
             scanned_rows: 0,
             dice: Dice(run + database.end()),
         };
+
         source.writer.catalog(Catalog {
             is_complete: true,
             ..source.changes(database)
@@ -73,6 +75,7 @@ impl Source {
         if !self.writer.unknown_tables().is_empty() {
             self.survey(database);
         }
+
         for _ in 0..steps {
             if self.writer.position() == database.end() {
                 break;
@@ -82,6 +85,7 @@ impl Source {
         for family in self.writer.wanted_families() {
             self.prepare(family, database.scans);
         }
+
         for _ in 1..steps {
             self.scans.retain(|scan| self.writer.is_loading(scan.id));
             if (self.loads.is_empty() && self.scans.is_empty()) || !self.writer.has_load_room() {
@@ -92,6 +96,7 @@ impl Source {
                 self.scanned_rows += scan.advance(&mut self.writer, database, &mut self.dice);
             }
         }
+
         let records = self.writer.take_records(Instant::now(), |commit| {
             self.offset = commit.position;
             OffsetMap::default()
@@ -122,11 +127,11 @@ impl Source {
         self.catch_up(database);
         let mut families = std::mem::take(&mut self.prepared);
         families.retain(|family| {
-            let loads = Vec::from_iter(
-                self.loads
-                    .iter_mut()
-                    .filter(|(id, _)| family.contains(&id.table())),
-            );
+            let loads: Vec<_> = self
+                .loads
+                .iter_mut()
+                .filter(|(id, _)| family.contains(&id.table()))
+                .collect();
             let outcome = self.writer.resolve_overlap(loads[0].0, |transaction| {
                 (earliest + 1..=latest).contains(&transaction.position)
             });
@@ -204,6 +209,7 @@ impl Source {
             .values()
             .filter(|table| table.is_copied)
             .map(|table| &*table.definition);
+
         let known = self
             .writer
             .tables()
@@ -211,6 +217,7 @@ impl Source {
             .chain(self.writer.unknown_tables());
         let gone = known.filter(|id| tables.get(id).is_none_or(|table| !table.is_copied));
         let (released, dropped) = gone.partition(|id| tables.contains_key(id));
+
         Catalog {
             position: self.surveyed_at,
             tables: copied
@@ -232,13 +239,18 @@ impl Source {
             };
             if let Some(rows) = unsent {
                 let chunk = rows.split_off(rows.len().saturating_sub(2));
-                let encoded = Vec::from_iter(chunk.iter().map(|row| encode(row, sent))).concat();
+                let encoded = chunk
+                    .iter()
+                    .map(|row| encode(row, sent))
+                    .collect::<Vec<_>>()
+                    .concat();
                 writer.load_rows(*id, chunk.len().try_into().unwrap(), encoded.into());
                 if rows.is_empty() {
                     writer.finish_load(*id);
                 }
                 return !rows.is_empty();
             }
+
             if let Some(table) = database
                 .tables
                 .get(&id.table())

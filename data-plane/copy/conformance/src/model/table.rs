@@ -81,6 +81,7 @@ impl TargetTable {
         } else {
             &set.place.definition.key
         };
+
         let remove = |rows: &mut Vec<Row>, wanted: Row| {
             let index = rows.iter().position(|row| agree(row, &wanted, key))?;
             Some(rows.swap_remove(index))
@@ -88,6 +89,7 @@ impl TargetTable {
         let insert = |rows: &mut Vec<Row>, new: Row| {
             (is_keyless || !rows.iter().any(|row| agree(row, &new, key))).then(|| rows.push(new))
         };
+
         if set.truncates {
             rows.clear();
         }
@@ -103,6 +105,7 @@ impl TargetTable {
                 }
             }
         }
+
         for update in &set.updates {
             let old = remove(rows, decode(update, ids, Some([u8::MAX; 6])));
             if old.is_some() || !set.is_tolerant {

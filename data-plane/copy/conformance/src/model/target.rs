@@ -180,6 +180,7 @@ impl Target for Connection {
             server.commits.len() < MAX_UNCHECKED_COMMITS,
             "the sink commits for ever"
         );
+
         let mut open = self.transaction.take();
         // Another session has written during this transaction. A real server allows that only after a disconnect.
         if open
@@ -188,6 +189,7 @@ impl Target for Connection {
         {
             return Err(connection_lost());
         }
+
         for action in actions {
             match action {
                 Action::Begin { expected, .. }
@@ -335,7 +337,10 @@ impl Server {
     }
 
     pub(super) fn fail_if_armed(&mut self, places: &[Place]) -> Result<(), TableFault> {
-        let names = Vec::from_iter(places.iter().map(|place| self.source_name(name_of(place))));
+        let names: Vec<_> = places
+            .iter()
+            .map(|place| self.source_name(name_of(place)))
+            .collect();
         for failure in self.failures.iter_mut().filter(|failure| failure.count > 0) {
             if let Some((place, _)) = places
                 .iter()

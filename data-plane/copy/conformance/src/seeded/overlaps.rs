@@ -11,16 +11,19 @@ impl<T: Backend> History<T> {
             return;
         };
         self.pipeline.database.scans = None;
+
         // Polls without steps prepare loads, but open no snapshots.
         for _ in 0..4 {
             self.pipeline.produce(0);
             self.pipeline.consume(ALL);
         }
+
         let mut positions = vec![self.pipeline.database.end()];
         for _ in 0..self.dice.pick(&[1, 2, 4]) {
             self.transact_with(references, None);
             positions.push(self.pipeline.database.end());
         }
+
         let mut bounds = [(); 5].map(|()| self.dice.pick(&positions));
         bounds.sort_unstable();
         let pipeline = &mut self.pipeline;
@@ -28,6 +31,7 @@ impl<T: Backend> History<T> {
             .source
             .open_between(&pipeline.database, bounds[0], bounds[2], bounds[4]);
         pipeline.settle();
+
         // Check that no accepted family was loaded twice. A second load would hide errors in the first.
         let is_repeated = accepted
             .iter()

@@ -22,10 +22,12 @@ impl References {
         database.folds = dice.one_in(2);
         database.create("uncopied", KEYS[0]);
         database.toggle_filter(UNCOPIED);
+
         for table in NAMES.iter().chain(&["d"]).take(dice.pick(&[2, 3, 3, 4])) {
             database.create(table, dice.pick(&KEYS));
         }
-        for id in Vec::from_iter(database.tables.keys().copied()) {
+
+        for id in database.tables.keys().copied().collect::<Vec<_>>() {
             self.replace(database, id, dice);
             (0..6).for_each(|_| database.insert_row(id, [(); 3].map(|()| dice.pick(VALUES))));
         }
@@ -34,13 +36,15 @@ impl References {
     fn replace(self, database: &mut Database, id: u64, dice: &mut Dice) {
         use Reaction::{Cascade, SetNull, Unspecified};
         database.alter(id).references.clear();
+
         for column in (1..=dice.pick(&[0, 1, 1, 2, 2])).filter(|_| id != UNCOPIED) {
-            let any = dice.pick(&Vec::from_iter(database.tables.keys().copied()));
+            let any = dice.pick(&database.tables.keys().copied().collect::<Vec<_>>());
             let parent = dice.pick(&[any, id - 1]);
             let (own, other, width) = match self {
                 Self::Separate => (column, 0, 1),
                 Self::Overlapping => (dice.pick(&[0, 1, 2]), dice.pick(&[0, 1]), dice.pick(&[1, 1, 2])),
             };
+
             let reference = database.refer(
                 id,
                 &[own, (own + 1) % 3][..width],
@@ -49,6 +53,7 @@ impl References {
             );
             reference.set_on_delete(dice.pick(&[Cascade, Cascade, Cascade, SetNull, Unspecified]));
             reference.set_on_update(dice.pick(&[Cascade, Cascade, SetNull, Unspecified]));
+
             // Replace `SET NULL` with `CASCADE` on primary key columns, which cannot be null.
             let table = database.alter(id);
             let reference = table.references.last_mut().unwrap();
@@ -113,6 +118,7 @@ impl<T: Backend> History<T> {
         database.is_strict = self.is_real;
         database.logs_definitions = true;
         database.folds = dice.one_in(4);
+
         for table in ["a", "b", "c", "d"] {
             let key = if dice.one_in(4) { dice.pick(&KEYS) } else { KEYS[0] };
             let id = database.create(table, key);
@@ -126,8 +132,10 @@ impl<T: Backend> History<T> {
             }
             (0..6).for_each(|_| database.insert_row(id, [(); 3].map(|()| dice.pick(VALUES))));
         }
+
         database.commit();
         self.start_from(database);
+
         let Self { dice, pipeline, .. } = self;
         for _ in 0..4 {
             for _ in 0..25 {
@@ -138,15 +146,18 @@ impl<T: Backend> History<T> {
                     database.insert_row(id, [(); 3].map(|()| dice.pick(VALUES)));
                     continue;
                 }
+
                 let index = dice.below(rows.len());
                 let mut new = rows[index];
                 new[1 + dice.below(2)] = dice.pick(VALUES);
                 let is_update = id != ids[0] && !dice.one_in(4);
                 database.modify(id, index, is_update.then_some(new), Some(&mut *dice));
             }
+
             pipeline.database.commit();
             pipeline.settle();
         }
+
         assert_eq!(pipeline.contents().reloads, 0, "a needless reload");
     }
 }

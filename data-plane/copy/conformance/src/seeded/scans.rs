@@ -37,8 +37,10 @@ impl<T: Backend> History<T> {
         let atomicity = self.pipeline.server().atomicity;
         self.may_reload = may_reload(&self.kinds, atomicity, self.references);
         self.may_restart |= atomicity != Atomicity::Full && self.kinds.contains(&Kind::Crashes);
+
         self.write_until_live();
         self.finish();
+
         if self.dice.one_in(3) {
             let id = self.any_table();
             self.pipeline.database.alter(id).refresh += 1;
@@ -77,6 +79,7 @@ impl<T: Backend> History<T> {
         let dice = &mut self.dice;
         let mut database = Database::new();
         database.is_strict = self.is_real;
+
         // Overlapping foreign keys can cause reloads for as long as the writes continue.
         self.references = self
             .references
@@ -91,11 +94,13 @@ impl<T: Backend> History<T> {
                 (1..=dice.pick(&[3, 6, 10])).for_each(|key| database.insert(id, key));
             }
         }
+
         database.scans = Some(Scans {
             is_large: true,
             ..any_scans(&database, dice)
         });
         database.commit();
+
         let server = Arc::clone(&self.pipeline.server);
         let settings = self.pipeline.settings.clone();
         self.pipeline = Pipeline::on(server, database, settings, dice.pick(&RECORD_BYTES[1..]));
@@ -112,6 +117,7 @@ impl<T: Backend> History<T> {
             } else if round == FAULTY_ROUNDS {
                 self.remove_causes();
             }
+
             if keeps_rows {
                 let id = self.any_table();
                 (0..2).for_each(|_| self.pipeline.database.touch_row(id, &mut self.dice));
@@ -119,26 +125,32 @@ impl<T: Backend> History<T> {
             } else {
                 self.transact(None);
             }
+
             for _ in 0..self.dice.pick(&[1, 2, 3]) {
                 self.pipeline.produce(self.dice.pick(&[1, 3, 9, ALL, ALL]));
                 self.pipeline.consume(self.dice.pick(&[1, ALL, ALL]));
             }
+
             // A spool must drain faster than it fills, even with a tiny window. These polls advance no scan.
             for _ in 0..round / 50 {
                 self.pipeline.produce(0);
                 self.pipeline.consume(ALL);
             }
+
             if self.dice.one_in(3) {
                 self.pipeline.start.position = self.pipeline.source.offset;
             }
+
             self.backups.push(self.pipeline.contents());
             self.print("a round of writes");
+
             let report = self.pipeline.report(0).unwrap();
             if report.has_catalog && report.tables.iter().all(|table| table.state == TableState::Live) {
                 return;
             }
             pass(1);
         }
+
         panic!(
             "the loads do not finish under writes: {:?}",
             self.pipeline.report(0)

@@ -41,7 +41,10 @@ fn describe(action: &Action) -> String {
         Action::Begin { .. } => "Begin".to_owned(),
         Action::Append(pages) => format!(
             "Append {:?}",
-            Vec::from_iter(pages.iter().map(|page| (page.journal, page.offset)))
+            pages
+                .iter()
+                .map(|page| (page.journal, page.offset))
+                .collect::<Vec<_>>()
         ),
         Action::Commit(checkpoint) => describe_commit(checkpoint),
         _ => places_of(action)

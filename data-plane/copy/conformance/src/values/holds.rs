@@ -26,8 +26,8 @@ impl<T: TargetPlugin> Session<T> {
                 .map(|_| u8::try_from(dice.below(256)).unwrap())
                 .collect(),
         };
-        let full = Vec::from_iter((0..5).map(|index| page(1, index, MAX_PAGE_BYTES)));
-        let small = Vec::from_iter((0..30).map(|index| page(2, index, 1)));
+        let full: Vec<_> = (0..5).map(|index| page(1, index, MAX_PAGE_BYTES)).collect();
+        let small: Vec<_> = (0..30).map(|index| page(2, index, 1)).collect();
         self.abandon(Action::Append(vec![page(1, 0, 9)])).await;
         self.commit(Action::Append([full.clone(), small.clone()].concat()))
             .await;
@@ -56,6 +56,7 @@ impl<T: TargetPlugin> Session<T> {
         let old = sample.rows(0);
         let new = sample.rows(1);
         self.stage(sample, &[&old[3..], &old[4..]], false).await;
+
         // The missing row's update is partial, because a target that accepts replays may insert a complete row.
         let complete = encode(&new[0]);
         let partial = cells::encode(
@@ -63,6 +64,7 @@ impl<T: TargetPlugin> Session<T> {
                 .take(new[0].len() - 1)
                 .chain([Cell::Unchanged]),
         );
+
         let write = sample.write(|set| {
             set.place = sample.staging();
             set.is_tolerant = true;
@@ -73,6 +75,7 @@ impl<T: TargetPlugin> Session<T> {
             set.updates = vec![partial, encode(&new[6])];
             set.inserts = encode_all(&[new[1].clone(), new[5].clone()]);
         });
+
         self.commit(write).await;
         self.commit(sample.publish(None)).await;
         let expected = [&new[1..2], &old[3..4], &new[5..7], &old[7..]].concat();

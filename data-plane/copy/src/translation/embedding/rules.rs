@@ -6,7 +6,7 @@ use std::str::FromStr;
 use crate::messages::Name;
 use crate::tokens::{SyntaxError, Tokens};
 
-/// Each join costs one search for each page of documents.
+/// The most joins in one rule. Each join costs one search for each page of documents.
 const MAX_JOINS: usize = 3;
 
 /// The parsed value of `copy.embed`.
@@ -86,6 +86,7 @@ fn rule(tokens: &mut Tokens<'_>) -> Result<Rule, SyntaxError> {
         field = tokens.name("a field name")?;
     }
     tokens.expect_symbol(":")?;
+
     let mut joins = Vec::new();
     loop {
         let table = table_name(tokens)?;

@@ -53,7 +53,7 @@ struct Generator {
 impl Generator {
     fn name(&mut self, after: &str) -> String {
         let count = self.random.random_range(1..4);
-        let name = String::from_iter(PIECES.choose_multiple(&mut self.random, count).copied());
+        let name: String = PIECES.choose_multiple(&mut self.random, count).copied().collect();
         self.text += after;
         self.text += ["", " ", "\n"].choose(&mut self.random).unwrap();
         if name.chars().all(char::is_alphanumeric) {
@@ -105,6 +105,7 @@ fn table(schema: &str, name: &str, columns: &str) -> Table {
         key: vec![1],
         ..Table::default()
     };
+
     for (id, column) in (1..).zip(columns.split(' ')) {
         let (name, parent) = column.split_once('>').unwrap_or((column, ""));
         let kind = if name == "name" {

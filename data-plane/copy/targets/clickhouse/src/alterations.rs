@@ -44,6 +44,7 @@ fn plan(
         .iter()
         .filter(|field| definition.column(field.id).is_none());
     new.dropped.extend(dropped.map(|field| field.name.clone()));
+
     let mut clauses = Vec::new();
     for column in &definition.columns {
         let impossible = || {
@@ -52,6 +53,7 @@ fn plan(
                 &format!("its column \"{}\" cannot be changed in place", column.name),
             )
         };
+
         if let Some(before) = old.field(column.id) {
             let field = changed_field(before, column).ok_or_else(impossible)?;
             if field.data_type != before.data_type {
@@ -68,6 +70,7 @@ fn plan(
             new.fields.push(field);
             continue;
         }
+
         let fields = old.fields.iter().chain(&new.fields);
         let taken = fields.map(|field| &field.name).chain(&old.dropped);
         let field = Field::new(
@@ -84,6 +87,7 @@ fn plan(
         clauses.push(format!("ADD COLUMN {}{default}", field.declaration()));
         new.fields.push(field);
     }
+
     let mut obsolete = old.indexes(&place.definition);
     for (name, index) in new.indexes(definition) {
         if obsolete.remove(&name).is_none() {

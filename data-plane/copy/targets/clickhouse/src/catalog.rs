@@ -35,7 +35,7 @@ pub(crate) struct Object {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Dependent {
     pub(crate) name: String,
-    /// Changes when the view is recreated. `None` if the sink's user may not see the view.
+    /// The view's UUID, which changes when it is recreated. `None` if the sink's user may not see the view.
     uuid: Option<String>,
 }
 

@@ -48,6 +48,7 @@ impl Session {
             }
             earlier.push(set);
         }
+
         // Marked tables go last, so that another table's fault does not cost them a reload.
         let (repeatable, others): (Vec<_>, Vec<_>) = tables.into_values().partition(|sets| {
             sets.iter()
@@ -56,7 +57,8 @@ impl Session {
         for sets in repeatable {
             self.write_keyed(&sets).await?;
         }
-        let places = Vec::from_iter(others.iter().map(|sets| &sets[0].place));
+
+        let places: Vec<_> = others.iter().map(|sets| &sets[0].place).collect();
         self.mark(places).await?;
         for sets in others {
             if sets[0].place.definition.key.is_empty() {
@@ -80,7 +82,8 @@ impl Session {
             .await
     }
 
-    /// A fault would also reload every other marked table. If there is one, the next inspection reports the fault.
+    /// Reports a missing row. A fault would also reload every other marked table, so if there is one, the next inspection
+    /// reports the fault instead.
     fn report_missing_row(&mut self, place: &Place) -> Result<()> {
         if self.state.marks().all(|mark| mark == place.mark()) {
             return Err(diverged(place, MISSING_ROW).into());
@@ -93,10 +96,12 @@ impl Session {
     async fn write_keyless(&mut self, sets: &[&RowSet]) -> Result<()> {
         let place = &sets[0].place;
         let storage = self.storage(place)?;
+
         let mut deleted = HashMap::<&Bytes, u64>::default();
         for deletion in sets.iter().flat_map(|set| &set.deletes) {
             *deleted.entry(&deletion.key).or_default() += deletion.count;
         }
+
         let mut insert = Insert::new(self, place, &storage);
         for row in sets.iter().flat_map(|set| &set.inserts) {
             match deleted.get_mut(row) {
@@ -104,6 +109,7 @@ impl Session {
                 _ => insert.push_row(&mut Cells::new(row), &mut self.state)?,
             }
         }
+
         let mut wanted = HashMap::default();
         for (row, count) in deleted {
             let mut encoded = Vec::new();
@@ -116,6 +122,7 @@ impl Session {
         let Some(numbers) = numbers else {
             return self.report_missing_row(place);
         };
+
         for number in numbers {
             insert.push_keyless_tombstone(number);
         }
@@ -150,11 +157,13 @@ impl NetChanges {
         {
             self.by_key.insert(key.clone(), Change::Delete);
         }
+
         for row in set.updates.iter().chain(&set.inserts) {
             let key = self.key_of(row);
             let change = self.resolve(row, &key);
             self.by_key.insert(key, change);
         }
+
         for moved in &set.moves {
             let mut change = self.resolve(&moved.row, &moved.key);
             match &mut change {

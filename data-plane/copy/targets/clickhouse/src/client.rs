@@ -20,11 +20,11 @@ use crate::plugin::{PASSWORD, TLS_SCHEME, TRUST_STORE, USER};
 use crate::sql::identifier;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longer than the two minutes for which the server waits for a table's lock.
+/// The read timeout. It is longer than the two minutes for which the server waits for a table's lock.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
-/// Below the server's `keep_alive_timeout`, so that no request meets a closing connection.
+/// The idle timeout. It is below the server's `keep_alive_timeout`, so that no request meets a closing connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
-/// An error can quote its statement, and has its code's name at the end.
+/// How much of an error is read. An error can quote its statement, and has its code's name at the end.
 const MAX_ERROR_BYTES: usize = 16 << 20;
 const DEFAULT_MAX_QUERY_BYTES: usize = 256 << 10;
 /// The settings on which correctness depends, and which a user's profile could change.
@@ -110,6 +110,7 @@ impl Client {
                 format!("needs a `{TLS_SCHEME}://` URL"),
             ));
         }
+
         let tls = Tls::read(
             "",
             |key| get(key).filter(|_| key == TRUST_STORE),
@@ -122,6 +123,7 @@ impl Client {
             .no_gzip()
             .build()
             .map_err(|cause| SettingError::new(URL, format!("cannot be used: {cause}")))?;
+
         Ok(Arc::new(Self {
             http,
             url,

@@ -56,7 +56,7 @@ pub(crate) enum RequestError {
 impl RequestError {
     /// Parses `Code: 1. DB::Exception: MESSAGE. (NAME) (version 1)`. Any other text is from a proxy or another service.
     pub(crate) fn from_response(status: u16, text: &str) -> Self {
-        let shortened = |text: &str| String::from_iter(text.trim().chars().take(MAX_MESSAGE_CHARS));
+        let shortened = |text: &str| text.trim().chars().take(MAX_MESSAGE_CHARS).collect::<String>();
         let parts = text.split_once("Exception: ").and_then(|(_, rest)| {
             let rest = rest.rsplit_once(" (version ").map_or(rest, |(start, _)| start);
             rest.trim_end().strip_suffix(')')?.rsplit_once(" (")
@@ -66,6 +66,7 @@ impl RequestError {
             let message = format!("ClickHouse's address answers with HTTP status {status}: {text}");
             return Self::Transport(ConnectorError::retriable(message));
         };
+
         // The context after the message can quote the statement, and with it the values of rows.
         let ends = ["\n", ": while ", ": While ", " In scope ", " in scope "];
         let message = ends
@@ -80,6 +81,7 @@ impl RequestError {
                 .trim_end_matches('.');
             message = format!("materialized view {view} failed: {message}");
         }
+
         Self::Exception {
             name: name.to_owned(),
             message,

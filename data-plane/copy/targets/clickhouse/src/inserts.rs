@@ -31,7 +31,8 @@ pub(crate) enum Change {
 #[derive(Clone)]
 pub(crate) struct Origin {
     pub(crate) key: Bytes,
-    /// Whether a missing row is a fault. If not, the change is skipped: in a replay, a later one has deleted the row.
+    /// Whether a missing row is a fault. If not, the change is skipped: in a replay, a later change has deleted the
+    /// row.
     pub(crate) is_required: bool,
 }
 
@@ -83,6 +84,7 @@ impl<'a> Insert<'a> {
             join.extend(&mut statement, &session.client, storage);
         }
         let mut request = statement.into_request(&session.client, storage);
+
         let out = &mut request.body;
         for (key, change) in changes {
             out.push(matches!(change, Change::Delete).into());
@@ -96,6 +98,7 @@ impl<'a> Insert<'a> {
                 join.encode(place, key, change, out)?;
             }
         }
+
         Ok(Self {
             place,
             storage,
@@ -148,14 +151,19 @@ impl Statement {
     fn new(session: &mut Session, place: &Place, storage: &Storage) -> Self {
         let mut inputs = vec!["_deleted UInt8".to_owned()];
         inputs.extend(storage.fields.iter().map(Field::declaration));
-        let mut names = Vec::from_iter(storage.fields.iter().map(Field::quoted));
+        let mut names: Vec<_> = storage.fields.iter().map(Field::quoted).collect();
         names.push("_deleted".to_owned());
         if storage.key.is_empty() {
             inputs.push("_row UInt64".to_owned());
             names.push("_row".to_owned());
         }
-        let mut outputs = Vec::from_iter(names.iter().map(|name| (name.clone(), format!("_new.{name}"))));
+
+        let mut outputs: Vec<_> = names
+            .iter()
+            .map(|name| (name.clone(), format!("_new.{name}")))
+            .collect();
         outputs.push(("_version".to_owned(), session.state.next_version().to_string()));
+
         let mut conditions = vec![session.state.guard()];
         // Without this guard, the insert would hide a user's truncation from the next inspection.
         if session
@@ -169,6 +177,7 @@ impl Statement {
             );
             conditions.push(guard(&is_empty, EMPTIED));
         }
+
         Self {
             inputs,
             outputs,
@@ -217,6 +226,7 @@ impl<'a> Join<'a> {
                 join.kept.extend(unchanged.map(|(at, _)| at));
             }
         }
+
         Ok((!join.origins.is_empty()).then_some(join))
     }
 
@@ -231,11 +241,13 @@ impl<'a> Join<'a> {
                 .push(format!("_origin_{index} {}", field.data_type));
             equalities.push(format!("_new._origin_{index} = _old.{}", field.quoted()));
         }
+
         for at in &self.kept {
             statement.inputs.push(format!("_keeps_{at} UInt8"));
             let (name, value) = &mut statement.outputs[*at];
             *value = format!("if(_keeps_{at}, _old.{name}, {value})");
         }
+
         let key = list(self.key.iter().map(|field| field.quoted()));
         statement.join = format!(
             "LEFT JOIN (SELECT * FROM {}) AS _old ON {}",

@@ -13,7 +13,7 @@ use crate::sql::identifier;
 use crate::storage::{LOAD_PREFIX, Storage};
 
 pub(crate) const STORAGE_LOST: &str = "its table was dropped or replaced in the target";
-/// The parts that a table can have while merges keep up. By default, the server itself delays inserts from 1,000.
+/// The most parts that a table has while merges keep up. By default, the server delays inserts from 1,000 parts on.
 const HEALTHY_PARTS: u64 = 100;
 const DELAY_PER_PART_MS: u64 = 10;
 /// Keeps commits frequent enough for `towpath_copy::adoption` to notice a running sink.
@@ -25,6 +25,7 @@ impl Session {
         let columns = Columns::read(&self.client, &self.client.storage_database).await?;
         // After this check, the catalog is known to have no table of a newer task.
         self.state.check_fence().await?;
+
         let mut inspection = Inspection::default();
         for place in tables {
             let Some(storage) = self.state.storage(place.mark()) else {
@@ -50,6 +51,7 @@ impl Session {
                 }
             }
         }
+
         inspection.findings.extend(self.drop_unused(&catalog).await?);
         inspection.findings.extend(self.adapt_pace(&catalog));
         Ok(inspection)
@@ -61,6 +63,7 @@ impl Session {
             if columns.type_of(&storage.table, name).is_none() {
                 continue;
             }
+
             let table = self.client.table(&storage.table);
             if let Some(error) = self
                 .attempt(format!("ALTER TABLE {table} DROP COLUMN {}", identifier(name)))
@@ -102,7 +105,7 @@ impl Session {
         Ok(findings.collect())
     }
 
-    /// ClickHouse accepts a materialized view on a view, but never runs it.
+    /// Checks for materialized views on the storage's view. ClickHouse accepts them, but never runs them.
     fn check_view(&self, storage: &Storage, catalog: &Catalog) -> Option<Finding> {
         let (database, name) = catalog.views.get(&storage.view)?.dependents.first()?;
         let message = format!(
@@ -120,12 +123,13 @@ impl Session {
 
     /// Drops the storages that were replaced, dropped or abandoned.
     async fn drop_unused(&self, catalog: &Catalog) -> Result<Option<Finding>> {
-        let used = BTreeSet::from_iter(self.state.storages().map(|storage| &storage.table));
+        let used: BTreeSet<_> = self.state.storages().map(|storage| &storage.table).collect();
         let mut finding = None;
         for name in catalog.tables.keys() {
             if !name.starts_with(LOAD_PREFIX) || used.contains(name) {
                 continue;
             }
+
             let table = self.client.table(name);
             let statement = format!("DROP TABLE IF EXISTS {table} SETTINGS max_table_size_to_drop = 0");
             if let Some(error) = self.attempt(statement).await? {
@@ -167,7 +171,7 @@ impl Session {
     }
 }
 
-/// Says why a committed storage no longer has its rows, if so.
+/// Returns the reason why a committed storage no longer has its rows, if it has lost them.
 pub(crate) fn loss(storage: &Storage, catalog: &Catalog) -> Option<&'static str> {
     match catalog.find(storage) {
         Some(_) if storage.lacks_rows => Some(MISSING_ROW),
@@ -176,7 +180,8 @@ pub(crate) fn loss(storage: &Storage, catalog: &Catalog) -> Option<&'static str>
     }
 }
 
-/// Says why a storage cannot take inserts as described, if so. Columns that a user has added are allowed.
+/// Returns the reason why a storage cannot take inserts as described, if any. Columns that a user has added are
+/// allowed.
 pub(crate) fn damage(storage: &Storage, catalog: &Catalog, columns: &Columns) -> Option<&'static str> {
     if catalog.find(storage).is_none() {
         return Some(STORAGE_LOST);

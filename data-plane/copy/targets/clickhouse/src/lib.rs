@@ -88,7 +88,10 @@ impl Target for ClickHouseTarget {
     }
 
     fn marks(&self) -> Vec<Mark> {
-        Vec::from_iter(self.session.iter().flat_map(|session| session.state.marks()))
+        self.session
+            .iter()
+            .flat_map(|session| session.state.marks())
+            .collect()
     }
 
     async fn execute(&mut self, actions: &[Action]) -> Result<()> {

@@ -70,8 +70,10 @@ pub(crate) async fn find_children(
             samples.truncate(start);
         }
     }
+
     let digest = reference_digest(storage, &lookup.reference);
     let source = matching_rows(client, storage, &digest, &fields, &samples);
+
     let mut rows = Rows::select(client, &selection(&storage.fields_of(&lookup.columns)), &source).await?;
     while let Some(row) = rows.next_cells().await? {
         found.push(row);
@@ -89,13 +91,15 @@ pub(crate) async fn find_row_numbers(
     let Some(most) = wanted.values().max() else {
         return Ok(Some(numbers));
     };
-    let fields = Vec::from_iter(&storage.fields);
-    let samples = Vec::from_iter(wanted.keys().flatten().copied());
+
+    let fields: Vec<_> = storage.fields.iter().collect();
+    let samples: Vec<_> = wanted.keys().flatten().copied().collect();
     let source = format!(
         "{} LIMIT {most} BY {}",
         matching_rows(client, storage, &row_digest(storage), &fields, &samples),
         list(storage.fields.iter().map(Field::quoted))
     );
+
     let mut columns = selection(&fields);
     columns.insert(0, ("_row".to_owned(), Scalar::UInt64.required()));
     let mut rows = Rows::select(client, &columns, &source).await?;
@@ -106,6 +110,7 @@ pub(crate) async fn find_row_numbers(
             numbers.push(number);
         }
     }
+
     Ok(wanted.values().all(|count| *count == 0).then_some(numbers))
 }
 

@@ -27,11 +27,13 @@ pub(crate) async fn probe(client: &Client) -> Result<Arc<ClickHouseDialect>> {
             "the ClickHouse server is too old; a copy needs {year}.{month} or later"
         ))
     };
+
     let (version, is_cloud, has_all_dates, has_all_timestamps): (String, bool, bool, bool) =
         match client.query_one(query).await {
             Err(error) if error.is_any(&["UNKNOWN_SETTING"]) => return Err(too_old().with_source(error)),
             outcome => outcome?,
         };
+
     if version
         .split('.')
         .map_while(|part| part.parse::<u32>().ok())
@@ -45,6 +47,7 @@ pub(crate) async fn probe(client: &Client) -> Result<Arc<ClickHouseDialect>> {
         )));
     }
     refuse_cluster(client).await?;
+
     if let Some((name, engine)) = databases(client)
         .await?
         .iter()
@@ -60,6 +63,7 @@ pub(crate) async fn probe(client: &Client) -> Result<Arc<ClickHouseDialect>> {
             client.storage_database
         )));
     }
+
     Ok(Arc::new(ClickHouseDialect {
         date_years: (!has_all_dates).then_some(NARROW_YEARS),
         timestamp_years: (!has_all_timestamps).then_some(NARROW_YEARS),
@@ -80,6 +84,7 @@ async fn refuse_cluster(client: &Client) -> Result<()> {
             )));
         }
     }
+
     // Replicas define this macro by convention, and every user can read it.
     match client.query::<(String,)>("SELECT getMacro('replica')").await {
         Err(error) if error.is_any(&["NO_ELEMENTS_IN_CONFIG"]) => Ok(()),

@@ -97,6 +97,7 @@ impl Session {
         let Err(TargetError::Table(mut fault)) = outcome else {
             return outcome;
         };
+
         // The replay will meet the errors of the other inserts again.
         while self.inserts.join_next().await.is_some() {}
         // A takeover or a lost database must not be blamed on one table.
@@ -105,6 +106,7 @@ impl Session {
             number: fault.number,
             role: fault.role,
         };
+
         // The error code cannot tell a damaged storage, which a reload repairs, from a user's broken materialized view.
         if let (FaultKind::Rejected, Some(storage)) = (fault.kind, self.state.storage(table)) {
             let catalog = Catalog::read(&self.client).await?;
@@ -114,6 +116,7 @@ impl Session {
                 fault.problem = Problem::new(reason, "");
             }
         }
+
         self.state.roll_back();
         Err(fault.into())
     }
@@ -133,11 +136,12 @@ impl Session {
 
     /// Stores marks, so that these tables are reloaded unless the transaction commits.
     pub(crate) async fn mark(&mut self, places: impl IntoIterator<Item = &Place>) -> Result<()> {
-        let mut marks = Vec::from_iter(places.into_iter().map(Place::mark));
+        let mut marks: Vec<_> = places.into_iter().map(Place::mark).collect();
         marks.retain(|mark| self.state.needs_mark(*mark));
         if marks.is_empty() {
             return Ok(());
         }
+
         // A write of the state would fail the guards of the inserts in flight.
         self.flush().await?;
         self.state.mark(&marks).await

@@ -99,6 +99,7 @@ impl State {
             Err(error) if error.is_any(&["UNKNOWN_DATABASE", "UNKNOWN_TABLE"]) => Vec::new(),
             outcome => outcome?,
         };
+
         // An epoch without a head has only been claimed.
         let heads = rows.iter().filter(|row| row.key == HEAD);
         let epoch = heads.map(|row| row.epoch).max().unwrap_or_default();
@@ -112,6 +113,7 @@ impl State {
             committed: BTreeMap::new(),
             transaction: Transaction::default(),
         };
+
         for row in rows.iter().filter(|row| row.epoch == epoch) {
             if row.key == HEAD {
                 state.head = state.parse(&row.value)?;
@@ -133,12 +135,14 @@ impl State {
              ENGINE ReplacingMergeTree(version) ORDER BY (epoch, key) SETTINGS {DURABILITY}"
         );
         client.execute(create).await?;
+
         let (latest,): (u64,) = client
             .query_one(&format!("SELECT max(version) FROM {table}"))
             .await?;
         let now = towpath_clock::now_ms().unsigned_abs() * VERSIONS_PER_MS;
         // The random part separates tasks that start at once.
         let epoch = now.max(latest + 1) + u64::from(Uuid::new_v4().as_fields().0);
+
         // The claim precedes the read, so that no task can act on a commit that the read has missed.
         client
             .execute(format!(
@@ -149,9 +153,15 @@ impl State {
         state.epoch = epoch;
         state.saved_version = epoch;
         state.version += TAKEOVER_GAP;
-        let mut values = Vec::from_iter(state.committed.iter().map(|(number, entry)| value(number, entry)));
+
+        let mut values: Vec<_> = state
+            .committed
+            .iter()
+            .map(|(number, entry)| value(number, entry))
+            .collect();
         values.push(value(FOLDINGS, &state.foldings));
         state.save(values).await?;
+
         if latest > 0 {
             client
                 .execute(format!("ALTER TABLE {table} DELETE WHERE epoch < {epoch}"))
@@ -306,6 +316,7 @@ impl State {
         for number in &checkpoint.removed {
             *self.entry(*number) = Entry::default();
         }
+
         let mut transaction = take(&mut self.transaction);
         let mut values = Vec::new();
         for (number, mut entry) in transaction.changed {
@@ -316,6 +327,7 @@ impl State {
                 .remove(&number)
                 .map(at_destination)
                 .or(entry.visible.clone());
+
             let is_unchanged = match (&old, &new) {
                 (Some(old), Some(new)) => old.has_same_view(new),
                 (old, new) => old == new,
@@ -323,15 +335,18 @@ impl State {
             if !is_unchanged {
                 self.head.switches.push(Switch { old, new });
             }
+
             values.push(value(number, &entry));
             if !entry.state.is_empty() {
                 self.committed.insert(number, entry);
             }
         }
+
         if let Some(foldings) = &checkpoint.foldings {
             self.foldings = BASE64_STANDARD.encode(foldings);
             values.push(value(FOLDINGS, &self.foldings));
         }
+
         self.head.token = transaction.token;
         self.head.stream = BASE64_STANDARD.encode(&checkpoint.stream);
         self.head.next_offset = checkpoint.offset;

@@ -19,8 +19,8 @@ use crate::values::ColumnType;
 /// The start of a storage's name until it is published. Its [`Storage::serial`] follows.
 pub(crate) const LOAD_PREFIX: &str = "_load_";
 pub(crate) const STORAGE_COMMENT: &str = "Written by Towpath";
-/// By default the server syncs nothing, so a power cut could keep the position and lose rows. With synced merges, it
-/// need not keep their inputs for minutes.
+/// Makes the server sync its writes. By default it syncs nothing, so a power cut could keep the position and lose rows.
+/// With synced merges, the server need not keep their inputs for minutes.
 pub(crate) const DURABILITY: &str = "fsync_after_insert = 1, fsync_part_directory = 1, min_rows_to_fsync_after_merge = 1, old_parts_lifetime = 10";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub(crate) struct Storage {
     pub(crate) uuid: String,
     /// The version at the table's creation. A row with a lower one is a late write to an earlier table of this name.
     pub(crate) serial: u64,
-    /// In the order of a row's cells.
+    /// The fields, in the order of a row's cells.
     pub(crate) fields: Vec<Field>,
     /// The IDs of the key's columns.
     pub(crate) key: Vec<u32>,
@@ -90,6 +90,7 @@ impl Storage {
             };
             fields.push(Field::new(column, name));
         }
+
         Self {
             table: format!("{LOAD_PREFIX}{serial}"),
             destination: None,
@@ -142,7 +143,7 @@ impl Storage {
     }
 
     pub(crate) fn create_table(&self, client: &Client, definition: &Table) -> String {
-        let mut elements = Vec::from_iter(self.fields.iter().map(Field::declaration));
+        let mut elements: Vec<_> = self.fields.iter().map(Field::declaration).collect();
         let mut order = list(self.fields_of(&self.key).into_iter().map(Field::quoted));
         if self.key.is_empty() {
             elements.push("_row UInt64 CODEC(Delta, LZ4)".to_owned());
@@ -154,6 +155,7 @@ impl Storage {
                 .iter()
                 .map(|(name, index)| format!("INDEX {name} {index}")),
         );
+
         format!(
             "CREATE TABLE {} UUID {} ({}) ENGINE ReplacingMergeTree(_version, _deleted) ORDER BY ({order}) \
              SETTINGS {DURABILITY} COMMENT {}",
@@ -164,7 +166,7 @@ impl Storage {
         )
     }
 
-    /// With `DEFINER`, readers need no privileges on the storage.
+    /// Returns the SQL that creates the view. With `DEFINER`, readers need no privileges on the storage.
     pub(crate) fn create_view(&self, client: &Client) -> String {
         let column = |field: &Field| format!("_towpath.{} AS {}", field.quoted(), identifier(&field.alias));
         format!(

@@ -14,6 +14,7 @@ impl Session {
         if switches.is_empty() {
             return Ok(());
         }
+
         let catalog = Catalog::read(&self.client).await?;
         let mut shown = BTreeSet::new();
         for switch in switches {
@@ -22,6 +23,7 @@ impl Session {
                 shown.insert(&new.view);
             }
         }
+
         for switch in switches {
             let Some(old) = &switch.old else {
                 continue;
@@ -32,6 +34,7 @@ impl Session {
                     .execute(format!("DROP VIEW IF EXISTS {}", self.client.view(&old.view)))
                     .await?;
             }
+
             if let Some(found) = catalog.find(old)
                 && switch
                     .new
@@ -44,6 +47,7 @@ impl Session {
                     .await?;
             }
         }
+
         self.state.clear_switches().await
     }
 

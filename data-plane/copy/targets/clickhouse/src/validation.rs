@@ -24,7 +24,7 @@ use crate::state::State;
 
 /// The time limit for all checks, because a user is waiting.
 const DEADLINE: Duration = Duration::from_secs(11);
-/// For both databases. Replacing a view needs the privileges for tables too.
+/// The privileges needed on both databases. Replacing a view needs the privileges for tables too.
 const PRIVILEGES: &str = "SELECT, INSERT, ALTER TABLE, CREATE TABLE, CREATE VIEW, DROP TABLE, DROP VIEW";
 
 pub(crate) async fn validate(config: &ConfigMap, results: &mut [KeyResult]) -> Vec<ConfigWarning> {
@@ -59,10 +59,12 @@ async fn check(
             "is not supported for ClickHouse; remove it",
         ));
     }
+
     let client = Client::from_config(config)?;
     let dialect = server::probe(&client).await.map_err(unusable)?;
     let mut checked = settings.translator(dialect).check(config);
     warnings.append(&mut checked.warnings);
+
     let grants = missing_grants(&client).await.map_err(unusable)?;
     if !grants.is_empty() {
         return Err(SettingError::new(
@@ -70,6 +72,7 @@ async fn check(
             format!("lacks privileges; run in ClickHouse: {}", grants.join(" ")),
         ));
     }
+
     check_names(&client, config, settings, &checked, warnings)
         .await
         .map_err(unusable)
@@ -106,10 +109,16 @@ async fn check_names(
 ) -> Result<()> {
     let mut adopted = BTreeSet::new();
     if let Some(source) = adoption::requested(config) {
-        let tables = Vec::from_iter(checked.sources.iter().cloned().zip(checked.tables.clone()));
+        let tables: Vec<_> = checked
+            .sources
+            .iter()
+            .cloned()
+            .zip(checked.tables.clone())
+            .collect();
         let read = || async { State::read(client).await?.to_stored() };
         adopted = adoption::find_own(source, &tables, &read().await?, read(), warnings).await?;
     }
+
     let catalog = Catalog::read(client).await?;
     for (source, name) in checked.sources.iter().zip(checked.tables.iter().map(view_name)) {
         if !catalog.views.contains_key(name) {
@@ -120,6 +129,7 @@ async fn check_names(
             warnings.extend(settings.is_existing.then(|| Settings::own_copy_warning(name)));
             continue;
         }
+
         let message = format!(
             "table \"{name}\" already exists, but a new copy writes only to tables that it creates; \
              rename or drop it, or choose another database"

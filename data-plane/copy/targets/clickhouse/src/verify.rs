@@ -39,12 +39,11 @@ pub(crate) async fn open(config: &ConfigMap) -> Result<Box<dyn TargetReader>> {
 impl SnapshotReader for Reader {
     async fn open(&mut self, table: &Table) -> Result<()> {
         self.scan = None;
-        let columns = Vec::from_iter(
-            table
-                .columns
-                .iter()
-                .map(|column| (identifier(&column.name), column_type(column).scalar.nullable())),
-        );
+        let columns: Vec<_> = table
+            .columns
+            .iter()
+            .map(|column| (identifier(&column.name), column_type(column).scalar.nullable()))
+            .collect();
         let view = self.client.view(view_name(table));
         self.scan = Some(Rows::select(&self.client, &columns, &view).await?);
         Ok(())
@@ -132,6 +131,7 @@ impl Reader {
             };
             mismatches.insert(column.name.clone(), mismatch);
         }
+
         // The sink recreates a missing view.
         let fix = format!("DROP VIEW {}", self.client.view(view_name(table)));
         mismatches.extend(

@@ -6,7 +6,7 @@ use towpath_copy::messages::Name;
 
 /// The prefix of the sink's internal and temporary object names.
 pub const PREFIX: &str = "_towpath_";
-/// PostgreSQL silently truncates longer names.
+/// The longest name. PostgreSQL silently truncates longer names.
 pub const MAX_NAME_BYTES: usize = 63;
 
 pub fn joined<T: Borrow<str>>(items: impl IntoIterator<Item = T>, separator: &str) -> String {

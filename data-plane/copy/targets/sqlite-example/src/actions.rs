@@ -41,10 +41,11 @@ pub(crate) fn perform(db: &Connection, action: &Action) -> Result<(), TargetErro
 
 fn create(db: &Connection, place: &Place) -> Result<()> {
     let table = &place.definition;
-    let mut parts = Vec::from_iter(table.columns.iter().map(column_definition));
+    let mut parts: Vec<_> = table.columns.iter().map(column_definition).collect();
     if !table.key.is_empty() {
         parts.push(format!("UNIQUE ({})", column_list(rows::key_columns(table))));
     }
+
     db.execute_batch(&format!(
         "CREATE TABLE {} ({})",
         quoted_table(place),

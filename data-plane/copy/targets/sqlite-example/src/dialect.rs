@@ -96,11 +96,15 @@ pub(crate) fn quoted_table(place: &Place) -> String {
     }
 }
 
-/// Uses backticks, because SQLite reads an unknown column in double quotes as a string.
+/// Quotes a name with backticks, because SQLite reads an unknown column in double quotes as a string.
 pub(crate) fn quoted(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
 pub(crate) fn column_list<'a>(columns: impl IntoIterator<Item = &'a Column>) -> String {
-    Vec::from_iter(columns.into_iter().map(|column| quoted(&column.name))).join(", ")
+    columns
+        .into_iter()
+        .map(|column| quoted(&column.name))
+        .collect::<Vec<_>>()
+        .join(", ")
 }

@@ -122,10 +122,12 @@ impl TargetPlugin for SqliteTarget {
             // The results already have these errors.
             return Vec::new();
         };
+
         if path.is_dir() || !path.parent().is_some_and(std::path::Path::is_dir) {
             let error = SettingError::new(URL, "must name a file in a directory that exists on the worker");
             SettingError::add_to_results(vec![error], results);
         }
+
         settings
             .translator(Arc::new(SqliteDialect))
             .check(config)

@@ -84,14 +84,16 @@ impl SnapshotReader for Reader {
             quoted(visible_name(&self.table)),
             self.last_rowid
         );
+
         let page = self.query(move |db| {
             let mut select = db.prepare(&sql)?;
             let page = select.query_map([], |row| Ok((rows::texts(row, width)?, row.get(width)?)))?;
             page.collect::<rusqlite::Result<Vec<(_, i64)>>>()
         });
         let page = page.await?;
+
         for (texts, rowid) in &page {
-            consumer.take(&Vec::from_iter(texts.iter().map(Option::as_deref)));
+            consumer.take(&texts.iter().map(Option::as_deref).collect::<Vec<_>>());
             self.last_rowid = *rowid;
         }
         Ok(page.len())

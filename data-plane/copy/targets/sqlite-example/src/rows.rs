@@ -36,6 +36,7 @@ pub(crate) fn write(db: &Connection, set: &RowSet) -> Result<()> {
             expect_changes(db, count)
         }
     };
+
     if set.truncates {
         db.execute_batch(&format!("DELETE FROM {}", quoted_table(place)))?;
     }
@@ -43,15 +44,18 @@ pub(crate) fn write(db: &Connection, set: &RowSet) -> Result<()> {
         delete(db, place, deletion)?;
         check(deletion.count)?;
     }
+
     for row in &set.updates {
         let mut key = decode(&table.columns, row);
         key.retain(|(column, _)| table.key.contains(&column.id));
         update(db, place, &key, row)?;
         check(1)?;
     }
+
     for row in &set.inserts {
         insert(db, "INSERT", place, row)?;
     }
+
     for moved in &set.moves {
         update(db, place, &decode(key_columns(table), &moved.key), &moved.row)?;
         check(1)?;

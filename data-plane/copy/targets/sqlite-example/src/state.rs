@@ -37,7 +37,7 @@ fn claim(db: &Connection, sink: &str) -> Result<String> {
     db.query_row("SELECT sink FROM _towpath_stream", [], |row| row.get(0))
 }
 
-/// Must run in a transaction, so that both tables are read as of one instant.
+/// Reads the stored state. Must run in a transaction, so that both tables are read as of one instant.
 pub(crate) fn read(db: &Connection) -> Result<Stored> {
     let bytes = |row: &Row<'_>, column: &str| row.get::<_, Vec<u8>>(column).map(Into::into);
     let mut tables = db.prepare("SELECT state FROM _towpath_tables")?;

@@ -73,7 +73,7 @@ impl Cascades {
         tables: impl Iterator<Item = &'t Table>,
         foldings: &[Folding],
     ) -> Outcome<Self> {
-        let tables = Vec::from_iter(tables.filter(|table| !table.references.is_empty()));
+        let tables: Vec<_> = tables.filter(|table| !table.references.is_empty()).collect();
         Ok(Self {
             tables: tables
                 .iter()
@@ -147,7 +147,8 @@ impl Cascades {
             }
             wanted.extend(missed);
         }
-        let doubted = Vec::from_iter(self.replay(logged, &wanted, emit)?.doubted);
+
+        let doubted: Vec<_> = self.replay(logged, &wanted, emit)?.doubted.into_iter().collect();
         Ok(self.closure(doubted, |child| {
             child.referrers.iter().map(|(id, _)| *id).collect()
         }))
@@ -170,6 +171,7 @@ impl Cascades {
             bytes: wanted.len() * ENTRY_OVERHEAD_BYTES,
             doubted: BTreeSet::new(),
         };
+
         if !wanted.is_empty() {
             self.log.read(ROWS.into(), |input| {
                 let child = &self.tables[&input.get_u64_le()];
@@ -223,7 +225,8 @@ impl Child {
             .iter()
             .flat_map(|other| other.references.iter().map(|own| (other.id, own)));
         let referrers = references.filter(|(_, reference)| reference.parent == Some(table.id));
-        let referrers = Vec::from_iter(referrers.map(|(id, reference)| (id, reference.clone())));
+        let referrers: Vec<_> = referrers.map(|(id, reference)| (id, reference.clone())).collect();
+
         let is_needed = table.columns.iter().map(|column| {
             table.key.is_empty()
                 || table.key.contains(&column.id)
@@ -235,6 +238,7 @@ impl Child {
                     .iter()
                     .any(|(_, other)| other.parent_columns.contains(&column.id))
         });
+
         Self {
             definition: table.clone(),
             is_needed: is_needed.collect(),
@@ -306,6 +310,7 @@ impl Replay<'_> {
         let Some(child) = self.cascades.tables.get(&event.table) else {
             return;
         };
+
         let change = &event.change;
         let old = change.old.as_ref().unwrap_or(&change.new);
         if change.operation() == Operation::Cascade {
@@ -322,6 +327,7 @@ impl Replay<'_> {
             }
             return;
         }
+
         if change.operation() != Operation::Insert
             && let Some((_, count)) = self.rows.get_mut(&child.key(old))
         {
@@ -336,10 +342,11 @@ impl Replay<'_> {
     fn add(&mut self, child: &Child, row: &[u8]) {
         let references = child.definition.references.iter();
         let lookups = references.filter_map(|reference| self.cascades.lookup_of_row(child, reference, row));
-        let lookups = Vec::from_iter(lookups.filter(|lookup| self.wanted.contains(lookup)));
+        let lookups: Vec<_> = lookups.filter(|lookup| self.wanted.contains(lookup)).collect();
         if lookups.is_empty() || self.bytes > MAX_BYTES {
             return;
         }
+
         let key = child.key(row);
         let row = cells::encode(child.narrow(Cells::new(row)));
         for lookup in lookups {
@@ -347,6 +354,7 @@ impl Replay<'_> {
                 self.bytes += ENTRY_OVERHEAD_BYTES + key.1.len() + row.len();
             }
         }
+
         let entry = self.rows.entry(key).or_default();
         *entry = (
             row,
@@ -375,10 +383,12 @@ impl Replay<'_> {
         } else {
             reference.on_update()
         };
+
         let lookup = cascades.lookup(child, reference, old);
         let Some(lookup) = lookup.filter(|_| reaction != Reaction::Unspecified && old != new) else {
             return;
         };
+
         let is_possible = self.logged.contains(&table) && depth < MAX_DEPTH && self.bytes <= MAX_BYTES;
         if !is_possible || !self.wanted.contains(&lookup) {
             self.doubted.insert(table);
@@ -387,11 +397,13 @@ impl Replay<'_> {
             }
             return;
         }
+
         for key in self.index.remove(&lookup).unwrap_or_default() {
             let (row, count) = self.rows[&(table, key)].clone();
             if count == 0 || cascades.lookup_of_row(child, reference, &row) != Some(lookup) {
                 continue;
             }
+
             let (operation, after) = match reaction {
                 Reaction::Cascade if new.is_empty() => (Operation::Delete, Bytes::new()),
                 Reaction::Cascade => (Operation::Update, child.assign(&row, reference, new)),
@@ -411,6 +423,7 @@ impl Replay<'_> {
                 change,
             };
             (0..count).for_each(|_| self.take(&event));
+
             for (id, referrer) in &child.referrers {
                 let values = [&row, &after].map(|row| child.select(row, &referrer.parent_columns));
                 self.cascade(

@@ -14,7 +14,7 @@ use crate::host::Side;
 
 /// A scan stops at this many outdated documents, which bounds memory use. Elasticsearch rejects a recheck of more IDs.
 const MAX_SUSPECTS: usize = 10_000;
-/// One recheck is not enough, because a row can change and change back within one transaction of the sink.
+/// The number of rechecks. One is not enough, because a row can change and change back within one sink transaction.
 const RECHECKS: usize = 2;
 const MAX_KEY_CHARS: usize = 200;
 
@@ -40,17 +40,19 @@ impl Comparison<'_> {
         let mut involved = self.target.reader.embedded_tables(id);
         involved.push(id);
         let state = self.await_live(&involved, 0)?;
+
         progress.begin(format!("checking the embedded rows of {}", subject.name));
         let mut suspects = self.find_outdated(id, None)?;
         let is_partial = suspects.len() >= MAX_SUSPECTS;
         suspects.truncate(MAX_SUSPECTS);
+
         for _ in 0..RECHECKS {
             if suspects.is_empty() {
                 break;
             }
             let offset = self.target.await_state(|_| None)?.offset;
             self.await_live(&involved, offset + 1)?;
-            let ids = Vec::from_iter(suspects.iter().map(|document| document.id.clone()));
+            let ids: Vec<_> = suspects.iter().map(|document| document.id.clone()).collect();
             let earlier: HashSet<_> = suspects
                 .into_iter()
                 .map(|document| (document.id, document.version))
@@ -58,6 +60,7 @@ impl Comparison<'_> {
             suspects = self.find_outdated(id, Some(&ids))?;
             suspects.retain(|document| earlier.contains(&(document.id.clone(), document.version)));
         }
+
         if is_partial && suspects.is_empty() {
             return Err(Stop::Reader(
                 "the sink was updating many embedded rows; verify again".to_owned(),
@@ -69,6 +72,7 @@ impl Comparison<'_> {
                 "more documents than those counted may have outdated embedded rows",
             );
         }
+
         subject.needs_reload |= !suspects.is_empty();
         let table = &state.tables[&id].definition;
         let differences = suspects
@@ -118,7 +122,9 @@ fn difference(subject: &Subject, table: &Table, document: OutdatedDocument) -> v
         .filter_map(|id| table.column(*id))
         .zip(&document.key);
     let parts = columns.map(|(column, value)| format!("{}={}", column.name, String::from_utf8_lossy(value)));
-    let key = String::from_iter(Vec::from_iter(parts).join(", ").chars().take(MAX_KEY_CHARS));
+    let text = parts.collect::<Vec<_>>().join(", ");
+    let key: String = text.chars().take(MAX_KEY_CHARS).collect();
+
     v1::RowDifference {
         table: subject.name.clone(),
         key: if key.is_empty() {

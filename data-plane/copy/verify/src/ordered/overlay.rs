@@ -105,6 +105,7 @@ impl<'a> Overlay<'a> {
                 pacer.after_batch(records.len())
             })?;
         }
+
         // The reader cannot detect records lost at the end of the range, so compare its cursor with the sink's.
         self.is_interrupted |= until.is_some_and(|state| state.cursor != self.reader.cursor());
         self.has_passed_sink |= until.is_some();
@@ -116,7 +117,8 @@ impl<'a> Overlay<'a> {
         let logged = self.tables.iter().filter(|(id, _)| self.failure(**id).is_none());
         let shapes =
             logged.filter_map(|(&id, &pair)| Some((id, Shape::from_scan(pair, Side::Source, &pair.source)?)));
-        let shapes = BTreeMap::from_iter(shapes);
+        let shapes: BTreeMap<_, _> = shapes.collect();
+
         let mut outcome = Ok(true);
         let doubted = self
             .cascades
@@ -142,7 +144,7 @@ impl<'a> Overlay<'a> {
     }
 
     fn apply(&mut self, batch: &Batch, rows: &mut Rows) -> Outcome<()> {
-        let shapes = Vec::from_iter(batch.layouts.iter().map(|layout| self.shape(layout)));
+        let shapes: Vec<_> = batch.layouts.iter().map(|layout| self.shape(layout)).collect();
         for entry in &batch.entries {
             if let Some(Kind::Start(start)) = &entry.kind {
                 self.is_interrupted |=
@@ -169,6 +171,7 @@ impl<'a> Overlay<'a> {
                 }
             }
         }
+
         if let Some(commit) = &batch.commit {
             self.position = self.position.max(commit.position);
             self.has_uncommitted_changes = false;
@@ -214,6 +217,7 @@ impl<'a> Overlay<'a> {
             self.has_uncommitted_changes = true;
             self.cascades.log_change(&event)?;
         }
+
         let Some(Pair { source, .. }) = self.tables.get(&id).filter(|_| self.failure(id).is_none()) else {
             return Ok(());
         };
@@ -222,6 +226,7 @@ impl<'a> Overlay<'a> {
         if event.timing == Timing::DuringSourceScan && source.key.is_empty() {
             self.doubted.insert(id);
         }
+
         match (shape, operation) {
             (_, Operation::Cascade) => self.doubted.extend(source.references.is_empty().then_some(id)),
             (None, _) | (_, Operation::Truncate | Operation::Unspecified) => {

@@ -78,7 +78,8 @@ pub(super) fn adopt_ids(tables: &mut [SourceTable], state: &SinkState) {
         .tables
         .values()
         .map(|table| (&table.definition.name, &table.definition));
-    let known = BTreeMap::from_iter(known);
+    let known: BTreeMap<_, _> = known.collect();
+
     for table in tables.iter_mut().map(|table| &mut table.definition) {
         let Some(known) = known.get(&table.name) else {
             table.id = XxHash3_64::oneshot(name_of(table).as_bytes()) | FIRST_PROVISIONAL_ID;
@@ -88,19 +89,20 @@ pub(super) fn adopt_ids(tables: &mut [SourceTable], state: &SinkState) {
             let namesake = known.columns.iter().find(|other| other.name == column.name);
             column.id = namesake.map_or(unused, |namesake| namesake.id);
         }
+
         let has_all = |ids: &[u32]| ids.iter().all(|id| table.column(*id).is_some());
         let key = if has_all(&known.key) {
             known.key.clone()
         } else {
             Vec::new()
         };
-        let references = Vec::from_iter(
-            known
-                .references
-                .iter()
-                .filter(|own| has_all(&own.columns))
-                .cloned(),
-        );
+        let references: Vec<_> = known
+            .references
+            .iter()
+            .filter(|own| has_all(&own.columns))
+            .cloned()
+            .collect();
+
         table.id = known.id;
         table.key = key;
         table.references = references;

@@ -89,6 +89,7 @@ impl<'a, R: SnapshotReader + ?Sized> Reader<'a, R> {
             .rate_limit
             .and_then(|rate| usize::try_from(rate / BATCHES_PER_SECOND).ok());
         let most = paced.unwrap_or(MAX_BATCH_ROWS).clamp(1, MAX_BATCH_ROWS);
+
         let mut pacer = Pacer::new(context);
         let mut limit = FIRST_BATCH_ROWS.min(most);
         let mut total = 0;
@@ -101,6 +102,7 @@ impl<'a, R: SnapshotReader + ?Sized> Reader<'a, R> {
                     return Ok(Some(Interruption::Blocking));
                 }
             }
+
             let rows = context.call(side, self.reader.read(limit, &mut scan))?;
             let is_quick = began.elapsed() < YIELD_INTERVAL;
             scan.take_outcome()?;
@@ -111,6 +113,7 @@ impl<'a, R: SnapshotReader + ?Sized> Reader<'a, R> {
                     Side::Sink => table.counts.target_rows = total,
                 });
             }
+
             pacer.after_batch(rows)?;
             if rows < limit {
                 return Ok(None);

@@ -15,9 +15,11 @@ impl Comparison<'_> {
         let context = self.context;
         let progress = self.context.progress;
         subjects.retain(|_, subject| subject.needs_reload);
+
         let extra = |subject: &Subject| progress.update(subject.index, |table| table.counts.extra);
         let mut budget = DeleteBudget::new(context.request);
         budget.reserve_keys(usize::try_from(subjects.values().map(extra).sum::<u64>()).unwrap_or(usize::MAX));
+
         let before = self.target.await_state(|_| None)?;
         progress.begin(format!("reloading {} table(s)", subjects.len()));
         subjects.retain(|_, subject| {
@@ -35,6 +37,7 @@ impl Comparison<'_> {
                 let outcome = context.host.repair(Repair { table, keys, deletes });
                 outcome.err().map(|error| Chain(&error).to_string())
             };
+
             if let Some(refusal) = &refusal {
                 progress.note(subject.index, &format!("it was not reloaded: {refusal}"));
             }
@@ -42,11 +45,11 @@ impl Comparison<'_> {
             subject.attempts = 0;
             refusal.is_none()
         });
-        let earlier = Vec::from_iter(
-            subjects
-                .values()
-                .map(|subject| progress.take_findings(subject.index)),
-        );
+
+        let earlier: Vec<_> = subjects
+            .values()
+            .map(|subject| progress.take_findings(subject.index))
+            .collect();
         match self
             .await_reloads(&subjects, &before)
             .and_then(|()| self.compare(&mut subjects))
@@ -59,6 +62,7 @@ impl Comparison<'_> {
                 }
             }
         }
+
         earlier
             .into_iter()
             .for_each(|findings| progress.merge_findings(findings));

@@ -55,12 +55,14 @@ impl<'a> Round<'a> {
         if !comparison.source.has_stream_ids() {
             follow_names(context, subjects, &copied);
         }
+
         let leftovers = start.tables.values().map(|table| &table.definition);
         let leftovers = leftovers.filter(|table| !copied.contains_key(&table.id));
         let all = leftovers.chain(copied.values().map(|table| &table.definition));
         let pairs = all
             .map(|table| (table.id, Pair::new(&translator, &start.engine, table)))
             .collect();
+
         let round = Round {
             context,
             start,
@@ -88,7 +90,7 @@ impl<'a> Round<'a> {
         let snapshot = comparison.source.begin()?;
         let scanned = self.scan_source(comparison, &mut cascades)?;
         comparison.source.end()?;
-        let tables = Vec::from_iter(self.members.values().map(|member| &member.pair.target));
+        let tables: Vec<_> = self.members.values().map(|member| &member.pair.target).collect();
         let mut overlay = Overlay::new(
             start,
             &snapshot,
@@ -176,6 +178,7 @@ impl<'a> Round<'a> {
                 .source
                 .scan(&pair.source, index, self.rows.source_scan(shape, cascades))
         };
+
         for (id, mut member) in std::mem::take(&mut self.members) {
             member.is_scanned = !member.subject.is_leftover && self.start.tables.contains_key(&id);
             if member.is_scanned {
@@ -194,6 +197,7 @@ impl<'a> Round<'a> {
                 break;
             }
         }
+
         let needed = cascades.with_ancestors(scanned.keys().copied().collect());
         for id in needed
             .difference(&opened)
@@ -237,6 +241,7 @@ impl<'a> Round<'a> {
             }
             self.members.insert(id, member);
         }
+
         comparison.target.end()?;
         Ok(scanned)
     }
@@ -267,6 +272,7 @@ impl<'a> Round<'a> {
                     &format!("rows that appear to differ, because {reason}"),
                 );
             }
+
             let (kind, columns) = match finding {
                 Finding::Missing => ("MISSING", Vec::new()),
                 Finding::Extra => ("EXTRA", Vec::new()),
@@ -284,12 +290,14 @@ impl<'a> Round<'a> {
             let columns = columns
                 .iter()
                 .map(|column| pair.source.columns[*column].name.clone());
+
             subject.needs_reload = true;
             differences.push((subject.index, difference(subject, &key, kind, columns.collect())));
             if differences.len() >= DIFFERENCES_PER_REPORT {
                 progress.add_differences(std::mem::take(&mut differences));
             }
         })?;
+
         progress.add_differences(differences);
         Ok(undecided)
     }
@@ -308,6 +316,7 @@ impl Member<'_> {
         let index = subject.index;
         let known = end.tables.get(&self.pair.source.id);
         subject.is_done = true;
+
         let found = match (found.filter(|_| known.is_some()), subject.is_leftover) {
             (Some(found), false) => found,
             (None, false) => {
@@ -324,6 +333,7 @@ impl Member<'_> {
             }
             (None, true) => return skip(context, subject),
         };
+
         self.pair
             .translation
             .notes
@@ -335,6 +345,7 @@ impl Member<'_> {
                 "its rows, because the target lacks a column that identifies them",
             );
         }
+
         for (column, mismatch) in &found.mismatches {
             let (kind, note) = match mismatch {
                 ColumnMismatch::Missing => (Some("MISSING"), None),
@@ -377,6 +388,7 @@ fn admit<'a>(
         if subject.is_done || is_loading(start, id) {
             continue;
         }
+
         let is_copied = copied.contains_key(&id);
         subject.is_leftover &= !is_copied;
         let pair = pairs.get(&id).filter(|_| is_copied || subject.is_leftover);
@@ -406,9 +418,14 @@ fn admit<'a>(
 
 /// Rekeys `subjects` by looking up each table's current ID by name.
 fn follow_names(context: &Context<'_>, subjects: &mut Subjects, copied: &BTreeMap<u64, SourceTable>) {
-    let ids = BTreeMap::from_iter(copied.iter().map(|(id, table)| (name_of(&table.definition), *id)));
-    for (_, subject) in Vec::from_iter(subjects.extract_if(.., |_, subject| ids.contains_key(&subject.name)))
-    {
+    let ids: BTreeMap<_, _> = copied
+        .iter()
+        .map(|(id, table)| (name_of(&table.definition), *id))
+        .collect();
+    let named: Vec<_> = subjects
+        .extract_if(.., |_, subject| ids.contains_key(&subject.name))
+        .collect();
+    for (_, subject) in named {
         match subjects
             .insert(ids[&subject.name], subject)
             .filter(|renamed| !renamed.is_done)

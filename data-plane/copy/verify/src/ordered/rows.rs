@@ -142,16 +142,13 @@ impl<'t> Shape<'t> {
 
     /// Creates the shape of rows that have the columns of `scanned`.
     pub(super) fn from_scan(pair: &'t Pair, side: Side, scanned: &Table) -> Option<Self> {
-        Self::new(
-            pair,
-            side,
-            &Vec::from_iter(scanned.columns.iter().map(|column| column.id)),
-        )
+        let columns: Vec<_> = scanned.columns.iter().map(|column| column.id).collect();
+        Self::new(pair, side, &columns)
     }
 
     /// Puts a row's cells in the order of the table's columns.
     pub(super) fn reorder(&self, row: &[u8]) -> Bytes {
-        let row = Vec::from_iter(Cells::new(row));
+        let row: Vec<_> = Cells::new(row).collect();
         cells::encode(
             self.positions
                 .iter()
@@ -163,12 +160,13 @@ impl<'t> Shape<'t> {
         if self.spellings.is_empty() {
             return None;
         }
-        let mut row = Vec::from_iter(row);
+
+        let mut row: Vec<_> = row.collect();
         let values = self
             .spellings
             .iter()
             .filter_map(|(at, spelling)| Some((*at, spelling.apply(row.get(*at)?.value()?))));
-        let values = Vec::from_iter(values);
+        let values: Vec<_> = values.collect();
         for (position, value) in &values {
             row[*position] = value.as_deref().into();
         }
@@ -202,6 +200,7 @@ impl<'t> Shape<'t> {
             out.put_u8(timing as u8);
             out.put_u32_le(link);
             out.put_u16_le(u16::try_from(self.positions.len()).expect("no engine has so many columns"));
+
             for position in &self.positions {
                 out.put_u64_le(match position.map(&cell) {
                     Some(Cell::Value(value)) => XxHash3_64::oneshot(value).max(ABSENT + 1),
@@ -210,6 +209,7 @@ impl<'t> Shape<'t> {
                     None => ABSENT,
                 });
             }
+
             // Append the key's text for reports. A keyless row gets none, because reports must not reveal other values.
             let end = out.len() + MAX_KEY_BYTES;
             for (index, (name, position)) in self.key.iter().enumerate().take(self.table.key.len()) {
@@ -242,7 +242,7 @@ impl Scan<'_> {
                 .shape
                 .push(self.spill, SCANNED, 0, |position| cells[position].into());
         };
-        let row = Vec::from_iter(Cells::new(&row));
+        let row: Vec<_> = Cells::new(&row).collect();
         self.shape.push(self.spill, SCANNED, 0, |position| row[position])
     }
 }
@@ -290,10 +290,13 @@ impl Rows {
             // Without a key, a repeated change cannot be recognized.
             timing = Timing::BetweenScans;
         }
+
         let respell = |row: &Bytes| shape.respell(Cells::new(row)).unwrap_or_else(|| row.clone());
         let old = change.old.as_ref().map(respell);
         let new = respell(&change.new);
-        let [old, mut new] = [old.as_ref().unwrap_or(&new), &new].map(|row| Vec::from_iter(Cells::new(row)));
+        let [old, mut new] =
+            [old.as_ref().unwrap_or(&new), &new].map(|row| Cells::new(row).collect::<Vec<_>>());
+
         if change.operation() != Operation::Update {
             let (step, row) = if change.operation() == Operation::Insert {
                 (ADD, new)
@@ -303,6 +306,7 @@ impl Rows {
             shape.push(&mut self.expected, (step, timing), 0, |position| row[position])?;
             return Ok(true);
         }
+
         for &(_, position) in &shape.key {
             if new[position] == Cell::Unchanged {
                 new[position] = old[position];
@@ -316,6 +320,7 @@ impl Rows {
             shape.push(&mut self.expected, (UPDATE, timing), 0, |position| new[position])?;
             return Ok(true);
         }
+
         let mut link = 0;
         if new.contains(&Cell::Unchanged) {
             self.moved_cells += shape.positions.len() + MOVE_OVERHEAD;
@@ -325,6 +330,7 @@ impl Rows {
             self.moves += 1;
             link = self.moves;
         }
+
         shape.push(&mut self.expected, (REMOVE, timing), link, |position| {
             old[position]
         })?;
@@ -344,6 +350,7 @@ impl Rows {
             if self.expected.has_same_entries(&self.actual, bucket) {
                 continue;
             }
+
             let mut slots = self.replay(bucket, |_, _| {})?;
             self.actual.read(bucket, |input| {
                 let entry = Entry::read(input);
@@ -355,6 +362,7 @@ impl Rows {
                     report(entry.table, entry.key, Finding::Changed(columns));
                 }
             })?;
+
             for slot in slots.values() {
                 (0..slot.fewest).for_each(|_| report(slot.table, &slot.key, Finding::Missing));
                 if slot.is_unexplained {
@@ -403,6 +411,7 @@ impl Slot {
         if entry.timing == Timing::DuringTargetScan && self.count > 0 {
             self.earlier.push(self.row.clone());
         }
+
         if entry.timing == Timing::DuringSourceScan {
             self.count = i64::from(entry.step != REMOVE);
             self.row.cells.resize(entry.cells.len(), UNKNOWN);
@@ -410,6 +419,7 @@ impl Slot {
             self.is_unexplained |= entry.step != ADD && self.count <= 0;
             self.count += i64::from(entry.step);
         }
+
         if entry.timing == Timing::DuringTargetScan {
             self.fewest = self.fewest.min(self.count);
             self.most = self.most.max(self.count);
@@ -417,6 +427,7 @@ impl Slot {
             self.fewest = self.count;
             self.most = self.count;
         }
+
         if entry.step == ADD {
             self.row.cells = entry.cells().collect();
             self.row.link = entry.link;

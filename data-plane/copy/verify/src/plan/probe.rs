@@ -77,18 +77,21 @@ impl Prober<'_, '_> {
             varying: varying_columns(&described.writes),
             ..Routes::default()
         };
+
         let examples = self.encode(described)?;
         let mut names = Vec::new();
         for record in &examples.writes {
             let decoded = self.predictor.decode_for_topic(record)?;
             names.extend(decoded.iter().flat_map(|read| column_names(&read.record.value)));
         }
+
         let writes = self.predictor.on_topic(&examples.writes)?;
         let deletion = self.predictor.on_topic(&examples.deletion)?;
         let topic = routes.route(View::Topic, &writes, &deletion, names)?;
         if let Some(record) = examples.writes.iter().flatten().next() {
             routes.topic_name = Arc::clone(&record.topic);
         }
+
         let sink = &self.context.request.sink;
         if !sink.is_empty() && !self.context.host.sink_reads(&routes.topic_name)? {
             routes.not_copied = Some(format!(
@@ -103,6 +106,7 @@ impl Prober<'_, '_> {
             let gap = format!("only the topic was compared, because the sink {sink} cannot read its target");
             routes.gaps.push(gap);
         }
+
         routes.topic = Some(topic);
         Ok(routes)
     }
@@ -122,10 +126,12 @@ impl Prober<'_, '_> {
         let Some((view, target)) = self.predictor.target.as_mut().zip(self.target.as_deref_mut()) else {
             return Ok(());
         };
+
         let mut records = Vec::new();
         for record in examples.writes.iter().flatten() {
             records.extend(view.decode(record)?);
         }
+
         let mut names = Vec::new();
         for change in target.changes(&records)? {
             if let TargetChange::Write(_, row) = change {
@@ -133,9 +139,11 @@ impl Prober<'_, '_> {
             }
         }
         routes.sink_example = records.into_iter().next();
+
         let writes = self.predictor.on_target(Some(&mut *target), &examples.writes)?;
         let deletion = self.predictor.on_target(Some(&mut *target), &examples.deletion)?;
         routes.target = Some(routes.route(View::Target, &writes, &deletion, names)?);
+
         if let Some(route) = &routes.target {
             for (column, reason) in target.omitted_columns(&route.place) {
                 routes
@@ -160,11 +168,13 @@ impl Routes {
             View::Target => ("sink", "target"),
         };
         let refuse = |reason: &str| Err(Stop::Reader(format!("the {place} cannot be compared: {reason}")));
+
         if let Some(Effect::Invalid(reason)) =
             writes.iter().find(|effect| matches!(effect, Effect::Invalid(_)))
         {
             return refuse(&format!("the {stage} rejects an example row: {reason}"));
         }
+
         let updates: Vec<_> = writes.iter().filter_map(Effect::update).collect();
         let Some(first) = updates.first() else {
             // The table cannot be skipped: a filter on values may let its other rows through.
@@ -172,6 +182,7 @@ impl Routes {
                 "the {stage} drops an example row; name only the other tables"
             ));
         };
+
         let rows: Vec<&Row> = updates.iter().filter_map(|update| update.row.as_ref()).collect();
         if rows.len() < writes.len() {
             return refuse(&format!("the {stage} drops some kinds of writes"));
@@ -184,6 +195,7 @@ impl Routes {
             let names = self.varying.join(", ");
             return refuse(&format!("{reason}, or on one of the columns {names}, {VARIES}"));
         }
+
         let is_unstable = |column: &ColumnId| {
             let cell = |row: &Row| row.finder()(*column);
             rows.iter().any(|row| cell(row) != cell(rows[0]))
@@ -195,6 +207,7 @@ impl Routes {
                 "it has no field that depends only on the row; use a converter that keeps the fields",
             );
         }
+
         let deleted = deletion
             .iter()
             .filter_map(Effect::update)
@@ -210,7 +223,14 @@ impl Routes {
     }
 
     fn describe(&mut self, place: &str, route: &Route) {
-        let list = |names: Vec<&Arc<str>>| Vec::from_iter(names.into_iter().map(|name| &**name)).join(", ");
+        let list = |names: Vec<&Arc<str>>| {
+            names
+                .into_iter()
+                .map(|name| &**name)
+                .collect::<Vec<_>>()
+                .join(", ")
+        };
+
         if !route.unstable.is_empty() {
             let names = list(route.unstable.values().collect());
             let note =
@@ -222,6 +242,7 @@ impl Routes {
                 self.gaps.push(format!("the column {name}, {VARIES}"));
             }
         }
+
         // Report absent columns only if the copy has fewer columns than the source. Otherwise, assume a rename.
         let is_absent = |name: &&Arc<str>| {
             let column = column_id(name);
@@ -233,6 +254,7 @@ impl Routes {
             self.notes
                 .push(format!("the {place} has no column of these names: {names}"));
         }
+
         if !route.applies_deletes {
             let note = format!("deletes do not reach the {place}, so extra rows in it are not differences");
             self.notes.push(note);

@@ -46,11 +46,12 @@ impl Alterations {
             (Alteration::ValueDropped, "replaces values with NULL"),
             (Alteration::ValueChanged, "changes values"),
         ];
+
         let notes = kinds.into_iter().filter_map(|(kind, what)| {
             let altered = columns
                 .iter()
                 .filter(|name| self.0.contains(&(kind, column_id(name))));
-            let names = Vec::from_iter(altered.map(|name| &**name)).join(", ");
+            let names = altered.map(|name| &**name).collect::<Vec<_>>().join(", ");
             (!names.is_empty()).then(|| format!("the pipeline {what} in these columns: {names}"))
         });
         notes.collect()

@@ -89,6 +89,7 @@ impl<'s, 'a> SourceScan<'s, 'a> {
                 pacer.after_batch(count)?;
             }
         }
+
         for note in remarks.alterations.notes(&table.columns) {
             progress.note(index, &note);
         }
@@ -102,6 +103,7 @@ impl<'s, 'a> SourceScan<'s, 'a> {
                 }
             }
         }
+
         if let Some(reason) = remarks.first_rejection {
             let rows = remarks.rejected_rows;
             progress.gap(
@@ -122,6 +124,7 @@ impl<'s, 'a> SourceScan<'s, 'a> {
         let mut originals = Vec::new();
         let mut records = Vec::new();
         let mut largest = 0_usize;
+
         for SourceRow { key, event } in rows {
             let original = digest_row(
                 row_value(&event.value),
@@ -135,6 +138,7 @@ impl<'s, 'a> SourceScan<'s, 'a> {
                 .is_ok_and(|read| read.record.value_schema.is_some());
             let effect = self.predictor.topic.effect_of_decoded(decoded);
             remarks.alterations.compare(&original, &effect, has_schema);
+
             let is_invalid = matches!(effect, Effect::Invalid(_));
             self.add(View::Topic, table, key.clone(), effect, remarks)?;
             if let Ok(record) = record
@@ -145,8 +149,10 @@ impl<'s, 'a> SourceScan<'s, 'a> {
                 records.push(Ok(record));
             }
         }
+
         let known = self.expected.record_bytes.entry(table).or_default();
         *known = largest.max(*known);
+
         let effects = self.predictor.on_target(self.target.as_deref_mut(), &records)?;
         for ((key, original), effect) in originals.into_iter().zip(effects) {
             remarks.alterations.compare(&original, &effect, false);
@@ -172,6 +178,7 @@ impl<'s, 'a> SourceScan<'s, 'a> {
             }
             Effect::Truncate(_) | Effect::Nothing => return Ok(()),
         };
+
         let place = self.plan.place(view, table);
         if update.place != place.name {
             return Err(Stop::Reader(format!(
@@ -179,6 +186,7 @@ impl<'s, 'a> SourceScan<'s, 'a> {
                 place.name, update.place
             )));
         }
+
         let Some(row) = update.row else { return Ok(()) };
         let (spill, target_key) = match update.key {
             Key::Topic(_) => (&mut self.expected.in_topics, Vec::new()),

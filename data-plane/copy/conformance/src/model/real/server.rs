@@ -194,11 +194,13 @@ impl Server {
     pub(super) fn record_commit(&mut self) {
         let transaction = self.real().transaction.take().unwrap();
         self.real().markable.clear();
+
         let before = Arc::clone(&self.contents);
         let contents = self.edit();
         contents
             .interrupted
             .extend(transaction.marks.iter().map(|mark| mark.number));
+
         for action in transaction.actions {
             contents.track(&action);
             match action {
@@ -218,6 +220,7 @@ impl Server {
                 _ => {}
             }
         }
+
         contents
             .interrupted
             .retain(|number| contents.states.contains_key(number));
@@ -230,6 +233,7 @@ impl Server {
         if !self.real.as_mut().is_some_and(|real| take(&mut real.needs_read)) {
             return;
         }
+
         let mut tables = self.described_tables();
         let absent = self.absent_tables(&tables);
         let mut visible = BTreeMap::clone(&self.contents.visible);
@@ -238,8 +242,9 @@ impl Server {
         visible.retain(|_, table| real.has_job_on_visible(table.identity));
         tables.retain(|table| !real.has_job_on_visible(table.id));
         let contents = wait(&real.runtime, rows::read(&mut *real.reader, &tables, &absent));
+
         for (table, rows) in tables.iter().zip(contents) {
-            let mut rows = Vec::from_iter(rows.iter().map(|row| to_model(row, table)));
+            let mut rows: Vec<_> = rows.iter().map(|row| to_model(row, table)).collect();
             rows.sort_unstable();
             let copy = TargetTable {
                 identity: table.id,

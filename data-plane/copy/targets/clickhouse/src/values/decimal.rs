@@ -26,6 +26,7 @@ pub(super) fn encode(text: &[u8], precision: u8, scale: u8, out: &mut Vec<u8>) -
     if whole.len() + usize::from(scale) > usize::from(precision) {
         return None;
     }
+
     let limbs = &mut Limbs::default()[..width(precision) / 4];
     for digit in whole.iter().chain(fraction).chain(repeat_n(&b'0', padding)) {
         let mut carry = char::from(*digit).to_digit(10)?;
@@ -35,6 +36,7 @@ pub(super) fn encode(text: &[u8], precision: u8, scale: u8, out: &mut Vec<u8>) -
             carry = high;
         }
     }
+
     if text.starts_with(b"-") {
         negate(limbs);
     }
@@ -52,6 +54,7 @@ pub(super) fn decode(value: &[u8], scale: u8, out: &mut Vec<u8>) -> Option<()> {
         negate(limbs);
         out.push(b'-');
     }
+
     let start = out.len();
     let mut count = 0;
     while count <= scale || limbs.iter().any(|limb| *limb != 0) {
@@ -64,6 +67,7 @@ pub(super) fn decode(value: &[u8], scale: u8, out: &mut Vec<u8>) -> Option<()> {
         }
         count += 1;
     }
+
     out[start..].reverse();
     Some(())
 }
