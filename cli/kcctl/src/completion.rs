@@ -47,6 +47,7 @@ fn script(shell: Shell, mut command: Command) -> String {
     // Sort longer commands first, because the scripts take the first match and a short command's words may occur in a
     // longer one.
     offers.sort_by_key(|offer| Reverse(offer.words.len()));
+
     let mut script = Vec::new();
     let names = match shell {
         Shell::Bash => {
@@ -62,6 +63,7 @@ fn script(shell: Shell, mut command: Command) -> String {
             include_str!("completion/names.fish")
         }
     };
+
     let line = |offer: &Offer| {
         format!(
             "_kcctl_offer {}-name-completions '{}'",

@@ -120,6 +120,7 @@ impl Contexts {
             name: name.to_owned(),
             path: self.path.clone(),
         })?;
+
         let owned = |key| text(members, key).map(str::to_owned);
         let entry = |(key, value): (&String, &Value)| Some((key.clone(), value.as_str()?.to_owned()));
         let client_config = members.get("clientConfig").and_then(Value::as_object);
@@ -243,6 +244,7 @@ fn write_context(members: &mut Map<String, Value>, context: &Context) {
             None => members.shift_remove(key),
         };
     }
+
     let client_config = context
         .client_config
         .iter()

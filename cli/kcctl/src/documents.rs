@@ -138,7 +138,8 @@ impl Input {
         found: Found,
     ) -> Result<(), DocumentError> {
         let (parsed, repeated) = parse_values(text, origin, syntax)?;
-        let (mut values, before) = (Vec::new(), self.documents.len());
+        let mut values = Vec::new();
+        let before = self.documents.len();
         for value in parsed {
             flatten(value, &mut values);
         }
@@ -146,6 +147,7 @@ impl Input {
             let origin = origin.to_owned();
             return Err(DocumentError::Empty { origin });
         }
+
         let several = values.len() > 1;
         for (number, value) in (1..).zip(values) {
             let origin = if several {
@@ -159,6 +161,7 @@ impl Input {
                 _ => self.skip_unrecognized(origin, found),
             }
         }
+
         if let Some(key) = repeated.filter(|_| found != Found::Hidden || self.documents.len() > before) {
             let reason = format!(
                 "`{key}` is set more than once, so it may hold several connectors; only the last value applies"
@@ -272,6 +275,7 @@ fn parse_values(
         Some(Syntax::Yaml) => text.to_owned(),
         _ => json_comments::blanked(text),
     };
+
     let starts_with_comment = syntax == Some(Syntax::Json) && text.trim_start().starts_with('/');
     if starts_with_comment || json.trim_start().starts_with(['{', '[']) {
         match serde_json::Deserializer::from_str(&json).into_iter().collect() {
@@ -280,6 +284,7 @@ fn parse_values(
             Err(source) => return Err(DocumentError::Json { origin, source }),
         }
     }
+
     // An indented line may be part of a YAML string, as in a ConfigMap.
     let assigns_class = |line: &str| {
         line.split_once('=')
@@ -296,6 +301,7 @@ fn parse_values(
         let values = Vec::from_iter((!members.is_empty()).then_some(members.into()));
         return Ok((values, repeated));
     }
+
     let values = yaml::parse(text).map_err(|source| DocumentError::Yaml { origin, source })?;
     Ok((values, None))
 }

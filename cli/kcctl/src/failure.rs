@@ -20,7 +20,7 @@ use crate::documents::DocumentError;
 use crate::printer::Printer;
 use crate::target::TargetError;
 
-/// The most names listed in a hint; the rest are counted.
+/// The maximum number of names listed in a hint; the rest are counted.
 const SHOWN_NAMES: usize = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -88,6 +88,7 @@ pub(crate) fn ignored_variables(url: &str, environment: Environment<'_>) -> Vec<
     else {
         return Vec::new();
     };
+
     let has_port = split_port(hosts, 0).1 != 0;
     let is_postgres = scheme.trim_start_matches("jdbc:").starts_with("postgres");
     let parts = [
@@ -99,6 +100,7 @@ pub(crate) fn ignored_variables(url: &str, environment: Environment<'_>) -> Vec<
             "the parameter `sslrootcert=",
         ),
     ];
+
     let warning = |(name, is_written, part): (&str, bool, &str)| {
         let value = environment(name).filter(|value| is_postgres && !is_written && !value.is_empty())?;
         let value = value.display();
@@ -136,11 +138,13 @@ fn complete_from(url: &str, environment: Environment<'_>) -> Result<Option<Compl
     let Some(login) = Login::without_password(url) else {
         return Ok(None);
     };
+
     let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
     let completed = |password: &[u8], origin: String| Completed {
         url: with_password(url, password),
         origin,
     };
+
     let name = if login.is_postgres {
         "PGPASSWORD"
     } else {
@@ -149,6 +153,7 @@ fn complete_from(url: &str, environment: Environment<'_>) -> Result<Option<Compl
     if let Some(password) = variable(name) {
         return Ok(Some(completed(password.as_encoded_bytes(), name.to_owned())));
     }
+
     let default = || Some(Path::new(&variable("HOME")?).join(".pgpass"));
     let path = variable("PGPASSFILE").map(PathBuf::from).or_else(default);
     let Some(path) = path.filter(|_| login.is_postgres) else {
@@ -182,15 +187,18 @@ impl Login {
             "mysql" | "mariadb" => false,
             _ => return None,
         };
+
         let (user, password) = url.login.split_once(':').unwrap_or((url.login, ""));
         let parameter = |name: &str| {
             let mut pairs = url.query.split('&').filter_map(|pair| pair.split_once('='));
             pairs.find_map(|(key, value)| key.eq_ignore_ascii_case(name).then_some(value))
         };
+
         let logins = ["auth", "wrapperPlugins"];
         if logins.into_iter().any(|name| parameter(name).is_some()) {
             return None;
         }
+
         let default_port = if is_postgres { 5432 } else { 3306 };
         let (host, port) = split_port(url.hosts, default_port);
         let port = port.to_string();
@@ -217,7 +225,8 @@ fn read_private(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&std::fs::read(path)?).into_owned())
 }
 
-/// As in libpq, the first matching line decides, even if its password is empty.
+/// Finds the login's password in a `.pgpass` file. As in libpq, the first matching line decides, even if its password
+/// is empty.
 fn find_password(file: &str, key: &[String; 4]) -> Option<String> {
     let lines = file.trim_start_matches('\u{feff}').lines();
     let password = lines.filter(|line| !line.starts_with('#')).find_map(|line| {

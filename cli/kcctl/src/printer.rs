@@ -12,7 +12,7 @@ use crate::style::Style;
 const SPINNER_DELAY: Duration = Duration::from_secs(1);
 const FRAME: Duration = Duration::from_millis(100);
 const FRAMES: [char; 4] = ['|', '/', '-', '\\'];
-/// The frame, a space and the cursor.
+/// The columns that the spinner's frame, a space and the cursor take.
 const SPINNER_COLUMNS: usize = 3;
 const CLEAR_LINE: &str = "\r\u{1b}[K";
 

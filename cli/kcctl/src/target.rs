@@ -77,6 +77,7 @@ impl Target {
         if let Some(authorization) = authorization(context)? {
             target.authorization = Some(authorization);
         }
+
         let file = |flag, path: &Option<String>| Some(PemFile::new(flag, path.as_ref()?));
         let files = PemFiles {
             certificate: file("--client-cert", &context.client_cert),
@@ -94,6 +95,7 @@ impl Target {
             }
             target.tls = Some(files.load(ClientAuth::None)?);
         }
+
         Ok(target)
     }
 
@@ -103,10 +105,11 @@ impl Target {
 
     /// Parses comma-separated URLs. A comma that no scheme follows belongs to a password or a path.
     pub(crate) fn parse(text: &str) -> Result<Self, TargetError> {
-        let parts = Vec::from_iter(text.split(','));
+        let parts: Vec<_> = text.split(',').collect();
         let urls = parts.chunk_by(|_, next| !next.contains("://"));
         let mut targets = urls.map(|parts| Self::parse_one(&parts.join(",")));
         let mut first = targets.next().expect("a split has at least one part")?;
+
         for next in targets {
             let next = next?;
             let has_other_login = next.authorization.is_some() && next.authorization != first.authorization;
@@ -120,6 +123,7 @@ impl Target {
                     wrong,
                 });
             }
+
             first.shown = format!("{},{}", first.shown, next.shown);
             first.fallbacks.push(next.url);
         }
@@ -132,6 +136,7 @@ impl Target {
         } else {
             format!("http://{text}")
         };
+
         // Strip credentials even from an unparsable URL, because the error message quotes it.
         let shown = with_scheme
             .rsplit_once('@')
@@ -140,6 +145,7 @@ impl Target {
             url: shown.clone(),
             wrong: wrong.to_owned(),
         };
+
         let mut url = Url::parse(&with_scheme).map_err(|error| wrong(&error.to_string()))?;
         let protocol = match url.scheme() {
             "http" | "https" => Protocol::Rest,
@@ -150,19 +156,23 @@ impl Target {
                 )));
             }
         };
+
         if url.host_str().is_none_or(str::is_empty) {
             return Err(wrong("it names no host"));
         }
+
         let authorization = take_credentials(&mut url);
         let tls = (url.scheme() == "grpcs")
             .then(|| PemFiles::default().load(ClientAuth::None))
             .transpose()?;
+
         if protocol == Protocol::Grpc
             && url.port().is_none()
             && url.set_port(Some(DEFAULT_GRPC_PORT)).is_err()
         {
             return Err(wrong("it can have no port"));
         }
+
         let shown = url.as_str().trim_end_matches('/').to_owned();
         Ok(Self {
             protocol,

@@ -30,11 +30,13 @@ impl CommandTrace {
             names.push(name);
             inner = arguments;
         }
+
         let is_traced =
             |name: &str| !["config", "events", "logs", "top"].contains(&name) && !name.contains("completion");
         if !names.get(1).is_some_and(|name| is_traced(name)) {
             return None;
         }
+
         let program = Program {
             name: "kcctl",
             version: env!("CARGO_PKG_VERSION"),

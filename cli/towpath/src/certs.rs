@@ -156,6 +156,7 @@ fn issue(args: &CertsArgs, printer: &mut Printer) -> Result<(), CertsError> {
         let name = name.to_string().replace('*', "any");
         dir.join(name.replace(|c: char| !c.is_alphanumeric() && !"._@".contains(c), "-") + ".pem")
     };
+
     if !dir.join(CA).exists() && !dir.join(CA_KEY).exists() {
         std::fs::create_dir_all(dir).map_err(|source| CertsError::Write(dir.clone(), source))?;
         let authority = Authority::generate()?;
@@ -168,6 +169,7 @@ fn issue(args: &CertsArgs, printer: &mut Printer) -> Result<(), CertsError> {
             printer.line(&dir.join(name).display().to_string());
         }
     }
+
     let authority = open(dir)?;
     for name in &args.names {
         let file = file_of(name);
@@ -180,6 +182,7 @@ fn issue(args: &CertsArgs, printer: &mut Printer) -> Result<(), CertsError> {
                 request.hosts = PemFile::new("--renew", &file).read_hosts()?;
             }
         }
+
         write(&file, &authority.issue(&request)?, SECRET)?;
         printer.line(&file.display().to_string());
     }

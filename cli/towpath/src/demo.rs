@@ -164,11 +164,13 @@ impl Demo<'_> {
         let mut step = tokio::time::interval(STEP);
         step.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut shown = Instant::now();
+
         loop {
             tokio::select! {
                 _tick = step.tick() => {}
                 () = stop.cancelled() => return self.stopped(),
             }
+
             self.grow()?;
             self.check_progress().await?;
             let done = self.lines.seen() >= self.options.rows && self.are_tasks_running().await?;
@@ -177,6 +179,7 @@ impl Demo<'_> {
                 let text = self.progress().await;
                 printer.live(&text);
             }
+
             if done {
                 self.show_status_and_records(printer).await?;
                 self.conclude(printer);
@@ -234,7 +237,8 @@ impl Demo<'_> {
     }
 
     fn stopped(&self) -> Result<(), DemoError> {
-        let (done, rows) = (self.lines.seen(), self.options.rows);
+        let done = self.lines.seen();
+        let rows = self.options.rows;
         if self.options.exit_when_done {
             Err(DemoError::Stopped { done, rows })
         } else {
@@ -261,6 +265,7 @@ impl Demo<'_> {
             self.last_progress = Instant::now();
             return Ok(());
         }
+
         for name in [SOURCE, SINK] {
             if let Some(trace) = self.api.failure(name).await? {
                 return Err(DemoError::Failed(format!(
@@ -269,6 +274,7 @@ impl Demo<'_> {
                 )));
             }
         }
+
         if self.last_progress.elapsed() > STALLED_AFTER {
             let reason = match self.topic.end_offset(END_OFFSET_TIMEOUT).await {
                 Some(records) => format!("the topic has {records} records"),

@@ -112,6 +112,7 @@ pub(crate) async fn run(
     args.check_features()?;
     let chosen = args.worker.settings()?;
     let broker = Broker::start(chosen.get(worker::BOOTSTRAP_SERVERS), &[demo::TOPIC])?;
+
     let mut config = worker_config(broker.bootstrap_servers());
     if broker.is_built_in() {
         // The built-in broker takes almost the whole session timeout for each rebalance, such as after a new topic.
@@ -120,19 +121,23 @@ pub(crate) async fn run(
         // It also delays an empty fetch for the whole wait, even if records arrive meanwhile.
         config.insert("consumer.fetch.max.wait.ms", "50");
     }
+
     for key in worker::apply(&chosen, &mut config) {
         printer.error(&format!(
             "warning: `{key}` is ignored, because `towpath dev` runs alone, without TLS or logins"
         ));
     }
+
     let mut settings = WorkerSettings::new(config, WorkerKind::Distributed)?;
     settings.runtime.has_built_in_broker =
         broker.is_built_in() && !chosen.contains_key("producer.bootstrap.servers");
     settings.runtime.tracks_resources = true;
+
     let temporary = tempfile::tempdir().map_err(DevError::Folder)?;
     if settings.runtime.has_built_in_broker {
         no_kafka::attach_log(temporary.path(), &mut settings)?;
     }
+
     let clients = kafka::clients(&settings.config);
     let protection = Protection {
         cors: settings.security.cors.clone(),
@@ -147,6 +152,7 @@ pub(crate) async fn run(
         reports_start: false,
     })
     .await?;
+
     announce(&planes, &broker, printer);
     start_datagen(&args.datagen, &planes, printer).await?;
     let outcome = if args.demo {
@@ -157,6 +163,7 @@ pub(crate) async fn run(
         stop.cancelled().await;
         Ok(())
     };
+
     let environment = planes.environment().clone();
     let stopped = planes.stop().await;
     cleanup::run(&environment, printer).await;

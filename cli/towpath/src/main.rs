@@ -107,6 +107,7 @@ fn set_process_name(name: &str) {
 fn run() -> ExitCode {
     let cli = Cli::try_parse().unwrap_or_else(|error| towpath_kcctl::exit_for_usage(error));
     let mut printer = Printer::new();
+
     if let Err(error) = init_log(&cli) {
         printer.error(&format!("error: the log settings cannot be used: {error}"));
         return ExitCode::FAILURE;
@@ -114,6 +115,7 @@ fn run() -> ExitCode {
     if matches!(cli.command, Command::Server(_) | Command::Standalone(_)) {
         towpath_telemetry::unoptimized::log();
     }
+
     let traces = match start_traces() {
         Ok(traces) => traces,
         Err(error) => {
@@ -121,6 +123,7 @@ fn run() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+
     let runtime = match towpath_worker::task_runtime() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -128,6 +131,7 @@ fn run() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+
     let stop = CancellationToken::new();
     let mut signals = tokio::task::JoinSet::new();
     if !matches!(cli.command, Command::Certs(_) | Command::Credentials(_)) {
@@ -136,6 +140,7 @@ fn run() -> ExitCode {
     if matches!(cli.command, Command::Dev(_) | Command::Replicate(_)) && !ignores_hangup() {
         signals.spawn_on(stop_on_hangup(stop.clone()), runtime.handle());
     }
+
     let code = runtime.block_on(async {
         match cli.command {
             Command::Replicate(args) => Box::pin(replicate::run(*args, &mut printer, stop)).await,
@@ -150,6 +155,7 @@ fn run() -> ExitCode {
             Command::Credentials(command) => exit_code(credentials::run(command, &mut printer), &mut printer),
         }
     });
+
     // Do not wait for tasks that are blocked in librdkafka on an unreachable broker.
     runtime.shutdown_background();
     // Ignore the result: export failures have already been logged.
@@ -217,7 +223,8 @@ fn checked<T: FromStr>(text: &str) -> Result<String, T::Err> {
 
 /// Sets up logging to standard error.
 fn init_log(cli: &Cli) -> Result<(), Box<dyn std::error::Error>> {
-    let (mut levels, mut format) = (cli.log.clone(), cli.log_format.clone());
+    let mut levels = cli.log.clone();
+    let mut format = cli.log_format.clone();
     let mut default_levels = "info";
     match &cli.command {
         Command::Dev(args) => default_levels = args.log_levels(),
@@ -225,8 +232,10 @@ fn init_log(cli: &Cli) -> Result<(), Box<dyn std::error::Error>> {
         Command::Server(args) => (levels, format) = args.log_settings(),
         _ => {}
     }
+
     let levels: LogLevels = levels.as_deref().unwrap_or(default_levels).parse()?;
     let format: LogFormat = format.as_deref().unwrap_or("text").parse()?;
+
     let mut printed = log_layer(format);
     if matches!(cli.command, Command::Replicate(_)) && cli.log.is_none() {
         // The command prints the connectors' problems itself. Their log is still collected for the API.
@@ -235,6 +244,7 @@ fn init_log(cli: &Cli) -> Result<(), Box<dyn std::error::Error>> {
             .with_target("towpath::no_kafka", tracing::Level::WARN);
         printed = printed.with_filter(storage).boxed();
     }
+
     let log = printed.and_then(towpath_worker::log_lines());
     init_subscriber(towpath_worker::log_filter(&levels)?, log);
     Ok(())

@@ -62,6 +62,7 @@ pub(crate) fn complete(config: &mut ConfigMap) -> Result<(), SettingError> {
             return Err(SettingError::new(key, problem));
         }
     }
+
     // The worker reads these variables only together with one that names Kafka's brokers or topics.
     let variables = setting_variables(config, &towpath_worker::variables()).join(", ");
     if !variables.is_empty() {
@@ -70,6 +71,7 @@ pub(crate) fn complete(config: &mut ConfigMap) -> Result<(), SettingError> {
             "these variables have no effect with `--no-kafka`; pass their settings in a worker properties file"
         );
     }
+
     for (key, value) in worker_config().iter() {
         if !config.contains_key(key) {
             config.insert(key, value.unwrap_or_default());

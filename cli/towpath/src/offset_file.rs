@@ -103,6 +103,7 @@ impl OffsetFile {
                 });
             }
         };
+
         let entries = if bytes.is_empty() {
             Vec::new()
         } else {
@@ -117,10 +118,12 @@ impl OffsetFile {
             value,
         });
         let entries: Vec<Entry> = entries.collect();
+
         let unknown = entries.iter().filter(|entry| entry.parsed_key.is_none()).count();
         if unknown > 0 {
             tracing::warn!(file = %file.display(), unknown, "ignoring keys in the offset file that do not name a connector and partition");
         }
+
         Ok(Self {
             file: file.to_owned(),
             entries,
@@ -156,6 +159,7 @@ impl OffsetFile {
             let Some((_, partition)) = entry.parsed_key.as_ref().filter(|(name, _)| name == connector) else {
                 continue;
             };
+
             // Keys with different bytes can denote the same partition. Update all of them, so that Kafka Connect finds
             // the newest offset under either.
             let offset = offsets.and_then(|offsets| offsets.get(partition));
@@ -166,6 +170,7 @@ impl OffsetFile {
                 self.is_dirty = true;
             }
         }
+
         for (partition, offset) in new {
             self.entries.push(Entry {
                 key: key_of(connector, partition),

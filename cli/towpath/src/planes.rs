@@ -15,9 +15,11 @@ use crate::addresses::local;
 
 /// How long the worker may take to register.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// No other worker could take over, so a short lease would only stop the tasks when the disk is slow.
+/// The lease with storage on disk. No other worker could take over, so a short lease would only stop the tasks when the
+/// disk is slow.
 const DISK_LEASE: Duration = Duration::from_secs(20);
-/// The worker stops first, so checks in progress cannot finish, and would only delay Ctrl-C.
+/// The drain deadline with storage on disk. The worker stops first, so checks in progress cannot finish, and would only
+/// delay Ctrl-C.
 const DISK_DRAIN_DEADLINE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
@@ -73,7 +75,8 @@ impl Planes {
         prepare: impl FnOnce(SocketAddr, Option<Tls>) -> F,
     ) -> Result<Self, PlanesError> {
         let stop_control_plane = CancellationToken::new();
-        let (mut security, mut dialer) = (Security::default(), Dialer::default());
+        let mut security = Security::default();
+        let mut dialer = Dialer::default();
         let listeners = &options.rest_listeners;
         if listeners.is_empty() || listeners.iter().any(|(_, protection)| !protection.is_open()) {
             // Secure the gRPC port too. Otherwise any local user could use it to bypass the REST login.
@@ -81,6 +84,7 @@ impl Planes {
         }
         options.settings.security.dialer = dialer.clone();
         let tls = security.tls.clone();
+
         let mut config = Config {
             security,
             rest_address: "127.0.0.1:0".to_owned(),
@@ -95,13 +99,16 @@ impl Planes {
             config.lease = DISK_LEASE;
             config.drain_deadline = DISK_DRAIN_DEADLINE;
         }
+
         let control_plane = ControlPlane::start(config, stop_control_plane.clone()).await?;
         let exposed = exposed_addresses(&control_plane, &options.rest_listeners, tls.as_ref()).await;
         let rest_address = local(control_plane.rest_address);
         let grpc_address = local(control_plane.grpc_address);
+
         prepare(grpc_address, tls.clone())
             .await
             .map_err(PlanesError::Preparation)?;
+
         // The control plane's REST API serves the whole process, so the worker needs no admin listener.
         options.settings.admin_listener = None;
         options.settings.control_plane_endpoints = vec![grpc_address.to_string()];
@@ -110,12 +117,14 @@ impl Planes {
             clients: options.clients,
         };
         let mut worker = worker.start()?;
+
         if tokio::time::timeout(REGISTRATION_TIMEOUT, worker.wait_registered())
             .await
             .is_err()
         {
             return Err(PlanesError::NotRegistered);
         }
+
         Ok(Self {
             rest_address,
             grpc_address,

@@ -289,6 +289,7 @@ fn report(plugin: &Path, mut classes: Vec<PluginClass>, printer: &mut Printer) {
     if classes.len() > shown.len() {
         printer.line(&format!("  and {} more", classes.len() - shown.len()));
     }
+
     let folder = plugin.parent().unwrap_or(plugin);
     if installation::plugin_folders()
         .iter()

@@ -97,6 +97,7 @@ async fn serve(
     if copy.is_removal() && !data_dir.exists() {
         return Err(ReplicateError::NothingToRemove(data_dir));
     }
+
     let unusable = |error| ReplicateError::Directory(data_dir.clone(), error);
     let opened = stop.run_until_cancelled(async {
         let prepared = no_kafka::retry_while_full(&data_dir, || directory::prepare(&data_dir));
@@ -106,6 +107,7 @@ async fn serve(
     let options = opened.await.ok_or(ReplicateError::Interrupted)??;
     let log = Arc::clone(&options.clients);
     let planes = Planes::start_with(options, |address, tls| Box::pin(copy.stop_stored(address, tls))).await?;
+
     let mut server = LocalServer {
         grpc_address: planes.grpc_address,
         tls: planes.tls.clone(),
@@ -116,6 +118,7 @@ async fn serve(
     if args.data_dir.is_some() {
         server.remove_command += &format!(" --data-dir {}", shell_word(&data_dir.to_string_lossy()));
     }
+
     if let Some(warning) = planes.exposure_warning() {
         printer.error(&format!("warning: {warning}"));
     }
@@ -133,6 +136,7 @@ async fn serve(
         ));
         server.kcctl_hint = format!("while this command runs, use kcctl with `--cluster {url}`");
     }
+
     let ending = copy.run(&server, stop.cancelled()).await;
     planes.stop().await?;
     if ending.is_empty {

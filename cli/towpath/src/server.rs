@@ -115,6 +115,7 @@ async fn serve(args: ServerArgs, stop: &CancellationToken) -> Result<(), ServerE
     let rest_port = node.config.rest_address.rsplit(':').next();
     let rest_port = rest_port.and_then(|port| port.parse().ok());
     let role = Role::Server { rest_port };
+
     let mut has_brokers = true;
     let loaded = WorkerSettings::load_with(
         args.worker.as_deref(),
@@ -142,9 +143,11 @@ async fn serve(args: ServerArgs, stop: &CancellationToken) -> Result<(), ServerE
     if !has_log_levels {
         settings.apply_log_levels();
     }
+
     let mut ports = ports::configure(node, &mut settings)?;
     ports.config.lacks_kafka = args.no_kafka;
     let storage = ports.config.storage.clone();
+
     // As in Kafka Connect, no port opens before Kafka answers: scripts create connectors as soon as REST responds.
     let connect = async {
         match &storage {
@@ -155,10 +158,12 @@ async fn serve(args: ServerArgs, stop: &CancellationToken) -> Result<(), ServerE
     let Some(clients) = stop.run_until_cancelled(connect).await.transpose()? else {
         return Ok(());
     };
+
     let node = Node::start(ports, stop.clone()).await?;
     if let Storage::Disk { data_dir, .. } = storage {
         volume::warn_if_ephemeral(&data_dir, settings.config.contains_key("offset.storage.topic"));
     }
+
     // Prefer the local node, which redirects the worker if another node is the leader.
     settings.control_plane_endpoints.insert(0, node.endpoint.clone());
     let local = Local::new(&node.endpoint, &settings.security.dialer, node.token.as_deref())?;
@@ -167,6 +172,7 @@ async fn serve(args: ServerArgs, stop: &CancellationToken) -> Result<(), ServerE
     } else {
         Takeover::start(args.takeover, &settings, local, Arc::clone(&node.cluster_id))
     };
+
     let outcome = run_worker(&node, Worker { settings, clients }, &mut takeover, stop).await;
     takeover.stop().await;
     // The node stops last, because it stores the tasks' final offsets.
@@ -185,6 +191,7 @@ async fn run_worker(
         Some(admitted) => admitted?,
         None => return Ok(()),
     }
+
     let mut worker = worker.start()?;
     let mut twin = None;
     if stop
@@ -197,6 +204,7 @@ async fn run_worker(
         info!(rest = %node.rest_address, worker_metrics = metrics, "towpath server is ready");
         twin = stop.run_until_cancelled(takeover.failed()).await;
     }
+
     info!("stopping");
     worker.stop().await;
     twin.map_or(Ok(()), |twin| Err(twin.into()))

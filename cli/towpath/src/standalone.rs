@@ -94,6 +94,7 @@ async fn run_until_stopped(args: StandaloneArgs, stop: CancellationToken) -> Res
         .get("offset.storage.file.filename")
         .ok_or(StandaloneError::NoOffsetFile)?;
     let store = OffsetFileStore::new(OffsetFile::open(offset_file.trim().as_ref())?)?;
+
     let clients = kafka::clients(&config);
     clients.cluster_id().await.map_err(StandaloneError::NoKafka)?;
     let planes = Planes::start(PlanesOptions {
@@ -105,10 +106,12 @@ async fn run_until_stopped(args: StandaloneArgs, stop: CancellationToken) -> Res
         reports_start: true,
     })
     .await?;
+
     if let Some(warning) = planes.exposure_warning() {
         tracing::warn!("{warning}");
     }
     tracing::info!(rest = %planes.rest_address, "the REST API answers; creating the connectors");
+
     let created = create_all(&planes, &args.connectors).await;
     if created.is_ok() {
         planes.started();

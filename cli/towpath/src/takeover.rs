@@ -83,7 +83,8 @@ impl Takeover {
     ) -> Self {
         let kafka = Kafka::new(settings);
         let mut takeover = Self::default();
-        let (progress, stop) = (Arc::clone(&takeover.progress), takeover.stop.clone());
+        let progress = Arc::clone(&takeover.progress);
+        let stop = takeover.stop.clone();
         takeover.task.spawn(async move {
             let Some(cluster) = stop.run_until_cancelled(wait_for(cluster_id)).await else {
                 return Ok(());
@@ -142,7 +143,7 @@ impl Takeover {
     pub(crate) async fn failed(&mut self) -> TwinError {
         match self.task.join_next().await {
             Some(Ok(Err(error))) => error,
-            // The panic hook has reported a panic, and the connectors are better off running.
+            // The panic hook has already reported any panic. Keep the connectors running.
             Some(Ok(Ok(())) | Err(_)) | None => std::future::pending().await,
         }
     }

@@ -61,7 +61,8 @@ impl Backup {
 
     /// Called after the last part: checks that the backup is complete.
     pub(crate) fn finish(&self) -> Result<Saved, ApiError> {
-        let (received, bytes) = (self.received, self.announced.bytes);
+        let received = self.received;
+        let bytes = self.announced.bytes;
         if received == 0 || received != bytes {
             return Err(self.lost(format!(
                 "it ended after {received} of {bytes} bytes of the backup"

@@ -57,10 +57,8 @@ impl Cluster {
         const WHAT: &str = "acknowledging a loss";
         match self {
             Self::Rest(rest) => {
-                let (path, body) = (
-                    connector_path(name, "/health/acknowledge"),
-                    json!(AcknowledgeLoss { inputs }),
-                );
+                let path = connector_path(name, "/health/acknowledge");
+                let body = json!(AcknowledgeLoss { inputs });
                 let answer = rest.post::<LossAcknowledged>(&path, &body).await;
                 Ok(answer
                     .map_err(|error| rest.map_unsupported(error, WHAT))?
@@ -101,7 +99,8 @@ async fn list(rest: &Rest) -> Result<Vec<ConnectorHealth>, ApiError> {
     Ok(expanded.into_values().filter_map(|entry| entry.health).collect())
 }
 
-/// A proxy in front of Kafka Connect may forbid the paths that it does not know.
+/// Returns the default if the server lacks the request. A proxy in front of Kafka Connect may forbid the paths that it
+/// does not know.
 fn default_if_unsupported<T: Default>(answer: Result<T, ApiError>) -> Result<T, ApiError> {
     match answer {
         Err(ApiError::NoSuchMethod { .. }) => Ok(T::default()),

@@ -31,7 +31,8 @@ impl Cluster {
                     .ask(WorkersClient::list_loggers, v1::ListLoggersRequest {})
                     .await?;
                 let loggers = answer.loggers.into_iter().map(|logger| {
-                    let (level, last_modified) = (logger.level, logger.last_modified);
+                    let level = logger.level;
+                    let last_modified = logger.last_modified;
                     (logger.name, LoggerLevel { level, last_modified })
                 });
                 Ok(loggers.collect())

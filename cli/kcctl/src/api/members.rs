@@ -48,7 +48,8 @@ impl Cluster {
     }
 
     pub(crate) async fn remove_member(&self, node: u64) -> Result<(), ApiError> {
-        let (grpc, request) = (self.grpc(CHANGING).await?, v1::RemoveMemberRequest { node });
+        let grpc = self.grpc(CHANGING).await?;
+        let request = v1::RemoveMemberRequest { node };
         grpc.ask(MembersClient::remove, request).await.map(drop)
     }
 

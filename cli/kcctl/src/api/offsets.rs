@@ -68,7 +68,8 @@ impl Cluster {
     ) -> Result<Option<TargetState>, ApiError> {
         match self {
             Self::Rest(rest) => {
-                let (path, body) = (connector_path(name, "/backfill"), json!(request));
+                let path = connector_path(name, "/backfill");
+                let body = json!(request);
                 let accepted = if_found(rest.post::<BackfillAccepted>(&path, &body).await)?;
                 Ok(accepted.map(|accepted| accepted.target_state))
             }

@@ -31,7 +31,8 @@ impl SamePortGrpc {
     }
 
     async fn connect(&self, what: &'static str) -> Result<Grpc, ApiError> {
-        let (mut target, url) = (self.target.clone(), self.target.shown.clone());
+        let mut target = self.target.clone();
+        let url = self.target.shown.clone();
         // gRPC has no path prefix, so the call would reach another service of the same gateway.
         if target.url.path() != "/" {
             return Err(ApiError::NeedsGrpc { url, what });
@@ -43,6 +44,7 @@ impl SamePortGrpc {
                 cause: error.to_string(),
             })?);
         }
+
         let grpc = Grpc::connect(&target, self.retry_policy.clone()).await?;
         // Probe with a read, so that a change whose connection is lost is not mistaken for a server without gRPC.
         match grpc.ask(MembersClient::list, v1::ListMembersRequest {}).await {

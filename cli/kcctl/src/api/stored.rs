@@ -101,7 +101,8 @@ impl From<v1::Connector> for StoredConnector {
             let mut states = TargetState::ALL.iter().copied();
             states.find(|state| v1::TargetState::from(*state) == sent)
         };
-        let (state, user_state) = (known(connector.target_state()), known(connector.user_state()));
+        let state = known(connector.target_state());
+        let user_state = known(connector.user_state());
         Self::new(connector.config.unwrap_or_default().into(), state, user_state)
     }
 }

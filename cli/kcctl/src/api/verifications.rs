@@ -73,6 +73,7 @@ impl Cluster {
                 answer.await.map_err(|error| map_unsupported(error, WHAT))?
             }
         };
+
         if let Some(sink) = sink {
             let has_sink = |one: &v1::Verification| one.request.as_ref().is_some_and(|own| own.sink == sink);
             listed.verifications.retain(has_sink);

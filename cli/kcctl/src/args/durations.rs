@@ -54,6 +54,7 @@ mod tests {
         ] {
             assert_eq!(parse(text).unwrap(), Duration::from_millis(millis), "{text}");
         }
+
         for text in [
             "",
             "s",

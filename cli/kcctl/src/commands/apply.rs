@@ -57,6 +57,7 @@ pub(crate) async fn run(session: &Session<'_>, args: &ApplyArgs) -> Result<(), C
     let mut input = input::read(session.printer, &args.files, &args.strimzi)?;
     let given = args.name.as_deref();
     check_names(session, &input.documents, args)?;
+
     let stored = plan::fetch(session, &input.documents).await?;
     let obsolete = if args.prune {
         prune::obsolete(&input, given, &stored)?
@@ -64,12 +65,16 @@ pub(crate) async fn run(session: &Session<'_>, args: &ApplyArgs) -> Result<(), C
         Vec::new()
     };
     prune::withhold_doubtful_sources(&mut input, given, &stored, session.printer);
+
     let plan = |document| Plan::new(document, given, &stored, session.printer);
     let plans: Vec<_> = input.documents.iter().map(plan).collect();
+
     if args.dry_run {
-        let forecast = Forecast::fetch(session, &Vec::from_iter(&plans), &obsolete, &stored).await?;
+        let all: Vec<_> = plans.iter().collect();
+        let forecast = Forecast::fetch(session, &all, &obsolete, &stored).await?;
         return check::dry_run(session, &plans, &obsolete, &forecast, args.output.format()).await;
     }
+
     let mut batch = Batch::new(session, args.output.format(), plans.len() + obsolete.len());
     apply_and_prune(session, &plans, &obsolete, &stored, &mut batch).await;
     if args.wait {
@@ -77,6 +82,7 @@ pub(crate) async fn run(session: &Session<'_>, args: &ApplyArgs) -> Result<(), C
     } else {
         verdicts::show_current(session, &plans, |name| !batch.has_failed(name)).await;
     }
+
     batch.finish()
 }
 
@@ -108,8 +114,10 @@ async fn apply_and_prune(
     stored: &StoredConnectors,
     batch: &mut Batch<'_>,
 ) {
-    let mut over_quota = apply_all(session, &Vec::from_iter(plans), batch).await;
+    let all: Vec<_> = plans.iter().collect();
+    let mut over_quota = apply_all(session, &all, batch).await;
     let waiting: Vec<_> = over_quota.iter().map(|(plan, _)| *plan).collect();
+
     // A connector that failed may be the replacement of an obsolete one.
     let may_prune = !batch.has_failures();
     let pruned = if may_prune { obsolete } else { &[] };
@@ -117,11 +125,13 @@ async fn apply_and_prune(
     let forecast = Forecast::fetch(session, &waiting, pruned, stored)
         .await
         .unwrap_or_default();
+
     let all_fit = waiting.iter().all(|plan| forecast.fits(&plan.label));
     if all_fit {
         batch.delete(pruned).await;
         over_quota = apply_all(session, &waiting, batch).await;
     }
+
     for (plan, error) in over_quota {
         batch.failed(&plan.label, "applied", error);
     }
@@ -148,6 +158,7 @@ async fn apply_all<'a>(
     let results =
         stream::iter(plans.iter().copied()).map(|plan| async move { (plan, apply(session, plan).await) });
     let mut results = std::pin::pin!(results.buffered(at_a_time));
+
     let mut over_quota = Vec::new();
     while let Some((plan, result)) = results.next().await {
         match result {
@@ -160,10 +171,12 @@ async fn apply_all<'a>(
 }
 
 async fn apply(session: &Session<'_>, plan: &Plan<'_>) -> Result<Vec<Action>, CommandError> {
-    let (cluster, name) = (&session.cluster, &plan.label);
+    let cluster = &session.cluster;
+    let name = &plan.label;
     if let Some(key) = plan.masked_key() {
         return Err(ApplyError::Masked(key.to_owned()).into());
     }
+
     let mut actions = Vec::new();
     if plan.stored.is_none() {
         let connector = NewConnector {
@@ -181,12 +194,14 @@ async fn apply(session: &Session<'_>, plan: &Plan<'_>) -> Result<Vec<Action>, Co
             }
         }
     }
+
     // Pause or stop before the update, and resume after it, so that the connector runs only with its new configuration.
     match plan.state_to_request() {
         Some(TargetState::Paused) => cluster.change(name, Change::Pause).await?,
         Some(TargetState::Stopped) => cluster.change(name, Change::Stop).await?,
         Some(TargetState::Running) | None => {}
     }
+
     if plan.changes_config() {
         actions.push(match session.put_config(name, &plan.config).await {
             Ok(true) => Action::Created,
@@ -201,9 +216,11 @@ async fn apply(session: &Session<'_>, plan: &Plan<'_>) -> Result<Vec<Action>, Co
         });
         session.print_warnings(name, &session.warnings_of(name).await);
     }
+
     if plan.state_to_request() == Some(TargetState::Running) {
         cluster.change(name, Change::Resume).await?;
     }
+
     actions.extend(plan.state_change().map(Action::from));
     if actions.is_empty() {
         actions.push(Action::Unchanged);

@@ -34,8 +34,10 @@ pub(crate) struct BackfillArgs {
 }
 
 pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<(), CommandError> {
-    let (cluster, name) = (&session.cluster, args.name.as_str());
-    let (status, config) = (cluster.status(name).await?, cluster.connector(name).await?.config);
+    let cluster = &session.cluster;
+    let name = args.name.as_str();
+    let status = cluster.status(name).await?;
+    let config = cluster.connector(name).await?.config;
     let class = config.get("connector.class").unwrap_or_default();
     let is_native = match &status.implementation {
         Some(chosen) => chosen.eq_ignore_ascii_case("native") && native_connector(class).is_some(),
@@ -52,6 +54,7 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
     if drops_slot_on_stop(&config) {
         return Err(refusal(args, reasons::DROPS_SLOT));
     }
+
     let request = BackfillRequest {
         tables: args.tables.clone(),
         condition: args.condition.clone(),
@@ -60,12 +63,14 @@ pub(super) async fn run(session: &Session<'_>, args: &BackfillArgs) -> Result<()
     if request.is_too_large() {
         return Err(refusal(args, reasons::TOO_LARGE));
     }
+
     let requested = cluster.backfill(name, &request).await;
     let requested = requested.inspect_err(|error| warn_of_unknown_outcome(session, name, error));
     let is_running = match requested? {
         Some(target) => target == TargetState::Running,
         None => signal_while_stopped(session, args, &config, &request).await?,
     };
+
     report(session, args, is_running);
     if !args.cancel && status.tasks.iter().any(|task| task.status.state == "FAILED") {
         session.printer.warning(&format!(
@@ -95,7 +100,8 @@ async fn signal_while_stopped(
     config: &ConnectorConfig,
     request: &BackfillRequest,
 ) -> Result<bool, CommandError> {
-    let (cluster, name) = (&session.cluster, args.name.as_str());
+    let cluster = &session.cluster;
+    let name = args.name.as_str();
     // The status does not show that a failed or unassigned connector is paused, and it lags behind a recent change.
     let stored = cluster.stored(true).await?.remove(name);
     let restore = match stored.and_then(|connector| connector.state) {
@@ -104,6 +110,7 @@ async fn signal_while_stopped(
         Some(TargetState::Running) => Some((Change::Resume, "resume")),
         None => return Err(refusal(args, "the cluster does not report its target state")),
     };
+
     let argument = shell_word(name);
     if let Some((_, verb)) = restore {
         session.printer.warning(&format!(
@@ -112,6 +119,7 @@ async fn signal_while_stopped(
         ));
         cluster.change(name, Change::Stop).await?;
     }
+
     let requested = store_signal(session, args, config, request).await;
     if let Some((change, verb)) = restore
         && let Err(error) = cluster.change(name, change).await
@@ -127,6 +135,7 @@ async fn signal_while_stopped(
         ));
         return requested.and(Err(error.into()));
     }
+
     requested?;
     Ok(matches!(restore, Some((Change::Resume, _))))
 }
@@ -150,6 +159,7 @@ fn report(session: &Session<'_>, args: &BackfillArgs, is_running: bool) {
         let hint = "it starts when the connector is resumed";
         ("requested", format!("Requested a backfill of {tables}; {hint}"))
     };
+
     let mut outcomes = Outcomes::new(session.printer, args.output.format());
     outcomes.add(
         &message,
@@ -158,7 +168,7 @@ fn report(session: &Session<'_>, args: &BackfillArgs, is_running: bool) {
     outcomes.finish();
 }
 
-/// The connector checks the tables and the condition before the offset is stored.
+/// Stores the signal in the offset, after the connector has checked the tables and the condition.
 async fn store_signal(
     session: &Session<'_>,
     args: &BackfillArgs,

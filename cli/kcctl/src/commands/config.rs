@@ -131,6 +131,7 @@ fn set_context(
     };
     Target::from_context(&context)?;
     contexts.set(&args.name, &context)?;
+
     printer.note(&format!("Configured context {}", args.name));
     if contexts.current_name() != Some(&args.name) {
         printer.note(&format!(
@@ -205,6 +206,7 @@ fn current_context(
     } else {
         warn_if_none(printer, contexts);
     }
+
     let cluster = without_credentials(&context.cluster);
     let password = context.password.as_ref().map(|_| "***");
     let format = output.format();
@@ -220,6 +222,7 @@ fn current_context(
         output::print(printer, format, &document);
         return Ok(());
     }
+
     let rows = [
         ("Kafka Connect URI", Some(cluster)),
         ("User", context.username),
@@ -228,6 +231,7 @@ fn current_context(
         ("Offset topic", context.offset_topic),
     ];
     let rows = rows.map(|(key, value)| vec![key.to_owned(), value.unwrap_or_default()]);
+
     printer.line(&format!("Using context '{name}'"));
     printer.line("");
     printer.line(&table::render(

@@ -93,7 +93,7 @@ pub(super) fn table_lines(tables: &[CopyTable], style: Style) -> Vec<String> {
         ];
         pairs.add(
             format!("    {}", sanitize_line(&table.name)),
-            Vec::from_iter(parts.into_iter().flatten()).join("  "),
+            parts.into_iter().flatten().collect::<Vec<_>>().join("  "),
         );
     }
     pairs.lines(str::to_owned)
@@ -161,7 +161,9 @@ fn rows(table: &CopyTable) -> Option<String> {
 /// Such as `changed values: 3 in born (null)`.
 fn changes(table: &CopyTable) -> Option<String> {
     let counts = table.changed_values.iter();
-    let counts = Vec::from_iter(counts.map(|one| format!("{} in {} ({})", one.count, one.column, one.rule)));
+    let counts: Vec<_> = counts
+        .map(|one| format!("{} in {} ({})", one.count, one.column, one.rule))
+        .collect();
     (!counts.is_empty()).then(|| sanitize_line(&format!("changed values: {}", counts.join(", "))))
 }
 

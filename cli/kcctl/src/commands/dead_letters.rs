@@ -96,11 +96,13 @@ fn literal(text: &str) -> Result<String, LiteralError> {
 }
 
 pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result<(), CommandError> {
-    let (printer, format) = (session.printer, args.output.format());
+    let printer = session.printer;
+    let format = args.output.format();
     let connector = args.name.clone();
     if let Some(letter) = args.letter.clone() {
         return show(session, v1::GetDeadLetterRequest { connector, letter }, format).await;
     }
+
     let listed = list(
         session,
         v1::ListDeadLettersRequest {
@@ -110,10 +112,12 @@ pub(super) async fn get(session: &Session<'_>, args: &DeadLettersArgs) -> Result
         },
     )
     .await?;
+
     if format != Format::Table {
         output::print(printer, format, &listed);
         return Ok(());
     }
+
     let row = |cause: &v1::DeadLetterCause| {
         let count = cause.letters.len();
         let newest = cause.letters[..count.min(SHOWN_DEAD_LETTERS)].join(" ");
@@ -144,6 +148,7 @@ pub(super) async fn replay(session: &Session<'_>, args: &ReplayArgs) -> Result<(
         Some(id) => batches_of(session, args, id).await?,
         None => vec![args.letters.clone()],
     };
+
     let mut outcomes = Outcomes::new(session.printer, args.output.format());
     let mut count = 0;
     for letters in batches {
@@ -156,6 +161,7 @@ pub(super) async fn replay(session: &Session<'_>, args: &ReplayArgs) -> Result<(
                 return Err(CommandError::PartlyReplayed { count, source });
             }
         };
+
         count += replayed.sent.len();
         for sent in replayed.sent {
             let sentence = format!(
@@ -165,6 +171,7 @@ pub(super) async fn replay(session: &Session<'_>, args: &ReplayArgs) -> Result<(
             outcomes.add(&sanitize_line(&sentence), json!(sent));
         }
     }
+
     outcomes.finish();
     Ok(())
 }
@@ -194,6 +201,7 @@ async fn batches_of(
             break;
         }
     }
+
     if batches.is_empty() {
         return Err(CommandError::NoSuchCause(id.to_owned()));
     }

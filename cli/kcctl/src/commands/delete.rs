@@ -39,6 +39,7 @@ pub(super) async fn run(session: &Session<'_>, args: &DeleteFilesArgs) -> Result
         }
         names.push(input::name_of(&document, None)?.to_owned());
     }
+
     let format = args.output.format();
     if args.dry_run {
         let existing = session.cluster.names().await?;
@@ -50,6 +51,7 @@ pub(super) async fn run(session: &Session<'_>, args: &DeleteFilesArgs) -> Result
         outcomes.finish();
         return Ok(());
     }
+
     let mut batch = Batch::new(session, format, names.len());
     batch.delete(&names).await;
     batch.finish()

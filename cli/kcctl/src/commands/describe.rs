@@ -139,6 +139,7 @@ async fn ask(session: &Session<'_>, name: &str, shown: Shown) -> Result<Descript
             Err(error) => Err(error),
         }
     };
+
     // A diagnostics error is only a warning: the rest of the description matters most when workers are failing.
     let diagnostics = async { Ok(cluster.diagnostics(name).await) };
     let answers = try_join!(cluster.connector(name), status, task_configs, topics, diagnostics);
@@ -146,12 +147,14 @@ async fn ask(session: &Session<'_>, name: &str, shown: Shown) -> Result<Descript
         Ok(answers) => answers,
         Err(error) => return Err(not_found(session, name, error).await),
     };
+
     let diagnostics = diagnostics.unwrap_or_else(|error| {
         let warning = format!("could not get the diagnostics of connector \"{name}\": {error}");
         session.printer.warning(&warning);
         None
     });
     let units = diagnostics.into_iter().flat_map(|diagnostics| diagnostics.units);
+
     let copies = Box::pin(copy::statuses(session, &info))
         .await
         .unwrap_or_else(|error| {
@@ -159,6 +162,7 @@ async fn ask(session: &Session<'_>, name: &str, shown: Shown) -> Result<Descript
             session.printer.warning(&sanitize_line(&warning));
             Vec::new()
         });
+
     let mut description = Description {
         info,
         status,
@@ -169,6 +173,7 @@ async fn ask(session: &Session<'_>, name: &str, shown: Shown) -> Result<Descript
         health: session.verdict_of(name).await,
         copies,
     };
+
     if let Some(health) = &description.health
         && let Some(status) = &description.status
         && super::health::is_status_outdated(status, health)
@@ -203,7 +208,7 @@ impl Description {
     /// the configuration is then needed to find the cause.
     async fn hide_secrets(&mut self, session: &Session<'_>) {
         let of_tasks = self.task_configs.iter().flatten().map(|task| &task.config);
-        let mut secrets = Secrets::guess(&Vec::from_iter(of_tasks.chain([&self.info.config])));
+        let mut secrets = Secrets::guess(&of_tasks.chain([&self.info.config]).collect::<Vec<_>>());
         if let Some(class) = self.info.config.get("connector.class")
             && let Err(error) = if_found(secrets.add_declared(session, class).await)
         {
@@ -211,6 +216,7 @@ impl Description {
                 "only values that look like secrets are hidden, because `{class}` cannot be described: {error}"
             )));
         }
+
         secrets.hide_in_config(&mut self.info.config);
         for task in self.task_configs.iter_mut().flatten() {
             secrets.hide_in_config(&mut task.config);

@@ -29,11 +29,13 @@ pub(super) fn lines(unit: &UnitDiagnostics, reasons: &[HealthReason], indent: &s
             lines.extend(bytes.map(|bytes| format!("{title}:  {}", progress::size(bytes))));
         }
     }
+
     lines.extend(
         unit.throttled_by
             .iter()
             .map(|limit| format!("Throttled:  by {limit}")),
     );
+
     if let Some(last) = unit.failures.last() {
         let time = last.time.as_deref().unwrap_or_default();
         let next = match &unit.next_start {
@@ -48,12 +50,14 @@ pub(super) fn lines(unit: &UnitDiagnostics, reasons: &[HealthReason], indent: &s
     } else if let Some(next) = &unit.next_start {
         lines.push(format!("Next start:  {next}"));
     }
+
     if let Some(stall) = &unit.stall
         && !reasons.iter().any(|reason| reports_stall(reason, unit))
     {
         let since = stall.since.as_deref().unwrap_or_default();
         lines.push(format!("Stalled:  since {since}: {}", stall.reason));
     }
+
     if !unit.record_errors.is_empty() || unit.record_error_count > 0 {
         lines.push(format!(
             "Record errors:  {} since it was started",
@@ -62,6 +66,7 @@ pub(super) fn lines(unit: &UnitDiagnostics, reasons: &[HealthReason], indent: &s
         let newest = unit.record_errors.iter().rev().take(SHOWN_ERRORS);
         lines.extend(newest.map(|error| format!("  {}", record_error(error))));
     }
+
     lines.iter().map(|line| format!("{indent}{line}")).collect()
 }
 

@@ -135,6 +135,7 @@ async fn with_cluster(
     if current.iter().any(|(_, value)| value == Some(HIDDEN)) {
         return Err(HistoryError::Hidden(plan.label).into());
     }
+
     let mut changes = shown_changes(session, [current, &plan.config_with_name()], args).await;
     changes.extend(state.map(|state| KeyChange {
         key: STATE.to_owned(),

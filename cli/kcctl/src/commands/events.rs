@@ -50,6 +50,7 @@ pub(super) async fn run(session: &Session<'_>, args: &EventsArgs) -> Result<(), 
             .is_some_and(|name| members.contains(name)),
         None => true,
     };
+
     let query = EventQuery {
         connector: args.name.as_deref().filter(|_| members.is_none()),
         task: args.task,
@@ -60,6 +61,7 @@ pub(super) async fn run(session: &Session<'_>, args: &EventsArgs) -> Result<(), 
     if args.follow {
         return follow(session, query, format, is_shown).await;
     }
+
     let mut listed = session.cluster.events(&query).await?;
     listed.events.retain(is_shown);
     match format {
@@ -76,7 +78,9 @@ async fn follow(
     format: Format,
     is_shown: impl Fn(&Event) -> bool,
 ) -> Result<(), CommandError> {
-    let (printer, mut width, mut is_lost) = (session.printer, 0, false);
+    let printer = session.printer;
+    let mut width = 0;
+    let mut is_lost = false;
     let mut documents = Documents::new(printer, format);
     while !printer.is_closed() {
         let mut listed = match session.cluster.events(&query).await {
@@ -91,6 +95,7 @@ async fn follow(
             }
             Err(error) => return Err(error.into()),
         };
+
         is_lost = false;
         listed.events.retain(&is_shown);
         match format {
@@ -102,6 +107,7 @@ async fn follow(
             }),
             Format::Yaml => listed.events.iter().for_each(|event| documents.print(event)),
         }
+
         query.after = listed.after;
         query.wait = WAIT.min(session.timeout / 2);
         // Suppress the progress message: waiting for events is normal here.
@@ -171,6 +177,7 @@ fn sentence(event: &Event, style: Style) -> String {
         "WORKER_UNDRAINED" => "worker takes units again".to_owned(),
         other => sanitize_line(other).to_lowercase().replace('_', " "),
     };
+
     if let (Some(worker), Some(_)) = (&event.worker, &event.connector) {
         text += &match &event.from_worker {
             Some(from) => format!(" from {} to {}", sanitize_line(from), sanitize_line(worker)),

@@ -72,6 +72,7 @@ pub(super) async fn info(session: &Session<'_>, output: OutputArgs) -> Result<()
         output::print(session.printer, format, &document);
         return Ok(());
     }
+
     let mut pairs = table::Pairs::default();
     pairs
         .add("URL", &session.url)
@@ -115,7 +116,7 @@ pub(super) async fn connectors(session: &Session<'_>, output: OutputArgs) -> Res
                 status,
                 health: verdicts.get(&status.name),
             });
-            output::print(session.printer, format, &Vec::from_iter(listed));
+            output::print(session.printer, format, &listed.collect::<Vec<_>>());
         }
     }
     Ok(())
@@ -126,7 +127,8 @@ fn running_task_warning(status: &ConnectorStatus) -> Option<String> {
     let mut running = status.tasks.iter().filter(|task| task.status.state == "RUNNING");
     let (id, reason) =
         running.find_map(|task| Some((task.id, task.status.trace.as_deref()?.lines().next()?)))?;
-    let (name, reason) = (&status.name, without_class(reason));
+    let name = &status.name;
+    let reason = without_class(reason);
     Some(sanitize_line(&format!(
         "{name}: task {id} is RUNNING, but reports: {reason}"
     )))
@@ -143,6 +145,7 @@ pub(super) fn connector_table(statuses: &[ConnectorStatus], verdicts: &Verdicts,
     if !verdicts.is_empty() {
         columns.extend([Column::painted("HEALTH", Style::verdict), Column::new("REASON")]);
     }
+
     let row = |status: &ConnectorStatus| {
         let tasks = status
             .tasks
@@ -160,6 +163,7 @@ pub(super) fn connector_table(statuses: &[ConnectorStatus], verdicts: &Verdicts,
         }
         cells
     };
+
     table::render(&columns, &statuses.iter().map(row).collect::<Vec<_>>(), style)
 }
 
@@ -209,6 +213,7 @@ pub(super) async fn offsets(session: &Session<'_>, args: &OffsetsArgs) -> Result
     let format = args.output.output.unwrap_or(Format::Json);
     let mut documents = Documents::new(session.printer, format);
     let mut rows = Vec::new();
+
     for name in deduplicated(&args.names) {
         let offsets = session.cluster.offsets(&name).await?;
         if format != Format::Table {
@@ -223,6 +228,7 @@ pub(super) async fn offsets(session: &Session<'_>, args: &OffsetsArgs) -> Result
             ]);
         }
     }
+
     if format == Format::Table {
         let columns = ["NAME", "PARTITION", "OFFSET"].map(Column::new);
         print_table(session, &table::render(&columns, &rows, session.printer.style()));

@@ -101,6 +101,7 @@ pub(super) async fn list(session: &Session<'_>, args: &HistoryArgs) -> Result<()
         output::print(session.printer, format, &history.revisions);
         return Ok(());
     }
+
     let row = |kept: &ConfigRevision| {
         vec![
             kept.revision.to_string(),
@@ -124,9 +125,11 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
     let history = History::fetch(session, name).await?;
     let [wanted, current] = history.pair(args.to, None)?;
     let revision = wanted.revision;
+
     let mut undone = changes(&current.config, &wanted.config);
     // Keep the current source, because an earlier one would prune the connector.
     undone.retain(|change| change.key != SOURCE_KEY);
+
     // Submitting an identical configuration would restart the connector needlessly.
     let (action, sentence) = if undone.is_empty() {
         (
@@ -147,6 +150,7 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
             revision,
             source: Box::new(error),
         })?;
+
         if patch.entry("java.host") == Some(None) {
             session.printer.warning(
                 "without `java.host` the implementation is chosen again; `kcctl describe connector` shows it",
@@ -162,6 +166,7 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
             format!("Rolled back connector {name} to revision {revision}: {keys}"),
         )
     };
+
     let mut outcomes = Outcomes::new(session.printer, args.output.format());
     outcomes.add(&sentence, json!({"name": name, "action": action, "to": revision}));
     outcomes.finish();

@@ -29,6 +29,7 @@ pub(super) fn read(
         .read(files)
         .and_then(|()| select_cluster(&mut input, strimzi.strimzi_cluster.as_deref()))
         .and_then(|()| remove_duplicates(&mut input));
+
     for skipped in &input.skipped {
         printer.warning(&sanitize_line(&format!(
             "skipped {}: {}",
@@ -38,6 +39,7 @@ pub(super) fn read(
     for warning in &input.warnings {
         printer.warning(&sanitize_line(warning));
     }
+
     result?;
     if input.documents.is_empty() {
         return Err(DocumentError::NoConnector.into());
@@ -58,7 +60,8 @@ fn select_cluster(input: &mut Input, wanted: Option<&str>) -> Result<(), Documen
             .documents
             .iter()
             .filter_map(|one| one.strimzi_cluster.as_deref());
-        let clusters = Vec::from_iter(labels.collect::<BTreeSet<_>>());
+        let clusters: BTreeSet<_> = labels.collect();
+        let clusters: Vec<_> = clusters.into_iter().collect();
         if clusters.len() > 1 {
             return Err(DocumentError::SeveralClusters(sanitize_line(
                 &clusters.join(", "),
@@ -66,6 +69,7 @@ fn select_cluster(input: &mut Input, wanted: Option<&str>) -> Result<(), Documen
         }
         return Ok(());
     };
+
     for document in std::mem::take(&mut input.documents) {
         match &document.strimzi_cluster {
             Some(cluster) if cluster != wanted => {
@@ -83,7 +87,8 @@ fn select_cluster(input: &mut Input, wanted: Option<&str>) -> Result<(), Documen
 fn remove_duplicates(input: &mut Input) -> Result<(), DocumentError> {
     let mut positions = HashMap::new();
     for document in std::mem::take(&mut input.documents) {
-        let (name, end) = (document.label(None), input.documents.len());
+        let name = document.label(None);
+        let end = input.documents.len();
         let position = *positions.entry(name.clone()).or_insert(end);
         let Some(earlier) = input.documents.get_mut(position) else {
             input.documents.push(document);
@@ -96,6 +101,7 @@ fn remove_duplicates(input: &mut Input) -> Result<(), DocumentError> {
                 second: document.origin,
             });
         }
+
         let reason = format!("{} defines connector \"{name}\" again", document.origin);
         let replaced = std::mem::replace(earlier, document);
         input.skip(replaced.origin, reason, MayHold::Nothing);

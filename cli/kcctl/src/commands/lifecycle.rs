@@ -150,6 +150,7 @@ pub(super) async fn change(
 pub(super) async fn stop(session: &Session<'_>, args: &StopArgs) -> Result<(), CommandError> {
     require(&session.cluster, STOPPING).await?;
     let names = selection::names(session, &args.selection).await?;
+
     let mut stopping = names.as_slice();
     let mut refused = Ok(());
     for (index, name) in names.iter().enumerate() {
@@ -159,6 +160,7 @@ pub(super) async fn stop(session: &Session<'_>, args: &StopArgs) -> Result<(), C
             break;
         }
     }
+
     one_by_one(session, stopping, "stopped", args.output, async |name| {
         if !args.no_wait {
             await_stopped(session, name).await?;
@@ -196,6 +198,7 @@ pub(super) async fn await_stopped(session: &Session<'_>, name: &str) -> Result<(
             _ => sleep(POLL_INTERVAL).await,
         }
     }
+
     // Towpath's status can list no tasks while the last ones are still committing. It answers both of these
     // requests only after they have finished, but the offsets may need Kafka, and earlier releases have no readiness.
     if session.cluster.readiness(name).await?.is_some() {
@@ -208,6 +211,7 @@ pub(super) async fn restart(session: &Session<'_>, args: &RestartArgs) -> Result
     if args.tasks.is_some() {
         require(&session.cluster, RESTARTING_TASKS).await?;
     }
+
     let names = selection::names(session, &args.selection).await?;
     one_by_one(session, &names, "restarted", args.output, async |name| {
         let status = session.cluster.restart(name, args.tasks).await?;

@@ -85,9 +85,11 @@ pub(super) async fn patch(session: &Session<'_>, args: &PatchLoggerArgs) -> Resu
         level: level.get_name(),
         is_cluster_wide: args.scope == LoggerScope::Cluster,
     };
+
     if change.is_cluster_wide {
         require(&session.cluster, CLUSTER_SCOPE).await?;
     }
+
     let changed = session.cluster.set_log_level(change).await?;
     if args.output.format() != Format::Table {
         let logger = |name: String| {

@@ -66,15 +66,20 @@ pub(super) async fn run(session: &Session<'_>, args: &LogsArgs) -> Result<(), Co
         "connector"
     };
     let connectors = pipeline.map_or_else(|| vec![args.name.clone()], connectors_of);
-    let mut readers = Vec::from_iter(connectors.iter().map(|connector| Progress {
-        session,
-        args,
-        connector,
-        begun: Instant::now(),
-        after: Vec::new(),
-        is_begun: false,
-        warned: HashMap::new(),
-    }));
+
+    let mut readers: Vec<_> = connectors
+        .iter()
+        .map(|connector| Progress {
+            session,
+            args,
+            connector,
+            begun: Instant::now(),
+            after: Vec::new(),
+            is_begun: false,
+            warned: HashMap::new(),
+        })
+        .collect();
+
     let mut lines = Vec::new();
     if !args.follow || readers.len() > 1 {
         let read = try_join_all(readers.iter_mut().map(Progress::read_existing)).await?;
@@ -87,6 +92,7 @@ pub(super) async fn run(session: &Session<'_>, args: &LogsArgs) -> Result<(), Co
         );
         print(session, args, &lines);
     }
+
     if args.follow {
         try_join_all(readers.iter_mut().map(Progress::follow)).await?;
     } else if lines.is_empty() {
@@ -168,6 +174,7 @@ impl<'a> Progress<'a> {
         printer.waiting_for("");
         self.is_begun = true;
         self.after = answer.after;
+
         for missing in answer.missing {
             let reason = sanitize_line(&missing.reason);
             let worker = sanitize_line(&missing.worker);
@@ -176,7 +183,12 @@ impl<'a> Progress<'a> {
                 self.warned.insert(worker, reason);
             }
         }
-        Vec::from_iter(answer.lines.into_iter().map(|line| (self.connector, line)))
+
+        answer
+            .lines
+            .into_iter()
+            .map(|line| (self.connector, line))
+            .collect::<Vec<_>>()
     }
 }
 

@@ -39,6 +39,7 @@ pub(super) async fn run(
         MigrateCommand::Run(args) => (args, Side::Towpath),
         MigrateCommand::Rollback(args) => (args, Side::Connect),
     };
+
     let sides = Sides::open(towpath, global, &args.scope.connect).await?;
     tokio::select! {
         moved = move_all(&sides, &args, to) => moved,
@@ -49,7 +50,7 @@ pub(super) async fn run(
     }
 }
 
-/// Checks every name first, so that a typo does not end the command halfway.
+/// Returns the connectors to move. Checks every name first, so that a typo does not end the command halfway.
 async fn names(sides: &Sides<'_>, given: &[String]) -> Result<Vec<String>, CommandError> {
     let mut known = sides.connect.cluster.names().await?;
     known.sort();
@@ -65,12 +66,14 @@ async fn move_all(sides: &Sides<'_>, args: &MoveArgs, to: Side) -> Result<(), Co
     let mut names = names(sides, &args.scope.names).await?;
     let _lock = journal::lock(&args.scope.journal)?;
     let mut journal = Journal::read(&args.scope.journal, sides)?;
+
     // Resume an interrupted move first, because its connector may be stopped in both clusters.
     names.sort_by_key(|name| journal.unfinished(name).is_none());
     let report = |name: &str, what: &str, failure: CommandError| {
         let message = sanitize(&format!("connector \"{name}\" {what}: {}", failure.message()));
         printer.error(&message, &[], failure.hint().as_deref());
     };
+
     let mut moved = 0;
     for name in &names {
         let mut handover = Handover {
@@ -86,6 +89,7 @@ async fn move_all(sides: &Sides<'_>, args: &MoveArgs, to: Side) -> Result<(), Co
             moved += 1;
             continue;
         };
+
         report(name, &format!("did not complete its move to {to}"), failure);
         let Some(entry) = handover.to_recover() else {
             continue;
@@ -98,6 +102,7 @@ async fn move_all(sides: &Sides<'_>, args: &MoveArgs, to: Side) -> Result<(), Co
             break;
         }
     }
+
     printer.note(&format!("Done: {moved} of {} connector(s) in {to}", names.len()));
     for name in journal.unfinished_names() {
         printer.warning(&format!(
@@ -106,6 +111,7 @@ async fn move_all(sides: &Sides<'_>, args: &MoveArgs, to: Side) -> Result<(), Co
             sanitize_line(name)
         ));
     }
+
     if moved == names.len() {
         Ok(())
     } else {

@@ -95,11 +95,13 @@ pub(super) async fn patch(session: &Session<'_>, args: &PatchOffsetsArgs) -> Res
         }
         None => new_offsets(args)?,
     };
+
     require(&session.cluster, PATCHING_OFFSETS).await?;
     let name = &args.name;
     let names = std::slice::from_ref(name);
     let altered = session.cluster.alter_offsets(name, &offsets).await;
     let message = altered.map_err(|error| CommandError::not_done(names, 0, "altered", error.into()))?;
+
     let mut outcomes = Outcomes::new(session.printer, args.output.format());
     outcomes.add(
         &message,

@@ -43,16 +43,19 @@ pub(super) async fn connectors(session: &Session<'_>, args: &PatchArgs) -> Resul
     if args.set.is_empty() && args.remove.is_empty() {
         return Err(CommandError::NothingToPatch);
     }
+
     let mut patch: ConnectorConfig = args.set.iter().cloned().collect();
     for key in &args.remove {
         patch.insert_null(key);
     }
+
     let names = selection::names(session, &args.selection).await?;
     let format = args.output.format();
     let shown = Shown {
         task_configs: false,
         secrets: args.show_secrets,
     };
+
     for (index, name) in names.iter().enumerate() {
         if let Err(error) = session.patch_config(name, &patch).await {
             return Err(CommandError::not_done(&names, index, "patched", error.into()));

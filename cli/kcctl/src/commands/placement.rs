@@ -94,6 +94,7 @@ fn print_plan(session: &Session<'_>, plan: &v1::RebalancePlan) {
             print_table(session, &table::render(&columns, &rows, session.printer.style()));
         }
     };
+
     let headings = [
         "WORKER",
         "ZONE",
@@ -112,6 +113,7 @@ fn print_plan(session: &Session<'_>, plan: &v1::RebalancePlan) {
     );
     let pin_row = |pin: &v1::PinnedUnit| vec![unit_name(&pin.connector, pin.task), pin.worker.clone()];
     print(&["PINNED", "WORKER"], plan.pins.iter().map(pin_row).collect());
+
     if plan.moves.is_empty() {
         session
             .printer

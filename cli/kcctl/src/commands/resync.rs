@@ -51,12 +51,14 @@ async fn resync_ordered(
     let prefix = format!("{}.", schema.unwrap_or("public"));
     let qualified = |table: &String| format!("{}{table}", if table.contains('.') { "" } else { &prefix });
     let tables: Vec<_> = args.tables.iter().map(qualified).collect();
+
     let request = v1::ResyncRequest {
         connector: source.to_owned(),
         tables: tables.clone(),
     };
     let accepted = session.cluster.resync(request).await;
     let accepted = accepted.inspect_err(|error| warn_of_unknown_outcome(session, source, error))?;
+
     let mut outcomes = report(session, args, source, &tables, &accepted);
     let mut result = Ok(());
     if args.wait && accepted.sinks.is_empty() {
@@ -71,6 +73,7 @@ async fn resync_ordered(
         };
         result = Box::pin(goal.wait(session, &mut outcomes)).await;
     }
+
     outcomes.finish();
     result
 }
@@ -80,7 +83,8 @@ async fn resync_topic_per_table(
     args: &ResyncArgs,
     stored: &StoredConnectors,
 ) -> Result<(), CommandError> {
-    let (name, pipelines) = (&args.name, session.cluster.pipelines().await?);
+    let name = &args.name;
+    let pipelines = session.cluster.pipelines().await?;
     let has_connector = |pipeline: &&v1::Pipeline| {
         pipeline.source == *name || pipeline.targets.iter().any(|target| target.sink == *name)
     };
@@ -90,12 +94,14 @@ async fn resync_topic_per_table(
         None if stored.contains_key(name) => return Err(CopyError::NoPipeline(name.clone()).into()),
         None => return Err(CopyError::NotFound(name.clone()).into()),
     };
+
     let request = v1::ResyncPipelineRequest {
         name: pipeline.name.clone(),
         tables: args.tables.clone(),
     };
     let accepted = session.cluster.resync_pipeline(request).await;
     let accepted = accepted.inspect_err(|error| warn_of_unknown_outcome(session, &pipeline.source, error))?;
+
     let mut outcomes = report(session, args, &pipeline.source, &args.tables, &accepted);
     let mut result = Ok(());
     if args.wait {
@@ -108,6 +114,7 @@ async fn resync_topic_per_table(
         ))
         .await;
     }
+
     outcomes.finish();
     result.map_err(|error| match error {
         CommandError::Replicate(error) => ReplicateError::DuringResync(Box::new(error)).into(),
@@ -130,6 +137,7 @@ fn report<'a>(
     if accepted.sinks.len() > 1 {
         what += &format!(" in {}", listed(&accepted.sinks));
     }
+
     let mut outcomes = Outcomes::new(session.printer, args.output.format());
     outcomes.add(
         &sanitize_line(&format!("Requested a resync of {what}")),

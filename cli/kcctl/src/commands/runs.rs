@@ -38,12 +38,14 @@ pub(crate) struct RunsArgs {
 
 pub(super) async fn start(session: &Session<'_>, args: &RunArgs) -> Result<(), CommandError> {
     let mut run = session.cluster.start_run(&args.name).await?;
-    let (format, name) = (args.output.format(), sanitize_line(&args.name));
+    let format = args.output.format();
+    let name = sanitize_line(&args.name);
     if format == Format::Table {
         session
             .printer
             .line(&format!("Started run {} of connector {name}", run.number));
     }
+
     if args.wait {
         run = wait_for_end(session, &args.name, &run).await?;
     }
@@ -59,6 +61,7 @@ pub(super) async fn start(session: &Session<'_>, args: &RunArgs) -> Result<(), C
             run.number, run.records_read, run.records_written
         ));
     }
+
     if !args.wait || run.state == "SUCCEEDED" {
         return Ok(());
     }
@@ -81,6 +84,7 @@ async fn wait_for_end(session: &Session<'_>, name: &str, started: &Run) -> Resul
             Err(error) => return Err(error.into()),
         };
         answered_at = Instant::now();
+
         let own = runs.into_iter().find(|run| run.started == started.started);
         let run = own.ok_or_else(|| CommandError::RunUnsuccessful {
             name: sanitize_line(name),
@@ -91,6 +95,7 @@ async fn wait_for_end(session: &Session<'_>, name: &str, started: &Run) -> Resul
         if run.ended.is_some() {
             return Ok(run);
         }
+
         let reason = sanitize_line(run.reason.as_deref().unwrap_or("starting"));
         session
             .printer

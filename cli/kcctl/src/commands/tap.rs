@@ -40,7 +40,8 @@ pub(crate) struct TapArgs {
 }
 
 pub(super) async fn run(session: &Session<'_>, args: &TapArgs) -> Result<(), CommandError> {
-    let (printer, format) = (session.printer, args.output.format());
+    let printer = session.printer;
+    let format = args.output.format();
     let mut documents = Documents::new(printer, format);
     let mut request = v1::TapRequest {
         connector: args.name.clone(),
@@ -48,10 +49,12 @@ pub(super) async fn run(session: &Session<'_>, args: &TapArgs) -> Result<(), Com
         limit: args.limit,
         after: String::new(),
     };
+
     let mut tapped = session.cluster.tap(request.clone()).await?;
     if tapped.after.is_empty() {
         printer.warning("the connector has no topics yet");
     }
+
     loop {
         if tapped.skipped > 0 {
             printer.warning(&format!("skipped {} offsets to keep up", tapped.skipped));
@@ -70,8 +73,10 @@ pub(super) async fn run(session: &Session<'_>, args: &TapArgs) -> Result<(), Com
         if !args.follow || printer.is_closed() {
             return Ok(());
         }
+
         printer.waiting_for("");
-        (request.after, request.limit) = (tapped.after, Some(FOLLOWED_RECORDS));
+        request.after = tapped.after;
+        request.limit = Some(FOLLOWED_RECORDS);
         tapped = next(session, &request).await?;
     }
 }
@@ -103,10 +108,12 @@ pub(super) fn print_record(printer: &Printer, record: &v1::ShownRecord) {
         offset,
         ..
     } = record;
-    let (key, value) = (text_of(record.key.as_ref()), text_of(record.value.as_ref()));
+    let key = text_of(record.key.as_ref());
+    let value = text_of(record.value.as_ref());
     printer.line(&sanitize(&format!(
         "{time}  {topic} {partition}:{offset}  {key}  {value}"
     )));
+
     for header in &record.headers {
         printer.line(&sanitize(&format!(
             "  {}: {}",

@@ -32,10 +32,9 @@ pub(super) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<()
 }
 
 fn row(tenant: &v1::Tenant) -> Vec<String> {
-    let (quotas, usage) = (
-        tenant.quotas.unwrap_or_default(),
-        tenant.usage.unwrap_or_default(),
-    );
+    let quotas = tenant.quotas.unwrap_or_default();
+    let usage = tenant.usage.unwrap_or_default();
+
     let used = |used: u64, quota: Option<u64>| {
         quota.map_or_else(|| used.to_string(), |quota| format!("{used}/{quota}"))
     };
@@ -53,6 +52,7 @@ fn row(tenant: &v1::Tenant) -> Vec<String> {
             .collect::<Vec<_>>()
             .join(", ")
     });
+
     vec![
         tenant.name.clone(),
         tenant.connectors.join(", "),

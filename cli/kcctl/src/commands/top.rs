@@ -65,6 +65,7 @@ pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), Com
     if !view.orders().any(|order| order == args.sort) {
         return Err(CommandError::NoSuchColumn);
     }
+
     let load = session.cluster.load().await?;
     check_names(view, &load, &args.names)?;
     let format = args.output.output;
@@ -78,6 +79,7 @@ pub(super) async fn run(session: &Session<'_>, args: &TopArgs) -> Result<(), Com
         print(session, &table, format.unwrap_or_default());
         return Ok(());
     }
+
     // Suppress the progress message: the full-screen view shows its own status.
     session.printer.waiting_for("");
     let live = Live {
@@ -146,6 +148,7 @@ impl Live {
         let mut terminated = signal(SignalKind::terminate())?;
         let _screen = Screen::open()?;
         let mut events = EventStream::new();
+
         let ask = || -> Answer<'_> {
             Box::pin(async move {
                 tokio::time::sleep(interval).await;
@@ -153,6 +156,7 @@ impl Live {
             })
         };
         let mut answer = ask();
+
         loop {
             Screen::draw(&self.lines(Screen::size()))?;
             tokio::select! {

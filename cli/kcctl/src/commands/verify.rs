@@ -97,11 +97,16 @@ impl VerifyArgs {
         if args.cancel || args.sink.is_some() || pipeline.targets.is_empty() {
             return vec![args];
         }
+
         args.pipeline = (pipeline.targets.len() == 1).then(|| pipeline.name.clone());
-        Vec::from_iter(pipeline.targets.iter().map(|target| Self {
-            sink: Some(target.sink.clone()),
-            ..args.clone()
-        }))
+        pipeline
+            .targets
+            .iter()
+            .map(|target| Self {
+                sink: Some(target.sink.clone()),
+                ..args.clone()
+            })
+            .collect()
     }
 
     fn request(&self) -> v1::StartVerificationRequest {
@@ -123,6 +128,7 @@ pub(super) async fn run(session: &Session<'_>, args: &VerifyArgs) -> Result<(), 
     let printer = session.printer;
     let pipeline = session.resolve_pipeline(&args.name).await?;
     let targets = pipeline.map_or_else(|| vec![args.clone()], |pipeline| args.for_targets(&pipeline));
+
     let mut documents = Documents::new(printer, args.output.format());
     let mut errors = Vec::new();
     let mut exit = Ok(());
@@ -131,6 +137,7 @@ pub(super) async fn run(session: &Session<'_>, args: &VerifyArgs) -> Result<(), 
             let sink = sanitize_line(target.sink.as_deref().unwrap_or_default());
             printer.line(&printer.style().heading(&format!("Sink {sink}:")));
         }
+
         let mut own_number = None;
         let mut ended = unless_interrupted(verify(session, target, &mut own_number)).await;
         let must_stop = ended
@@ -140,6 +147,7 @@ pub(super) async fn run(session: &Session<'_>, args: &VerifyArgs) -> Result<(), 
             // The handler stays installed, so a second Ctrl-C has to be awaited too.
             ended = unless_interrupted(cancel(session, &target.name, number)).await;
         }
+
         let name = sanitize_line(&target.name);
         let ended = ended.unwrap_or_else(|| Err(VerifyError::Interrupted { name }.into()));
         match ended.and_then(|ended| print(printer, &mut documents, target, ended)) {
@@ -151,6 +159,7 @@ pub(super) async fn run(session: &Session<'_>, args: &VerifyArgs) -> Result<(), 
             break;
         }
     }
+
     if exit.is_err() && targets.len() > 1 {
         printer.warning("at least one target differs from the source; see above");
     }
@@ -191,13 +200,15 @@ async fn verify(
     args: &VerifyArgs,
     own_number: &mut Option<u64>,
 ) -> Result<v1::Verification, CommandError> {
-    let (cluster, name) = (&session.cluster, sanitize_line(&args.name));
+    let cluster = &session.cluster;
+    let name = sanitize_line(&args.name);
     if args.cancel {
         let last = cluster.last_verification(&args.name, None).await?;
         let running = last.filter(|last| last.ended_ms.is_none());
         let number = running.ok_or(VerifyError::NoneInProgress { name })?.number;
         return cancel(session, &args.name, number).await;
     }
+
     if args.last {
         let last = cluster
             .last_verification(&args.name, args.sink.as_deref())
@@ -211,6 +222,7 @@ async fn verify(
         })?;
         return follow(session, &args.name, &last).await;
     }
+
     let request = args.request();
     let started = session
         .with_worker(async || cluster.start_verification(&request).await)
@@ -218,6 +230,7 @@ async fn verify(
     if matches!(started, Err(ApiError::Refused { .. })) && args.sink.is_none() {
         Box::pin(require_sink(session, &request)).await?;
     }
+
     let started = started?;
     let number = *own_number.insert(started.number);
     session
@@ -232,12 +245,14 @@ async fn require_sink(
     request: &v1::StartVerificationRequest,
 ) -> Result<(), VerifyError> {
     let stored = session.cluster.stored(false).await.unwrap_or_default();
-    let commands = Vec::from_iter(sinks_of(&stored, &request.connector).map(|(sink, _)| {
-        command_line(&v1::StartVerificationRequest {
-            sink: sink.to_owned(),
-            ..request.clone()
+    let commands: Vec<_> = sinks_of(&stored, &request.connector)
+        .map(|(sink, _)| {
+            command_line(&v1::StartVerificationRequest {
+                sink: sink.to_owned(),
+                ..request.clone()
+            })
         })
-    }));
+        .collect();
     if commands.is_empty() {
         Ok(())
     } else {
@@ -259,7 +274,8 @@ async fn follow(
     name: &str,
     started: &v1::Verification,
 ) -> Result<v1::Verification, CommandError> {
-    let (number, mut answered_at) = (started.number, Instant::now());
+    let number = started.number;
+    let mut answered_at = Instant::now();
     loop {
         match session.cluster.verification(name, number).await {
             Ok(current) if current.started_ms != started.started_ms => {
@@ -298,15 +314,18 @@ fn print(
     args: &VerifyArgs,
     verification: v1::Verification,
 ) -> Result<(), CommandError> {
-    let (format, number) = (args.output.format(), verification.number);
+    let format = args.output.format();
+    let number = verification.number;
     if format != Format::Table {
         documents.print(&verification);
     }
+
     let result = verification.result.unwrap_or_default();
     let request = v1::StartVerificationRequest {
         connector: args.name.clone(),
         ..verification.request.unwrap_or_default()
     };
+
     if args.cancel {
         if format == Format::Table {
             printer.note(&format!(
@@ -316,12 +335,14 @@ fn print(
         }
         return Ok(());
     }
+
     if format == Format::Table {
         if let Some(started) = towpath_rest::iso(verification.started_ms).filter(|_| args.last) {
             printer.line(&format!("Verification {number} started at {started}"));
         }
         printer.lines(&report::lines(&request, &result, printer.style()));
     }
+
     let (sentence, exit) = match Conclusion::new(&request, &result, args.pipeline.as_deref()) {
         Conclusion::Equal(sentence) => (sentence, Ok(())),
         Conclusion::Different(sentence) => (sentence, Err(CommandError::Reported)),

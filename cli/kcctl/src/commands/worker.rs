@@ -157,6 +157,7 @@ async fn drain(session: &Session<'_>, args: &DrainArgs) -> Result<(), CommandErr
         session.printer.note(&format!("Worker {name} is draining"));
         return Ok(());
     }
+
     let end = Instant::now() + args.wait;
     let mut shown = None;
     loop {
@@ -170,6 +171,7 @@ async fn drain(session: &Session<'_>, args: &DrainArgs) -> Result<(), CommandErr
             session.printer.note(&format!("Drained worker {name}"));
             return Ok(());
         }
+
         if shown != Some(left.len()) {
             shown = Some(left.len());
             session
@@ -179,6 +181,7 @@ async fn drain(session: &Session<'_>, args: &DrainArgs) -> Result<(), CommandErr
                 .printer
                 .waiting_for(format!("{} to leave worker {name}", units(left.len())));
         }
+
         if left.iter().all(|unit| unit.obstacle.is_some()) || Instant::now() + POLL_INTERVAL > end {
             return Err(CommandError::not_drained(name, &left));
         }

@@ -40,7 +40,8 @@ impl<'de> Visitor<'de> for Repeated {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self, A::Error> {
-        let (mut keys, mut nested) = (Vec::new(), None);
+        let mut keys = Vec::new();
+        let mut nested = None;
         while let Some((key, Self(found))) = members.next_entry::<String, Self>()? {
             keys.push(key);
             nested = nested.or(found);

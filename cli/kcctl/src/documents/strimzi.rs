@@ -39,6 +39,7 @@ pub(super) fn add(input: &mut Input, members: &Members, origin: String) -> Resul
         input.skip(origin, format!("its kind is {kind}"), may_hold);
         return Ok(());
     }
+
     let mut resource = Resource {
         origin: &origin,
         warnings: &mut input.warnings,
@@ -52,6 +53,7 @@ pub(super) fn add(input: &mut Input, members: &Members, origin: String) -> Resul
         input.skip(origin, reason, MayHold::Connector(name));
         return Ok(());
     }
+
     let spec = fields::object(members, "spec", &origin)?.unwrap_or(&empty);
     let labels = fields::object(metadata, "labels", &origin)?.unwrap_or(&empty);
     resource.warn_about_fields(members, spec);
@@ -132,6 +134,7 @@ impl Resource<'_> {
                 None => self.ignored(&format!("spec.config.{key}"), "it is null"),
             }
         }
+
         let class = fields::text(spec, "class", origin)?.ok_or_else(|| self.missing("spec.class"))?;
         let version = fields::text(spec, "version", origin)?;
         for (key, field, value) in [
@@ -158,6 +161,7 @@ impl Resource<'_> {
             }
             config.insert(key, value);
         }
+
         Ok(config)
     }
 

@@ -208,6 +208,7 @@ items:
     listOffsets: {}
     config: {tasks.max: 1, on: true, unset: null}
 ";
+
     let input = parse(yaml, true).unwrap();
     let [document] = &input.documents[..] else {
         panic!("one document")
@@ -223,6 +224,7 @@ items:
     assert_eq!(texts(document), expected.map(|(key, value)| (key, Some(value))));
     assert_eq!(document.state, Some(TargetState::Paused));
     assert_eq!(input.skipped[0].reason, "its kind is KafkaTopic");
+
     let ignored: Vec<_> = input
         .warnings
         .iter()

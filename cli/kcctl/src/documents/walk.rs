@@ -53,12 +53,15 @@ impl Walk<'_> {
             );
             return Ok(());
         }
+
         let own = source_name(directory)?;
         if let Some(own) = &own {
             let directories = self.input.source_directories.entry(own.clone());
             directories.or_default().insert(canonical);
         }
-        let (source, before) = (own.as_deref().or(inherited), self.input.documents.len());
+
+        let source = own.as_deref().or(inherited);
+        let before = self.input.documents.len();
         for path in &paths {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if name == SOURCE_FILE || name == ".git" {
@@ -78,6 +81,7 @@ impl Walk<'_> {
                 self.directory(path, source)?;
             }
         }
+
         // A Git submodule that was not checked out is empty, and a directory whose files were not generated has only a
         // placeholder such as `.gitkeep`. The connectors of another source are not at stake.
         let is_empty = self.input.documents.len() == before && paths.iter().all(|path| is_hidden(path));

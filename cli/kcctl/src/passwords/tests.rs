@@ -95,8 +95,9 @@ proptest! {
         end in "(\r?\n)?",
     ) {
         let escape = |text: &String| text.replace('\\', r"\\").replace(':', r"\:").replace('*', r"\*");
-        let line = Vec::from_iter(key.iter().chain([&password]).map(escape)).join(":") + &end;
+        let line = key.iter().chain([&password]).map(escape).collect::<Vec<_>>().join(":") + &end;
         prop_assert_eq!(find_password(&line, &key), Some(password));
+
         let mut other = key;
         other[changed].push('a');
         prop_assert_eq!(find_password(&line, &other), None);
@@ -110,6 +111,7 @@ fn a_variable_is_reported_only_if_a_postgres_url_lacks_its_part() {
         ("PGSSLMODE", "require"),
         ("PGSSLROOTCERT", "/ca"),
     ];
+
     for (url, expected) in [
         ("postgres://u:1@[::1]/d", "HOST:6 sslmode=require sslrootcert=/ca"),
         ("jdbc:postgresql://h/d?sslMode=disable", "HOST:6 sslrootcert=/ca"),
@@ -117,7 +119,10 @@ fn a_variable_is_reported_only_if_a_postgres_url_lacks_its_part() {
         ("mysql://u@h/d", ""),
     ] {
         let warnings = ignored_variables(url, &environment(&pairs));
-        let advice = Vec::from_iter(warnings.iter().filter_map(|text| text.split('`').nth(1)));
+        let advice: Vec<_> = warnings
+            .iter()
+            .filter_map(|text| text.split('`').nth(1))
+            .collect();
         assert_eq!(advice.join(" "), expected, "{url}");
         assert!(ignored_variables(url, &environment(&[])).is_empty());
     }

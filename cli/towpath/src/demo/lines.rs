@@ -60,6 +60,7 @@ impl Lines {
             file: self.path.clone(),
             source,
         };
+
         if self.file.is_none() {
             match File::open(&self.path) {
                 Ok(file) => self.file = Some(file),
@@ -69,6 +70,7 @@ impl Lines {
         }
         let Some(file) = &mut self.file else { return Ok(()) };
         file.read_to_end(&mut self.rest).map_err(failed)?;
+
         let complete = self
             .rest
             .iter()

@@ -69,6 +69,7 @@ impl Table {
                 ))?;
             }
         }
+
         transaction.commit()?;
         self.rows += count;
         Ok(())

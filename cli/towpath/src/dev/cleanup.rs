@@ -14,7 +14,10 @@ const DROP_TIMEOUT: Duration = Duration::from_secs(8);
 /// Call this after the worker has stopped.
 pub(super) async fn run(environment: &Environment, printer: &mut Printer) {
     let sources = environment.diagnostics.resources().take();
-    let mut seen = Vec::from_iter(sources.iter().flat_map(|source| source.resources.clone()));
+    let mut seen: Vec<_> = sources
+        .iter()
+        .flat_map(|source| source.resources.clone())
+        .collect();
     for mut source in environment.diagnostics.used_slots().take() {
         source.resources.retain(|slot| !seen.contains(slot));
         for slot in source.describe(environment) {
@@ -22,11 +25,13 @@ pub(super) async fn run(environment: &Environment, printer: &mut Printer) {
         }
         seen.extend(source.resources);
     }
+
     let (ended, resumable): (Vec<_>, Vec<_>) = sources
         .into_iter()
         .partition(|source| environment.uses_local_log(&source.config));
     for (resource, outcome) in drop_all(environment, &ended, DROP_TIMEOUT).await {
-        let (what, statement) = (describe(&resource), &resource.drop_statement);
+        let what = describe(&resource);
+        let statement = &resource.drop_statement;
         match outcome {
             DropOutcome::Dropped => printer.line(&format!("Dropped {what}")),
             DropOutcome::Missing => {}
@@ -35,6 +40,7 @@ pub(super) async fn run(environment: &Environment, printer: &mut Printer) {
             )),
         }
     }
+
     for resource in resumable.iter().flat_map(|source| source.describe(environment)) {
         warn_kept(&resource, "its pipeline's topic remains in Kafka", printer);
     }

@@ -21,6 +21,7 @@ pub(super) fn take(file: &Path) -> Result<Option<File>, OffsetFileError> {
         .create(true)
         .truncate(false)
         .open(PathBuf::from(name));
+
     let locked = opened
         .map_err(TryLockError::Error)
         .and_then(|lock| lock.try_lock().map(|()| lock));

@@ -132,6 +132,7 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
         }))
         .await;
     standalone.must(put(connector, TargetState::Running)).await;
+
     let assign = |unit| {
         Command::assign(vec![Assignment {
             unit,
@@ -143,6 +144,7 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
             .store
             .read_local(|state| state.unit(unit).unwrap().epoch)
     };
+
     let instance = UnitId::Connector(name(connector));
     standalone.must(assign(instance.clone())).await;
     standalone
@@ -153,6 +155,7 @@ async fn running_task(standalone: &Standalone, connector: &str) -> (Reporter, Ep
             configs: vec![std::sync::Arc::default()],
         })
         .await;
+
     let task = UnitId::task(&name(connector), 0);
     standalone.must(assign(task.clone())).await;
     let epoch = epoch_of(&task);
@@ -237,6 +240,7 @@ async fn equivalent_keys_are_all_updated_and_unrecognized_keys_are_kept() {
         ("strange", Some("too")),
         (r#"["c",null]"#, Some(r#"{"p":3}"#)),
     ]));
+
     standalone.stopped("c").await;
     standalone
         .alter("c", r#"{"a":1,"b":2}"#, Some(r#"{"p":4}"#))
@@ -248,6 +252,7 @@ async fn equivalent_keys_are_all_updated_and_unrecognized_keys_are_kept() {
         .await
         .unwrap()
         .unwrap();
+
     assert_eq!(
         standalone.content(),
         java_file(&[

@@ -98,6 +98,7 @@ pub(super) fn unpack(
         has_jar: false,
         stop,
     };
+
     let mut file = File::open(file)?;
     let mut head = Vec::new();
     (&file).take(512).read_to_end(&mut head)?;
@@ -114,6 +115,7 @@ pub(super) fn unpack(
     } else {
         return Err(ArchiveError::Format);
     }
+
     let top = folder.read_dir()?.take(2).collect::<io::Result<Vec<_>>>()?;
     let root = match &top[..] {
         [only] if only.path().is_dir() => only.path(),
@@ -165,6 +167,7 @@ impl Extractor<'_> {
             io::copy(&mut entry.take(MAX_PADDING_BYTES), &mut io::sink())?;
             remaining.set(MAX_HEADER_BYTES);
         }
+
         // gzip verifies its checksum only at the end of the stream.
         io::copy(
             &mut tar.into_inner().reader.take(MAX_PADDING_BYTES),
@@ -187,6 +190,7 @@ impl Extractor<'_> {
         if is_macos_metadata(name) {
             return Ok(());
         }
+
         fs::create_dir_all(path.parent().unwrap_or(self.folder))?;
         let mut options = OpenOptions::new();
         options
@@ -198,6 +202,7 @@ impl Extractor<'_> {
         self.has_jar |= name
             .extension()
             .is_some_and(|extension| extension.eq_ignore_ascii_case("jar"));
+
         let mut buffer = vec![0; 64 * 1024];
         // Count the bytes that arrive, because an entry's declared size can be false.
         loop {

@@ -34,6 +34,7 @@ impl JavaHost {
         let packaged = installation::packaged_host();
         let mut candidates = own.iter().chain(&packaged);
         let found = candidates.find(|folder| is_host(folder)).cloned();
+
         let build_tools = [tools::JDK, tools::MAVEN];
         let purpose = "building the Java host, which runs Java plugins,";
         let Some(folder) = found else {
@@ -42,6 +43,7 @@ impl JavaHost {
             return Ok(Self::new(folder.ok_or(InstallError::NoHome)?, true));
         };
         tools::require(&[tools::JAVA], "a Java plugin", WITHOUT_JAVA).await?;
+
         let is_outdated = match fs::read_to_string(folder.join(STAMP)) {
             Ok(stamp) => stamp != sources_id() && (own.as_ref() == Some(&folder) || is_system_wide()),
             // A package's host has no stamp, and is upgraded with its package.
@@ -78,6 +80,7 @@ impl JavaHost {
         if !self.needs_build {
             return Ok(());
         }
+
         printer.line("Building the Java host with Maven");
         let staging = Staging::create(&self.folder)?;
         let built = staging.path();
@@ -87,6 +90,7 @@ impl JavaHost {
             fs::create_dir_all(parent).on_path("create", parent)?;
             fs::write(&file, content).on_path("write", &file)?;
         }
+
         let output = format!("-Dhost.folder={}", built.display());
         let arguments = ["package", &output];
         tools::run_maven("build the Java host", built, &arguments, stop).await?;
@@ -118,7 +122,8 @@ impl JavaHost {
         let Some(staging) = self.staging.take() else {
             return Ok(());
         };
-        let (jars, previous) = (self.folder.join("lib"), staging.path().join("previous"));
+        let jars = self.folder.join("lib");
+        let previous = staging.path().join("previous");
         if jars.exists() {
             fs::rename(&jars, &previous).on_path("replace", &jars)?;
         }

@@ -62,6 +62,7 @@ impl Repository {
             Some(version) => version,
             None => self.newest_release(&downloader, &coordinates, printer).await?,
         };
+
         let stem = format!("{}-{version}", coordinates.artifact);
         let plain_jar = format!("{stem}.jar");
         let names: Vec<String> = match (&coordinates.extension, &coordinates.classifier) {
@@ -73,6 +74,7 @@ impl Repository {
                 bundles.into_iter().chain([plain_jar.clone()]).collect()
             }
         };
+
         let mut forbidden = None;
         for name in &names {
             let url = self.url(&coordinates, &format!("{version}/{name}"));
@@ -91,6 +93,7 @@ impl Repository {
                 }
                 Err(error) => return Err(error),
             }
+
             let needs_dependencies = coordinates.extension.is_none() && *name == plain_jar;
             coordinates.version = Some(version);
             return Ok(Fetched {
@@ -100,6 +103,7 @@ impl Repository {
                 dependencies: needs_dependencies.then_some((self, coordinates)),
             });
         }
+
         let name = names.last().unwrap_or(&plain_jar);
         Err(forbidden
             .unwrap_or_else(|| self.lacks(format!("file `{name}` in the group `{}`", coordinates.group))))
@@ -121,6 +125,7 @@ impl Repository {
             alternative,
         )
         .await?;
+
         let pom = scratch.join("pom.xml");
         fs::write(&pom, self.pom(coordinates)).on_path("write", &pom)?;
         let output = format!("-DoutputDirectory={}", folder.display());
@@ -132,6 +137,7 @@ impl Repository {
             &output,
         ];
         tools::run_maven("resolve the plugin's dependencies", scratch, &arguments, stop).await?;
+
         // Maven may have taken its copy from a cache or a mirror.
         let Coordinates { group, artifact, .. } = coordinates;
         let version = coordinates.version.as_deref().unwrap_or_default();
@@ -157,10 +163,8 @@ impl Repository {
 
     /// `path` is relative to the artifact's folder.
     fn url(&self, coordinates: &Coordinates, path: &str) -> Url {
-        let (base, group) = (
-            self.0.path().trim_end_matches('/'),
-            coordinates.group.replace('.', "/"),
-        );
+        let base = self.0.path().trim_end_matches('/');
+        let group = coordinates.group.replace('.', "/");
         let mut url = self.0.clone();
         url.set_path(&format!("{base}/{group}/{}/{path}", coordinates.artifact));
         url
@@ -207,7 +211,8 @@ fn is_scripting(coordinates: &Coordinates) -> bool {
 
 /// Returns the group, artifact and version of what Maven must resolve for a plugin's jar.
 fn roots(coordinates: &Coordinates) -> Vec<(&str, &str, &str)> {
-    let (group, artifact) = (coordinates.group.as_str(), coordinates.artifact.as_str());
+    let group = coordinates.group.as_str();
+    let artifact = coordinates.artifact.as_str();
     let version = coordinates.version.as_deref().unwrap_or_default();
     if !is_scripting(coordinates) {
         return vec![(group, artifact, version)];

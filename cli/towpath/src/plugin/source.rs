@@ -9,7 +9,7 @@ use super::maven::{CENTRAL, Repository};
 
 /// The supported Maven types, which are also file name extensions.
 const TYPES: [&str; 5] = ["jar", "zip", "tar.gz", "tgz", "tar"];
-/// Leaves room for a suffix within the 255 bytes of a file name.
+/// The maximum length of a plugin's name. It leaves room for a suffix within the 255 bytes of a file name.
 const MAX_NAME_CHARS: usize = 200;
 
 pub(super) enum Source {
@@ -56,6 +56,7 @@ impl Source {
         } else {
             return Err(InstallError::NoFile(text.to_owned()));
         };
+
         match repository {
             Some(_) => Err(InstallError::Repository),
             None => Ok(source),
@@ -152,7 +153,8 @@ mod tests {
                 format!("{group}:{artifact}:{version}:{extension}:{classifier}"),
                 format!("{group}:{artifact}:{extension}:{classifier}:{version}"),
             ];
-            let (version, classifier) = (Some(version), Some(classifier));
+            let version = Some(version);
+            let classifier = Some(classifier);
             let expected = Coordinates { group, artifact, version, extension: Some(extension.to_owned()), classifier };
             for text in texts {
                 prop_assert_eq!(Coordinates::parse(&text), Some(expected.clone()));

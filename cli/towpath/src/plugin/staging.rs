@@ -19,7 +19,7 @@ pub(super) struct Staging {
     _parents: CreatedFolders,
 }
 
-/// Outermost first.
+/// The folders that were created, outermost first.
 struct CreatedFolders(Vec<PathBuf>);
 
 impl Staging {

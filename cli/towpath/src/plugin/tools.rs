@@ -68,7 +68,8 @@ pub(super) async fn require(
     purpose: &'static str,
     alternative: &'static str,
 ) -> Result<(), InstallError> {
-    let (mut missing, mut packages) = (Vec::new(), Vec::new());
+    let mut missing = Vec::new();
+    let mut packages = Vec::new();
     for tool in tools {
         if let Some(shortfall) = tool.shortfall().await {
             missing.push(shortfall);
@@ -78,6 +79,7 @@ pub(super) async fn require(
     if missing.is_empty() {
         return Ok(());
     }
+
     Err(InstallError::MissingTools {
         purpose,
         missing: missing.join(" and "),
@@ -105,6 +107,7 @@ pub(super) async fn run_maven(
         .stderr(log)
         .spawn()
         .on_path("run", program)?;
+
     let error = match stop
         .run_until_cancelled(timeout(MAVEN_TIMEOUT, maven.wait()))
         .await

@@ -13,7 +13,7 @@ use super::ports::NodePorts;
 use crate::addresses::local;
 use crate::takeover::ClusterIdReader;
 
-/// The same number as in `towpath-control-plane`.
+/// The number of runtime threads, which is the same as in `towpath-control-plane`.
 const THREADS: usize = 2;
 
 /// A running node.
@@ -52,16 +52,21 @@ impl Node {
             .map_err(ServerError::Threads)?;
         let handle = runtime.handle().clone();
         let threads = Threads(Some(runtime));
+
         let shutdown = CancellationToken::new();
         let mut starting = JoinSet::new();
         starting.spawn_on(ControlPlane::start(ports.config, shutdown.clone()), &handle);
         let node = joined(starting.join_next().await)??;
+
         let endpoint = match ports.certified_host {
             Some(host) => format!("{host}:{}", node.grpc_address.port()),
             None => local(node.grpc_address).to_string(),
         };
-        let (rest_address, embedding) = (node.rest_address, node.embedding());
-        let (token, cluster_id) = (node.issue_own_token(), node.group_id_reader());
+        let rest_address = node.rest_address;
+        let embedding = node.embedding();
+        let token = node.issue_own_token();
+        let cluster_id = node.group_id_reader();
+
         let mut running = JoinSet::new();
         let run = async move {
             let _ends_the_server = failed.drop_guard();

@@ -30,6 +30,7 @@ pub(super) fn configure(
     if let Some(unmet) = &worker.security.unmet {
         return Err(unmet.clone());
     }
+
     let mut config = Config {
         reports_start: true,
         ..node.config
@@ -46,6 +47,7 @@ pub(super) fn configure(
             .rest_listeners
             .extend(login.map(|login| (config.rest_address.clone(), login)));
     }
+
     let certified_host = certified_host(&config);
     let is_protected = config.rest_listeners.iter().any(|(_, rules)| !rules.is_open());
     match (config.security.tls.is_some(), is_protected) {
@@ -60,6 +62,7 @@ pub(super) fn configure(
         (false, true) => close_cluster_ports(&mut config, worker)?,
         (false, false) => use_plain_text(&config, worker)?,
     }
+
     if worker.config.get(ENDPOINTS).is_none() {
         worker.control_plane_endpoints.clear();
     }

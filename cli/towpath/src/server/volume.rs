@@ -72,6 +72,7 @@ fn warning(mountinfo: &str, data_dir: &Path, has_offsets_topic: bool) -> Option<
     } else {
         data_dir.display().to_string()
     };
+
     let remedy = if mountinfo.contains("/kubelet/pods/") {
         format!("Mount a PersistentVolumeClaim at {target}")
     } else {
@@ -156,6 +157,7 @@ mod tests {
                 "{root}"
             );
         }
+
         assert_eq!(
             ephemeral(&with_volume("/", "tmpfs"), DATA.as_ref()),
             Some(Ephemeral::Memory)

@@ -42,6 +42,7 @@ impl<'a> Guard<'a> {
         let Some((topic, Ok(group))) = topic.map(|topic| (topic, self.kafka.connect_group(topic))) else {
             return checked.cancel();
         };
+
         let mut has_warned = false;
         loop {
             let interval = match self.check(topic, &group).await {
@@ -73,6 +74,7 @@ impl<'a> Guard<'a> {
         let Some(worker) = group.members().await?.pop() else {
             return Ok(());
         };
+
         // Look twice: `kcctl migrate` may have moved a connector between the reads of the two sides.
         let suspects = self.active_in_both(topic, group).await?;
         let confirmed = self.active_in_both(topic, group).await?;

@@ -80,7 +80,9 @@ impl<'a> Importer<'a> {
             }
             return;
         };
-        let (mut delay, mut logged) = (MIN_RETRY_DELAY, String::new());
+
+        let mut delay = MIN_RETRY_DELAY;
+        let mut logged = String::new();
         loop {
             let outcome = if self.args.import {
                 self.round(topic).await
@@ -98,13 +100,15 @@ impl<'a> Importer<'a> {
                 }
                 Err(error) => tracing::debug!(topic, %error, "cannot look for connectors to import"),
             }
+
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(MAX_RETRY_DELAY);
         }
     }
 
     async fn report(&self, topic: &str) -> Result<usize, CheckError> {
-        let (found, here) = (self.unfinished(topic).await?, self.local.list().await?);
+        let found = self.unfinished(topic).await?;
+        let here = self.local.list().await?;
         let names: Vec<_> = found.keys().filter(|name| !here.contains_key(*name)).collect();
         if !names.is_empty() {
             warn!(
@@ -131,6 +135,7 @@ impl<'a> Importer<'a> {
             info!(topic, "no connectors are left to import");
             return Ok(0);
         }
+
         let group = self.kafka.connect_group(topic)?;
         self.wait_until_empty(&group).await?;
         let mut round = Round {
@@ -139,7 +144,9 @@ impl<'a> Importer<'a> {
             statuses: self.kafka.statuses().await?,
             offset_owners: HashMap::new(),
         };
-        let (found, here) = (self.unfinished(topic).await?, self.local.list().await?);
+
+        let found = self.unfinished(topic).await?;
+        let here = self.local.list().await?;
         let mut left = 0;
         for (name, connector) in found {
             let existing = here.get(&name).copied();
@@ -151,6 +158,7 @@ impl<'a> Importer<'a> {
                 warn!(connector = name, %error, "connector not imported; retrying");
             }
         }
+
         if left == 0 {
             info!(topic, "no connectors are left to import");
         }
@@ -184,6 +192,7 @@ impl<'a> Importer<'a> {
         if let Some(other) = earlier.filter(|marker| marker.group_id != self.kafka.group_id) {
             return Err(ImportError::OtherGroup(other.group_id.clone()));
         }
+
         let mut marker = Marker {
             cluster: self.cluster.to_owned(),
             group_id: self.kafka.group_id.clone(),
@@ -191,11 +200,13 @@ impl<'a> Importer<'a> {
             is_done: false,
         };
         let is_in_progress = earlier == Some(&marker);
+
         let existing = match existing {
             Some(existing) if is_in_progress && existing.is_stopped => existing,
             Some(existing) => return self.keep(round, name, connector, existing, marker).await,
             None => self.create(round, name, connector, &marker).await?,
         };
+
         let mut state = marker.state;
         if state != TargetState::Stopped && earlier.is_some() && existing.is_after_restore {
             state = TargetState::Stopped;
@@ -212,6 +223,7 @@ impl<'a> Importer<'a> {
             require_empty(&round.group).await?;
             self.local.set_state(name, state).await?;
         }
+
         marker.is_done = true;
         self.kafka.mark(round.topic, name, &marker).await?;
         if earlier.is_some_and(|earlier| earlier.is_done) {
@@ -239,11 +251,13 @@ impl<'a> Importer<'a> {
         if marker.state != TargetState::Stopped {
             self.local.validate(&config).await?;
         }
+
         require_empty(&round.group).await?;
         if connector.marker.as_ref() != Some(marker) {
             self.kafka.mark(round.topic, name, marker).await?;
         }
         let created = self.local.create_stopped(name, &config).await?;
+
         if lacks_release {
             warn!(
                 connector = name,
@@ -271,6 +285,7 @@ impl<'a> Importer<'a> {
             );
             return Ok(());
         }
+
         require_empty(&round.group).await?;
         marker.is_done = true;
         self.kafka.mark(round.topic, name, &marker).await?;
@@ -305,7 +320,9 @@ impl<'a> Importer<'a> {
                 }
             }),
         };
-        let (mut config, is_unknown) = (config.clone(), version.is_none());
+
+        let mut config = config.clone();
+        let is_unknown = version.is_none();
         if let Some(version) = version {
             config.insert(DEBEZIUM_VERSION, version);
         }
@@ -322,6 +339,7 @@ impl<'a> Importer<'a> {
         let entries = connector.config.iter().flat_map(ConnectorConfig::iter);
         let config: ConfigMap = entries.filter_map(|(key, value)| Some((key, value?))).collect();
         let topics = self.kafka.offsets.as_ref().map(|offsets| offsets.topics(&config));
+
         for topic in topics.unwrap_or_default() {
             if !round.offset_owners.contains_key(&topic.name) {
                 let owners = self.kafka.offset_owners(&topic.name).await?;
@@ -331,6 +349,7 @@ impl<'a> Importer<'a> {
                 return Ok(false);
             }
         }
+
         if round
             .statuses
             .as_ref()
@@ -342,6 +361,7 @@ impl<'a> Importer<'a> {
             );
             return Ok(false);
         }
+
         warn!(
             connector = name,
             "this source stays stopped, because it has no offsets and could repeat its records; check that \

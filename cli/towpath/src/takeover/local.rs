@@ -16,9 +16,9 @@ use towpath_wire::v1::plugins_client::PluginsClient;
 
 /// Identifies these calls in the event log.
 const USER_AGENT: &str = concat!("towpath/", env!("CARGO_PKG_VERSION"));
-/// Longer than the control plane waits for a validation.
+/// The timeout of a call. It is longer than the time that the control plane waits for a validation.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
-/// A listing holds the configuration of every connector.
+/// The size limit of a response. It is high because a listing holds the configuration of every connector.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// A connector of this cluster.
@@ -115,7 +115,8 @@ impl Local {
     }
 
     pub(super) async fn set_state(&self, name: &str, state: TargetState) -> Result<(), Status> {
-        let (mut client, name) = (self.connectors(), name.to_owned());
+        let mut client = self.connectors();
+        let name = name.to_owned();
         match state {
             TargetState::Running => call(client.resume(v1::ResumeConnectorRequest { name }))
                 .await

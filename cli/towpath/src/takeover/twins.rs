@@ -24,7 +24,8 @@ const ALIVE_AFTER: Duration = Group::SESSION_TIMEOUT.saturating_add(Duration::fr
 /// How much longer the cluster with the lower ID waits, so that only one of two simultaneous servers gives up.
 const TIE_BREAK: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Longer than a server that gives up stays in the group, so that a member seen in two checks runs connectors.
+/// The interval between checks. It is longer than a server that gives up stays in the group, so that a member seen in
+/// two checks is one that runs connectors.
 const WATCH_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
@@ -84,7 +85,8 @@ impl<'a> Presence<'a> {
     /// Stays in the group, and reports a cluster that appears later, such as after a network partition.
     pub(super) async fn watch(&self) {
         let Some(group) = &self.group else { return };
-        let (mut seen, mut reported) = (None, None);
+        let mut seen = None;
+        let mut reported = None;
         loop {
             let next_check = Instant::now() + WATCH_INTERVAL;
             while Instant::now() < next_check {
@@ -93,6 +95,7 @@ impl<'a> Presence<'a> {
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
+
             let twin = self.other_cluster(group.members().await.unwrap_or_default());
             if let Some(member) = twin.as_ref().filter(|_| twin == seen && twin != reported) {
                 tracing::error!(error = %self.error(member), "two clusters share a `group.id`; stop one of them");
@@ -114,10 +117,13 @@ impl<'a> Presence<'a> {
             self.group = Some(self.join().await?);
         }
         let group = self.group.as_ref().expect("the group was just joined");
-        let (began, own) = (Instant::now(), self.client_id());
+
+        let began = Instant::now();
+        let own = self.client_id();
         // The member's own requests wait behind its join, which lasts until the rebalance ends.
         let observer = self.client(self.topic()?)?;
         let mut suspect: Option<(GroupMember, Instant)> = None;
+
         loop {
             group.poll().await?;
             let members = observer.members().await?;
@@ -149,6 +155,7 @@ impl<'a> Presence<'a> {
                     suspect = Some((twin, Instant::now()));
                 }
             }
+
             tokio::time::sleep(if suspect.is_some() {
                 POLL_INTERVAL
             } else {
@@ -159,7 +166,8 @@ impl<'a> Presence<'a> {
     }
 
     async fn join(&self) -> Result<Group, ClientError> {
-        let (clients, topic) = (&self.kafka.clients, self.topic()?);
+        let clients = &self.kafka.clients;
+        let topic = self.topic()?;
         if !clients.topic_exists(&owner(), &topic.name).await? {
             clients.ensure_topic(&owner(), topic).await?;
         }
@@ -168,7 +176,8 @@ impl<'a> Presence<'a> {
         Ok(group)
     }
 
-    /// A consumer joins only for a topic that exists. Every server needs the offsets topic anyway.
+    /// Returns the offsets topic. A consumer joins only for a topic that exists, and every server needs this one
+    /// anyway.
     fn topic(&self) -> Result<&NewTopic, ClientError> {
         let offsets = self.kafka.offsets.as_ref();
         let topic = offsets.and_then(|offsets| offsets.topic.as_ref());

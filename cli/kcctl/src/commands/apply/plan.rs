@@ -108,13 +108,15 @@ impl<'a> Plan<'a> {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let (document, mut warnings) = (self.document, Vec::new());
+        let document = self.document;
+        let mut warnings = Vec::new();
         let written = document.config.get(SOURCE_KEY).filter(|value| *value != HIDDEN);
         if written.is_some() && written != self.config.get(SOURCE_KEY) {
             warnings.push(format!(
                 "`{SOURCE_KEY}` is ignored: only a `{SOURCE_FILE}` file sets it"
             ));
         }
+
         let before = self
             .stored
             .and_then(|stored| source_of(&self.label, &stored.config));
@@ -123,6 +125,7 @@ impl<'a> Plan<'a> {
         {
             warnings.push(format!("it moves from source `{before}` to `{after}`"));
         }
+
         match (document.initial_state, document.state, self.stored_state()) {
             (Some(initial), Some(state), _) if initial != state => {
                 warnings.push("`initial_state` is ignored: `state` takes precedence".to_owned());
@@ -132,6 +135,7 @@ impl<'a> Plan<'a> {
             )),
             _ => {}
         }
+
         let unschedules = self
             .stored
             .is_some_and(|stored| removes_schedule(&stored.config, &self.config));
@@ -139,6 +143,7 @@ impl<'a> Plan<'a> {
             warnings
                 .push("without its schedule it stays STOPPED; write `state: running` to run it".to_owned());
         }
+
         warnings
     }
 

@@ -56,6 +56,7 @@ pub(in crate::commands) fn withhold_doubtful_sources(
         )));
         doubtful.insert(source.clone());
     }
+
     for document in &mut input.documents {
         document
             .source

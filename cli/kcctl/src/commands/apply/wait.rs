@@ -121,6 +121,7 @@ async fn report(
     let ready: Vec<_> = ready.map(|one| one.name).collect();
     let verdicts = verdicts::until_complete(session, &ready, deadline).await;
     verdicts::show_warnings_of_unchanged(session, plans, &verdicts);
+
     let reasons = |name: &str| {
         let health = verdicts.get(name);
         health.map_or_else(Vec::new, |health| session.reason_lines(health))
@@ -130,6 +131,7 @@ async fn report(
         session.printer.warning(&line);
     }
     verdicts::show_final(session, &ready, &verdicts);
+
     for Watched { name, readiness, .. } in watched {
         let with_reasons = |status: String| [vec![status], reasons(name)].concat().join("\n");
         let error = match readiness {
@@ -207,6 +209,7 @@ impl<'a> Watched<'a> {
 fn readiness(status: &ConnectorStatus, wanted: Option<TargetState>) -> Readiness {
     let wanted = wanted.or_else(|| status.connector.state.parse().ok());
     let wanted = wanted.unwrap_or(TargetState::Running);
+
     let tasks = status
         .tasks
         .iter()
@@ -220,6 +223,7 @@ fn readiness(status: &ConnectorStatus, wanted: Option<TargetState>) -> Readiness
             status.state,
             reason.unwrap_or_default()
         ));
+
         if status.state == "FAILED" {
             return Readiness::Failed(text);
         }
@@ -228,6 +232,7 @@ fn readiness(status: &ConnectorStatus, wanted: Option<TargetState>) -> Readiness
             pending.get_or_insert(text);
         }
     }
+
     match pending {
         Some(text) => Readiness::Pending(text),
         None if wanted == TargetState::Running && status.tasks.is_empty() => {

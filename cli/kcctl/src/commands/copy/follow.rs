@@ -42,6 +42,7 @@ pub(crate) async fn follow(session: &Session<'_>, name: &str, is_new: bool, kcct
         reasons: Vec::new(),
         logged: None,
     };
+
     let began_at = Instant::now();
     let mut answered_at = began_at;
     loop {
@@ -61,7 +62,8 @@ pub(crate) async fn follow(session: &Session<'_>, name: &str, is_new: bool, kcct
     }
 }
 
-/// Adds the errors of tasks that cannot start, as while a database is down after a reboot. The verdict omits them at first.
+/// Describes the pipeline, and adds the errors of tasks that cannot start, as when a database is down after a reboot.
+/// The verdict omits those errors at first.
 async fn describe(session: &Session<'_>, name: &str) -> Result<Pipeline, ApiError> {
     let mut pipeline = session.cluster.pipeline(name).await?;
     let sinks = pipeline.targets.iter().map(|target| &target.sink);

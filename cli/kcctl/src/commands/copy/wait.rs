@@ -36,7 +36,7 @@ pub(crate) struct Goal<'a> {
     pub(crate) sinks: &'a [String],
     /// The request that the tables' states must reflect, or 0.
     pub(crate) resync_id: u64,
-    /// Empty means all.
+    /// The tables to wait for. Empty means all.
     pub(crate) tables: &'a [String],
     /// The tables that a change has added. A report without them is outdated.
     pub(crate) added: &'a [String],
@@ -55,7 +55,7 @@ struct Waiting<'a> {
     began_at: Instant,
     table_count: usize,
     copied: BTreeSet<String>,
-    /// The most rows that a load of each table has delivered. Repeating a failed load is no progress.
+    /// The most rows that a load of each table has delivered. Repeating a failed load does not count as progress.
     most_rows: BTreeMap<String, u64>,
     source_time_ms: Option<i64>,
     /// When the copy last advanced or had no problem.
@@ -75,21 +75,26 @@ impl Goal<'_> {
         outcomes: &mut Outcomes<'_>,
     ) -> Result<(), CommandError> {
         let now = Instant::now();
-        let mut pending = Vec::from_iter(self.sinks.iter().map(|sink| Waiting {
-            session,
-            goal: &self,
-            sink,
-            began_at: now,
-            table_count: 0,
-            copied: BTreeSet::new(),
-            most_rows: BTreeMap::new(),
-            source_time_ms: None,
-            unblocked_at: now,
-            warned: BTreeSet::new(),
-            // Right after a resync, the status can still show the failure that the request has ended.
-            next_check: now + CHECK_INTERVAL,
-            next_report: now + REPORT_INTERVAL,
-        }));
+        let mut pending: Vec<_> = self
+            .sinks
+            .iter()
+            .map(|sink| Waiting {
+                session,
+                goal: &self,
+                sink,
+                began_at: now,
+                table_count: 0,
+                copied: BTreeSet::new(),
+                most_rows: BTreeMap::new(),
+                source_time_ms: None,
+                unblocked_at: now,
+                warned: BTreeSet::new(),
+                // Right after a resync, the status can still show the failure that the request has ended.
+                next_check: now + CHECK_INTERVAL,
+                next_report: now + REPORT_INTERVAL,
+            })
+            .collect();
+
         let mut result = Ok(());
         while !pending.is_empty() {
             // The first sink is polled last, so that its progress stays on the screen.
@@ -118,6 +123,7 @@ impl Goal<'_> {
                 sleep(interval).await;
             }
         }
+
         result
     }
 }
@@ -133,18 +139,21 @@ impl Waiting<'_> {
     async fn poll(&mut self, outcomes: &mut Outcomes<'_>) -> Result<bool, CommandError> {
         let mut status = self.session.cluster.copy_status(self.sink).await?;
         self.table_count = status.tables.len();
-        let (is_current, wanted) = (status.resync_id >= self.goal.resync_id, self.goal.tables);
+        let is_current = status.resync_id >= self.goal.resync_id;
+        let wanted = self.goal.tables;
         let lag = status.lag_ms.map(Duration::from_millis);
         let backlog = lag.filter(|lag| self.goal.must_catch_up && *lag > self.began_at.elapsed());
         status.has_all_tables &= is_current && backlog.is_none();
         let outdated = self.outdated(&status);
         let is_known = status.has_all_tables && outdated.is_none();
+
         status
             .tables
             .retain(|table| is_known && (wanted.is_empty() || wanted.contains(&table.name)));
         if self.advance(&status, outcomes) {
             self.unblocked_at = Instant::now();
         }
+
         let is_copied = is_known && status.tables.iter().all(|table| table.state == LIVE);
         if is_copied || Instant::now() >= self.next_check {
             self.next_check = Instant::now() + CHECK_INTERVAL;
@@ -163,16 +172,18 @@ impl Waiting<'_> {
                 .into());
             }
         }
+
         self.show_progress(&status, backlog);
         Ok(is_copied)
     }
 
-    /// Describes what a full report lacks of the change. As a problem, it ends the wait for a table that never appears.
+    /// Describes the part of the change that a full report lacks. Counting this as a problem ends the wait for a table
+    /// that never appears.
     fn outdated(&self, status: &CopyStatus) -> Option<String> {
-        let reported = BTreeSet::from_iter(status.tables.iter().map(|table| &table.name));
+        let reported: BTreeSet<_> = status.tables.iter().map(|table| &table.name).collect();
         let missing = self.goal.added.iter().filter(|name| !reported.contains(name));
         let remaining = self.goal.removed.iter().filter(|name| reported.contains(name));
-        let names = Vec::from_iter(missing.chain(remaining).cloned());
+        let names: Vec<_> = missing.chain(remaining).cloned().collect();
         (status.has_all_tables && !names.is_empty()).then(|| {
             sanitize_line(&format!(
                 "{} has not added or removed {}",
@@ -188,13 +199,16 @@ impl Waiting<'_> {
         let mut is_advancing = !status.has_all_tables
             && (status.source_time_ms > self.source_time_ms || status.activity.is_some());
         self.source_time_ms = self.source_time_ms.max(status.source_time_ms);
+
         for table in &status.tables {
-            let (name, rows) = (&table.name, table.loaded_rows);
+            let name = &table.name;
+            let rows = table.loaded_rows;
             is_advancing |= table.state == LOADING && status.activity.is_some();
             if table.load == RECEIVING && self.most_rows.get(name).is_none_or(|most| rows > *most) {
                 self.most_rows.insert(name.clone(), rows);
                 is_advancing = true;
             }
+
             if table.state == LIVE && self.copied.insert(name.clone()) {
                 let line = if self.goal.is_continued {
                     format!("Table {}{} is live", sanitize_line(name), self.place())
@@ -209,6 +223,7 @@ impl Waiting<'_> {
                 is_advancing = true;
             }
         }
+
         is_advancing
     }
 
@@ -220,11 +235,13 @@ impl Waiting<'_> {
     ) -> Result<Vec<String>, CommandError> {
         let mut problems = Vec::new();
         for table in status.tables.iter().filter(|table| table.state == PARKED) {
-            let (name, reason) = (sanitize_line(&table.name), problem(table).unwrap_or_default());
+            let name = sanitize_line(&table.name);
+            let reason = problem(table).unwrap_or_default();
             let text = format!("table {name}{} is parked: {reason}", self.place());
             self.warn_once(text.clone(), &text);
             problems.push(text);
         }
+
         // The verdicts would repeat the parked tables.
         let is_explained = status.has_all_tables && status.tables.iter().all(|table| table.state != LOADING);
         for connector in [self.goal.source, self.sink] {
@@ -239,6 +256,7 @@ impl Waiting<'_> {
                     "{connector}: {}",
                     with_fix(&reason.message, &reason.fix)
                 ));
+
                 // A source that postpones a stale table's reload keeps its sinks behind, but needs no intervention.
                 let is_delay = backlog.is_some()
                     && connector == self.goal.source
@@ -257,6 +275,7 @@ impl Waiting<'_> {
                 }
             }
         }
+
         Ok(problems)
     }
 

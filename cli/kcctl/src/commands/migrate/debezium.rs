@@ -25,6 +25,7 @@ pub(super) async fn with_version(
         Some(Unpinned::Transform(class)) => installed(sides, class).await?,
         None => None,
     };
+
     let mut config = config.clone();
     if let Some(version) = version.filter(|version| is_release(version)) {
         config.insert(DEBEZIUM_VERSION, version);

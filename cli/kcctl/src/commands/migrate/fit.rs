@@ -37,6 +37,7 @@ pub(super) async fn check(
         problems: vec![problem],
         ..Fit::default()
     };
+
     let sampled = sample::request(sides, name, config).await;
     let validated = sampled.as_ref().unwrap_or(config);
     let mut here = match sides.towpath.cluster.validate(class, validated).await {
@@ -54,9 +55,11 @@ pub(super) async fn check(
         }) => return Ok(refused(message)),
         Err(error) => return Err(error.into()),
     };
+
     if state == TargetState::Stopped && !has_schedule(config) {
         here.assume_stopped();
     }
+
     let findings = sampled.map(|_| sample::take_findings(&mut here.warnings));
     let errors = here.errors();
     let mut problems: Vec<_> = errors
@@ -67,6 +70,7 @@ pub(super) async fn check(
         count if problems.is_empty() => return Ok(refused(format!("its validation has {count} errors"))),
         _ => None,
     };
+
     let mut differences = match sides.connect.cluster.validate(class, config).await {
         Ok(there) => {
             if !accepted.accept_other_converter {
@@ -76,6 +80,7 @@ pub(super) async fn check(
         }
         Err(error) => vec![format!("the settings could not be compared: {error}")],
     };
+
     for warning in &here.warnings {
         match warning.kind {
             WarningKind::Unresolved if !accepted.accept_unresolved => problems.push(format!(
@@ -86,6 +91,7 @@ pub(super) async fn check(
             _ => differences.push(warning.to_string()),
         }
     }
+
     let mut fit = Fit {
         implementation,
         problems,
@@ -102,9 +108,11 @@ pub(super) async fn check(
 /// Reports the converters that the connector inherits from its worker and whose classes differ between the two
 /// clusters.
 fn other_converters(config: &ConnectorConfig, there: &ConfigInfos, here: &ConfigInfos) -> Vec<String> {
-    let (there, here) = (there.defaults(), here.defaults());
+    let there = there.defaults();
+    let here = here.defaults();
     let differs = |key: &str| {
-        let (old, new) = (there.get(key)?, here.get(key)?);
+        let old = there.get(key)?;
+        let new = here.get(key)?;
         // Older versions of Kafka Connect do not show the worker's converters, and a worker may use a short name.
         let is_same = old.is_empty() || old == new || new.ends_with(&format!(".{old}"));
         (!is_same && config.get(key).is_none()).then(|| {
@@ -151,6 +159,7 @@ fn differences(
 ) -> Vec<String> {
     let has_warning = |key: &str| here.warnings.iter().any(|warning| warning.key == key);
     let here = here.defaults();
+
     // Native plugins have their own version numbers, which are unrelated to those of the jars.
     let is_comparable = |key: &str| match key {
         "connector.plugin.version" => implementation == Some(Implementation::Java),
@@ -163,6 +172,7 @@ fn differences(
             format!("`{value}`")
         }
     };
+
     let difference = |(key, old): (&str, &str)| match (config.contains_key(key), here.get(key)) {
         (true, None) if !has_warning(key) => Some(format!("`{key}` is set, but Towpath does not know it")),
         (false, Some(&new)) if !new.eq_ignore_ascii_case(old) && is_comparable(key) => Some(format!(

@@ -37,6 +37,7 @@ impl Handover<'_> {
         }) {
             self.journal.record(self.name, entry)?;
         }
+
         if !entry.is_finished {
             self.say(&format!(
                 "continuing an unfinished move; {} has the newest offsets",
@@ -46,11 +47,13 @@ impl Handover<'_> {
             self.say(&format!("already in {to}"));
             return Ok(());
         }
+
         self.is_located = true;
         if entry.owner != to {
             entry.config = Some(self.prepare(entry).await?);
             entry = self.change_owner(entry).await?;
         }
+
         self.start(entry).await?;
         self.warn_of_record_errors(to).await;
         if to == Side::Towpath && self.is_native_cdc_source().await {
@@ -91,6 +94,7 @@ impl Handover<'_> {
         let configs = place::configs(self.sides, self.name, entry.owner, self.journal.get(self.name)).await?;
         let shared = checksum(configs.current.iter());
         let mut config = configs.current;
+
         if to == Side::Towpath {
             config = debezium::with_version(self.sides, self.name, &config).await?;
             let fit = fit::check(self.sides, self.name, &config, entry.state, self.accepted).await?;
@@ -104,6 +108,7 @@ impl Handover<'_> {
                 self.say(&sanitize_line(&sample));
             }
         }
+
         self.journal.record(self.name, entry)?;
         let cluster = &self.sides.session(to).cluster;
         let Some(other) = configs.other else {
@@ -116,6 +121,7 @@ impl Handover<'_> {
             cluster.create(&connector).await?;
             return Ok(shared);
         };
+
         // Stop the copy explicitly: a failed or unassigned connector could start at any time.
         self.stop(to).await?;
         if other != config {
@@ -159,6 +165,7 @@ impl Handover<'_> {
                 watch::until_steady(session, self.name, entry, self.watch).await?;
             }
         }
+
         self.journal.record(
             self.name,
             Entry {
@@ -202,7 +209,8 @@ impl Handover<'_> {
     }
 
     fn say(&self, text: &str) {
-        let (printer, name) = (self.sides.towpath.printer, sanitize_line(self.name));
+        let printer = self.sides.towpath.printer;
+        let name = sanitize_line(self.name);
         printer.note(&format!("{name}: {text}"));
         printer.waiting_for(name);
     }

@@ -57,6 +57,7 @@ impl Journal {
             towpath: sides.towpath.url.clone(),
             connectors: BTreeMap::new(),
         };
+
         let found = std::fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
         let Self {
             connect,
@@ -68,6 +69,7 @@ impl Journal {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(empty),
             Err(error) => return Err(unusable(path, error)),
         };
+
         if connect != empty.connect || towpath != empty.towpath {
             return Err(MigrateError::OtherJournal {
                 path: empty.path,

@@ -19,11 +19,14 @@ pub(super) async fn copy(
     chosen: Option<OffsetsFrom>,
 ) -> Result<Option<u32>, CommandError> {
     let to = entry.owner;
-    let (origin, destination) = (&sides.session(to.other()).cluster, &sides.session(to).cluster);
+    let origin = &sides.session(to.other()).cluster;
+    let destination = &sides.session(to).cluster;
+
     // A sink has the same consumer group on both sides.
     if origin.connector(name).await?.kind == "sink" {
         return Ok(None);
     }
+
     let newest = origin.offsets(name).await?.offsets;
     let present = destination.offsets(name).await?.offsets;
     let has_changed = |offsets: &[Offset]| entry.offsets.is_some_and(|left| left != checksum(offsets.iter()));
@@ -40,6 +43,7 @@ pub(super) async fn copy(
         ));
         return Ok(None);
     }
+
     let handed_over = checksum(newest.iter());
     let mut changes: Vec<Offset> = present
         .iter()
@@ -49,6 +53,7 @@ pub(super) async fn copy(
             offset: Value::Null,
         })
         .collect();
+
     // Towpath may not have read all of a shared offsets topic, so an offset missing there was not necessarily reset.
     if to == Side::Connect && !changes.is_empty() {
         sides.towpath.printer.warning(&format!(
@@ -58,6 +63,7 @@ pub(super) async fn copy(
         ));
         changes.clear();
     }
+
     changes.extend(newest.into_iter().filter(|new| !present.contains(new)));
     if !changes.is_empty() {
         destination

@@ -35,6 +35,7 @@ pub(super) async fn locate(
         }
         [false, false] => recorded.ok_or(MigrateError::NoOwner)?.owner,
     };
+
     let status = match owner {
         Side::Connect => connect,
         Side::Towpath => towpath,
@@ -43,6 +44,7 @@ pub(super) async fn locate(
         .as_ref()
         .is_some_and(|status| status.connector.state == "PAUSED");
     let is_moving = !is_paused && recorded.is_some_and(|entry| !entry.is_finished);
+
     // During a move, or while the connector is unassigned, its status does not reflect the intended state. Use the
     // journal instead.
     let Some(status) = status.filter(|status| !is_moving && status.connector.state != "UNASSIGNED") else {
@@ -74,6 +76,7 @@ pub(super) async fn configs(
     if current.iter().any(|(_, value)| value == Some(HIDDEN)) {
         return Err(MigrateError::Hidden(owner).into());
     }
+
     let stored = config(sides, owner.other(), name).await?;
     // Compare and copy the configurations without the key that the move to Towpath adds.
     let mut other = stored.clone();
@@ -86,6 +89,7 @@ pub(super) async fn configs(
             in_towpath.remove(DEBEZIUM_VERSION);
         }
     }
+
     if recorded.is_none() && other.as_ref().is_some_and(|other| *other != current) {
         return Err(MigrateError::NameConflict.into());
     }
@@ -95,6 +99,7 @@ pub(super) async fn configs(
     {
         return Err(MigrateError::Edited(owner.other()).into());
     }
+
     Ok(Configs {
         current,
         other: stored,

@@ -58,6 +58,7 @@ pub(super) async fn print(
         }
         lines.push(line);
     }
+
     let format = output.format();
     if format == Format::Table {
         let rows: Vec<_> = lines.iter().map(Line::row).collect();
@@ -70,6 +71,7 @@ pub(super) async fn print(
     } else {
         output::print(printer, format, &lines);
     }
+
     if lines.iter().all(|line| line.problems.is_empty()) {
         Ok(())
     } else {
@@ -88,6 +90,7 @@ impl Line<'_> {
         let entry = place::locate(sides, self.name, recorded).await?;
         self.cluster = Some(entry.owner);
         self.target_state = Some(entry.state);
+
         if entry.owner == Side::Connect {
             let configs = place::configs(sides, self.name, entry.owner, recorded).await?;
             let config = debezium::with_version(sides, self.name, &configs.current).await?;

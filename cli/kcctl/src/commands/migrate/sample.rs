@@ -59,6 +59,7 @@ pub(super) fn report(fit: &mut Fit, findings: Result<Vec<ConfigWarning>, ApiErro
             return fit.differences.push(format!("{NOT_CHECKED}: {reason}"));
         }
     };
+
     for ConfigWarning { key, message, .. } in findings {
         match key.as_str() {
             CHECKED => fit.sample = Some(message),

@@ -38,6 +38,7 @@ pub(super) async fn until_steady(
             }
             Err(error) => return Err(error.into()),
         };
+
         match health {
             Health::Good => {
                 let since = good_since.get_or_insert_with(Instant::now);

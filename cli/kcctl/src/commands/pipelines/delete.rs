@@ -36,6 +36,7 @@ pub(crate) async fn run(session: &Session<'_>, args: &DeletePipelineArgs) -> Res
         dry_run,
         force: args.force,
     };
+
     session.warn_of_recreation().await;
     if !args.yes && !args.dry_run {
         let planned = lines(&delete(session, &request(true)).await?, true);
@@ -50,7 +51,9 @@ pub(crate) async fn run(session: &Session<'_>, args: &DeletePipelineArgs) -> Res
             None => return Err(ReplicateError::NoTerminal { planned }.into()),
         }
     }
+
     let resources = delete(session, &request(args.dry_run)).await?;
+
     // `--quiet` must not hide a slot that is left, because it fills the source's disk.
     let needs_attention = resources.iter().any(|resource| {
         resource.state == "FAILED" || (resource.state == "KEPT" && resource.kind == "replication slot")
@@ -97,7 +100,8 @@ pub(crate) fn lines(resources: &[PipelineResource], is_dry_run: bool) -> Vec<Str
         let separator = if note.is_empty() { "" } else { ": " };
         sanitize_line(&format!("{verb} {kind} {name}{separator}{note}"))
     };
-    let mut sorted = Vec::from_iter(resources);
+
+    let mut sorted: Vec<_> = resources.iter().collect();
     sorted.sort_by_key(|resource| {
         (
             resource.state == "FAILED",
@@ -107,6 +111,6 @@ pub(crate) fn lines(resources: &[PipelineResource], is_dry_run: bool) -> Vec<Str
     });
     sorted
         .chunk_by(|one, other| one.state == other.state && one.kind == other.kind)
-        .flat_map(|group| shortened(&Vec::from_iter(group.iter().map(line))))
+        .flat_map(|group| shortened(&group.iter().map(line).collect::<Vec<_>>()))
         .collect()
 }

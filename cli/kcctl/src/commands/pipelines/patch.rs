@@ -65,6 +65,7 @@ pub(crate) struct PatchPipelineArgs {
 pub(crate) async fn run(session: &Session<'_>, args: &PatchPipelineArgs) -> Result<(), CommandError> {
     let before = session.cluster.pipeline(&args.name).await?;
     session.warn_of_operator().await;
+
     let request = v1::ChangePipelineRequest {
         name: args.name.clone(),
         add_tables: args.add_tables.clone(),
@@ -80,18 +81,21 @@ pub(crate) async fn run(session: &Session<'_>, args: &PatchPipelineArgs) -> Resu
         embeds: args.embeds.clone(),
         remove_embeds: args.remove_embeds.clone(),
     };
+
     session
         .printer
         .waiting_for("the checks of the source and the target");
     let change = async || session.cluster.change_pipeline(&request).await;
     let plan = session.submit_pipeline(args.dry_run, change).await?;
     plan::report(session, &plan, args.output.format(), Attempt::Change)?;
+
     let mut outcomes = Outcomes::new(session.printer, args.output.format());
     if args.dry_run {
         preview(&plan, &mut outcomes);
     } else {
         plan::list_connectors(&plan, &mut outcomes);
     }
+
     let mut result = Ok(());
     if args.wait {
         result = Box::pin(wait(session, args, &before, &plan, &mut outcomes)).await;
@@ -114,8 +118,8 @@ fn preview(plan: &v1::PipelinePlan, outcomes: &mut Outcomes<'_>) {
     }
 }
 
-/// The server does not count reports from before the change. An ordered sink must also confirm each table, because a new
-/// leader cannot tell which configuration a report follows.
+/// Waits until the copy has the change. The server does not count reports from before the change. An ordered sink must
+/// also confirm each table, because a new leader cannot tell which configuration a report follows.
 async fn wait(
     session: &Session<'_>,
     args: &PatchPipelineArgs,
@@ -133,8 +137,10 @@ async fn wait(
         ))
         .await;
     }
-    let selected = BTreeSet::from_iter(&plan.tables);
-    let (mut added, mut removed) = (BTreeSet::new(), BTreeSet::new());
+
+    let selected: BTreeSet<_> = plan.tables.iter().collect();
+    let mut added = BTreeSet::new();
+    let mut removed = BTreeSet::new();
     // After a switch, all tables are awaited. A plan has no tables if the source was not checked.
     for target in before
         .targets
@@ -142,13 +148,14 @@ async fn wait(
         .filter(|_| before.ordered && !selected.is_empty())
     {
         let live = target.tables.iter().filter(|table| table.state == LIVE);
-        let live = BTreeSet::from_iter(live.map(|table| &table.name));
+        let live: BTreeSet<_> = live.map(|table| &table.name).collect();
         added.extend(selected.difference(&live).copied());
         let known = target.tables.iter().map(|table| &table.name);
         removed.extend(known.filter(|name| !selected.contains(name)));
     }
-    let [added, removed] = [added, removed].map(|names| Vec::from_iter(names.into_iter().cloned()));
-    let sinks = Vec::from_iter(before.targets.iter().map(|target| target.sink.clone()));
+
+    let [added, removed] = [added, removed].map(|names| names.into_iter().cloned().collect::<Vec<_>>());
+    let sinks: Vec<_> = before.targets.iter().map(|target| target.sink.clone()).collect();
     let goal = Goal {
         source: &before.source,
         sinks: &sinks,

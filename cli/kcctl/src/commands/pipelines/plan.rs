@@ -58,7 +58,8 @@ pub(crate) fn report(
     format: Format,
     attempt: Attempt,
 ) -> Result<(), ReplicateError> {
-    let (printer, script) = (session.printer, &plan.script);
+    let printer = session.printer;
+    let script = &plan.script;
     let (errors, warnings): (Vec<_>, Vec<_>) = plan
         .findings
         .iter()
@@ -66,6 +67,7 @@ pub(crate) fn report(
     for warning in warnings {
         printer.warning(&with_fix(&message(warning), &sanitize_line(&warning.fix)));
     }
+
     match format {
         _ if script.is_empty() => {}
         // Standard output is for the connectors.
@@ -76,12 +78,14 @@ pub(crate) fn report(
     if plan.is_valid {
         return Ok(());
     }
+
     let mut fixes = Vec::new();
     for fix in errors.iter().map(|error| sanitize_line(&error.fix)) {
         if !fix.is_empty() && !fixes.contains(&fix) {
             fixes.push(fix);
         }
     }
+
     let refused = |message, is_usage| ReplicateError::Refused {
         message,
         fix: fixes.first().cloned(),

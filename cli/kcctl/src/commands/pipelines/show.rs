@@ -19,7 +19,7 @@ use crate::style::Style;
 use crate::table::{self, Column, Pairs};
 use crate::untrusted_text::sanitize_line;
 
-/// About one screen.
+/// The number of tables that are listed by default: about one screen.
 const SHOWN_TABLES: usize = 50;
 
 #[derive(Debug, Args)]
@@ -40,6 +40,7 @@ pub(crate) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<()
         output::print(session.printer, output.format(), &pipelines);
         return Ok(());
     }
+
     let columns = [
         Column::new("NAME"),
         Column::new("FORMAT"),
@@ -49,8 +50,13 @@ pub(crate) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<()
         Column::new("FROM"),
         Column::new("TO"),
     ];
+
     let row = |pipeline: &Pipeline| {
-        let targets = Vec::from_iter(pipeline.targets.iter().map(|target| target.url.as_str()));
+        let targets: Vec<_> = pipeline
+            .targets
+            .iter()
+            .map(|target| target.url.as_str())
+            .collect();
         let cells = [
             pipeline.name.as_str(),
             format_name(pipeline),
@@ -62,18 +68,21 @@ pub(crate) async fn list(session: &Session<'_>, output: OutputArgs) -> Result<()
         ];
         Vec::from(cells.map(sanitize_line))
     };
-    let rows = Vec::from_iter(pipelines.iter().map(row));
+
+    let rows: Vec<_> = pipelines.iter().map(row).collect();
     print_table(session, &table::render(&columns, &rows, session.printer.style()));
     Ok(())
 }
 
 pub(crate) async fn describe(session: &Session<'_>, args: &DescribePipelineArgs) -> Result<(), CommandError> {
-    let (printer, style) = (session.printer, session.printer.style());
+    let printer = session.printer;
+    let style = session.printer.style();
     let pipeline = session.cluster.pipeline(&args.name).await?;
     if args.output.format() != Format::Table {
         output::print(printer, args.output.format(), &pipeline);
         return Ok(());
     }
+
     let verdict = |text: &str| style.verdict(&sanitize_line(&text.to_lowercase()));
     let mut pairs = Pairs::default();
     pairs
@@ -84,12 +93,14 @@ pub(crate) async fn describe(session: &Session<'_>, args: &DescribePipelineArgs)
         .add("State", style.states(&sanitize_line(&pipeline.state)))
         .add("Health", verdict(&pipeline.verdict));
     printer.lines(&pairs.lines(|key| style.heading(key)));
+
     for reason in &pipeline.reasons {
         printer.line(&format!("  {}: {}", verdict(&reason.severity), message(reason)));
         if !reason.fix.is_empty() {
             printer.line(&format!("    Fix:  {}", sanitize_line(&reason.fix)));
         }
     }
+
     let limit = if args.all_tables { usize::MAX } else { SHOWN_TABLES };
     for target in pipeline.targets {
         printer.line(&format!("{}:", style.heading("Target")));
@@ -113,6 +124,7 @@ fn target_lines(mut target: PipelineTarget, limit: usize, style: Style) -> Vec<S
         pairs.add("  Activity", sanitize_line(activity));
     }
     pairs.add("  Tables", counts(&target.tables));
+
     // Problems come first, and then the loads in progress.
     target.tables.sort_by_key(|table| {
         let is_plain = table.reason.is_none() && table.changed_values.is_empty();
@@ -123,6 +135,7 @@ fn target_lines(mut target: PipelineTarget, limit: usize, style: Style) -> Vec<S
             table.state == LIVE,
         )
     });
+
     let (shown, omitted) = target.tables.split_at(limit.min(target.tables.len()));
     let mut lines = [pairs.lines(str::to_owned), table_lines(shown, style)].concat();
     if !omitted.is_empty() {
@@ -131,12 +144,12 @@ fn target_lines(mut target: PipelineTarget, limit: usize, style: Style) -> Vec<S
     lines
 }
 
-/// Scripts rely on `default` for the topic-per-table format.
+/// Returns the name of the pipeline's format. Scripts rely on `default` for the topic-per-table format.
 fn format_name(pipeline: &Pipeline) -> &'static str {
     if pipeline.ordered { "ordered" } else { "default" }
 }
 
-/// The lag covers only the live tables, so a small one must not suggest that the copy is complete.
+/// Formats the lag. It covers only the live tables, so a small lag must not suggest that the copy is complete.
 fn behind(lag_ms: Option<u64>, is_complete: bool) -> String {
     match lag_ms.map(seconds) {
         Some(lag) if is_complete => lag,
@@ -150,6 +163,7 @@ fn counts(tables: &[CopyTable]) -> String {
     if tables.is_empty() {
         return "none reported".to_owned();
     }
+
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for table in tables {
         *counts.entry(&table.state).or_default() += 1;
@@ -158,7 +172,7 @@ fn counts(tables: &[CopyTable]) -> String {
         .iter()
         .rev()
         .map(|(state, count)| format!("{count} {}", state.to_lowercase()));
-    sanitize_line(&Vec::from_iter(parts).join(", "))
+    sanitize_line(&parts.collect::<Vec<_>>().join(", "))
 }
 
 fn verification(verification: &Verification) -> String {

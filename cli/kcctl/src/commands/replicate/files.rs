@@ -9,11 +9,11 @@ use crate::printer::Printer;
 use crate::untrusted_text::sanitize_line;
 
 pub(super) fn print(printer: &Printer, plan: &PipelinePlan, format: Format) {
-    let documents = Vec::from_iter(
-        plan.connectors
-            .iter()
-            .map(|connector| document(printer, connector)),
-    );
+    let documents: Vec<_> = plan
+        .connectors
+        .iter()
+        .map(|connector| document(printer, connector))
+        .collect();
     if format == Format::Json {
         output::print(printer, format, &documents);
     } else {

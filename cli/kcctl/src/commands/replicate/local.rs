@@ -59,7 +59,7 @@ pub struct LocalCopy {
 pub struct LocalServer {
     pub grpc_address: SocketAddr,
     pub tls: Option<Tls>,
-    /// Follows advice that names a kcctl command.
+    /// The hint that is printed after advice that names a kcctl command.
     pub kcctl_hint: String,
     pub remove_command: String,
 }
@@ -130,7 +130,7 @@ impl LocalCopy {
             result = Box::pin(self.run_session(server, stop)) => result,
             never = self.printer.animate() => match never {},
         };
-        // A closed terminal is no failure of the copy.
+        // A closed terminal is not a failure of the copy.
         let _closed = self.printer.finish();
         result.unwrap_or_else(|error| {
             error.print(&self.printer);
@@ -150,6 +150,7 @@ impl LocalCopy {
     ) -> Result<Ending, CommandError> {
         let session = &self.connect(server.grpc_address, server.tls.clone()).await?;
         let before = if_found(session.cluster.pipeline(self.name()).await)?;
+
         let ended = tokio::select! {
             biased;
             result = Box::pin(self.copy(session, server, before.as_ref())) => Some(result),
@@ -158,6 +159,7 @@ impl LocalCopy {
         let is_interrupted = ended.is_none();
         let exit = report(&self.printer, ended.unwrap_or_else(|| self.interruption()));
         self.printer.explain_kcctl(&server.kcctl_hint);
+
         let exists = if_found(session.cluster.pipeline(self.name()).await)?.is_some();
         let is_over = self.args.remove || (self.args.once && (exit == Exit::Success || before.is_none()));
         if exists {
@@ -167,7 +169,7 @@ impl LocalCopy {
                 force: self.args.force,
             };
             let mut resources = delete::delete(session, &request).await?;
-            // The others exist only in the data directory.
+            // Resources of these kinds exist only in the data directory.
             resources.retain(|resource| !["connector", "topic", "offsets"].contains(&resource.kind.as_str()));
             if is_over {
                 self.printer.lines(&delete::lines(&resources, false));
@@ -175,6 +177,7 @@ impl LocalCopy {
                 self.describe_remains(&resources, server);
             }
         }
+
         // The server may still complete an interrupted creation.
         let is_settled = exists || !is_interrupted;
         if !is_settled {
@@ -213,13 +216,19 @@ impl LocalCopy {
                 finding.message.truncate(start);
             }
         }
+
         plan::report(session, &plan, Format::Table, Attempt::Create)?;
         if self.is_dry_run() {
             files::print(&self.printer, &plan, Format::Table);
             return Ok(());
         }
+
         let pipeline = session.cluster.pipeline(self.name()).await?;
-        let sinks = Vec::from_iter(pipeline.targets.iter().map(|target| target.sink.clone()));
+        let sinks: Vec<_> = pipeline
+            .targets
+            .iter()
+            .map(|target| target.sink.clone())
+            .collect();
         let verb = if before.is_some() {
             "Continuing"
         } else {
@@ -235,11 +244,13 @@ impl LocalCopy {
                 self.printer.warning(&sanitize_line(&text));
             }
         }
+
         if !self.args.once {
             return Err(follow(session, self.name(), before.is_none(), &server.kcctl_hint)
                 .await
                 .into());
         }
+
         let goal = Goal {
             source: &pipeline.source,
             sinks: &sinks,
@@ -254,7 +265,7 @@ impl LocalCopy {
         Ok(())
     }
 
-    /// A signal is the normal end only of a continuous copy.
+    /// Returns the result of a run that a signal has ended. A signal is the normal end only of a continuous copy.
     fn interruption(&self) -> Result<(), CommandError> {
         if self.args.once || self.is_dry_run() {
             return Err(ReplicateError::Unfinished.into());
@@ -264,7 +275,9 @@ impl LocalCopy {
 
     fn describe_remains(&self, resources: &[v1::PipelineResource], server: &LocalServer) {
         let in_source = resources.iter().filter(|resource| resource.kind != "copy");
-        let names = Vec::from_iter(in_source.map(|resource| format!("{} {}", resource.kind, resource.name)));
+        let names: Vec<_> = in_source
+            .map(|resource| format!("{} {}", resource.kind, resource.name))
+            .collect();
         let remains = if names.is_empty() {
             "Nothing stays in the source. If its binlog expires meanwhile, the tables are loaded again"
                 .to_owned()
@@ -274,6 +287,7 @@ impl LocalCopy {
                 "The source keeps {names}\nThe slot retains WAL meanwhile, which can fill the source's disk"
             )
         };
+
         self.printer.status(&format!(
             "Stopped; the next run continues from here\n{remains}\nTo end the copy and keep its tables, run `{}`",
             server.remove_command

@@ -10,7 +10,7 @@ use crate::output::{self, Format, quoted_yaml};
 use crate::printer::Printer;
 use crate::untrusted_text::sanitize_trace;
 
-/// Starts a reference to a Secret. The operator declares this provider for every `KafkaConnect`.
+/// The prefix of a reference to a Secret. The operator declares this provider for every `KafkaConnect`.
 const SECRET_REFERENCE: &str = "${strimzisecrets:";
 const TASKS: &str = "tasks.max";
 const MAX_LABEL_LENGTH: usize = 63;
@@ -22,7 +22,7 @@ pub(super) struct KafkaConnect<'a> {
 }
 
 impl<'a> KafkaConnect<'a> {
-    /// Also checks the pipeline's name. It cannot be adjusted, because a resource's name is its connector's.
+    /// Also checks the pipeline's name, which cannot be adjusted, because a resource has the name of its connector.
     pub(super) fn parse(text: &'a str, pipeline: &str) -> Result<Self, ReplicateError> {
         if !is_resource_name(&format!("{pipeline}-source")) {
             return Err(ReplicateError::ResourceName);
@@ -42,7 +42,12 @@ impl<'a> KafkaConnect<'a> {
                  not copy the existing rows; for a new copy, choose an unused NAME",
             );
         }
-        let resources = Vec::from_iter(plan.connectors.iter().map(|connector| self.resource(connector)));
+
+        let resources: Vec<_> = plan
+            .connectors
+            .iter()
+            .map(|connector| self.resource(connector))
+            .collect();
         if format == Format::Json {
             let list = json!({"apiVersion": "v1", "kind": "List", "items": resources});
             output::print(printer, format, &list);
@@ -52,11 +57,12 @@ impl<'a> KafkaConnect<'a> {
                 printer.lines(&quoted_yaml::lines(resource));
             }
         }
-        let commands = Vec::from_iter(
-            plan.connectors
-                .iter()
-                .filter_map(|connector| self.secret_commands(connector)),
-        );
+
+        let commands: Vec<_> = plan
+            .connectors
+            .iter()
+            .filter_map(|connector| self.secret_commands(connector))
+            .collect();
         if !commands.is_empty() {
             printer.status(
                 "The resources refer to Secrets. To create them and let the workers read them, set each shell variable \
@@ -71,12 +77,14 @@ impl<'a> KafkaConnect<'a> {
         let secret = secret_name(connector);
         let reference = |key: &str| format!("{SECRET_REFERENCE}{namespace}/{secret}:{}}}", secret_key(key));
         let planned = plan::config(connector, reference);
+
         let mut config = planned.clone();
         // The operator ignores these keys in `config`.
         let mut take = |key: &str| {
             config.remove(key);
             planned.get(key).map(str::trim)
         };
+
         let tasks = take(TASKS).unwrap_or("1");
         let tasks = tasks.parse::<u32>().map_or_else(|_| json!(tasks), Value::from);
         let mut spec = json!({"class": take("connector.class"), "tasksMax": tasks});
@@ -84,6 +92,7 @@ impl<'a> KafkaConnect<'a> {
             spec["version"] = json!(version);
         }
         spec["config"] = json!(config);
+
         json!({
             "apiVersion": "kafka.strimzi.io/v1",
             "kind": "KafkaConnector",
@@ -107,8 +116,10 @@ impl<'a> KafkaConnect<'a> {
                 secret_key(key)
             )
         };
+
         let options: String = plan::secret_keys(connector).map(option).collect();
-        let (create, secret) = (format!("kubectl -n {namespace} create"), secret_name(connector));
+        let create = format!("kubectl -n {namespace} create");
+        let secret = secret_name(connector);
         (!options.is_empty()).then(|| {
             format!(
                 "{create} secret generic {secret}{options}\n\

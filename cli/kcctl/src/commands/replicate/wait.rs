@@ -62,10 +62,13 @@ pub(crate) async fn until_copied(
         next_report: Instant::now() + REPORT_INTERVAL,
     };
     let mut copied = super::unless_interrupted(Box::pin(waiting.poll()), ReplicateError::Interrupted).await?;
+
     copied.retain(|entry| entry.read > 0 || entry.names.iter().any(|name| tables.contains(name)));
     copied.sort_by(|one, other| one.names.cmp(&other.names));
+
     for entry in copied {
-        let (table, records) = (entry.names.join(" and "), entry.committed);
+        let table = entry.names.join(" and ");
+        let records = entry.committed;
         let name = sanitize_line(&table);
         let sentence = match records {
             0 => format!("Table {name} is empty; its first row will create its copy"),
@@ -81,8 +84,10 @@ pub(crate) async fn until_copied(
 
 impl Waiting<'_> {
     async fn poll(mut self) -> Result<Vec<TableRecords>, CommandError> {
-        let (mut healthy_at, after) = (Instant::now(), self.session.timeout);
+        let mut healthy_at = Instant::now();
+        let after = self.session.timeout;
         self.session.printer.waiting_for("the copy");
+
         loop {
             let step = Box::pin(self.step()).await;
             let has_time = healthy_at.elapsed() < after;
@@ -118,26 +123,31 @@ impl Waiting<'_> {
             let reason = reason.as_deref().unwrap_or("the pipeline has changed its format");
             return Ok(Step::Blocked(sanitize_line(reason)));
         };
+
         // A dropped or removed table keeps its topic.
-        let current = BTreeSet::from_iter(tables.iter().map(|table| &table.name));
+        let current: BTreeSet<_> = tables.iter().map(|table| &table.name).collect();
         topics
             .tables
             .retain(|entry| entry.names.iter().any(|name| current.contains(name)));
+
         let sink_problem = self.problem_of(&sink).await?;
         let activity = activity.as_deref().unwrap_or("writing the target");
         self.session
             .printer
             .waiting_for(format!("the copy: {}", sanitize_line(activity)));
+
         let age = topics.committed_age_ms.map(Duration::from_millis);
         let is_copied = pipeline.is_complete && age.is_some_and(|age| age <= waited);
         if !is_copied && self.format == Format::Table && Instant::now() >= self.next_report {
             self.report(&topics.tables);
         }
+
         // The source also reports a reload that only waits for another table's backfill.
         let rows: u64 = tables.iter().map(|table| table.loaded_rows).sum();
         let queued = tables.iter().filter(|table| table.load == "WANTED").count();
         let (rows_before, queued_before) = std::mem::replace(&mut self.progress, (rows, queued));
         let is_reading = !is_copied && (rows > rows_before || (1..queued_before).contains(&queued));
+
         let error = topics.error.as_deref().map(sanitize_line);
         Ok(
             match source_problem.filter(|_| !is_reading).or(sink_problem).or(error) {
@@ -156,6 +166,7 @@ impl Waiting<'_> {
         let Some(status) = if_found(self.session.cluster.status(name).await)? else {
             return Ok(Some(format!("connector \"{name}\" has no status")));
         };
+
         let connector = format!("connector \"{name}\"");
         let tasks = status.tasks.iter();
         let tasks = tasks.map(|task| (format!("task {} of {connector}", task.id), &task.status));
@@ -166,6 +177,7 @@ impl Waiting<'_> {
                 let trace = sanitize(trace);
                 return Err(ReplicateError::Failed { unit, trace }.into());
             }
+
             let mut text = format!("{unit} is {}", sanitize_line(&status.state));
             if !trace.is_empty() {
                 text += &format!(": {}", sanitize(without_class(trace)));
@@ -177,6 +189,7 @@ impl Waiting<'_> {
                 problem.get_or_insert(text);
             }
         }
+
         Ok(problem.or_else(|| {
             status
                 .tasks
@@ -189,11 +202,9 @@ impl Waiting<'_> {
     fn report(&mut self, tables: &[TableRecords]) {
         self.next_report = Instant::now() + REPORT_INTERVAL;
         for entry in tables.iter().filter(|entry| entry.read > 0) {
-            let (name, read, committed) = (
-                sanitize_line(&entry.names.join(" and ")),
-                entry.read,
-                entry.committed,
-            );
+            let name = sanitize_line(&entry.names.join(" and "));
+            let read = entry.read;
+            let committed = entry.committed;
             let line = format!("{name}: {read} records read, {committed} committed");
             if self.shown.insert(name, (read, committed)) != Some((read, committed)) {
                 self.session.printer.note(&line);

@@ -25,6 +25,7 @@ pub(super) fn problems(case: &Case, outcome: &Outcome, kind: Kind) -> Vec<String
         },
         _ => "a case needs exactly one of `out: {…}`, `out: dropped` and `error: TEXT`".to_owned(),
     };
+
     let actual = match outcome {
         Outcome::Record(record) => format!("got {record}"),
         Outcome::Dropped => "it was dropped".to_owned(),

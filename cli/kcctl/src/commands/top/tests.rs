@@ -142,6 +142,7 @@ fn live_view_fits_the_terminal_and_handles_key_presses() {
         first_line: 0,
         style: Style::new(false),
     };
+
     let lines = live.lines((30, 7));
     assert_eq!(lines.len(), 7);
     assert!(lines.iter().all(|line| line.chars().count() <= 30), "{lines:?}");
@@ -150,11 +151,13 @@ fn live_view_fits_the_terminal_and_handles_key_presses() {
         "{lines:?}"
     );
     assert!(lines[6].starts_with(" 1-2 of 3, by name"), "{lines:?}");
+
     for _ in 0..5 {
         assert!(!live.handle_key(KeyCode::Down.into()));
     }
     let lines = live.lines((30, 7));
     assert!(lines[4].starts_with(" orders/1"), "{lines:?}");
+
     live.handle_key(KeyCode::Char('w').into());
     live.handle_key(KeyCode::Char('s').into());
     assert!(
@@ -163,6 +166,7 @@ fn live_view_fits_the_terminal_and_handles_key_presses() {
             .unwrap()
             .starts_with(" 1-2 of 2, by state")
     );
+
     assert!(live.handle_key(KeyCode::Char('q').into()));
     assert!(live.handle_key(KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL)));
     assert!(live.lines((2, 1)).len() == 1, "a terminal of one line");

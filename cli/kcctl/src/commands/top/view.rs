@@ -134,6 +134,7 @@ impl View {
             .connectors
             .iter()
             .filter(|connector| is_wanted(&connector.name));
+
         let rows = match self {
             Self::Connectors => connectors
                 .map(|connector| {
@@ -175,6 +176,7 @@ impl View {
                 workers.map(|worker| worker_row(load, &numbers, worker)).collect()
             }
         };
+
         Table {
             columns: self.columns(),
             rows,
@@ -274,7 +276,8 @@ impl<'a> Numbers<'a> {
     /// Returns the time between the samples by the worker's clock, or `None` if the worker restarted or the samples are
     /// too close.
     fn seconds_between(&self, worker: &str) -> Option<f64> {
-        let (now, before) = (self.processes.get(worker)?, self.earlier_processes.get(worker)?);
+        let now = self.processes.get(worker)?;
+        let before = self.earlier_processes.get(worker)?;
         let millis = now.uptime_ms.checked_sub(before.uptime_ms)?;
         (millis >= MIN_BETWEEN_MS).then(|| as_float(millis) / 1_000.0)
     }
@@ -382,6 +385,7 @@ impl Table {
             (widest > 0 || cells.is_empty()).then(|| widest.max(self.columns[index].header.len()))
         };
         let widths: Vec<Option<usize>> = (0..self.columns.len()).map(width).collect();
+
         let is_number = |index: usize| self.rows.first().is_some_and(|row| row[index].is_number());
         let line = |row: &[String]| {
             let shown = row
@@ -400,6 +404,7 @@ impl Table {
                 .trim_end()
                 .to_owned()
         };
+
         let headers: Vec<String> = self
             .columns
             .iter()

@@ -33,6 +33,7 @@ impl Conclusion {
             0 => String::new(),
             count => format!(", and {count} {things} were repaired"),
         };
+
         let (outcome, advice) = match result.state.as_str() {
             "EQUAL" => {
                 return Self::Equal(format!(
@@ -41,10 +42,8 @@ impl Conclusion {
                 ));
             }
             "DIFFERENT" => {
-                let (left, step) = (
-                    count_differences(&counts).saturating_sub(counts.repaired),
-                    next_step(request, result, pipeline),
-                );
+                let left = count_differences(&counts).saturating_sub(counts.repaired);
+                let step = next_step(request, result, pipeline);
                 let unchecked = match counts.unchecked {
                     0 => String::new(),
                     count => format!(", {count} more were not checked again"),
@@ -64,6 +63,7 @@ impl Conclusion {
                 "to start over,".to_owned(),
             ),
         };
+
         Self::Undecided {
             outcome: match &result.reason {
                 Some(reason) => format!("{outcome}: {}", sanitize(reason)),
@@ -121,6 +121,7 @@ fn next_step(
         },
         ..request.clone()
     };
+
     if repair == *request {
         let names = [&request.connector, &request.sink]
             .into_iter()
@@ -130,6 +131,7 @@ fn next_step(
             command("describe connector", names)
         );
     }
+
     let deletes = match extra {
         0 => String::new(),
         count if unchecked > 0 => format!(", which deletes up to {count} extra row(s)"),

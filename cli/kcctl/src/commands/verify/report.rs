@@ -7,7 +7,7 @@ use crate::style::Style;
 use crate::table::{self, Column};
 use crate::untrusted_text::{sanitize, sanitize_line};
 
-/// The most differences in the table. JSON and YAML have all that the worker keeps.
+/// The maximum number of differences in the table. JSON and YAML have all that the worker keeps.
 const SHOWN_DIFFERENCES: usize = 50;
 
 type Count = fn(&v1::VerificationCounts) -> u64;
@@ -40,12 +40,11 @@ pub(super) fn lines(
     if !result.tables.is_empty() {
         lines.extend([counts_table(request, result, style), String::new()]);
     }
+
     if !result.differences.is_empty() {
         lines.push(differences_table(request, result, style));
-        let (total, listed) = (
-            count_differences(&result.counts.unwrap_or_default()),
-            result.differences.len(),
-        );
+        let total = count_differences(&result.counts.unwrap_or_default());
+        let listed = result.differences.len();
         let shown = listed.min(SHOWN_DIFFERENCES);
         if u64::try_from(shown).is_ok_and(|shown| shown < total) {
             lines.push(format!(
@@ -54,6 +53,7 @@ pub(super) fn lines(
         }
         lines.push(String::new());
     }
+
     for table in &result.tables {
         let name = sanitize_line(&table.table);
         lines.extend(
@@ -69,6 +69,7 @@ pub(super) fn lines(
                 .map(|note| format!("Note on {name}: {}", sanitize(note))),
         );
     }
+
     if is_complete && !result.has_details {
         lines.push("The tables and keys are unavailable: the worker no longer has them, or you lack the operator role".to_owned());
     }
@@ -110,6 +111,7 @@ fn differences_table(
         let mut tables = result.tables.iter();
         !request.sink.is_empty() && tables.any(|table| table.table == name && !table.target.is_empty())
     };
+
     let row = |difference: &v1::RowDifference| {
         let mut kind = difference.kind.to_lowercase();
         if !difference.is_in_target && was_target_compared(&difference.table) {
@@ -118,10 +120,12 @@ fn differences_table(
         if difference.is_repaired {
             kind += ", repaired";
         }
-        let (stage, columns) = (difference.stage.to_lowercase(), difference.columns.join(", "));
+        let stage = difference.stage.to_lowercase();
+        let columns = difference.columns.join(", ");
         let cells = [&difference.table, &difference.key, &kind, &stage, &columns];
         Vec::from(cells.map(|cell| sanitize_line(cell)))
     };
+
     let rows: Vec<_> = result
         .differences
         .iter()

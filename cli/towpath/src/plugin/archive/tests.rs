@@ -11,7 +11,7 @@ use zip::write::SimpleFileOptions;
 
 use super::*;
 
-/// Deep enough that the `..` components of the tests' names stay inside the temporary folder.
+/// The target folder. It is deep enough that the `..` components of the tests' names stay inside the temporary folder.
 const TARGET: &str = "1/2/3/4/unpacked";
 
 fn zip_of(names: &[&str]) -> Vec<u8> {
@@ -57,10 +57,12 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 
 /// Unpacks the bytes, checks that no file appeared outside the target, and returns the files below the plugin's root.
 fn unpack_in(scratch: &TempDir, bytes: &[u8], limits: Limits) -> Result<Vec<String>, String> {
-    let (archive, target) = (scratch.path().join("archive"), scratch.path().join(TARGET));
+    let archive = scratch.path().join("archive");
+    let target = scratch.path().join(TARGET);
     fs::create_dir_all(target.parent().unwrap()).unwrap();
     fs::write(&archive, bytes).unwrap();
     let outcome = unpack(&archive, "acme", &target, limits, &CancellationToken::new());
+
     let mut outside = files(scratch.path());
     outside.retain(|file| !file.starts_with(&target));
     assert_eq!(outside, [archive]);

@@ -38,6 +38,7 @@ pub(super) async fn update(
 ) -> Result<PipelinePlan, CommandError> {
     let mut stored = session.cluster.stored(true).await?;
     let mut plan = create(session, given).await?;
+
     // The plan names the connector of each URL. Another host or user is refused before any login.
     let request = &mut given.clone();
     let urls = std::iter::once(&mut request.source_url).chain(&mut request.target_urls);
@@ -49,6 +50,7 @@ pub(super) async fn update(
     if *request != *given {
         plan = create(session, request).await?;
     }
+
     // The connectors are stopped, so these rules take effect only if the rest of the request is accepted too.
     if let Some(change) = rule_change(request, &plan, pipeline, |name| Some(&stored.get(name)?.config)) {
         let mut changed = Box::pin(session.cluster.change_pipeline(&change)).await?;
@@ -61,6 +63,7 @@ pub(super) async fn update(
         plan = create(session, request).await?;
         plan.findings.extend(changed.findings);
     }
+
     if let Some((planned, source)) = plan.connectors.first().zip(stored.get(&pipeline.source)) {
         let wanted = plan::config(planned, |_| String::new());
         if FILTERS
@@ -82,13 +85,14 @@ pub(super) async fn update(
             }
         }
     }
+
     advise_on_differences(&mut plan, pipeline);
     warn_of_alias(session, &plan, pipeline);
     resume(session, pipeline, &mut plan).await?;
     Ok(plan)
 }
 
-/// A forgotten `--where` copies the rows that it excluded, so the warning quotes it.
+/// Reports the changed rules. A forgotten `--where` copies the rows that it excluded, so the warning quotes it.
 fn report_rules(session: &Session<'_>, change: &ChangePipelineRequest) {
     session
         .printer
@@ -151,6 +155,7 @@ fn rule_change<'a>(
     if !has_all_targets(plan, pipeline) {
         return None;
     }
+
     let mut change = ChangePipelineRequest::default();
     let mut has_other_tables = false;
     for planned in &plan.connectors {
@@ -177,6 +182,7 @@ fn rule_change<'a>(
             change.target_schemas = target_schemas(&new);
         }
     }
+
     if plan.is_valid || change == ChangePipelineRequest::default() {
         return None;
     }
@@ -184,6 +190,7 @@ fn rule_change<'a>(
     if has_other_tables {
         select_tables(&mut change, request);
     }
+
     change.name.clone_from(&request.name);
     change.return_findings = true;
     Some(change)
@@ -216,6 +223,7 @@ pub(super) async fn update_password(
     let Some(source) = session.cluster.stored(false).await?.remove(&pipeline.source) else {
         return Ok(());
     };
+
     let user = source.config.get("database.user").unwrap_or_default();
     let password = passwords::for_removal(session.printer, url, &pipeline.source_url, user);
     if let Some(password) = password.filter(|new| source.config.get(KEY) != Some(new.as_str())) {
@@ -232,7 +240,7 @@ pub(super) async fn update_password(
     Ok(())
 }
 
-/// The tables that occupy an added target may be the pipeline's own, under another host name.
+/// Warns that the tables that occupy an added target may be the pipeline's own, under another host name.
 fn warn_of_alias(session: &Session<'_>, plan: &PipelinePlan, pipeline: &Pipeline) {
     let is_added = |sink: &str| pipeline.targets.iter().all(|target| target.sink != sink);
     if plan
@@ -240,7 +248,11 @@ fn warn_of_alias(session: &Session<'_>, plan: &PipelinePlan, pipeline: &Pipeline
         .iter()
         .any(|finding| finding.code == "taken-name" && is_added(&finding.connector))
     {
-        let urls = Vec::from_iter(pipeline.targets.iter().map(|target| target.url.as_str()));
+        let urls: Vec<_> = pipeline
+            .targets
+            .iter()
+            .map(|target| target.url.as_str())
+            .collect();
         let text = format!(
             "the pipeline already copies to {}; if `--to` is another address of the same target, drop \
              nothing, and repeat the earlier address",
@@ -265,6 +277,7 @@ async fn check_tables(
     if rest.target_urls.is_empty() {
         return Ok(refusal);
     }
+
     rest.exclude_tables.clear();
     let filters = FILTERS
         .into_iter()
@@ -274,6 +287,7 @@ async fn check_tables(
     if !plan.is_valid {
         return Ok(plan);
     }
+
     let mut change = ChangePipelineRequest {
         name: request.name.clone(),
         dry_run: true,
@@ -288,6 +302,7 @@ async fn check_tables(
         plan.findings
             .retain(|finding| finding.severity == "ERROR" || finding.code == "no-table");
     }
+
     for finding in plan
         .findings
         .iter_mut()
