@@ -10,7 +10,7 @@ use towpath_types::ConnectorConfig;
 pub const NATIVE_KEY: &str = "debezium.version";
 /// The offset field with the signals that the task has yet to carry out, as the text of a JSON array.
 pub const SIGNALS: &str = "towpath_signals";
-/// The most that a request may add to an offset, which is limited to 1 MiB and is attached to every record.
+/// The most bytes that a request may add to an offset, which is limited to 1 MiB and is attached to every record.
 const MAX_REQUEST_BYTES: usize = 256 * 1024;
 
 /// Why a connector cannot backfill. Each reason completes "connector NAME cannot backfill: ".

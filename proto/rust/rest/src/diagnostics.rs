@@ -174,6 +174,7 @@ mod tests {
                 record_error_count: 1,
             }],
         };
+
         let shown = serde_json::to_string(&ConnectorDiagnostics::from(message)).unwrap();
         assert_eq!(
             shown,

@@ -14,6 +14,7 @@ pub fn shorten(units: &mut [UnitDiagnostics]) {
         .map(|unit| unit.failures.len().max(unit.record_errors.len()))
         .max()
         .unwrap_or_default();
+
     let mut kept = vec![0; units.len()];
     let mut bytes = 0;
     'all: for age in 0..longest {
@@ -27,6 +28,7 @@ pub fn shorten(units: &mut [UnitDiagnostics]) {
             *kept = age + 1;
         }
     }
+
     for (unit, kept) in units.iter_mut().zip(kept) {
         let surplus = unit.failures.len().saturating_sub(kept);
         unit.failures.drain(..surplus);

@@ -14,12 +14,15 @@ const OWN: &str = "towpath.v1";
 #[test]
 fn protobuf_schema_stays_backward_compatible() {
     let schema = schema();
-    let (now, known) = (lines(&schema), lines(KNOWN));
+    let now = lines(&schema);
+    let known = lines(KNOWN);
+
     let changed: Vec<_> = known.difference(&now).collect();
     assert!(
         changed.is_empty(),
         "an older process reads or writes these, which have another number, name or type now or are gone: {changed:#?}"
     );
+
     let new: Vec<_> = now.difference(&known).collect();
     assert!(
         new.is_empty(),
@@ -52,13 +55,13 @@ fn schema() -> String {
     for file in set.file.iter().filter(|file| file.package() == OWN) {
         for service in &file.service {
             for method in &service.method {
-                let (name, method_name) = (service.name(), method.name());
+                let name = service.name();
+                let method_name = method.name();
                 let stream = |is_stream| if is_stream { "stream " } else { "" };
-                let (asks, answers) = (
-                    stream(method.client_streaming()),
-                    stream(method.server_streaming()),
-                );
-                let (input, output) = (method.input_type(), method.output_type());
+                let asks = stream(method.client_streaming());
+                let answers = stream(method.server_streaming());
+                let input = method.input_type();
+                let output = method.output_type();
                 writeln!(
                     out,
                     "rpc {name}.{method_name}({asks}{input}) returns ({answers}{output})"
@@ -66,6 +69,7 @@ fn schema() -> String {
                 .unwrap();
             }
         }
+
         file.message_type
             .iter()
             .for_each(|message| of_message(&mut out, "", message));

@@ -28,6 +28,7 @@ fn next_part(text: &str) -> (usize, bool) {
             .find("*/")
             .map_or((text.len(), false), |end| (end + "/**/".len(), true));
     }
+
     let mut bytes = text.bytes().enumerate().skip(1);
     let end = if text.starts_with('"') {
         let mut is_escaped = false;
@@ -73,7 +74,8 @@ mod tests {
             line in r#"[/*"\\aé]{0,8}"#,
             block in r#"[/"\\aé\n]{0,8}"#,
         ) {
-            let (quoted_key, quoted_value) = (json!(key), json!(value));
+            let quoted_key = json!(key);
+            let quoted_value = json!(value);
             let text = format!("//{line}\r\n{{{quoted_key}/*{block}*/:{quoted_value}//{line}\n}}//{line}");
             let parsed: Value = serde_json::from_str(&blanked(&text)).unwrap();
             prop_assert_eq!(parsed, json!({ key: value }));

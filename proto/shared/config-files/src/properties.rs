@@ -37,6 +37,7 @@ fn logical_lines(text: &str) -> Vec<(usize, String)> {
         if line.is_empty() || line == "\\" || line.starts_with(['#', '!']) {
             continue;
         }
+
         let mut logical = line.to_owned();
         let mut continues = ends_in_a_backslash(line);
         while continues {

@@ -52,6 +52,7 @@ mod tests {
                 .flat_map(u16::to_be_bytes)
                 .collect::<Vec<u8>>()
         };
+
         for bytes in [
             text.into(),
             marked.clone().into_bytes(),
@@ -62,6 +63,7 @@ mod tests {
         ] {
             assert_eq!(decode(&bytes).unwrap(), text);
         }
+
         let refused = to_text(b"name=gr\xfcn").unwrap_err();
         assert!(refused.to_string().contains("save it as UTF-8"));
     }

@@ -13,8 +13,10 @@ pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Syn
     if source.eat(']') {
         out.push_str("\\]");
     }
+
     // `last` is the previous literal character. `range_start` is the character before a `-` that starts a range.
-    let (mut last, mut range_start) = (None, None);
+    let mut last = None;
+    let mut range_start = None;
     let mut is_empty = true;
     while let Some(c) = source.next() {
         let start = range_start.take();
@@ -55,10 +57,12 @@ pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Syn
             }
             other => out.push(other),
         }
+
         is_empty = false;
         // The end of one range cannot start another.
         last = Some(c).filter(|c| start.is_none() && !matches!(c, '[' | '\\' | '&'));
     }
+
     Err(SyntaxError {
         text: "Unclosed character class".to_owned(),
         index: source.position().saturating_sub(1),

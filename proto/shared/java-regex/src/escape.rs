@@ -29,6 +29,7 @@ pub(super) fn translate(source: &mut Source, out: &mut String, place: Where) -> 
         'Z' => Some(former::END),
         _ => None,
     });
+
     match c {
         'd' | 'D' | 'w' | 'W' | 's' | 'S' if source.flags.unicode_classes => out.extend(['\\', c]),
         'd' => out.push_str("[0-9]"),
@@ -177,6 +178,7 @@ fn property(source: &mut Source, out: &mut String, negated: &str) -> Result<(), 
     } else {
         source.next().map(String::from).unwrap_or_default()
     };
+
     if let Some(posix) = posix(&name).filter(|_| !source.flags.unicode_classes) {
         source
             .edits
@@ -184,6 +186,7 @@ fn property(source: &mut Source, out: &mut String, negated: &str) -> Result<(), 
         append(out, format_args!("[{negated}[:{posix}:]]"));
         return Ok(());
     }
+
     let known = engine_property(&name);
     if fancy_regex::Regex::new(&format!("[{known}]")).is_err() {
         return Err(SyntaxError {

@@ -76,6 +76,7 @@ fn named(rest: &mut Rest<'_>, pattern: &Regex, variables: &[&str]) -> Result<Pie
         c.is_ascii_alphanumeric() || pattern.capture_names().flatten().any(|name| name.contains(*c))
     };
     let name: String = std::iter::from_fn(|| rest.next_if(is_in_name)).collect();
+
     if name.is_empty() {
         return Err(problem("named capturing group has 0 length name"));
     }
@@ -87,6 +88,7 @@ fn named(rest: &mut Rest<'_>, pattern: &Regex, variables: &[&str]) -> Result<Pie
             "capturing group name {{{name}}} starts with digit character"
         )));
     }
+
     if variables.contains(&name.as_str()) {
         return Ok(Piece::Variable(name));
     }

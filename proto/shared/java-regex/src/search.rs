@@ -4,7 +4,7 @@ use fancy_regex::{Captures, Regex};
 
 use crate::{PatternError, Replacement, build, former};
 
-/// Higher than for a full match, because each start position in a long text counts as a step.
+/// The backtracking limit. It is higher than for a full match, because each start position in a text counts as a step.
 const BACKTRACK_LIMIT: usize = 1_000_000;
 
 /// A compiled Java regular expression that matches anywhere in a text.

@@ -48,7 +48,9 @@ fn scan(pattern: &str) -> Option<Mistake> {
         chars: pattern.chars().peekable(),
         index: 0,
     };
-    let (mut groups, mut before) = (0_usize, Before::Nothing);
+    let mut groups = 0_usize;
+    let mut before = Before::Nothing;
+
     while let Some((index, c)) = rest.next() {
         before = match (c, before) {
             ('\\', _) => rest.skip_escaped(),
@@ -71,6 +73,7 @@ fn scan(pattern: &str) -> Option<Mistake> {
             _ => Before::Atom,
         };
     }
+
     (groups > 0).then_some(Mistake::UnclosedGroup)
 }
 

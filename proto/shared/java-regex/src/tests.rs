@@ -110,6 +110,7 @@ fn advised_edits_restore_the_former_meaning_of_a_pattern() {
             .replace_all(INPUT, "*")
             .into_owned()
     };
+
     // `@` stands for the first code span of the advice.
     for (pattern, edited) in [
         (r"\w+", r"@\w+"),
@@ -130,6 +131,7 @@ fn advised_edits_restore_the_former_meaning_of_a_pattern() {
             .replace('…', "o");
         assert_eq!(masked(&edited), formerly(pattern), "{edited}");
     }
+
     for same in [
         "[0-9]{1,4}",
         r"\\w",

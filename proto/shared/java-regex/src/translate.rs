@@ -23,6 +23,7 @@ pub(super) fn translate(pattern: &str) -> Result<Translation, SyntaxError> {
     let mut source = Source::new(pattern);
     let mut out = String::with_capacity(pattern.len());
     let mut enclosing = Vec::new();
+
     while let Some(c) = source.next() {
         match c {
             '\\' => escape::translate(&mut source, &mut out, escape::Where::Outside)?,
@@ -44,6 +45,7 @@ pub(super) fn translate(pattern: &str) -> Result<Translation, SyntaxError> {
             other => out.push(other),
         }
     }
+
     Ok(Translation {
         text: out,
         edits: source.edits,
@@ -158,6 +160,7 @@ fn group(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
         out.push('(');
         return Ok(());
     }
+
     for kind in [":", "=", "!", ">", "<=", "<!"] {
         if source.eat_all(kind) {
             out.push_str("(?");
@@ -165,6 +168,7 @@ fn group(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
             return Ok(());
         }
     }
+
     if source.eat('<') {
         if !source.peek().is_some_and(|c| c.is_ascii_alphabetic()) {
             return Err(source.problem("capturing group name does not start with a Latin letter"));
@@ -176,12 +180,14 @@ fn group(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
                 index: source.at - 1,
             });
         }
+
         out.push_str("(?<");
         out.push_str(&name);
         out.push('>');
         source.names.push(name);
         return Ok(());
     }
+
     flags(source, out)
 }
 
@@ -271,6 +277,7 @@ fn flags(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
         source.next();
     };
     source.next();
+
     let kept = kept.trim_end_matches('-');
     match (kept.is_empty(), end) {
         (true, ':') => out.push_str("(?:"),

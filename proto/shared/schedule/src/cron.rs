@@ -74,6 +74,7 @@ impl Schedule {
         if fields.len() == 5 {
             fields.insert(0, "0");
         }
+
         let [second, minute, hour, day, month, weekday] = fields[..] else {
             return Err(
                 "Must be a cron expression with five fields (minute, hour, day of the month, month, day of \
@@ -81,6 +82,7 @@ impl Schedule {
                     .to_owned(),
             );
         };
+
         let weekdays = WEEKDAY.parse(weekday)?;
         let schedule = Self {
             expression: expression.split_whitespace().collect::<Vec<_>>().join(" "),
@@ -93,6 +95,7 @@ impl Schedule {
             weekdays: Values(weekdays.0 | (weekdays.0 >> 7)),
             is_either_day: !day.starts_with('*') && !weekday.starts_with('*'),
         };
+
         match schedule.next_after(0) {
             Some(_) => Ok(schedule),
             None => Err("The expression matches no date; check the day and the month".to_owned()),
@@ -128,7 +131,8 @@ impl Schedule {
 
     /// Returns the matching local minutes in ascending order.
     fn minutes_from(&self, from: NaiveDateTime) -> impl Iterator<Item = NaiveDateTime> {
-        let (hours, minutes) = (self.hours, self.minutes);
+        let hours = self.hours;
+        let minutes = self.minutes;
         let days = from.date().iter_days().take(MAX_DAYS);
         days.filter(move |date| self.matches_day(*date))
             .flat_map(move |date| hours.iter().map(move |hour| (date, hour)))

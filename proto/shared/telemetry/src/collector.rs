@@ -189,16 +189,19 @@ impl Collector {
             body = gzip(&body).map_err(|error| SendError::new(&error, false))?;
             post = post.header(CONTENT_ENCODING, "gzip");
         }
+
         let answer = post.body(body).send().await;
         let answer = answer.map_err(|error| SendError::new(&error.without_url(), true))?;
         let status = answer.status();
         let asked = answer.headers().get(RETRY_AFTER);
         let seconds = asked.and_then(|seconds| seconds.to_str().ok()?.parse().ok());
+
         // The body of an error is read too, so that the connection can be reused.
         let body = answer.bytes().await.unwrap_or_default();
         if status.is_success() {
             return Ok(Response::decode(body).unwrap_or_default());
         }
+
         let is_retryable = RETRYABLE_STATUSES.contains(&status.as_u16());
         Err(SendError {
             cause: format!("the collector answers {status}"),

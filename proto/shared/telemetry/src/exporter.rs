@@ -81,11 +81,13 @@ impl Exporter {
         let (spans, mut scope_spans) = (spans.count(), spans.into_bytes());
         // Protobuf fields may be in any order, and appending the scope avoids copying the spans.
         scope_spans.extend_from_slice(&self.scope);
+
         let resource_spans = Some(ResourceSpans {
             resource: self.resource.clone(),
             scope_spans: scope_spans.into(),
         });
         let sent = self.collector.send(Request { resource_spans }).await;
+
         let collector = self.collector.url();
         match &sent {
             Err(error) if !self.is_unavailable => {

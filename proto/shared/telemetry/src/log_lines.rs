@@ -70,7 +70,8 @@ type Mask = fn(&str) -> Cow<'_, str>;
 
 static MASK: OnceLock<Mask> = OnceLock::new();
 
-/// Passes all later log messages, field values and span attributes through `mask`, to hide secrets. Only the first call has an effect.
+/// Passes all later log messages, field values and span attributes through `mask`, to hide secrets. Only the first call
+/// has an effect.
 pub fn mask_log_with(mask: Mask) {
     MASK.get_or_init(|| mask);
 }
@@ -163,12 +164,14 @@ where
     let metadata = normalized.as_ref().unwrap_or_else(|| event.metadata());
     let mut own = Fields::default();
     event.record(&mut own);
+
     let mut members = Map::new();
     members.insert("time".to_owned(), now().into());
     members.insert("level".to_owned(), metadata.level().as_str().into());
     members.insert("target".to_owned(), metadata.target().into());
     let message = own.0.remove("message").unwrap_or_default();
     members.insert("message".to_owned(), message);
+
     let mut add = |fields: &Fields| {
         for (name, value) in &fields.0 {
             let name = if OWN.contains(name) {
@@ -185,6 +188,7 @@ where
         }
     }
     add(&own);
+
     if let Some(trace) = trace_id() {
         members.insert("trace_id".to_owned(), trace.into());
     }

@@ -47,8 +47,10 @@ impl<F: FnMut(String)> Text<F> {
             self.text.push_str(&self.header);
             self.header.clear();
         }
+
         self.text.push_str(&self.name);
         self.text.push_str(suffix);
+
         let mut separator = '{';
         for (key, label) in labels {
             self.text.push(separator);
@@ -68,9 +70,11 @@ impl<F: FnMut(String)> Text<F> {
         if separator == ',' {
             self.text.push('}');
         }
+
         self.text.push(' ');
         write_number(&mut self.text, value);
         self.text.push('\n');
+
         if self.text.len() >= PIECE_BYTES {
             let next = String::with_capacity(PIECE_BYTES + PIECE_ROOM);
             (self.out)(std::mem::replace(&mut self.text, next));

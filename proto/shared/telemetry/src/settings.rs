@@ -318,9 +318,11 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
             let scheme = if is_insecure { "http" } else { "https" };
             parse_url(variable, &format!("{scheme}://{text}"))
         };
+
         if let Some(url) = self.get(signal.endpoint) {
             return parse(signal.endpoint, &url);
         }
+
         let default = match protocol {
             Protocol::Grpc => "http://localhost:4317",
             Protocol::Http => "http://localhost:4318",
@@ -436,7 +438,9 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
         let Some(names) = self.word(PROPAGATORS) else {
             return true;
         };
-        let (mut propagates, mut is_known) = (false, false);
+
+        let mut propagates = false;
+        let mut is_known = false;
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             match name {
                 "tracecontext" => propagates = true,
@@ -445,6 +449,7 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
                 other => self.ignore(unknown(PROPAGATORS, other, "`tracecontext`, `baggage` or `none`")),
             }
         }
+
         propagates || !is_known
     }
 
@@ -498,12 +503,14 @@ fn pairs(variable: &'static str, text: &str) -> Result<Vec<(String, String)>, Va
                 index + 1
             ),
         };
+
         let (key, value) = entry.split_once('=').ok_or_else(wrong)?;
         let decode = |text: &str| {
             let decoded = percent_decode_str(text.trim()).decode_utf8();
             decoded.map(std::borrow::Cow::into_owned).map_err(|_| wrong())
         };
-        let (key, value) = (decode(key)?, decode(value)?);
+        let key = decode(key)?;
+        let value = decode(value)?;
         if key.is_empty() { Err(wrong()) } else { Ok((key, value)) }
     });
     read.collect()

@@ -159,11 +159,13 @@ impl Spans {
 
 fn put_span(out: &mut Vec<u8>, span: &Span<'_>) {
     const SAMPLED: u32 = 1;
+
     let context = span.context;
     put_ids(out, context);
     if let Some(state) = context.tracestate() {
         put_bytes(out, TRACE_STATE, state.as_bytes());
     }
+
     let mut flags = SAMPLED | SpanFlags::ContextHasIsRemoteMask as u32;
     if let Some(parent) = context.parent {
         out.extend_from_slice(&joined::<10>(&[
@@ -174,6 +176,7 @@ fn put_span(out: &mut Vec<u8>, span: &Span<'_>) {
             flags |= SpanFlags::ContextIsRemoteMask as u32;
         }
     }
+
     put_nested(out, NAME, |out| {
         for part in span.name {
             out.extend_from_slice(part.as_bytes());
@@ -187,11 +190,13 @@ fn put_span(out: &mut Vec<u8>, span: &Span<'_>) {
         &FLAGS,
         &flags.to_le_bytes(),
     ]));
+
     out.extend_from_slice(&span.common.0);
     put_attributes(out, span.attributes);
     for link in span.links {
         put_nested(out, LINK, |out| put_ids(out, link));
     }
+
     if let Some(Failure { kind, message }) = span.failure {
         put_attributes(out, &[("error.type", Attribute::Text(kind))]);
         put_nested(out, STATUS, |out| {
@@ -213,7 +218,8 @@ fn put_ids(out: &mut Vec<u8>, context: &TraceContext) {
 /// Concatenates fixed-size fields that total `N` bytes, so that appending them needs only one capacity check.
 #[inline]
 fn joined<const N: usize>(parts: &[&[u8]]) -> [u8; N] {
-    let (mut all, mut length) = ([0; N], 0);
+    let mut all = [0; N];
+    let mut length = 0;
     for part in parts {
         all[length..length + part.len()].copy_from_slice(part);
         length += part.len();

@@ -82,16 +82,19 @@ impl Traces {
         for error in &settings.ignored {
             tracing::warn!(%error, "ignoring an invalid environment variable");
         }
+
         let resource = resource(program, &settings);
         if let Some(metrics) = settings.metrics {
             MetricExport::new(metrics, to_otlp_resource(&resource)).publish();
         }
+
         let Some(target) = &settings.target else {
             return Ok(Self {
                 exporting: None,
                 ignored: settings.ignored,
             });
         };
+
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("traces")
@@ -102,11 +105,14 @@ impl Traces {
             let _inside = runtime.enter();
             Exporter::new(target, &to_otlp_resource(&resource))?
         };
+
         let queue = Queue::new(settings.batching);
         let (end, ended) = oneshot::channel();
         let exporter = runtime.spawn(exporter.run(queue.clone(), ended));
+
         global::set_tracer_provider(provider(settings.sampling, queue.clone()));
         subscriber::init_if_absent();
+
         let is_always_off = !settings.sampling.follows_parent && settings.sampling.ratio <= 0.0;
         if settings.propagates && !is_always_off {
             let records = RecordTraces {
@@ -115,6 +121,7 @@ impl Traces {
             };
             RECORDS.get_or_init(|| Arc::new(records));
         }
+
         tracing::info!(collector = %target.url, "traces are exported");
         let exporting = Some(Exporting {
             end,

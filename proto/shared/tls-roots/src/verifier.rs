@@ -101,6 +101,7 @@ impl ServerCertVerifier for Verifier {
         if self.verification == Verification::Off {
             return Ok(ServerCertVerified::assertion());
         }
+
         let parsed = ParsedCertificate::try_from(certificate);
         // Skip path validation for a directly trusted certificate, because validation would reject one from `openssl
         // req -x509`, which is marked as a CA.
@@ -117,12 +118,14 @@ impl ServerCertVerifier for Verifier {
                 self.algorithms.all,
             )?;
         }
+
         // Match the host against the common name only if the user chose which certificates to trust, because a CA's
         // name constraints do not apply to the common name.
         let is_named = (is_trusted_itself || self.has_trust_store) && has_common_name(certificate, host);
         if self.verification == Verification::Full && !is_named {
             verify_server_name(&parsed.map_err(|_| CertificateError::NotValidForName)?, host)?;
         }
+
         Ok(ServerCertVerified::assertion())
     }
 
@@ -135,9 +138,11 @@ impl ServerCertVerifier for Verifier {
         if self.verification == Verification::Off {
             return Ok(HandshakeSignatureValid::assertion());
         }
+
         let Some(old) = version_1(certificate) else {
             return crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms);
         };
+
         // Check the signature against the bare public key here, because rustls can do that only for TLS 1.3.
         let key = &old.public_key().subject_public_key.data;
         let mapping = self.algorithms.mapping.iter();
@@ -216,6 +221,7 @@ fn has_common_name(certificate: &[u8], host: &ServerName<'_>) -> bool {
     let (Some(parsed), ServerName::DnsName(host)) = (parse(certificate), host) else {
         return false;
     };
+
     let Ok(extension) = parsed.subject_alternative_name() else {
         return false;
     };
@@ -225,6 +231,7 @@ fn has_common_name(certificate: &[u8], host: &ServerName<'_>) -> bool {
     if alternatives.any(|name| matches!(name, GeneralName::DNSName(_))) {
         return false;
     }
+
     let host: &str = host.as_ref();
     let name = parsed
         .subject()

@@ -140,9 +140,12 @@ impl Authority {
             hosts: vec!["127.0.0.1".to_owned()],
             expires: unix_seconds() + LIFETIME_SECONDS,
         };
+
         let key = PrivateKey::generate()?;
-        let (own, authority) = (self.sign(&request, key.public_key())?, self.certificate.clone());
+        let own = self.sign(&request, key.public_key())?;
+        let authority = self.certificate.clone();
         let key = PrivatePkcs8KeyDer::from(key.0.serialize_der());
+
         let settings = move || {
             Ok(TlsSettings {
                 identity: Some((vec![own.clone()], key.clone_key().into())),
@@ -167,11 +170,13 @@ impl Authority {
             .ok()
             .filter(|(_, parsed)| parsed.issuer() == own.subject() && !parsed.is_ca());
         let (_, revoked) = parsed.ok_or_else(|| certificate.error("was not issued by this authority"))?;
+
         let lists: Vec<CertificateRevocationListDer<'_>> = list.read("a certificate revocation list")?;
         let parsed = parse_x509_crl(&lists[0])
             .ok()
             .filter(|(_, parsed)| lists.len() == 1 && parsed.issuer() == own.subject());
         let (_, before) = parsed.ok_or_else(|| list.error("must hold this authority's list and no other"))?;
+
         let entry = |serial, revocation_time| RevokedCertParams {
             serial_number: SerialNumber::from_slice(serial),
             revocation_time,
@@ -222,6 +227,7 @@ impl Authority {
         if !matches!(public_key, [4, coordinates @ ..] if coordinates.len() == 64) {
             return Err(AuthorityError::PublicKey);
         }
+
         let mut params = params(&request.subject.to_string(), request.expires);
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
@@ -233,6 +239,7 @@ impl Authority {
                 .extended_key_usages
                 .push(ExtendedKeyUsagePurpose::ServerAuth);
         }
+
         Ok(params
             .signed_by(&PublicKey(public_key), &self.issuer)?
             .der()
@@ -277,6 +284,7 @@ mod tests {
             std::fs::write(folder.path().join(name), text).unwrap();
             PemFile::new(name, folder.path().join(name))
         };
+
         let authority = Authority::generate().unwrap();
         let request = CertificateRequest {
             subject: Subject::User("ann".to_owned()),
@@ -286,6 +294,7 @@ mod tests {
         let ann = file("ann", authority.issue(&request).unwrap());
         let old = authority.empty_revocation_list().unwrap();
         let new = authority.revoke(&file("old", old.clone()), &ann).unwrap();
+
         for lists in [format!("{old}{new}"), format!("{new}{old}")] {
             let files = PemFiles {
                 certificate: Some(ann.clone()),

@@ -11,7 +11,8 @@ use towpath_types::matches_pattern;
 use tracing::warn;
 
 const DEFAULT_METHODS: &str = "GET,POST,HEAD";
-/// This must not include the header with the web UI's session proof, without which the session cookie is useless.
+/// The allowed request headers. They must not include the header with the web UI's session proof, without which the
+/// session cookie is useless.
 const ALLOWED_HEADERS: &str = "X-Requested-With,Content-Type,Accept,Origin,Authorization";
 /// How long a browser may cache a preflight response. The same as in Kafka Connect 4.
 const MAX_AGE_SECONDS: u32 = 60;
@@ -42,6 +43,7 @@ impl Cors {
                 "`access.control.allow.origin=*` lets any web page call the REST API; list the origins, or require a login"
             );
         }
+
         let (valid, invalid): (Vec<_>, Vec<_>) =
             entries(methods).partition(|name| name.parse::<Method>().is_ok());
         if !invalid.is_empty() {
@@ -50,6 +52,7 @@ impl Cors {
                 "entries of `access.control.allow.methods` are ignored; write a list such as `GET,PUT`"
             );
         }
+
         let methods = HeaderValue::from_str(&valid.join(","))
             .ok()
             .filter(|list| !list.is_empty());
@@ -70,11 +73,13 @@ impl Cors {
                 is_preflight: false,
             };
         };
+
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
         // Only an origin that is listed exactly may use the browser's stored login. Any page can get the origin `null`.
         if origin != "null" && self.origins.iter().any(|listed| origin == listed) {
             headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
         }
+
         let is_preflight = request.method() == Method::OPTIONS
             && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
         if is_preflight {
@@ -85,6 +90,7 @@ impl Cors {
             );
             headers.insert(ACCESS_CONTROL_MAX_AGE, MAX_AGE_SECONDS.into());
         }
+
         CorsResponse {
             headers,
             is_preflight,
@@ -133,7 +139,9 @@ mod tests {
 
     #[test]
     fn cors_allows_matching_origins_and_credentials_only_for_exact_ones() {
-        let (denied, allowed, with_credentials) = ([false, false], [true, false], [true, true]);
+        let denied = [false, false];
+        let allowed = [true, false];
+        let with_credentials = [true, true];
         for (listed, origin, expected) in [
             ("*", "https://a.test", allowed),
             ("null", "null", allowed),

@@ -128,9 +128,11 @@ impl TlsClient {
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let port = uri.port_u16().unwrap_or(HTTPS_PORT);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+
         let configs = self.tls.configs();
         let mut config = configs.client.clone();
         config.alpn_protocols = vec![b"h2".to_vec()];
+
         let socket = tcp(host, port).await?;
         let stream = match TlsConnector::from(Arc::new(config))
             .connect(name.clone(), socket)
@@ -147,6 +149,7 @@ impl TlsClient {
                 )));
             }
         };
+
         let chain = stream
             .get_ref()
             .1
@@ -159,6 +162,7 @@ impl TlsClient {
                 "the server's certificate is not a node's: its common name must start with `node:`",
             ));
         }
+
         let address = format!("{host}:{port}");
         let verified = Verified {
             tls: self.tls,

@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn join_token_is_rejected_if_modified_expired_or_from_another_ca() {
-        let (authority, other) = (Authority::generate().unwrap(), Authority::generate().unwrap());
+        let authority = Authority::generate().unwrap();
+        let other = Authority::generate().unwrap();
         let request = CertificateRequest {
             subject: Subject::from_name("worker:w1"),
             hosts: Vec::new(),
@@ -86,12 +87,14 @@ mod tests {
         };
         let token = JoinToken::new(request, 100);
         let text = token.sign(&authority);
+
         assert_eq!(JoinToken::verify(&text, &authority, 99), Ok(token));
         assert_eq!(
             JoinToken::verify(&text, &authority, 100),
             Err(JoinTokenError::Expired)
         );
         assert_eq!(JoinToken::verify(&text, &other, 99), Err(JoinTokenError::Unknown));
+
         for index in 0..text.len() {
             let mut changed = text.clone().into_bytes();
             changed[index] ^= 1;

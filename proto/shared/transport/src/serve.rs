@@ -186,6 +186,7 @@ impl Server {
             subject: None,
             route: Route::from_server_socket(&socket).ok(),
         };
+
         let mut first = [0];
         if self.protection.tls.is_some() {
             socket.peek(&mut first).await.ok()?;
@@ -193,12 +194,14 @@ impl Server {
         let (Some(tls), [TLS_HANDSHAKE]) = (&self.protection.tls, first) else {
             return Some((Stream::new(socket, None), from));
         };
+
         from.is_tls = true;
         let configs = tls.configs();
         let mut config = configs.server.clone()?;
         if self.is_grpc {
             config.alpn_protocols = vec![b"h2".to_vec()];
         }
+
         let stream = match TlsAcceptor::from(Arc::new(config))
             .accept(socket)
             .into_fallible()
@@ -216,6 +219,7 @@ impl Server {
                 return None;
             }
         };
+
         let chain = stream
             .get_ref()
             .1
@@ -223,7 +227,9 @@ impl Server {
             .unwrap_or_default()
             .to_vec();
         from.subject = chain.first().and_then(|own| Subject::from_certificate(own));
-        let (report, client) = (Arc::clone(&self.on_refusal), from.clone());
+
+        let report = Arc::clone(&self.on_refusal);
+        let client = from.clone();
         let verified = (!chain.is_empty()).then(|| Verified {
             tls: tls.clone(),
             with: configs,
@@ -251,12 +257,15 @@ impl Server {
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_INTERVAL)
             .max_concurrent_streams(MAX_STREAMS);
+
         let is_used = Arc::new(AtomicBool::new(false));
-        let (server, used) = (self.clone(), Arc::clone(&is_used));
+        let server = self.clone();
+        let used = Arc::clone(&is_used);
         let service = hyper::service::service_fn(move |request: Request<Incoming>| {
             server.answer(request, &from, &used)
         });
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+
         let unused = async {
             sleep(FIRST_REQUEST_TIMEOUT).await;
             if is_used.load(Ordering::Relaxed) {
@@ -268,6 +277,7 @@ impl Server {
             () = unused => {}
             () = stop.cancelled() => {}
         }
+
         connection.as_mut().graceful_shutdown();
         if timeout(LINGER, connection.as_mut()).await.is_err() && is_used.load(Ordering::Relaxed) {
             let _ended = connection.await;
@@ -288,6 +298,7 @@ impl Server {
             request.extensions_mut().insert(from.clone());
             Box::pin(self.service.clone().oneshot(request))
         };
+
         let Some(cors) = cors else {
             return answer;
         };

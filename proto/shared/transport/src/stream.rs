@@ -45,7 +45,8 @@ impl Verified {
             configs
                 .verify(&self.chain, self.server.as_ref())
                 .inspect_err(&self.on_failure)?;
-            (self.with, self.at) = (configs, Instant::now());
+            self.with = configs;
+            self.at = Instant::now();
         }
         Ok(())
     }

@@ -157,6 +157,7 @@ impl PemFiles {
         } else if let Some(key) = &self.key {
             return Err(key.error("cannot be used without its certificate"));
         }
+
         if let Some(file) = &self.authorities {
             settings.authorities = file.read("a certificate")?;
         }
@@ -178,6 +179,7 @@ impl Tls {
         let load = move || {
             let configs = Configs::new(read()?)
                 .map_err(|error| SettingError::new(&setting, format!("cannot be used for TLS: {error}")))?;
+
             // Reject a reload whose files are inconsistent. Otherwise, copying another authority's files to every node
             // and worker would close all their connections.
             let fitting = configs.fitting_member();
@@ -248,6 +250,7 @@ impl Configs {
         } else {
             &settings.versions
         };
+
         let mut roots = RootCertStore::empty();
         for authority in &settings.authorities {
             roots.add(authority.clone())?;
@@ -261,6 +264,7 @@ impl Configs {
         let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
             .with_crls(settings.revocations)
             .build()?;
+
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(versions)?
             .with_webpki_verifier(Arc::clone(&servers));
@@ -287,6 +291,7 @@ impl Configs {
             }
         };
         client.resumption = Resumption::disabled();
+
         Ok(Self {
             server,
             client,
@@ -345,6 +350,7 @@ mod tests {
             std::fs::write(folder.path().join(name), text).unwrap();
             Some(PemFile::new(name, folder.path().join(name)))
         };
+
         let [ours, other] = [(); 2].map(|()| Authority::generate().unwrap());
         for (member, client_auth) in [("node", ClientAuth::Required), ("worker", ClientAuth::None)] {
             let request = CertificateRequest {

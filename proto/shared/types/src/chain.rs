@@ -33,7 +33,7 @@ impl<E: Error + ?Sized> fmt::Display for Chain<'_, E> {
     }
 }
 
-/// Some messages match Kafka Connect's, and already end with the separator.
+/// Appends a cause to a message. Some messages match Kafka Connect's, and already end with the separator.
 fn with_cause(text: &str, cause: &str) -> String {
     format!("{}: {cause}", text.strip_suffix(": ").unwrap_or(text))
 }

@@ -204,7 +204,8 @@ mod tests {
 
     #[test]
     fn unit_ids_sort_by_connector_then_task_number() {
-        let (a, b) = (name("a"), name("b"));
+        let a = name("a");
+        let b = name("b");
         let sorted = [
             UnitId::Connector(a.clone()),
             UnitId::task(&a, 0),
@@ -213,6 +214,7 @@ mod tests {
             UnitId::Connector(b.clone()),
             UnitId::task(&b, 0),
         ];
+
         let mut shuffled = sorted.clone();
         shuffled.reverse();
         shuffled.sort();

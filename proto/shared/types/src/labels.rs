@@ -60,16 +60,19 @@ pub fn parse_labels(text: &str) -> Result<Labels, LabelError> {
     if text.trim().is_empty() {
         return Ok(labels);
     }
+
     for part in text.split(',') {
         let (name, value) = part.split_once('=').ok_or_else(|| LabelError::NoLabel {
             part: part.trim().to_owned(),
         })?;
-        let (name, value) = (word("label name", name)?, word("label value", value)?);
+        let name = word("label name", name)?;
+        let value = word("label value", value)?;
         if labels.contains_key(&name) {
             return Err(LabelError::Twice { name });
         }
         labels.insert(name, value);
     }
+
     Ok(labels)
 }
 

@@ -60,7 +60,8 @@ pub fn password_field_pattern() -> String {
 /// Whether a value may be a secret. This is the widest test, for configurations that are shown or stored. It errs
 /// toward masking (invariant 8), and also checks the value, because URLs often contain passwords.
 pub fn is_secret(key: &str, value: &str) -> bool {
-    let (key, lower_case) = (normalize(key), value.to_ascii_lowercase());
+    let key = normalize(key);
+    let lower_case = value.to_ascii_lowercase();
     NAMES.iter().chain(&HINTS).any(|word| key.contains(word))
         || (key.contains("headers") && value.contains(':'))
         || ["password", "pwd=", "bearer ", "token=", "secret=", "key=", "sig="]

@@ -15,6 +15,7 @@ pub fn shortened_trace(trace: String) -> String {
     if trace.len() <= MAX_TRACE_BYTES {
         return trace;
     }
+
     let note = format!("(shortened: the whole trace has {} bytes)\n", trace.len());
     let mut lines: Vec<&str> = trace
         .lines()
@@ -27,9 +28,11 @@ pub fn shortened_trace(trace: String) -> String {
         lines.truncate(MAX_CAUSES - 1);
         lines.extend(last);
     }
+
     // Reserve an ellipsis and a newline for each line.
     let budget = MAX_TRACE_BYTES - note.len() - lines.len() * (ELLIPSIS.len_utf8() + 1);
     let share = share(lines.iter().map(|line| line.len()).collect(), budget);
+
     let mut shortened = String::with_capacity(MAX_TRACE_BYTES);
     for line in lines {
         let (kept, _) = line.split_at(line.floor_char_boundary(share));

@@ -66,14 +66,10 @@ impl fmt::Display for VersionRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, interval) in self.0.iter().enumerate() {
             let comma = if index == 0 { "" } else { "," };
-            let (open, close) = (
-                if interval.includes_low { '[' } else { '(' },
-                if interval.includes_high { ']' } else { ')' },
-            );
-            let (low, high) = (
-                interval.low.as_deref().unwrap_or_default(),
-                interval.high.as_deref().unwrap_or_default(),
-            );
+            let open = if interval.includes_low { '[' } else { '(' };
+            let close = if interval.includes_high { ']' } else { ')' };
+            let low = interval.low.as_deref().unwrap_or_default();
+            let high = interval.high.as_deref().unwrap_or_default();
             write!(f, "{comma}{open}{low},{high}{close}")?;
         }
         Ok(())
@@ -89,6 +85,7 @@ fn intervals(text: &str) -> Result<Vec<Interval>, String> {
         };
         let (head, tail) = rest.split_at(end + 1);
         let next = interval(head)?;
+
         let overlaps = found
             .last()
             .and_then(|last| last.high.as_ref())
@@ -100,10 +97,12 @@ fn intervals(text: &str) -> Result<Vec<Interval>, String> {
         if overlaps {
             return Err(format!("Ranges overlap: {text}"));
         }
+
         found.push(next);
         let tail = tail.trim();
         rest = tail.strip_prefix(',').map_or(tail, str::trim);
     }
+
     if rest.is_empty() {
         Ok(found)
     } else {
@@ -115,11 +114,13 @@ fn intervals(text: &str) -> Result<Vec<Interval>, String> {
 
 /// Parses one interval, including its brackets.
 fn interval(text: &str) -> Result<Interval, String> {
-    let (includes_low, includes_high) = (text.starts_with('['), text.ends_with(']'));
+    let includes_low = text.starts_with('[');
+    let includes_high = text.ends_with(']');
     let inner = text
         .trim_start_matches(['[', '('])
         .trim_end_matches([']', ')'])
         .trim();
+
     let Some((low, high)) = inner.split_once(',') else {
         if !(includes_low && includes_high) {
             return Err(format!("Single version must be surrounded by []: {text}"));
@@ -131,14 +132,17 @@ fn interval(text: &str) -> Result<Interval, String> {
             includes_high,
         });
     };
+
     let bound = |version: &str| Some(version.trim().to_owned()).filter(|version| !version.is_empty());
-    let (low, high) = (bound(low), bound(high));
+    let low = bound(low);
+    let high = bound(high);
     if let (Some(low), Some(high)) = (&low, &high) {
         let order = compare_versions(high, low);
         if order == Ordering::Less || (order == Ordering::Equal && !(includes_low && includes_high)) {
             return Err(format!("Range defies version ordering: {text}"));
         }
     }
+
     Ok(Interval {
         low,
         high,

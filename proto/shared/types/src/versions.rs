@@ -5,14 +5,13 @@ use std::cmp::Ordering;
 /// Compares two versions as Maven does: part by part, numbers as numbers, `alpha` … `snapshot` before the release and
 /// `sp` and other words after it; a missing part is 0.
 pub fn compare_versions(one: &str, other: &str) -> Ordering {
-    let (one, other) = (parts(one), parts(other));
+    let one = parts(one);
+    let other = parts(other);
     let release = Piece::Number(0);
     (0..one.len().max(other.len()))
         .map(|index| {
-            let (one, other) = (
-                one.get(index).unwrap_or(&release),
-                other.get(index).unwrap_or(&release),
-            );
+            let one = one.get(index).unwrap_or(&release);
+            let other = other.get(index).unwrap_or(&release);
             one.rank().cmp(&other.rank())
         })
         .find(|order| *order != Ordering::Equal)
@@ -60,6 +59,7 @@ fn parts(version: &str) -> Vec<Piece> {
         }
         last = Some(kind);
     }
+
     pieces
         .into_iter()
         .filter(|piece| !piece.is_empty())

@@ -61,7 +61,8 @@ fn cron_fields_follow_crontab_semantics() {
 
 #[test]
 fn a_skipped_or_repeated_local_time_is_scheduled_once() {
-    let (spring, autumn) = ("2026-03-29T00:15:00Z", "2026-10-24T23:45:00Z");
+    let spring = "2026-03-29T00:15:00Z";
+    let autumn = "2026-10-24T23:45:00Z";
     for (expression, after, expected) in [
         (
             "30 2 * * *",

@@ -71,10 +71,12 @@ impl MetricExport {
             }
         };
         tracing::info!(collector = %self.target.url, "metrics are exported");
+
         let mut was_unavailable = false;
         loop {
             tokio::time::sleep(self.interval).await;
             let sent = self.send_all(&collector, Arc::clone(&collect)).await;
+
             let collector = collector.url();
             match &sent {
                 Err(error) if !was_unavailable => {
@@ -90,13 +92,15 @@ impl MetricExport {
     /// Sends the requests one at a time, so that they are not all in memory at once.
     async fn send_all(&self, collector: &Collector, collect: Collect) -> Result<(), String> {
         let (full, mut requests) = mpsc::channel(1);
-        let (resource, times) = (self.resource.clone(), times());
+        let resource = self.resource.clone();
+        let times = times();
         let _ends_by_itself = tokio::task::spawn_blocking(move || {
             // After a failed send, the receiver is gone and the remaining requests are dropped.
             let mut out = Requests::new(resource, times, |request| drop(full.blocking_send(request)));
             collect(&mut out);
             out.finish();
         });
+
         while let Some(request) = requests.recv().await {
             collector.send(request).await?;
         }

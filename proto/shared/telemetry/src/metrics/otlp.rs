@@ -190,6 +190,7 @@ mod tests {
         let times = Times { began: 1, now: 2 };
         let mut out = Requests::new(Resource::default(), times, |request| requests.push(request));
         out.family("empty", Kind::Gauge, "");
+
         out.family("records_total", Kind::Counter, "records");
         for task in 0..POINTS + 3 {
             out.sample(&[("task", Cow::Owned(task.to_string()))], 7.0);
@@ -198,6 +199,7 @@ mod tests {
         out.sample(&[], f64::NAN);
         out.sample(&[], 0.5);
         out.finish();
+
         let metrics = |request: &ExportMetricsServiceRequest| -> Vec<(String, usize)> {
             let metrics = &request.resource_metrics[0].scope_metrics[0].metrics;
             let points = |metric: &Metric| match metric.data.as_ref().unwrap() {

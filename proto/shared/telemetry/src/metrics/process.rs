@@ -84,6 +84,7 @@ impl Process {
                 "Process start time in seconds since the epoch",
             ),
         ];
+
         for (name, value, help) in families {
             let kind = if name.ends_with("_total") {
                 Kind::Counter

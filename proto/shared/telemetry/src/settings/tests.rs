@@ -95,15 +95,19 @@ fn headers_and_attributes_are_decoded_and_headers_are_never_shown() {
         (SERVICE_NAME, "mine"),
     ])
     .unwrap();
+
     let shown = format!("{settings:?}");
     assert!(!shown.contains("hush"), "{shown}");
+
     let headers = settings.target.unwrap().headers;
     assert_eq!(
         (headers["api-key"].as_bytes(), headers["x"].as_bytes()),
         (&b"hush,hush"[..], &b"1"[..])
     );
+
     let attribute = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-    let (other, team) = (attribute("service.name", "other"), attribute("team", "a b"));
+    let other = attribute("service.name", "other");
+    let team = attribute("team", "a b");
     assert_eq!(
         settings.attributes,
         [other, team, attribute("service.name", "mine")]
@@ -133,6 +137,7 @@ fn invalid_variable_value_is_ignored_with_a_warning() {
     ] {
         assert_eq!(ignored(&variables), [message]);
     }
+
     let usual = read(&[endpoint]).unwrap();
     for (name, value) in [
         (EXPORTER, "console"),

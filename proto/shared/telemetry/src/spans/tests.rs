@@ -131,9 +131,11 @@ proptest! {
             failure: Some(Failure { kind: "k", message: &text }),
             ..plain(&context, &["of ", &text])
         });
+
         prop_assert_eq!(span.kind(), SpanKind::Consumer);
         prop_assert_eq!(span.name, format!("of {text}"));
         prop_assert_eq!((span.start_time_unix_nano, span.end_time_unix_nano), (0, nanos));
+
         let attributes = span.attributes.into_iter();
         let attributes: Vec<_> = attributes.map(|pair| (pair.key, pair.value.unwrap().value.unwrap())).collect();
         let expected = [
@@ -142,6 +144,7 @@ proptest! {
             ("error.type".to_owned(), Value::StringValue("k".to_owned())),
         ];
         prop_assert_eq!(attributes, expected);
+
         prop_assert_eq!(span.links.len(), links);
         prop_assert!(span.links.iter().all(|link| link.span_id == span.span_id && link.trace_id == span.trace_id));
         let status = span.status.unwrap();

@@ -118,11 +118,18 @@ fn spans_are_batched_and_queue_overflow_is_logged_once() {
         batch: 2,
         delay: Duration::MAX,
     });
+
     let log = logged(|| (0..100).for_each(|_| queue.add(&named("a"))));
     assert!(log.contains("OTEL_BSP_MAX_QUEUE_SIZE"), "{log}");
     assert_eq!(log.lines().count(), 1, "{log}");
-    let batches = || Vec::from_iter(std::iter::from_fn(|| queue.take()).map(|spans| spans.count()));
+
+    let batches = || {
+        std::iter::from_fn(|| queue.take())
+            .map(|spans| spans.count())
+            .collect::<Vec<_>>()
+    };
     assert_eq!(batches(), [2, 2, 1]);
+
     queue.add(&named("a"));
     assert_eq!(batches(), [1], "there is room again");
 }

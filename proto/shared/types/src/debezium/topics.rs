@@ -29,16 +29,14 @@ pub fn sanitize(name: &str) -> String {
     name.encode_utf16().take(MAX_LENGTH).map(valid).collect()
 }
 
-/// Returns a topic that collides with no other table's, whichever tables exist. It is Debezium's if that is unambiguous,
-/// and otherwise ends with a hash. The result must not change between releases.
+/// Returns a topic that collides with no other table's, whichever tables exist. It is Debezium's name if that is
+/// unambiguous, and otherwise ends with a hash. The result must not change between releases.
 ///
-/// Kafka does not distinguish `.` from `_`, so only one of `a.b_c` and `a_b.c` can keep its name: that with the longest
-/// of the `namespaces`, or else that whose namespace has no `_`.
+/// Kafka does not distinguish `.` from `_`, so only one of `a.b_c` and `a_b.c` can keep its name: the table in the
+/// longest of the `namespaces`, or else the table whose namespace has no `_`.
 pub fn unique_name(prefix: &str, [namespace, table]: [&str; 2], namespaces: &[impl AsRef<str>]) -> String {
-    let (plain, joined) = (
-        format!("{prefix}.{namespace}.{table}"),
-        format!("{namespace}_{table}"),
-    );
+    let plain = format!("{prefix}.{namespace}.{table}");
+    let joined = format!("{namespace}_{table}");
     let owner = namespaces
         .iter()
         .map(AsRef::as_ref)
@@ -49,10 +47,12 @@ pub fn unique_name(prefix: &str, [namespace, table]: [&str; 2], namespaces: &[im
                 .is_some_and(|rest| rest.starts_with('_'))
         })
         .max_by_key(|name| name.len());
+
     let mut topic = sanitize(&plain);
     if topic == plain && owner == Some(namespace) && !joined.contains('.') {
         return topic;
     }
+
     // FNV-1a.
     let bytes = namespace.bytes().chain([0]).chain(table.bytes());
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -79,10 +79,12 @@ mod tests {
 
     #[test]
     fn unique_names_are_valid_and_never_collide_in_kafka() {
-        let (long, longer) = ("x".repeat(250), "x".repeat(251));
+        let long = "x".repeat(250);
+        let longer = "x".repeat(251);
         let parts = [
             "a", "a_", "_a", "a_a", "a.a", "a a", "a_a_a", "_", "__", "订单", "客户", "😀", &long, &longer,
         ];
+
         for namespaces in [&[][..], &["a_a"], &["a_", "_a", "a_a", "a_a_a"]] {
             let mut seen = BTreeSet::new();
             for table in parts

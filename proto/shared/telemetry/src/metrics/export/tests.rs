@@ -35,6 +35,7 @@ async fn metrics_export_resumes_after_a_collector_outage() {
         (target, Duration::from_millis(5)),
         to_otlp_resource(&resource.build()),
     );
+
     let collect = |out: &mut dyn Samples| {
         out.family("records_total", Kind::Counter, "records");
         out.sample(&[("task", "0".into())], 7.0);
@@ -44,18 +45,22 @@ async fn metrics_export_resumes_after_a_collector_outage() {
         request = wait_until("a second export", Duration::from_secs(60), second) => request.unwrap(),
         () = export.run(Arc::new(collect)) => panic!("it goes on for ever"),
     };
+
     assert_eq!(request.line(), "POST /v1/metrics");
     assert_eq!(request.headers["content-type"], "application/x-protobuf");
+
     let mut plain = Vec::new();
     GzDecoder::new(&*request.body).read_to_end(&mut plain).unwrap();
     let sent = ExportMetricsServiceRequest::decode(plain.as_slice()).unwrap();
     let about = &sent.resource_metrics[0];
     assert_eq!(about.resource.as_ref().unwrap().attributes[0].key, "service.name");
+
     let metric = &about.scope_metrics[0].metrics[0];
     assert_eq!(metric.name, "records_total");
     let Some(Data::Sum(sum)) = &metric.data else {
         panic!("{metric:?}");
     };
+
     let point = &sum.data_points[0];
     assert_eq!(point.attributes[0].key, "task");
     assert!(point.start_time_unix_nano > 0 && point.start_time_unix_nano <= point.time_unix_nano);
