@@ -30,7 +30,8 @@ const OVERSIZED_BYTES: u64 = 11 << 20;
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 pub(crate) async fn run() -> Outcome<()> {
-    let (services, folder) = (Services::private(&[Service::Kafka]).await?, tempfile::tempdir()?);
+    let services = Services::private(&[Service::Kafka]).await?;
+    let folder = tempfile::tempdir()?;
     let towpath = Towpath::start(services.kafka_bootstrap(), folder.path(), "").await?;
     let source = json!({
         "connector.class": "Datagen", "kafka.topic": "orders", "quickstart": "orders", "max.interval": "0",
@@ -75,10 +76,8 @@ async fn rate_during<T>(
     towpath: &Towpath,
     topic: &TopicWatcher,
 ) -> Outcome<(f64, T)> {
-    let (records, cpu) = (
-        topic.end_offset(TIMEOUT).await.ok_or("Kafka does not answer")?,
-        towpath.worker.usage()?.cpu,
-    );
+    let records = topic.end_offset(TIMEOUT).await.ok_or("Kafka does not answer")?;
+    let cpu = towpath.worker.usage()?.cpu;
     let outcome = work.await;
     let records = u32::try_from(topic.end_offset(TIMEOUT).await.ok_or("Kafka does not answer")? - records)?;
     Ok((
@@ -90,9 +89,12 @@ async fn rate_during<T>(
 /// Runs one client and returns the latencies of its valid requests. A fifth of its requests are malformed, two never
 /// finish, and one is too large.
 async fn client(base: String, number: u32) -> Result<Vec<Duration>, BoxError> {
-    let (http, mut paths) = (reqwest::Client::new(), PATHS.iter().cycle());
-    let (mut times, mut stalled) = (Vec::new(), Vec::new());
+    let http = reqwest::Client::new();
+    let mut paths = PATHS.iter().cycle();
+    let mut times = Vec::new();
+    let mut stalled = Vec::new();
     tokio::time::sleep(PAUSE * number / CLIENTS).await;
+
     for turn in (number..number + REQUESTS_EACH).map(|turn| turn % REQUESTS_EACH) {
         match turn {
             0..5 => expect(send(&base, "NOT HTTP\r\n\r\n").await?, "400").await?,
@@ -105,7 +107,8 @@ async fn client(base: String, number: u32) -> Result<Vec<Duration>, BoxError> {
                 expect(stream, "413").await?;
             }
             _ => {
-                let (began, path) = (Instant::now(), paths.next().ok_or("no path")?);
+                let began = Instant::now();
+                let path = paths.next().ok_or("no path")?;
                 http.get(format!("{base}{path}"))
                     .send()
                     .await?

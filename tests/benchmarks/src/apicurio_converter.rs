@@ -18,6 +18,7 @@ pub(crate) fn install(java: &CommandLine) -> Outcome<()> {
         .arg(sources.join("pom.xml"))
         .arg(format!("-DoutputDirectory={}", folder.display()));
     run(maven)?;
+
     let classes = tempfile::tempdir()?;
     let mut compiler = java.tool("javac")?;
     compiler
@@ -27,6 +28,7 @@ pub(crate) fn install(java: &CommandLine) -> Outcome<()> {
         .arg(classes.path())
         .args(java_files(&sources)?);
     run(compiler)?;
+
     let mut archive = java.tool("jar")?;
     archive
         .args(["--create", "--file"])
@@ -55,9 +57,8 @@ fn run(mut command: Command) -> Outcome<()> {
     if output.status.success() {
         return Ok(());
     }
-    let (out, error) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
+
+    let out = String::from_utf8_lossy(&output.stdout);
+    let error = String::from_utf8_lossy(&output.stderr);
     Err(format!("{command:?} did not succeed:\n{out}{error}").into())
 }

@@ -116,8 +116,10 @@ struct Line {
 }
 
 pub(crate) async fn run(args: &Args) -> Outcome<()> {
-    let (cases, sides) = (selected(&args.only), selected(&args.systems));
+    let cases = selected(&args.only);
+    let sides = selected(&args.systems);
     let mut bench = Bench::start(args.database, sides.contains(&Side::KafkaConnect)).await?;
+
     let mut lines = Vec::new();
     for case in cases {
         for &system in sides.iter().filter(|side| case.applies_to(args.database, **side)) {
@@ -129,6 +131,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
                     .measure(case, system, args.table(Case::BacklogSchemas))
                     .await?;
             }
+
             let table = args.table(case);
             bench
                 .prepare(table, if case == Case::Restart { args.tables } else { 0 })
@@ -142,6 +145,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
                 note(&format!("{label}: {}", serde_json::to_string(&figures)?));
                 runs.push(figures);
             }
+
             lines.push(Line {
                 case,
                 system,
@@ -150,6 +154,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
             });
         }
     }
+
     print(&lines, args.json)
 }
 
@@ -240,13 +245,16 @@ fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
         ];
         print_row("case", "system", &headings);
     }
+
     for line in lines {
         if as_json {
             print_line(&serde_json::to_string(line)?);
             continue;
         }
+
         let is_java = |other: &&Line| other.case == line.case && other.system == Side::KafkaConnect;
-        let (own, java) = (line.figures, lines.iter().find(is_java).map(|java| java.figures));
+        let own = line.figures;
+        let java = lines.iter().find(is_java).map(|java| java.figures);
         let cells = [
             (Some(own.records_per_s), 0),
             (java.map(|java| own.records_per_s / java.records_per_s), 1),

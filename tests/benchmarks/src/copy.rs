@@ -85,22 +85,26 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
 }
 
 async fn measure(bench: &Bench<'_>, case: Case, sides: &[Side]) -> Outcome<Vec<Line>> {
-    let (label, mut sides) = (name(&case), sides.to_vec());
+    let label = name(&case);
+    let mut sides = sides.to_vec();
     if case.plan().stage == Stage::Search && sides.contains(&Side::KafkaConnect) {
         note(&format!(
             "{label}: skipping Kafka Connect, because `tests/services` has no Java search sink"
         ));
         sides.retain(|side| *side != Side::KafkaConnect);
     }
+
     // The servers need a warm-up too, even if Kafka Connect is not measured.
     let java = sides.iter().find(|side| **side == Side::KafkaConnect);
     let Some(&first) = java.or(sides.first()) else {
         return Ok(Vec::new());
     };
+
     note(&format!("{label}: preparing"));
     let input = bench.prepare(case).await?;
     note(&format!("{label}, {}: warming up", name(&first)));
     bench.measure(&input, first).await?;
+
     let mut runs: Vec<Vec<Figures>> = vec![Vec::new(); sides.len()];
     for number in 1..=bench.args.runs {
         // Interleave the systems so that background noise affects all of them equally.
@@ -111,6 +115,7 @@ async fn measure(bench: &Bench<'_>, case: Case, sides: &[Side]) -> Outcome<Vec<L
             measured.push(figures);
         }
     }
+
     bench.discard(&input).await?;
     Ok(results::lines(case, input.tables.records, &sides, &runs))
 }

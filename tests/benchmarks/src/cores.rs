@@ -98,6 +98,7 @@ async fn measure(columns: usize) -> Outcome<f64> {
         diagnostics: Arc::default(),
         traces: None,
     };
+
     let spec = UnitSpec {
         unit: UnitId::task(&ConnectorName::new("cores")?, 0),
         epoch: Epoch(1),
@@ -114,13 +115,18 @@ async fn measure(columns: usize) -> Outcome<f64> {
         tenant: None,
         trace: None,
     };
+
     let mut units = Units::new();
     units.start(&environment, spec);
     tokio::time::sleep(WARM_UP).await;
-    let (before, began) = (kafka.discarded(), Instant::now());
+
+    let before = kafka.discarded();
+    let began = Instant::now();
     tokio::time::sleep(MEASURED).await;
-    let (records, elapsed) = (kafka.discarded() - before, began.elapsed());
+    let records = kafka.discarded() - before;
+    let elapsed = began.elapsed();
     units.stop_all(MEASURED).await;
+
     if records == 0 {
         return Err("the task has written no record".into());
     }

@@ -150,6 +150,7 @@ async fn measure_java(
     let folder = Folder::new()?;
     let mut java = Java::start(&services, folder.path(), system.name(), delay).await?;
     let flow = begin_flow(&services, &folder, java.any_rest()).await?;
+
     for &case in &args.cases {
         for trial in 1..=args.java_trials {
             let line = match case {
@@ -161,6 +162,7 @@ async fn measure_java(
             note(&format!("{system} {case} trial {trial}: {line}"));
         }
     }
+
     folder.done();
     Ok(())
 }

@@ -161,8 +161,11 @@ impl Flow {
             .into_iter()
             .flat_map(|kind| (0..pairs).map(move |number| Stream::new(kind, number, folder)));
         let streams: Vec<Stream> = streams.collect();
+
         let of = |kind: Kind| streams.iter().filter(move |stream| stream.kind == kind).cloned();
-        let (sources, sinks): (Vec<_>, Vec<_>) = (of(Kind::Source).collect(), of(Kind::Sink).collect());
+        let sources: Vec<_> = of(Kind::Source).collect();
+        let sinks: Vec<_> = of(Kind::Sink).collect();
+
         let clients = RdKafkaClients::new(Arc::new([("bootstrap.servers", kafka)].into_iter().collect()));
         let owner = ClientOwner {
             connector: "bench-watcher".into(),
@@ -172,6 +175,7 @@ impl Flow {
         let topics = sources.iter().map(|stream| stream.topic.clone()).collect();
         let consumer = clients.consumer(&owner, &Subscription::Topics(topics)).await?;
         let producer = clients.producer(&owner).await?;
+
         let mut running = JoinSet::new();
         let files = sources
             .iter()
@@ -180,6 +184,7 @@ impl Flow {
         running.spawn(watch_topics(consumer, sources.clone()));
         running.spawn(watch_files(sinks.clone()));
         running.spawn(write(sources.into_iter().zip(files).collect(), producer, sinks));
+
         Ok(Self {
             streams,
             _running: running,
@@ -280,6 +285,7 @@ async fn watch_files(sinks: Vec<Stream>) {
         .into_iter()
         .map(|stream| (stream, None, Vec::new()))
         .collect();
+
     let mut looks = tokio::time::interval(POLL_INTERVAL);
     loop {
         looks.tick().await;
@@ -291,6 +297,7 @@ async fn watch_files(sinks: Vec<Stream>) {
             if !matches!(read, Some(Ok(count)) if count > 0) {
                 continue;
             }
+
             let whole = rest
                 .iter()
                 .rposition(|byte| *byte == b'\n')

@@ -57,11 +57,13 @@ impl Group {
                 process: None,
             });
         }
+
         let members = all.iter().enumerate().map(|(index, node)| {
             let [_, grpc, peer] = node.ports;
             format!("{}=127.0.0.1:{peer}/{grpc}", index + 1)
         });
         let members = members.collect::<Vec<_>>().join(",");
+
         let mut group = Self {
             nodes: all,
             workers: Vec::new(),
@@ -71,6 +73,7 @@ impl Group {
             members,
             node_flags: node_flags.iter().map(|&flag| flag.to_owned()).collect(),
         };
+
         for node in 0..nodes {
             group.spawn_node(node)?;
         }
@@ -78,6 +81,7 @@ impl Group {
             let process = group.spawn_worker(worker)?;
             group.workers.push(Some(process));
         }
+
         for node in 0..nodes {
             group.wait_ready(node).await?;
         }
@@ -111,6 +115,7 @@ impl Group {
             .iter()
             .map(|node| format!("127.0.0.1:{}", node.ports[1]))
             .collect();
+
         let properties = self.folder.join(format!("worker-{worker}.properties"));
         let text = format!(
             "bootstrap.servers={}\ngroup.id=bench\ncontrol.plane.endpoints={}\nworker.id={}\n\
@@ -123,6 +128,7 @@ impl Group {
             self.admin_ports[worker],
         );
         std::fs::write(&properties, text)?;
+
         let mut command = Command::new(binary("towpath-worker")?);
         command.arg(&properties).env("NO_COLOR", "1");
         Ok(Process::spawn(

@@ -59,6 +59,7 @@ impl Database {
             ),
             Self::MariaDb => (services.mariadb(), "mariadb", "bench", "orders", "useBulkStmts"),
         };
+
         let url = format!("jdbc:{scheme}://{}:{}/{name}", server.host, server.port);
         let mut config = if system == System::Towpath {
             json!({
@@ -72,6 +73,7 @@ impl Database {
                 "collection.name.format": table, "primary.key.mode": "record_value", "primary.key.fields": "id",
             })
         };
+
         let shared = json!({
             "topics": topic, "connection.password": server.password, "insert.mode": "upsert",
             "batch.size": "3000", "consumer.override.max.poll.records": "3000",

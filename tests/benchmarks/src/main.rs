@@ -145,6 +145,7 @@ async fn main() -> ExitCode {
     if let Some(programs) = programs {
         systems::PROGRAMS.get_or_init(|| programs);
     }
+
     let measured = match case {
         Command::Network(args) => network::run(&args).await,
         Command::SourceFile(args) => measure(Case::SourceFile, &args).await,
@@ -167,6 +168,7 @@ async fn main() -> ExitCode {
         Command::Placement(args) => placement::run(&args).await,
         Command::ControlPlane(args) => control_plane::run(args.json).await,
     };
+
     match measured {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -182,6 +184,7 @@ async fn measure(case: Case, args: &Throughput) -> Outcome<()> {
     if matches!(case, Case::Converters | Case::JavaPlugins | Case::JdbcSink) {
         systems.retain(|system| *system != System::Librdkafka);
     }
+
     let bench = Bench::start(case, args.records, systems.contains(&System::KafkaConnect)).await?;
     let is_wanted =
         |variant: &&Variant| args.only.is_empty() || args.only.iter().any(|name| name == variant.name());

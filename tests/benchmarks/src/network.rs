@@ -66,6 +66,7 @@ async fn measure(site: &mut Site, case: &Case, args: &Args) -> Outcome<Vec<Measu
         .copied()
         .map(Measured::new)
         .collect();
+
     let name = case.name();
     site.prepare(case).await?;
     if args.systems.contains(&System::KafkaConnect) {
@@ -74,6 +75,7 @@ async fn measure(site: &mut Site, case: &Case, args: &Args) -> Outcome<Vec<Measu
             site.throughput(System::KafkaConnect, case).await?;
         }
     }
+
     for run in 1..=args.runs {
         // Interleave the systems so that background noise affects all of them equally.
         for measured in &mut all {
@@ -88,6 +90,7 @@ async fn measure(site: &mut Site, case: &Case, args: &Args) -> Outcome<Vec<Measu
             measured.brokers.push(brokers);
         }
     }
+
     for measured in &mut all {
         if !args.no_latency && case.has_latency() && measured.system != System::Librdkafka {
             quiet::wait().await?;

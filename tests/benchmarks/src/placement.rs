@@ -36,6 +36,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
     let flags = ["--balance=load", LOAD_INTERVAL];
     let group = Group::start_with(services.kafka_bootstrap(), folder.path(), 1, WORKERS, &flags).await?;
     let rest = &group.nodes[0].rest;
+
     for task in 0..TASKS {
         // New tasks are dealt to the workers in turn, so this order gives one worker the ten heaviest.
         let rank = task % 3 * 10 + task / 3;
@@ -47,11 +48,13 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
         });
         rest.create(&format!("source-{task:02}"), &config).await?;
     }
+
     note("balancing");
     tokio::time::sleep(Duration::from_secs(args.settle)).await;
     let moves = planned_moves(&group).await?;
     print_line(&format!("moves in the first {} s: {moves}", args.settle));
     print_balance(&group, rest).await?;
+
     tokio::time::sleep(Duration::from_secs(args.steady)).await;
     let later = planned_moves(&group).await? - moves;
     print_line(&format!("moves in the next {} s: {later}", args.steady));
@@ -66,13 +69,17 @@ async fn print_balance(group: &Group, rest: &Rest) -> Outcome<()> {
             .map(|worker| Ok(worker.usage()?.cpu.as_secs_f64()))
             .collect()
     };
-    let (began, before) = (Instant::now(), cpu_seconds()?);
+
+    let began = Instant::now();
+    let before = cpu_seconds()?;
     tokio::time::sleep(WATCH).await;
-    let (seconds, after) = (began.elapsed().as_secs_f64(), cpu_seconds()?);
+    let seconds = began.elapsed().as_secs_f64();
+    let after = cpu_seconds()?;
     let cores = before
         .iter()
         .zip(after)
         .map(|(before, after)| (after - before) / seconds);
+
     let plan = rest.get("/rebalance").await.ok_or("the dry run failed")?;
     let workers = plan["workers"].as_array().ok_or("the dry run lists no workers")?;
     let column = |name: &str| -> Vec<f64> {
@@ -82,6 +89,7 @@ async fn print_balance(group: &Group, rest: &Rest) -> Outcome<()> {
             .filter_map(Value::as_f64)
             .collect()
     };
+
     for (name, values) in [
         ("tasks", column("tasks")),
         ("points", column("load")),

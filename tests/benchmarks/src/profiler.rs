@@ -18,15 +18,19 @@ impl Profiler {
         let Some(folder) = folder else {
             return Ok(Self(None));
         };
+
         std::fs::create_dir_all(folder)?;
-        let (profile, log) = (folder.join(format!("{name}.data")), folder.join("perf.log"));
+        let profile = folder.join(format!("{name}.data"));
+        let log = folder.join("perf.log");
         std::fs::write(&profile, "")?;
+
         let mut command = Command::new("perf");
         command
             .args(["record", "-g", "--no-buildid", "--no-bpf-event", "-o"])
             .arg(&profile)
             .args(options);
         let process = Process::spawn(command, &log)?;
+
         let has_header = || async { profile.metadata().is_ok_and(|file| file.len() > 0) };
         wait_until(
             &format!("perf to start (see {})", log.display()),

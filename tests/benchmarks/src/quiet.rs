@@ -29,9 +29,11 @@ pub(crate) async fn wait() -> Outcome<()> {
     if HAS_OTHER_WORK.load(Ordering::Relaxed) {
         return Ok(());
     }
+
     let _written_back = tokio::task::spawn_blocking(|| Command::new("sync").status()).await?;
     let began = Instant::now();
-    let (mut quiet, mut percent) = (0, 0);
+    let mut quiet = 0;
+    let mut percent = 0;
     while quiet < WINDOWS {
         if began.elapsed() > LIMIT {
             note(&format!(
@@ -40,6 +42,7 @@ pub(crate) async fn wait() -> Outcome<()> {
             HAS_OTHER_WORK.store(true, Ordering::Relaxed);
             break;
         }
+
         let before = ticks()?;
         tokio::time::sleep(WINDOW).await;
         let after = ticks()?;

@@ -95,6 +95,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
     let systems = &[System::Towpath, System::KafkaConnect][..if args.no_java { 1 } else { 2 }];
     let mut site = Site::start(!args.no_java).await?;
     let mut lines = Vec::new();
+
     for (index, &shape) in args.shapes.iter().enumerate() {
         site.prepare(shape).await?;
         for &system in systems.iter().filter(|_| index == 0) {
@@ -102,6 +103,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
             site.measure(system, shape, Load::Backlog).await?;
             site.measure(system, shape, Load::Busy).await?;
         }
+
         for &load in &args.loads {
             let mut runs = vec![Vec::new(); systems.len()];
             for _ in 0..args.runs {
@@ -155,11 +157,13 @@ fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
         ];
         print_row("case", "system", &headings);
     }
+
     for line in lines {
         if as_json {
             print_line(&serde_json::to_string(line)?);
             continue;
         }
+
         let figures = line.figures;
         let cells = [
             (Some(figures.records_per_s), 0),

@@ -97,9 +97,11 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
     if cases.is_empty() {
         return Err("no case in `--only` measures a system in `--systems`; see `--help`".into());
     }
+
     let with_mysql = cases.iter().any(|case| case.plan().engine == Source::MySql);
     let (source, target) = tokio::try_join!(Server::start(1, with_mysql), Server::start(2, with_mysql))?;
     let mut results = Results::new(args);
+
     for cases in cases.chunk_by(|one, next| one.brokers() == next.brokers()) {
         let mut brokers = Brokers::start(cases[0].brokers()).await?;
         for &case in cases {
@@ -120,6 +122,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
                     bench.run(&workload, system, None).await?;
                 }
             }
+
             note(&format!("{}: preparing", name(&case)));
             let workload = Workload::create(case, args.scale, &source).await?;
             for _ in 0..args.runs {

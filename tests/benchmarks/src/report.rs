@@ -26,7 +26,8 @@ pub(crate) struct Figures {
 
 impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (per_cpu, mb) = (self.records / self.cpu_seconds, self.peak_rss_mb);
+        let per_cpu = self.records / self.cpu_seconds;
+        let mb = self.peak_rss_mb;
         write!(
             f,
             "{:.2} s, {:.2} s CPU, {per_cpu:.0} records/CPU-s, {mb:.0} MB",
@@ -72,6 +73,7 @@ impl Report {
                 "case", "system", "records/s", "records/CPU-s", "MB/s", "CPU s", "peak MB", "x Java"
             );
         }
+
         for (&(variant, system), runs) in &self.figures {
             let line = line(variant, system, runs, records);
             if self.json {

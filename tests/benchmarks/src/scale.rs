@@ -111,6 +111,7 @@ impl Printer {
             }
             times.push(begun.elapsed().as_secs_f64() * 1e3);
         }
+
         times.sort_by(f64::total_cmp);
         for (statistic, time) in [("median", times[LISTINGS / 2]), ("worst", times[LISTINGS - 1])] {
             self.print(
@@ -229,7 +230,8 @@ async fn scraped(connectors: usize, kafka: &str, folder: &Path, printer: &Printe
     database.load(WATCH).await?;
     Meter::start(&group)?.print_memory("before scrapes", printer)?;
 
-    let (mut times, mut bytes) = (Vec::with_capacity(SCRAPES), 0);
+    let mut times = Vec::with_capacity(SCRAPES);
+    let mut bytes = 0;
     for _ in 0..SCRAPES {
         let begun = Instant::now();
         let answer = reqwest::get(group.metrics_url(0)).await?.error_for_status()?;

@@ -189,7 +189,8 @@ fn avro_order(number: u64, schema_id: u32) -> Vec<u8> {
     avro_text(&mut out, "Rotterdam");
     avro_long(&mut out, order.quantity);
     out.extend(order.price.to_le_bytes());
-    let (no_gift, no_note) = (0, 0);
+    let no_gift = 0;
+    let no_note = 0;
     out.extend([no_gift, no_note]);
     avro_long(&mut out, order.created);
     out
@@ -229,6 +230,7 @@ async fn produce(kafka: &str, topic: &str, records: u64, message: impl Fn(u64) -
         overrides: ConfigMap::new(),
     };
     let mut producer = clients.producer(&owner).await?;
+
     let topic: Arc<str> = topic.into();
     let record = |number| OutgoingRecord {
         topic: Arc::clone(&topic),
@@ -240,7 +242,10 @@ async fn produce(kafka: &str, topic: &str, records: u64, message: impl Fn(u64) -
         headers: Default::default(),
         token: number,
     };
-    let (mut next, mut acknowledged, mut deliveries) = (0, 0, Vec::new());
+
+    let mut next = 0;
+    let mut acknowledged = 0;
+    let mut deliveries = Vec::new();
     while acknowledged < records {
         let batch: Vec<OutgoingRecord> = (next..records.min(next + BATCH)).map(record).collect();
         next += BATCH.min(records - next);
@@ -252,6 +257,7 @@ async fn produce(kafka: &str, topic: &str, records: u64, message: impl Fn(u64) -
             producer.flush();
             producer.delivered().await;
         }
+
         producer.drain_deliveries(&mut deliveries);
         for delivery in deliveries.drain(..) {
             delivery.result?;

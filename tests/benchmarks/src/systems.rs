@@ -97,7 +97,8 @@ impl Towpath {
         folder: &Path,
         worker_lines: &str,
     ) -> Outcome<Self> {
-        let (rest, grpc) = (free_port()?, free_port()?);
+        let rest = free_port()?;
+        let grpc = free_port()?;
         let data = tempfile::tempdir_in(folder)?.keep();
         let mut command = Command::new(control_plane);
         command
@@ -108,6 +109,7 @@ impl Towpath {
             .arg("--data-dir")
             .arg(data.join("state"));
         let control_plane = Process::spawn(command, data.join("control-plane.log"))?;
+
         let properties = data.join("worker.properties");
         let text = format!(
             "bootstrap.servers={bootstrap}\ngroup.id=bench\ncontrol.plane.endpoints=127.0.0.1:{grpc}\n\
@@ -119,6 +121,7 @@ impl Towpath {
         std::fs::write(&properties, text)?;
         worker.arg(&properties);
         let worker = Process::spawn(worker, data.join("worker.log"))?;
+
         let rest = Rest::new(format!("http://127.0.0.1:{rest}"));
         await_worker(&rest).await?;
         Ok(Self {

@@ -72,10 +72,8 @@ async fn instructions(services: &Services, records: &Records, ratio: Option<&str
             .env("OTEL_TRACES_SAMPLER_ARG", ratio);
     }
     let towpath = Towpath::start_with(worker, services.kafka_bootstrap(), folder.path(), "").await?;
-    let (topic, converter) = (
-        format!("{}-{}", records.name, ratio.unwrap_or("off")),
-        records.converter,
-    );
+    let topic = format!("{}-{}", records.name, ratio.unwrap_or("off"));
+    let converter = records.converter;
     File::create(&input)?;
     let source = json!({
         "connector.class": "FileStreamSource", "file": input, "topic": topic, "value.converter": converter,

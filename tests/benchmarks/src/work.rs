@@ -72,6 +72,7 @@ impl Bench {
         if case == Case::JdbcSink {
             needed.extend([Service::Postgres, Service::MariaDb]);
         }
+
         let services = Services::private(&needed).await?;
         let folder = tempfile::tempdir()?;
         if with_java && case == Case::JavaPlugins {
@@ -87,6 +88,7 @@ impl Bench {
             apicurio_converter::install(&CommandLine::find(services.connect_url())?)?;
             services.restart(Service::Connect).await?;
         }
+
         let java = if with_java {
             let pid = CommandLine::find(services.connect_url())?.pid;
             Some((Rest::new(services.connect_url().to_owned()), pid))
@@ -114,7 +116,8 @@ impl Bench {
 
     pub(crate) async fn prepare(&self, variant: Variant) -> Outcome<Prepared> {
         let input = self.folder.path().join("input.txt");
-        let (mut topic, mut bytes) = (String::new(), variant.value_bytes(LINE_BYTES));
+        let mut topic = String::new();
+        let mut bytes = variant.value_bytes(LINE_BYTES);
         if variant.is_sink() {
             topic = self.new_name("input");
             self.create_topic(&topic).await?;
@@ -135,6 +138,7 @@ impl Bench {
         } else if !input.exists() {
             write_lines(&input, self.records)?;
         }
+
         Ok(Prepared {
             variant,
             input,
@@ -198,10 +202,13 @@ impl Bench {
         if !prepared.variant.is_sink() {
             self.create_topic(&topic).await?;
         }
+
         let watcher = TopicWatcher::new(self.services.kafka_bootstrap(), &topic);
-        let (before, began) = (usage(pid)?, Instant::now());
+        let before = usage(pid)?;
+        let began = Instant::now();
         rest.create(&name, &prepared.variant.complete(config, &self.registry))
             .await?;
+
         let mut asked = began;
         while self.done(prepared, &watcher, &output).await < self.records {
             if asked.elapsed() > FAILURE_CHECK_INTERVAL {
@@ -215,7 +222,9 @@ impl Bench {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let (after, seconds) = (usage(pid)?, began.elapsed().as_secs_f64());
+
+        let after = usage(pid)?;
+        let seconds = began.elapsed().as_secs_f64();
         rest.delete(&name).await?;
         let _absent = std::fs::remove_file(&output);
         Ok(figures(
@@ -276,6 +285,7 @@ impl Bench {
             )
             .into());
         }
+
         let text = String::from_utf8(output.stdout)?;
         let line: Value = serde_json::from_str(text.lines().last().ok_or("no figures")?)?;
         let number = |key: &str| {
@@ -330,7 +340,8 @@ fn usage(pid: u32) -> Outcome<Usage> {
 /// Counts the lines of a file, assuming that all are as long as the first.
 fn lines(file: &Path) -> std::io::Result<u64> {
     let file = std::fs::File::open(file)?;
-    let (written, mut first) = (file.metadata()?.len(), Vec::new());
+    let written = file.metadata()?.len();
+    let mut first = Vec::new();
     BufReader::new(file).read_until(b'\n', &mut first)?;
     let is_whole = first.ends_with(b"\n");
     let length = u64::try_from(first.len()).unwrap_or(u64::MAX);

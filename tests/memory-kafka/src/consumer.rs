@@ -40,7 +40,8 @@ impl MemoryConsumer {
             })
             .collect();
         let state = shared.lock();
-        let (revocations_seen, came_after) = (state.revocations, state.fenced_members);
+        let revocations_seen = state.revocations;
+        let came_after = state.fenced_members;
         drop(state);
         Self {
             shared,
@@ -107,6 +108,7 @@ impl MemoryConsumer {
                 .unwrap_or_default()
                 .iter()
                 .take(limit - batch.len().min(limit));
+
             let mut bytes = 0;
             let fitting = records.take_while(|record| {
                 let fits = bytes < self.limit.bytes;
@@ -160,9 +162,11 @@ impl GroupConsumer for MemoryConsumer {
     }
 
     fn peek(&mut self) -> &[ConsumedRecord] {
-        let (positions, mut peeked) = (self.positions.clone(), Vec::new());
+        let positions = self.positions.clone();
+        let mut peeked = Vec::new();
         self.read(&mut peeked);
-        (self.positions, self.peeked) = (positions, peeked);
+        self.positions = positions;
+        self.peeked = peeked;
         &self.peeked
     }
 

@@ -153,7 +153,8 @@ impl MemoryKafka {
     /// Withholds acknowledgements for this reason, or stops doing so.
     pub fn stall(&self, reason: Option<&str>) {
         self.change(|state| {
-            (state.acks_are_held, state.stall) = (reason.is_some(), reason.map(str::to_owned));
+            state.acks_are_held = reason.is_some();
+            state.stall = reason.map(str::to_owned);
         });
     }
 
@@ -361,6 +362,7 @@ impl KafkaClients for MemoryKafka {
         if state.compacted_is_unreadable {
             return Err(ClientError::Fatal(format!("topic \"{topic}\" may not be read")));
         }
+
         let mut found = CompactedTopic::new();
         for record in state.topics.get(topic).into_iter().flatten() {
             let Some(key) = record.key.as_ref().filter(|key| keep(key)) else {
@@ -424,6 +426,7 @@ impl KafkaClients for MemoryKafka {
             );
             return Err(ClientError::Fatal(what));
         }
+
         let committed = state
             .committed
             .entry(format!("connect-{}", group.consumer.connector))

@@ -68,6 +68,7 @@ fn note(kept: &mut KeptOffsets, commit: &OffsetCommit) {
             marks.tasks = marks.tasks.max(number + 1);
         }
     }
+
     let Some(marks) = &mut kept.in_kafka else { return };
     for (partition, _) in &commit.offsets {
         marks.newer_here.retain(|(known, _)| known != partition.as_ref());

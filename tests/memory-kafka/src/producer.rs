@@ -85,11 +85,13 @@ impl RecordProducer for MemoryProducer {
                 offset: 0,
             }),
         }));
+
         let mut state = self.shared.lock();
         let is_lost = state.lost_producers > self.made_after;
         if state.acks_are_held && !is_lost {
             return;
         }
+
         for record in self.in_flight.drain(..) {
             let result = if is_lost {
                 Err(ClientError::RestartTask("the producer is lost".to_owned()))
@@ -107,6 +109,7 @@ impl RecordProducer for MemoryProducer {
                     offset: i64::try_from(written + pending).unwrap_or(i64::MAX),
                 })
             };
+
             out.push(Delivery {
                 token: record.token,
                 result,
@@ -118,6 +121,7 @@ impl RecordProducer for MemoryProducer {
                 }
             }
         }
+
         drop(state);
         self.shared.changed.notify_waiters();
     }

@@ -79,7 +79,8 @@ impl Task {
 
     /// Polls until at least `count` records have arrived. Like the runtime, it polls again after a retriable error.
     pub async fn take(&mut self, count: usize) -> Vec<SourceRecord> {
-        let (mut records, deadline) = (Vec::new(), Instant::now() + DEADLINE);
+        let mut records = Vec::new();
+        let deadline = Instant::now() + DEADLINE;
         while records.len() < count {
             assert!(
                 Instant::now() < deadline,
@@ -99,7 +100,8 @@ impl Task {
 
     /// Polls until the initial snapshot is complete and `is_reached` accepts the offset. No error may occur.
     pub async fn stream_until(&mut self, is_reached: impl Fn(&OffsetMap) -> bool) -> Vec<SourceRecord> {
-        let (mut records, deadline) = (Vec::new(), Instant::now() + DEADLINE);
+        let mut records = Vec::new();
+        let deadline = Instant::now() + DEADLINE;
         let is_done = |offset: &OffsetMap| offset.get("snapshot").is_none() && is_reached(offset);
         while !self.offset.as_ref().is_some_and(is_done) {
             assert!(
@@ -114,7 +116,8 @@ impl Task {
 
     /// Polls until the task returns nothing and says that it is idle, which lets a run succeed.
     pub async fn until_idle(&mut self) -> Vec<SourceRecord> {
-        let (mut records, deadline) = (Vec::new(), Instant::now() + DEADLINE);
+        let mut records = Vec::new();
+        let deadline = Instant::now() + DEADLINE;
         loop {
             let polled = self.poll().await.expect("the task streams without an error");
             let activity = self.task.activity();
@@ -134,7 +137,8 @@ impl Task {
 
     /// Polls until the task says that it has reached the end of the run.
     pub async fn finish_run(&mut self) -> Vec<SourceRecord> {
-        let (mut records, deadline) = (Vec::new(), Instant::now() + DEADLINE);
+        let mut records = Vec::new();
+        let deadline = Instant::now() + DEADLINE;
         let run = self.run.load(Ordering::Relaxed);
         while self.task.activity() != (SourceActivity::CaughtUp { run }) {
             assert!(
@@ -182,7 +186,8 @@ impl Task {
 
     /// Polls until an error occurs, and returns the records before it too.
     pub async fn until_error(&mut self) -> (Vec<SourceRecord>, ConnectorError) {
-        let (mut records, deadline) = (Vec::new(), Instant::now() + DEADLINE);
+        let mut records = Vec::new();
+        let deadline = Instant::now() + DEADLINE;
         loop {
             assert!(
                 Instant::now() < deadline,
@@ -234,11 +239,16 @@ pub async fn assert_reads_as_snapshot(reader: &mut dyn RowReader, table: &str, s
             .and_then(|envelope| envelope.get("after").ok());
         (event.topic.to_string(), event.key.clone(), after.cloned())
     };
+
     let rows = scan_all(reader, table).await;
     assert_eq!(
-        Vec::from_iter(rows.iter().map(|row| content(&row.event))),
-        Vec::from_iter(snapshot.iter().map(|one| content(&one.record)))
+        rows.iter().map(|row| content(&row.event)).collect::<Vec<_>>(),
+        snapshot
+            .iter()
+            .map(|one| content(&one.record))
+            .collect::<Vec<_>>()
     );
+
     for row in rows {
         let values = row.event.key.as_struct().expect("the table has a key").values();
         let deletion = reader.deletion(table, values).await.expect("the table is open");
@@ -249,10 +259,11 @@ pub async fn assert_reads_as_snapshot(reader: &mut dyn RowReader, table: &str, s
             .as_struct()
             .expect("a delete has an envelope");
         before.validate().expect("the delete fits its schema");
+
         for key in [row.key, deletion.key] {
             let found = reader.fetch(table, &[key]).await.expect("the table can be read");
             assert_eq!(
-                Vec::from_iter(found.iter().map(|one| content(&one.event))),
+                found.iter().map(|one| content(&one.event)).collect::<Vec<_>>(),
                 [content(&row.event)]
             );
         }
@@ -338,10 +349,8 @@ pub fn to_json(value: &Value) -> Json {
 /// One line for each record: the last part of its topic, its operation or status, and its row or else its key.
 pub fn lines(records: &[SourceRecord]) -> Vec<String> {
     let line = |SourceRecord { record, .. }: &SourceRecord| {
-        let (topic, value) = (
-            record.topic.rsplit('.').next().unwrap_or_default(),
-            to_json(&record.value),
-        );
+        let topic = record.topic.rsplit('.').next().unwrap_or_default();
+        let value = to_json(&record.value);
         if let Some(status) = value["status"].as_str() {
             return format!("{status} {}", value["event_count"]);
         }

@@ -92,18 +92,21 @@ impl Mock {
         listener.set_nonblocking(true).expect("the socket is open");
         let address = listener.local_addr().expect("the socket is bound");
         let scheme = if options.tls.is_some() { "https" } else { "http" };
+
         let server = Arc::new(Server {
             options,
             handler: Mutex::new(handler),
             requests: Arc::default(),
         });
         let requests = Arc::clone(&server.requests);
+
         let (stop, stopped) = oneshot::channel();
         let thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let runtime = runtime.expect("file descriptors are available");
             runtime.block_on(server.run(listener, stopped))
         });
+
         Self {
             address,
             url: format!("{scheme}://{address}"),
@@ -227,6 +230,7 @@ pub fn self_signed(alternative_name: Option<&str>) -> (CertificateDer<'static>, 
         .distinguished_name
         .push(rcgen::DnType::CommonName, "localhost");
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+
     let key = rcgen::KeyPair::generate().expect("the system has a random source");
     let certificate = params.self_signed(&key).expect("the key can sign").der().clone();
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
@@ -261,6 +265,7 @@ impl<R: Reply, H: FnMut(Request) -> R + Send + 'static> Server<H> {
         let listener = TcpListener::from_std(listener).expect("the runtime has I/O enabled");
         let mut connections = JoinSet::new();
         let mut panics = Vec::new();
+
         loop {
             tokio::select! {
                 accepted = listener.accept() => {
@@ -271,6 +276,7 @@ impl<R: Reply, H: FnMut(Request) -> R + Send + 'static> Server<H> {
                 _stopped = &mut stopped => break,
             }
         }
+
         // A connection may have panicked without being joined yet.
         connections.abort_all();
         while let Some(ended) = connections.join_next().await {

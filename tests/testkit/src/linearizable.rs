@@ -65,7 +65,8 @@ pub struct NotLinearizable<V> {
 
 impl<V: Debug> fmt::Display for NotLinearizable<V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (key, explained) = (&self.key, self.explained);
+        let key = &self.key;
+        let explained = self.explained;
         writeln!(
             f,
             "the history of \"{key}\" is not linearizable: no order explains more than {explained} of these operations"
@@ -190,7 +191,7 @@ impl<'a, V: Eq> Search<'a, V> {
         let deadline = self.earliest_return();
         for index in from.max(self.first_open)..self.operations.len() {
             let operation = &self.operations[index];
-            // An operation that was called after another had returned comes after it.
+            // An operation that was called after another had returned must come after that one.
             if operation.invoked > deadline {
                 return None;
             }
@@ -198,6 +199,7 @@ impl<'a, V: Eq> Search<'a, V> {
                 continue;
             }
             let Some(after) = self.effect(index) else { continue };
+
             self.placed.flip(index);
             if self.seen.insert((self.placed.clone(), after)) {
                 self.steps.push(Step {

@@ -33,7 +33,8 @@ mod tests {
 
     #[test]
     fn free_port_returns_distinct_bindable_ports() {
-        let (first, second) = (free_port().unwrap(), free_port().unwrap());
+        let first = free_port().unwrap();
+        let second = free_port().unwrap();
         assert_ne!(first, second);
         for port in [first, second] {
             assert!((LOWEST..LOWEST + COUNT).contains(&port));

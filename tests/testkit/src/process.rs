@@ -180,6 +180,7 @@ impl Process {
             Ok(output) => output,
             Err(error) => return Ok(Err(error)),
         };
+
         if let Some(line) = output.lines().find(|line| line.contains(text)) {
             return Ok(Ok(line.to_owned()));
         }

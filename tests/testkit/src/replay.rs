@@ -159,7 +159,8 @@ impl Replay {
     /// Creates a replay against the server at `base_url`, which must not end with a slash. `folder` replaces `/data` in
     /// the recording.
     pub fn new(base_url: impl Into<String>, folder: &Path) -> Self {
-        let (base_url, folder) = (base_url.into(), folder.display().to_string());
+        let base_url = base_url.into();
+        let folder = folder.display().to_string();
         let normalizer = Normalizer::new(&base_url, &folder);
         Self {
             base_url,
@@ -239,18 +240,18 @@ impl Replay {
             }
             None => {}
         }
+
         let response = request.send().await?;
         let header = |name: &str| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
-        let (status, location, content_type) = (
-            response.status().as_u16(),
-            header("location"),
-            header("content-type"),
-        );
+        let status = response.status().as_u16();
+        let location = header("location");
+        let content_type = header("content-type");
         let text = response.text().await?;
         let body = match text.as_str() {
             "" => Value::Null,
             json => serde_json::from_str(json).unwrap_or_else(|_| Value::String(text.clone())),
         };
+
         Ok(Got {
             status,
             location,
@@ -267,6 +268,7 @@ impl Replay {
                 expected.status, got.status
             ));
         }
+
         let location = got
             .location
             .as_deref()
@@ -286,6 +288,7 @@ impl Replay {
         if let Err(what) = self.normalizer.compare(n, &expected.body, &got.body) {
             wrong.push(what);
         }
+
         if wrong.is_empty() {
             Ok(())
         } else {

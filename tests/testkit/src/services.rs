@@ -327,6 +327,7 @@ impl Services {
                 command.env_remove(variable);
             }
         }
+
         let output = tokio::time::timeout(COMMAND_DEADLINE, command.output())
             .await
             .map_err(|_| ServicesError::Hangs { arguments: shown() })?
@@ -334,6 +335,7 @@ impl Services {
                 arguments: shown(),
                 source,
             })?;
+
         if output.status.success() {
             return Ok(output);
         }

@@ -65,8 +65,10 @@ impl Topics {
         for result in admin.create_topics([&new], &AdminOptions::new()).await? {
             result.map_err(|(_, code)| KafkaError::AdminOp(code))?;
         }
+
         let served = || {
-            let (config, topic) = (self.config.clone(), topic.to_owned());
+            let config = self.config.clone();
+            let topic = topic.to_owned();
             blocking(move || {
                 let consumer: BaseConsumer = config.create()?;
                 (0..partitions)
@@ -79,7 +81,8 @@ impl Topics {
 
     /// Creates a topic with three replicas, unless it exists.
     pub async fn ensure_replicated(&self, topic: &str, partitions: i32, min_in_sync: u8) -> KafkaResult<()> {
-        let (admin, min_in_sync): (AdminClient<_>, _) = (self.config.create()?, min_in_sync.to_string());
+        let admin: AdminClient<_> = self.config.create()?;
+        let min_in_sync = min_in_sync.to_string();
         let topic = NewTopic::new(topic, partitions, TopicReplication::Fixed(3))
             .set("min.insync.replicas", &min_in_sync);
         let results = admin.create_topics([&topic], &AdminOptions::new()).await?;
@@ -135,7 +138,8 @@ impl Topics {
         let producer: FutureProducer = self.config.create()?;
         for original in originals {
             let mut record = FutureRecord::<[u8], [u8]>::to(original.topic()).partition(original.partition());
-            (record.key, record.payload) = (original.key(), original.payload());
+            record.key = original.key();
+            record.payload = original.payload();
             producer.send(record, TIMEOUT).await.map_err(|(error, _)| error)?;
         }
         Ok(())
@@ -150,7 +154,8 @@ impl Topics {
     /// Reads the committed records up to where the topics end now, and waits for open transactions. The result is
     /// ordered by topic, partition and offset. A missing topic counts as empty.
     pub async fn read(&self, topics: Vec<String>) -> Result<Vec<OwnedMessage>, ReadError> {
-        let (this, extents) = (self.clone(), self.await_extents(topics).await?);
+        let this = self.clone();
+        let extents = self.await_extents(topics).await?;
         let mut records = blocking(move || this.read_extents(extents)).await?;
         records.sort_by(|a, b| (a.topic(), a.partition()).cmp(&(b.topic(), b.partition())));
         Ok(records)
@@ -171,7 +176,8 @@ impl Topics {
     /// A topic that was just created appears in the metadata before its partitions have leaders.
     async fn await_extents(&self, topics: Vec<String>) -> Result<Vec<Extent>, TimedOut> {
         let extents = || {
-            let (this, topics) = (self.clone(), topics.clone());
+            let this = self.clone();
+            let topics = topics.clone();
             blocking(move || this.extents(&topics))
         };
         wait_until("the topics' offsets", TIMEOUT, extents).await
@@ -183,6 +189,7 @@ impl Topics {
             .clone()
             .set("isolation.level", "read_uncommitted")
             .create()?;
+
         let mut extents = Vec::new();
         for topic in topics {
             let metadata = consumer.fetch_metadata(Some(topic), TIMEOUT)?;
@@ -192,8 +199,10 @@ impl Topics {
             {
                 return Err(KafkaError::MetadataFetch(code));
             }
+
             for partition in described.partitions() {
-                let (topic, partition) = (topic.clone(), partition.id());
+                let topic = topic.clone();
+                let partition = partition.id();
                 let (start, end) = consumer.fetch_watermarks(&topic, partition, TIMEOUT)?;
                 extents.extend((start < end).then_some(Extent {
                     topic,
@@ -213,12 +222,15 @@ impl Topics {
             .set("group.id", "testkit")
             .set("enable.auto.commit", "false");
         let consumer: BaseConsumer = config.set("fetch.wait.max.ms", "20").create()?;
+
         let mut starts = TopicPartitionList::new();
         for extent in &unread {
             starts.add_partition_offset(&extent.topic, extent.partition, Offset::Offset(extent.start))?;
         }
         consumer.assign(&starts)?;
-        let (mut records, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
+
+        let mut records = Vec::new();
+        let deadline = Instant::now() + TIMEOUT;
         while let Some(Extent {
             topic,
             partition,

@@ -73,12 +73,14 @@ where
             Ok(value) => return Ok(value),
             Err(seen) => last_seen = seen,
         }
+
         let pause = pause_after(begun);
         if Instant::now() + pause > end {
             break;
         }
         sleep(pause).await;
     }
+
     Err(TimedOut {
         what: what.to_owned(),
         deadline,
@@ -137,6 +139,7 @@ where
                 Err(seen)
             }
         };
+
         let begun = Instant::now();
         reached = wait_until(&what, timeout, grown).await?;
         if reached >= target {

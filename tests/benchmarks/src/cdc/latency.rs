@@ -30,9 +30,14 @@ pub(super) async fn measure(
     let mut partitions = TopicPartitionList::new();
     partitions.add_partition_offset(topic, 0, Offset::Beginning)?;
     consumer.assign(&partitions)?;
+
     let count = usize::try_from(table.rows)?;
-    let (mut sent, mut latencies, mut first) = (Vec::new(), Vec::new(), None);
-    let (mut pace, mut last_arrival) = (tokio::time::interval(PACE), Instant::now());
+    let mut sent = Vec::new();
+    let mut latencies = Vec::new();
+    let mut first = None;
+    let mut pace = tokio::time::interval(PACE);
+    let mut last_arrival = Instant::now();
+
     while latencies.len() < count {
         pace.tick().await;
         if last_arrival.elapsed() > STALL_TIMEOUT {
@@ -50,6 +55,7 @@ pub(super) async fn measure(
             }
         }
     }
+
     latencies.sort_by(f64::total_cmp);
     let first = first.unwrap_or_default();
     Ok(Figures {

@@ -57,7 +57,9 @@ impl MySql<'_> {
 
     /// Inserts the rows with IDs from 1.
     pub(super) async fn fill(&self, table: Table) -> Outcome<()> {
-        let (name, rows, step) = (table.name, table.rows, table.transaction_rows.unwrap_or(1));
+        let name = table.name;
+        let rows = table.rows;
+        let step = table.transaction_rows.unwrap_or(1);
         self.insert_series(name, ROW, rows, step).await
     }
 

@@ -79,12 +79,14 @@ impl Postgres {
         if self.tables.iter().any(|(existing, _)| *existing == name) {
             return Ok(());
         }
+
         let create = format!("CREATE TABLE {name} ({COLUMNS}); CREATE PUBLICATION {name} FOR TABLE {name}");
         self.execute(&create).await?;
         self.execute(&format!(
             "SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')"
         ))
         .await?;
+
         if let Some(step) = table.transaction_rows {
             note(&format!("inserting {rows} rows into {name}"));
             self.execute(&format!(
@@ -95,6 +97,7 @@ impl Postgres {
             ))
             .await?;
         }
+
         let end = self.log_position().await?;
         self.tables.push((name, end));
         // Otherwise the first reader would pay for setting hint bits, and autovacuum would start during a run.

@@ -54,11 +54,13 @@ impl Bench {
         let mut needed = vec![Service::Kafka, server];
         needed.extend(with_java.then_some(Service::Connect));
         let services = Services::private_mysql(&needed, mysql::OPTIONS).await?;
+
         if with_java {
             let folder = CommandLine::find(services.connect_url())?.plugin_path()?;
             java_plugins::link(&services, plugin, &folder).await?;
             services.restart(Service::Connect).await?;
         }
+
         let mut kafka = ClientConfig::new();
         kafka.set("bootstrap.servers", services.kafka_bootstrap());
         Ok(Self {
@@ -87,6 +89,7 @@ impl Bench {
         self.prepare(table, 0).await?;
         self.runs += 1;
         let name = format!("bench_{}", self.runs);
+
         if let Some(postgres) = &self.postgres {
             if case == Case::Latency {
                 postgres.truncate(table).await?;
@@ -95,12 +98,14 @@ impl Bench {
                 postgres.create_slot(table, &name).await?;
             }
         }
+
         let run = Run {
             case,
             side,
             table,
             name,
         };
+
         let figures = match side {
             Side::Server => self.server(&run).await?,
             Side::KafkaConnect => {
@@ -115,6 +120,7 @@ impl Bench {
                 figures
             }
         };
+
         if let Some(postgres) = &self.postgres {
             wait_until("the slot to be released", STALL_TIMEOUT, || {
                 postgres.drop_slot(&run.name)
@@ -148,6 +154,7 @@ impl Bench {
         } else {
             mysql::DATABASE
         };
+
         let topic = format!("{}.{schema}.{}", run.name, run.table.name);
         let new_topic = NewTopic::new(&topic, 1, TopicReplication::Fixed(1));
         for result in self
@@ -157,16 +164,20 @@ impl Bench {
         {
             result.map_err(|(_, code)| code)?;
         }
+
         let earlier = match self.postgres {
             Some(_) => 0,
             None => self.fill_mysql(run, rest, &topic).await?,
         };
-        let (before, began) = (Usage::of(pid)?, Instant::now());
+
+        let before = Usage::of(pid)?;
+        let began = Instant::now();
         if earlier == 0 {
             rest.create(&run.name, &self.config(run)).await?;
         } else {
             rest.set_state(&run.name, "resume").await?;
         }
+
         let measured = if let (Case::Latency, Some(postgres)) = (run.case, &self.postgres) {
             latency::measure(postgres, run.table, &self.kafka, &topic).await
         } else {
@@ -181,9 +192,11 @@ impl Bench {
                 })
             })
         };
+
         if let Some(trace) = rest.failure(&run.name).await {
             return Err(format!("the task has failed: {trace}").into());
         }
+
         let peak_kb = u32::try_from(Usage::of(pid)?.peak_resident_bytes / 1000)?;
         rest.delete(&run.name).await?;
         self.admin.delete_topics(&[&topic], &AdminOptions::new()).await?;
@@ -196,8 +209,10 @@ impl Bench {
     /// Writes the run's rows. Unless they are for a snapshot, the connector is created and stopped first, so that they
     /// are its backlog. Returns the number of records that it has already written.
     async fn fill_mysql(&self, run: &Run, rest: &Rest, topic: &str) -> Outcome<u64> {
-        let (mysql, mut earlier) = (MySql(&self.services), 0);
+        let mysql = MySql(&self.services);
+        let mut earlier = 0;
         mysql.recreate(run.table.name).await?;
+
         if !run.case.is_snapshot() {
             rest.create(&run.name, &self.config(run)).await?;
             // The first row may be in the snapshot, so only the second shows that the stream has started.
@@ -208,18 +223,23 @@ impl Bench {
             }
             rest.stop(&run.name, STALL_TIMEOUT).await?;
         }
+
         mysql.fill(run.table).await?;
         Ok(earlier)
     }
 
     async fn await_records(&self, run: &Run, rest: &Rest, topic: &str, count: u64) -> Outcome<()> {
         let watcher = TopicWatcher::new(self.services.kafka_bootstrap(), topic);
-        let (mut records, mut progressed, mut checked) = (0, Instant::now(), Instant::now());
+        let mut records = 0;
+        let mut progressed = Instant::now();
+        let mut checked = Instant::now();
         while records < count {
             tokio::time::sleep(POLL_INTERVAL).await;
             let end = watcher.end_offset(Duration::from_secs(5)).await.unwrap_or(0);
             if end > records {
-                (records, progressed, checked) = (end, Instant::now(), Instant::now());
+                records = end;
+                progressed = Instant::now();
+                checked = Instant::now();
             } else if checked.elapsed() > FAILURE_CHECK_INTERVAL {
                 checked = Instant::now();
                 if progressed.elapsed() > STALL_TIMEOUT || rest.failure(&run.name).await.is_some() {

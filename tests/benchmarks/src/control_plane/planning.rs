@@ -54,6 +54,7 @@ fn measure_one(connectors: usize) -> Result<Vec<Planned>, ApplyError> {
             took: cluster.time_to_plan(),
         });
     };
+
     cluster.obey_plan()?;
     cluster.make_tasks()?;
     note("tasks without a place", &cluster);
@@ -74,12 +75,15 @@ fn measure_by_load(workers: usize) -> Result<Vec<Planned>, ApplyError> {
     cluster.obey_plan()?;
     cluster.make_tasks()?;
     cluster.record_loads(|number| 0.005 * 100_f64.powf(f64::from(number * 37 % 101) / 100.0));
+
     let mut times = vec![("load: nothing is placed", cluster.time_to_plan())];
     cluster.obey_plan()?;
     times.push(("load: nothing to do", cluster.time_to_plan()));
+
     let mut uneven = cluster.clone();
     uneven.record_loads(|number| if number % 97 == 0 { 3.0 } else { 0.05 });
     times.push(("load: loads have changed", uneven.time_to_plan()));
+
     // The leader wakes when a lease ends, and then does this. The two writes to its log are not included.
     let begin = Instant::now();
     let mut failed_over = cluster.clone();
@@ -89,6 +93,7 @@ fn measure_by_load(workers: usize) -> Result<Vec<Planned>, ApplyError> {
     times.push(("load: lost to reassigned", begin.elapsed() - copying));
     failed_over.join(0)?;
     times.push(("load: a worker joined", failed_over.time_to_plan()));
+
     let planned = |(situation, took)| Planned {
         connectors,
         tasks: connectors * TASKS_EACH,

@@ -35,6 +35,7 @@ struct PlanLine {
 pub(crate) fn print(writes: &[Figures], plans: &[Planned], json: bool) -> Outcome<()> {
     let writes = writes.iter().map(write_line);
     let plans = plans.iter().map(plan_line);
+
     if json {
         for line in writes {
             println!("{}", serde_json::to_string(&line)?);
@@ -44,6 +45,7 @@ pub(crate) fn print(writes: &[Figures], plans: &[Planned], json: bool) -> Outcom
         }
         return Ok(());
     }
+
     println!(
         "{:<8}{:<10}{:>8}{:>10}{:>12}{:>12}{:>10}",
         "nodes", "write", "clients", "writes", "writes/s", "median ms", "p99 ms"
@@ -54,6 +56,7 @@ pub(crate) fn print(writes: &[Figures], plans: &[Planned], json: bool) -> Outcom
             line.nodes, line.write, line.clients, line.writes, line.writes_per_s, line.median_ms, line.p99_ms
         );
     }
+
     println!(
         "\n{:<24}{:>8}{:>12}{:>8}{:>10}{:>12}",
         "plan()", "workers", "connectors", "tasks", "ms", "us a task"

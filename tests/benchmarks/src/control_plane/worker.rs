@@ -46,6 +46,7 @@ impl Worker {
         let Ok(client) = WorkerSessionsClient::connect(endpoint.to_owned()).await else {
             return Ok(None);
         };
+
         let (sender, outbound) = mpsc::channel(MAX_UNSENT);
         sender
             .send(message(Outbound::Register(registration(number))))
@@ -54,6 +55,7 @@ impl Worker {
         let Ok(response) = client.open(ReceiverStream::new(outbound)).await else {
             return Ok(None);
         };
+
         let mut inbound = response.into_inner();
         let Ok(Some(first)) = inbound.message().await else {
             return Ok(None);
@@ -61,6 +63,7 @@ impl Worker {
         let Some(Inbound::Registered(registered)) = first.message else {
             return Err(format!("a registration was answered with {first:?}").into());
         };
+
         let interval = Duration::from_millis(registered.heartbeat_interval_ms.into());
         let running = Arc::new(Running::default());
         let (answers, committed) = mpsc::channel(MAX_UNSENT);
@@ -99,11 +102,13 @@ impl Worker {
                 in_kafka: Vec::new(),
                 without_transactions: false,
             });
+
         let commit = v1::OffsetCommit {
             request_id: self.commits,
             units: units.collect(),
         };
         self.sender.send(message(Outbound::OffsetCommit(commit))).await?;
+
         let answer = self.committed.recv().await.ok_or("the session has ended")?;
         match answer.error {
             None if answer.refused.is_empty() => Ok(()),
@@ -220,6 +225,7 @@ async fn follow(
             )
             | None => continue,
         };
+
         for outgoing in outgoing {
             if sender.send(message(outgoing)).await.is_err() {
                 return;

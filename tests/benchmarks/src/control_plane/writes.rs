@@ -66,9 +66,11 @@ pub(crate) async fn measure(count: usize) -> Outcome<Vec<Figures>> {
     let group = Group::start("", folder.path(), count, 0).await?;
     let endpoints: Vec<String> = (0..count).map(|node| group.grpc_url(node)).collect();
     let (leader, mut workers) = register(&endpoints).await?;
+
     let channel = Channel::from_shared(leader)?.connect().await?;
     let mut connectors = ConnectorsClient::new(channel);
     give_tasks(&mut connectors, &workers).await?;
+
     let mut figures = Vec::new();
     for clients in CLIENTS {
         let idle = workers.split_off(clients);
@@ -87,6 +89,7 @@ pub(crate) async fn measure(count: usize) -> Outcome<Vec<Figures>> {
             latencies,
         });
     }
+
     for clients in CLIENTS {
         let mut users = Vec::new();
         for number in 0..clients {
@@ -101,6 +104,7 @@ pub(crate) async fn measure(count: usize) -> Outcome<Vec<Figures>> {
             latencies,
         });
     }
+
     drop(workers);
     Ok(figures)
 }
@@ -189,12 +193,15 @@ async fn write(clients: Vec<Client>) -> Outcome<(Vec<Client>, f64, Vec<Duration>
             )
         });
     }
-    let (mut clients, mut latencies) = (Vec::new(), Vec::new());
+
+    let mut clients = Vec::new();
+    let mut latencies = Vec::new();
     for (number, written) in loops.join_all().await {
         let (client, more) = written?;
         clients.push((number, client));
         latencies.extend(more);
     }
+
     latencies.sort_unstable();
     clients.sort_by_key(|(number, _)| *number);
     let clients = clients.into_iter().map(|(_, client)| client).collect();

@@ -76,12 +76,11 @@ impl Bench<'_> {
     }
 
     async fn copy_out(&self, tables: &Tables) -> Outcome<Duration> {
-        let commands = Vec::from_iter(
-            tables
-                .names
-                .iter()
-                .map(|name| format!("--command=COPY {name} TO STDOUT")),
-        );
+        let commands: Vec<_> = tables
+            .names
+            .iter()
+            .map(|name| format!("--command=COPY {name} TO STDOUT"))
+            .collect();
         let mut arguments = vec!["-X", "--set=ON_ERROR_STOP=1"];
         arguments.extend(commands.iter().map(String::as_str));
         self.time(self.postgres.run("psql", &arguments)).await
@@ -135,7 +134,12 @@ impl Bench<'_> {
             .iter()
             .map(|name| format!("SELECT * FROM {DATABASE}.{name}"));
         let mut command = self.mysql_client("mysql").await?;
-        command.args(["--quick", "--batch", "-e", &Vec::from_iter(selects).join("; ")]);
+        command.args([
+            "--quick",
+            "--batch",
+            "-e",
+            &selects.collect::<Vec<_>>().join("; "),
+        ]);
         self.time(run_to_end(command)).await
     }
 
@@ -161,7 +165,8 @@ impl Bench<'_> {
 
     /// A client from the server's installation. Starting it through `tests/services` would add to the measured time.
     async fn mysql_client(&self, program: &str) -> Outcome<Command> {
-        let (installation, server) = (self.mysql_value("SELECT @@basedir").await?, self.services.mysql());
+        let installation = self.mysql_value("SELECT @@basedir").await?;
+        let server = self.services.mysql();
         let mut command = Command::new(Path::new(&installation).join("bin").join(program));
         command.args(["--no-defaults", "-h", &server.host, "-u", &server.user]);
         command.arg(format!("--port={}", server.port));

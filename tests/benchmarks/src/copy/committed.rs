@@ -17,12 +17,15 @@ pub(super) fn count(bootstrap: &str, topics: &[String]) -> Outcome<u32> {
         .set("fetch.queue.backoff.ms", "5")
         .set("isolation.level", "read_committed")
         .create()?;
+
     let mut partitions = TopicPartitionList::new();
     for topic in topics {
         partitions.add_partition_offset(topic, 0, Offset::Beginning)?;
     }
     consumer.assign(&partitions)?;
-    let (mut records, mut ended) = (0, 0);
+
+    let mut records = 0;
+    let mut ended = 0;
     while ended < topics.len() {
         match consumer
             .poll(STALL_TIMEOUT)

@@ -34,7 +34,8 @@ impl Bench<'_> {
     }
 
     fn source_config(&self, run: &Run<'_>) -> Value {
-        let (tables, is_snapshot) = (&run.input.tables, run.stage == Stage::Snapshot);
+        let tables = &run.input.tables;
+        let is_snapshot = run.stage == Stage::Snapshot;
         let pattern = tables.pattern();
         let mut config = match run.input.plan.source {
             Source::Postgres => {
@@ -52,6 +53,7 @@ impl Bench<'_> {
                 config
             }
         };
+
         config["topic.prefix"] = run.name.as_str().into();
         if run.side != Side::KafkaConnect {
             config["java.host"] = "none".into();

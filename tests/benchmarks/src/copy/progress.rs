@@ -36,7 +36,8 @@ pub(super) enum Destination<'d> {
 impl Runtime<'_> {
     /// The CPU time and the peak resident bytes, summed over the processes.
     pub(crate) fn usage(&self) -> Outcome<(Duration, u64)> {
-        let (mut cpu, mut peak_bytes) = (Duration::ZERO, 0);
+        let mut cpu = Duration::ZERO;
+        let mut peak_bytes = 0;
         for &pid in &self.pids {
             let usage = Usage::of(pid).map_err(|reason| format!("cannot measure process {pid}: {reason}"))?;
             cpu += usage.cpu;
@@ -68,14 +69,18 @@ impl Runtime<'_> {
         count: u32,
     ) -> Outcome<()> {
         let began = Instant::now();
-        let (mut records, mut progressed, mut checked) = (0_u32, began, began);
+        let mut records = 0_u32;
+        let mut progressed = began;
+        let mut checked = began;
         while records < count {
             // A quarter of the time that the rest would take at the average rate so far.
             let pause = (began.elapsed() * (count - records) / 4).checked_div(records);
             tokio::time::sleep(pause.unwrap_or(MAX_PAUSE).clamp(MIN_PAUSE, MAX_PAUSE)).await;
             let arrived = destination.arrived(records).await?;
             if arrived > records {
-                (records, progressed, checked) = (arrived, Instant::now(), Instant::now());
+                records = arrived;
+                progressed = Instant::now();
+                checked = Instant::now();
             } else if checked.elapsed() > FAILURE_CHECK_INTERVAL {
                 checked = Instant::now();
                 self.check(connector).await?;
@@ -105,7 +110,8 @@ impl Destination<'_> {
 /// Counts the rows up to the first incomplete copy, so that most polls query one table. The highest ID stands in for the
 /// count until the last row has arrived.
 async fn copied_rows(postgres: &Postgres, tables: &Tables, known: u32) -> Outcome<u32> {
-    let (rows, complete) = (tables.rows, known / tables.rows);
+    let rows = tables.rows;
+    let complete = known / tables.rows;
     let mut total = complete * rows;
     for name in tables.names.iter().skip(usize::try_from(complete)?) {
         let sql = format!(

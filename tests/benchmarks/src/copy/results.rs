@@ -109,11 +109,13 @@ pub(super) fn print(lines: &[Line], as_json: bool) -> Outcome<()> {
         ];
         print_row("case", "system", &headings);
     }
+
     for line in lines {
         if as_json {
             print_line(&serde_json::to_string(line)?);
             continue;
         }
+
         let cells = [
             (Some(line.figures.records_per_s), 0),
             (line.times_java.per_s, 2),

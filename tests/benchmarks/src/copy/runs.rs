@@ -73,12 +73,14 @@ impl<'a> Bench<'a> {
     pub(super) async fn start(args: &'a Args, cases: &[Case], with_java: bool) -> Outcome<Self> {
         let any = |is_match: fn(Plan) -> bool| cases.iter().any(|case| is_match(case.plan()));
         let with_avro = any(|plan| plan.format == Format::Avro);
+
         let mut needed = vec![Service::Kafka, Service::Postgres];
         needed.extend(any(|plan| plan.source == Source::MySql).then_some(Service::MySql));
         needed.extend(any(|plan| plan.stage == Stage::Search).then_some(Service::OpenSearch));
         needed.extend(with_avro.then_some(Service::Apicurio));
         needed.extend(with_java.then_some(Service::Connect));
         let services = Services::private_mysql(&needed, mysql::OPTIONS).await?;
+
         if with_java {
             let java = CommandLine::find(services.connect_url())?;
             let plugins = java.plugin_path()?;
@@ -91,6 +93,7 @@ impl<'a> Bench<'a> {
             }
             services.restart(Service::Connect).await?;
         }
+
         let postgres = Postgres::connect(services.postgres()).await?;
         Ok(Self {
             args,
@@ -104,15 +107,18 @@ impl<'a> Bench<'a> {
     }
 
     pub(super) async fn prepare(&self, case: Case) -> Outcome<Input> {
-        let (plan, tables) = (case.plan(), Tables::new(case, self.args.scale)?);
+        let plan = case.plan();
+        let tables = Tables::new(case, self.args.scale)?;
         self.configure_java(plan).await?;
         tables.create_in_postgres(&self.postgres).await?;
+
         let mut backlog_end = None;
         if plan.source == Source::MySql {
             tables.create_in_mysql(&MySql(&self.services)).await?;
         } else if plan.stage == Stage::Backlog {
             backlog_end = Some(tables.update_in_postgres(&self.postgres).await?);
         }
+
         let input = Input {
             plan,
             tables,
@@ -193,15 +199,18 @@ impl<'a> Bench<'a> {
             );
             self.postgres.execute(&sql).await?;
         }
+
         let figures = match run.side {
             Side::Towpath | Side::Baseline => Box::pin(self.towpath(run)).await?,
             Side::KafkaConnect => Box::pin(self.kafka_connect(run)).await?,
             Side::Server => Box::pin(self.server_alone(run)).await?,
         };
+
         wait_until("the slot to be released", STALL_TIMEOUT, || {
             self.postgres.drop_slot(&run.name)
         })
         .await?;
+
         match run.stage {
             Stage::Sink => tables.verify_and_empty_copies(&self.postgres).await?,
             Stage::Search => self.search(tables).verify_and_delete().await?,
@@ -215,9 +224,11 @@ impl<'a> Bench<'a> {
     }
 
     fn verify_topics(&self, run: &Run<'_>) -> Outcome<()> {
-        let (ends, rows) = (self.observer.ends(&run.topics, 1)?, run.input.tables.rows);
+        let ends = self.observer.ends(&run.topics, 1)?;
+        let rows = run.input.tables.rows;
         for entry in ends.elements() {
-            let (topic, end) = (entry.topic(), entry.offset());
+            let topic = entry.topic();
+            let end = entry.offset();
             if end != Offset::Offset(i64::from(rows)) {
                 return Err(
                     format!("topic \"{topic}\" ends at {end:?}, but its table has {rows} rows").into(),
@@ -238,11 +249,13 @@ impl<'a> Bench<'a> {
 
     async fn kafka_connect(&self, run: &Run<'_>) -> Outcome<Figures> {
         let url = self.services.connect_url();
-        let (rest, pid) = (Rest::new(url.to_owned()), CommandLine::find(url)?.pid);
+        let rest = Rest::new(url.to_owned());
+        let pid = CommandLine::find(url)?.pid;
         let runtime = Runtime {
             rest: &rest,
             pids: vec![pid],
         };
+
         // All cases share the JVM.
         if let Err(error) = runtime.reset_peaks() {
             note(&format!("  the JVM's peak memory includes earlier runs: {error}"));
@@ -251,22 +264,26 @@ impl<'a> Bench<'a> {
     }
 
     async fn towpath(&self, run: &Run<'_>) -> Outcome<Figures> {
-        let (kafka, folder) = (self.services.kafka_bootstrap(), self.folder.path());
+        let kafka = self.services.kafka_bootstrap();
+        let folder = self.folder.path();
         let mut lines = worker_lines(run.input.plan).to_owned();
         if run.input.plan.is_exactly_once {
             lines.push_str("offset.storage.topic=bench-offsets\n");
         }
+
         let towpath = match &self.args.baseline {
             Some(programs) if run.side == Side::Baseline => {
                 Towpath::start_from(programs, kafka, folder, &lines).await?
             }
             _ => Towpath::start(kafka, folder, &lines).await?,
         };
+
         let pid = towpath.worker.id();
         note(&format!("  the worker's process ID is {pid}"));
         let is_profiled = run.side == Side::Towpath && !run.fills_sink_input();
         let profiles = self.args.perf.as_deref().filter(|_| is_profiled);
         let profiler = Profiler::start(profiles, &run.input.tables.prefix, &["-p", &pid.to_string()]).await?;
+
         let runtime = Runtime {
             rest: &towpath.rest,
             pids: vec![pid, towpath.control_plane.id()],
@@ -278,6 +295,7 @@ impl<'a> Bench<'a> {
             let last = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
             note(&format!("the worker's log ends with:\n{last}"));
         }
+
         let figures = measured?;
         profiler.stop().await?;
         towpath.stop().await?;
@@ -286,18 +304,22 @@ impl<'a> Bench<'a> {
 
     /// Measures a connector from its creation, or its resumption, until its last record has arrived.
     async fn connector(&self, run: &Run<'_>, runtime: &Runtime<'_>) -> Outcome<Figures> {
-        let (tables, config) = (&run.input.tables, self.config(run));
+        let tables = &run.input.tables;
+        let config = self.config(run);
         let resumes = run.stage == Stage::Backlog && run.input.plan.source == Source::MySql;
         if resumes {
             self.write_mysql_backlog(run, runtime).await?;
         }
+
         let destination = match run.stage {
             Stage::Snapshot | Stage::Backlog => Destination::Topics(&self.observer, &run.topics),
             Stage::Sink => Destination::Copies(&self.postgres, tables),
             Stage::Search => Destination::Indexes(self.search(tables)),
         };
+
         self.await_idle_machine().await?;
-        let ((cpu_before, _), began) = (runtime.usage()?, Instant::now());
+        let (cpu_before, _) = runtime.usage()?;
+        let began = Instant::now();
         if resumes {
             runtime.rest.set_state(&run.name, "resume").await?;
         } else {
@@ -306,13 +328,16 @@ impl<'a> Bench<'a> {
         runtime
             .await_records(&run.name, &destination, tables.records)
             .await?;
-        let (elapsed, (cpu, peak_bytes)) = (began.elapsed(), runtime.usage()?);
+        let elapsed = began.elapsed();
+        let (cpu, peak_bytes) = runtime.usage()?;
         runtime.check(&run.name).await?;
+
         if run.input.plan.is_exactly_once {
             // The markers can make a topic seem complete just before its last small transaction.
             let is_complete = || async { self.verify_committed(run) };
             wait_until("the last transaction", STALL_TIMEOUT, is_complete).await?;
         }
+
         runtime.rest.delete(&run.name).await?;
         Ok(Figures {
             records_per_cpu_s: Some(f64::from(tables.records) / cpu.saturating_sub(cpu_before).as_secs_f64()),

@@ -48,10 +48,12 @@ impl<'t> Search<'t> {
     pub(super) async fn verify_and_delete(&self) -> Outcome<()> {
         self.call(Method::POST, "/_refresh").await?;
         let counted = self.call(Method::GET, "/_count").await?;
-        let (found, expected) = (counted["count"].as_u64().unwrap_or(0), self.tables.records);
+        let found = counted["count"].as_u64().unwrap_or(0);
+        let expected = self.tables.records;
         if found != u64::from(expected) {
             return Err(format!("the index has {found} documents, instead of {expected}").into());
         }
+
         self.call(Method::DELETE, "").await.map(drop)
     }
 

@@ -94,7 +94,7 @@ impl Tables {
 
     /// Joins one fragment of SQL for each column.
     fn list(&self, fragment: impl Fn(&Column) -> String) -> String {
-        Vec::from_iter(self.columns.iter().map(fragment)).join(", ")
+        self.columns.iter().map(fragment).collect::<Vec<_>>().join(", ")
     }
 
     pub(crate) fn column_names(&self) -> String {
@@ -104,10 +104,15 @@ impl Tables {
     /// The `SET` list of an upsert.
     pub(super) fn assignments(&self) -> String {
         let assign = |column: &Column| format!("{0} = excluded.{0}", column.name);
-        Vec::from_iter(self.columns.iter().skip(1).map(assign)).join(", ")
+        self.columns
+            .iter()
+            .skip(1)
+            .map(assign)
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
-    /// In PostgreSQL's dialect.
+    /// Returns the statement that inserts these rows, in PostgreSQL's dialect.
     pub(crate) fn create_statement(&self, name: &str) -> String {
         let definition = self.list(|column| format!("{} {}", column.name, column.kind));
         format!("CREATE TABLE {name} ({definition}) {STORAGE}")
@@ -115,7 +120,8 @@ impl Tables {
 
     /// In PostgreSQL's dialect.
     pub(crate) fn insert_statement(&self, name: &str, ids: RangeInclusive<u32>) -> String {
-        let (row, (first, last)) = (self.list(|column| column.value.to_owned()), ids.into_inner());
+        let row = self.list(|column| column.value.to_owned());
+        let (first, last) = ids.into_inner();
         format!("INSERT INTO {name} SELECT {row} FROM generate_series({first}, {last}) id")
     }
 
@@ -124,6 +130,7 @@ impl Tables {
         postgres
             .execute(&format!("CREATE SCHEMA IF NOT EXISTS {COPIES}"))
             .await?;
+
         for name in &self.names {
             let statements = [
                 self.create_statement(name),
@@ -134,7 +141,9 @@ impl Tables {
             // Otherwise the first reader would pay for setting hint bits.
             postgres.execute(&format!("VACUUM ANALYZE {name}")).await?;
         }
-        let (prefix, names) = (&self.prefix, self.names.join(", "));
+
+        let prefix = &self.prefix;
+        let names = self.names.join(", ");
         postgres
             .execute(&format!("CREATE PUBLICATION {prefix} FOR TABLE {names}"))
             .await
@@ -167,7 +176,7 @@ impl Tables {
         };
         let update =
             |name: &String| format!("UPDATE {name} SET {CHANGE} WHERE id BETWEEN low AND low + {step} - 1");
-        let transaction = |names: &[String]| Vec::from_iter(names.iter().map(update)).join("; ");
+        let transaction = |names: &[String]| names.iter().map(update).collect::<Vec<_>>().join("; ");
         (
             step,
             self.names
@@ -180,7 +189,8 @@ impl Tables {
     /// Updates each row once, in PostgreSQL's dialect.
     pub(crate) fn update_statement(&self) -> String {
         let (step, transactions) = self.updates();
-        let (rows, body) = (self.rows, transactions.join("; COMMIT; "));
+        let rows = self.rows;
+        let body = transactions.join("; COMMIT; ");
         format!("DO $$ BEGIN FOR low IN 1..{rows} BY {step} LOOP {body}; COMMIT; END LOOP; END $$")
     }
 
@@ -242,6 +252,7 @@ fn columns(shape: Shape) -> Vec<Column> {
     } else {
         "'Leave it at the door'"
     };
+
     let narrow = [
         ("id", "bigint PRIMARY KEY", "id"),
         ("customer", "varchar(40)", "concat('Customer ', id)"),
@@ -251,16 +262,19 @@ fn columns(shape: Shape) -> Vec<Column> {
         ("note", "text", note),
         ("created", "timestamp(6)", "TIMESTAMP '2026-01-01 12:00:00.125'"),
     ];
+
     let mut columns = Vec::from(narrow.map(|(name, kind, value)| Column {
         name: name.to_owned(),
         kind,
         value,
     }));
+
     if shape == Shape::Random {
         for (column, value) in columns.iter_mut().skip(1).zip(RANDOM_VALUES) {
             column.value = value;
         }
     }
+
     if shape == Shape::Wide {
         // The additional columns repeat the narrow ones, except for the key.
         let repeated = narrow.iter().skip(1).cycle().zip(narrow.len()..WIDE_COLUMNS);

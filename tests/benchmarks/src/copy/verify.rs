@@ -65,12 +65,14 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
             ],
         );
     }
+
     for &rows in &args.rows {
         let line = Box::pin(measure(args, rows)).await?;
         if args.json {
             print_line(&serde_json::to_string(&line)?);
             continue;
         }
+
         let cells = [
             (Some(line.copy_seconds), 1),
             (Some(line.verify_seconds), 1),
@@ -110,7 +112,8 @@ async fn measure(args: &Args, rows: u32) -> Outcome<Line> {
         WORKER_LINES,
     )
     .await?;
-    let (rest, pids) = (&towpath.rest, vec![towpath.worker.id()]);
+    let rest = &towpath.rest;
+    let pids = vec![towpath.worker.id()];
 
     bench.await_idle_machine().await?;
     note(&format!("{rows} rows: copying"));
@@ -151,12 +154,15 @@ async fn time_verification(
     [source, sink]: [&str; 2],
     rows: u32,
 ) -> Outcome<Timed> {
-    let (rest, worker) = (&towpath.rest, &towpath.worker);
+    let rest = &towpath.rest;
+    let worker = &towpath.worker;
     bench.await_idle_machine().await?;
     note(&format!("{rows} rows: verifying"));
+
     let pids = vec![worker.id()];
     Runtime { rest, pids }.reset_peaks()?;
-    let (before, began) = (worker.usage()?, Instant::now());
+    let before = worker.usage()?;
+    let began = Instant::now();
     verify(rest, source, sink, rows).await?;
     Ok(Timed {
         seconds: began.elapsed().as_secs_f64(),
@@ -176,6 +182,7 @@ async fn verify(rest: &Rest, source: &str, sink: &str, rows: u32) -> Outcome<()>
         if !status.is_success() {
             return Err(format!("the verification was refused: {status} {body}").into());
         }
+
         let verification: v1::Verification = serde_json::from_value(body)?;
         if verification.ended_ms.is_some() {
             let result = verification.result.unwrap_or_default();
@@ -186,6 +193,7 @@ async fn verify(rest: &Rest, source: &str, sink: &str, rows: u32) -> Outcome<()>
             }
             return Err(format!("the verification did not find {rows} equal rows: {result:?}").into());
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
         answer = rest
             .call(Method::GET, &format!("{path}/{}", verification.number), None)

@@ -78,7 +78,8 @@ impl SourceTask for Repeating {
 type Typed = (SchemaRef, Value);
 
 fn structure(fields: impl IntoIterator<Item = (String, Typed)>) -> Result<Typed> {
-    let (mut builder, mut values) = (SchemaBuilder::new_struct().optional(), Vec::new());
+    let mut builder = SchemaBuilder::new_struct().optional();
+    let mut values = Vec::new();
     for (name, (schema, value)) in fields {
         builder = builder.field(name, schema);
         values.push(value);
@@ -101,6 +102,7 @@ fn update(columns: usize) -> Result<ConnectRecord> {
         )
     };
     let number = |number| (Schema::optional(Type::Int64), Value::Int64(number));
+
     let price = (
         logical::decimal(2).build()?,
         Value::Decimal(Decimal::new(14_225, 2)),
@@ -114,6 +116,7 @@ fn update(columns: usize) -> Result<ConnectRecord> {
         text("Leave it at the door"),
         time.clone(),
     ];
+
     let after = repeated(&row, columns)?;
     let fields = [
         ("before", (Arc::clone(&after.0), Value::Null)),
@@ -127,6 +130,7 @@ fn update(columns: usize) -> Result<ConnectRecord> {
         ("ts_us", time.clone()),
         ("ts_ns", time),
     ];
+
     let (schema, value) = structure(fields.map(|(name, field)| (name.to_owned(), field)))?;
     let (key_schema, key) = repeated(&[number(123_456)], 1)?;
     Ok(ConnectRecord {

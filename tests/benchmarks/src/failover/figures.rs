@@ -78,12 +78,14 @@ impl Figures {
                 "case", "system", "trials", "median ms", "worst ms"
             ));
         }
+
         for series in &self.series {
             let line = line(series);
             if json {
                 report::print_line(&serde_json::to_string(&line)?);
                 continue;
             }
+
             let faults: Vec<String> = line
                 .faults
                 .iter()

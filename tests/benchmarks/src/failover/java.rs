@@ -43,12 +43,14 @@ impl Java {
         let command_line = CommandLine::find(services.connect_url())?;
         let settings = std::fs::read_to_string(command_line.properties())?;
         services.stop(Service::Connect).await?;
+
         let mut java = Self {
             system,
             command_line,
             folder: folder.to_owned(),
             workers: Vec::new(),
         };
+
         for number in 0..COUNT {
             let port = free_port()?;
             let properties = folder.join(format!("java-{number}.properties"));

@@ -170,10 +170,8 @@ pub(super) async fn kill_follower(
     clients.shutdown().await;
     let micros = u64::try_from(stream.longest.load(Ordering::Relaxed))?;
     let longest = Duration::from_micros(micros);
-    let (failed, requests) = (
-        stream.failed.load(Ordering::Relaxed),
-        stream.requests.load(Ordering::Relaxed),
-    );
+    let failed = stream.failed.load(Ordering::Relaxed);
+    let requests = stream.requests.load(Ordering::Relaxed);
     figures.add("follower-kill", "towpath", longest);
     figures.count("follower-kill", "towpath", "failed", failed);
     figures.count("follower-kill", "towpath", "requests", requests);

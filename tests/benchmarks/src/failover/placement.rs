@@ -103,6 +103,7 @@ pub(super) async fn resumed(
         }
     };
     wait_until("records to pass elsewhere", max_wait, have_passed).await?;
+
     let last = |kind| {
         let of_kind = streams.iter().filter(|stream| stream.kind == kind);
         let passed = of_kind.filter_map(|stream| stream.passed_since(since));

@@ -37,7 +37,9 @@ pub(super) async fn kill(
     trial: usize,
     figures: &mut Figures,
 ) -> Outcome<String> {
-    let (system, max_wait, ids) = (cluster.system(), cluster.max_wait(), cluster.ids());
+    let system = cluster.system();
+    let max_wait = cluster.max_wait();
+    let ids = cluster.ids();
     let placement = settled(&cluster.rest_without(0), flow, max_wait).await?;
     let victim = placement.victim(trial, &ids, flow)?;
     let rest = cluster.rest_without(victim);
@@ -92,7 +94,9 @@ pub(super) async fn stop(
     trial: usize,
     figures: &mut Figures,
 ) -> Outcome<String> {
-    let (system, max_wait, ids) = (cluster.system(), cluster.max_wait(), cluster.ids());
+    let system = cluster.system();
+    let max_wait = cluster.max_wait();
+    let ids = cluster.ids();
     let placement = settled(&cluster.rest_without(0), flow, max_wait).await?;
     let victim = placement.victim(trial, &ids, flow)?;
     let streams = placement.streams_of(&ids[victim], flow);
@@ -111,7 +115,8 @@ pub(super) async fn stop(
             .max()
             .unwrap_or_default()
     };
-    let (source, sink) = (gap(Kind::Source), gap(Kind::Sink));
+    let source = gap(Kind::Source);
+    let sink = gap(Kind::Sink);
     let lost = flow.catch_up(max_wait).await?;
     let twice = repeated() - before;
     figures.add("worker-stop", system, source.max(sink));

@@ -75,10 +75,12 @@ pub(super) async fn run(args: &Args, topics: &Topics, endpoint: &Endpoint, folde
         .rest
         .call(Method::PUT, &format!("/connectors/{FLOOD}/resume"), None)
         .await?;
-    let (began, all) = (Instant::now(), usize::from(args.tasks) * args.backlog);
+    let began = Instant::now();
+    let all = usize::from(args.tasks) * args.backlog;
     let is_over = || endpoint.count(FLOOD) == all || began.elapsed() > TIMEOUT;
     let p99 = quiet_p99(topics, endpoint, is_over).await?;
-    let (took, missing) = (began.elapsed(), all - endpoint.count(FLOOD));
+    let took = began.elapsed();
+    let missing = all - endpoint.count(FLOOD);
     let result = format!("quiet p99 {p99:.1?}, {missing} of {all} records missing after {took:.0?}");
     print_phase(&towpath, "fast endpoint", &result)?;
 
@@ -89,10 +91,8 @@ pub(super) async fn run(args: &Args, topics: &Topics, endpoint: &Endpoint, folde
 
 fn print_phase(towpath: &Towpath, phase: &str, result: &str) -> Outcome<()> {
     let usage = towpath.worker.usage()?;
-    let (now, peak) = (
-        usage.resident_bytes / 1_000_000,
-        usage.peak_resident_bytes / 1_000_000,
-    );
+    let now = usage.resident_bytes / 1_000_000;
+    let peak = usage.peak_resident_bytes / 1_000_000;
     print_line(&format!(
         "{phase:<15}memory {now:>4} MB, peak {peak:>4} MB  {result}"
     ));
@@ -101,18 +101,21 @@ fn print_phase(towpath: &Towpath, phase: &str, result: &str) -> Outcome<()> {
 
 /// Writes single records until `is_over`, and returns the 99th percentile of their time to the endpoint.
 async fn quiet_p99(topics: &Topics, endpoint: &Endpoint, is_over: impl Fn() -> bool) -> Outcome<Duration> {
-    let (first, mut written) = (endpoint.count(QUIET), Vec::new());
+    let first = endpoint.count(QUIET);
+    let mut written = Vec::new();
     while !is_over() {
         let number = first + written.len();
         written.push(Instant::now());
         topics.write(QUIET, 0, number..number + 1)?;
         tokio::time::sleep(QUIET_INTERVAL).await;
     }
+
     let all = first + written.len();
     wait_until("the quiet records", TIMEOUT, || async {
         endpoint.count(QUIET) == all
     })
     .await?;
+
     let mut latencies: Vec<Duration> = endpoint.with(QUIET, |quiet| {
         let numbered = (first..).zip(&written);
         numbered

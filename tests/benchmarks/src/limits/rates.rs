@@ -48,6 +48,7 @@ pub(super) async fn run(topics: &Topics, endpoint: &Endpoint, folder: &Path) -> 
             limits_bytes,
         };
         topics.create(name, tasks).await?;
+
         let config = match filled {
             Some(partitions) => {
                 let each = BACKLOG / usize::from(partitions);
@@ -63,10 +64,12 @@ pub(super) async fn run(topics: &Topics, endpoint: &Endpoint, folder: &Path) -> 
                 "quickstart": "pageviews", "max.interval": "0", "tasks.max": tasks.to_string(),
             }),
         };
+
         let count = || match case.filled {
             Some(_) => Ok(endpoint.count(name)),
             None => topics.records(name, tasks),
         };
+
         measure(&group, &case, config, count).await?;
         group.nodes[0].rest.delete(name).await?;
     }
@@ -79,11 +82,13 @@ async fn measure(
     mut config: Value,
     count: impl Fn() -> Outcome<usize>,
 ) -> Outcome<()> {
-    let (rest, name) = (&group.nodes[0].rest, case.name);
+    let rest = &group.nodes[0].rest;
+    let name = case.name;
     let (key, scale) = match case.limits_bytes {
         true => ("byte.rate.limit", u32::try_from(RECORD_BYTES)?),
         false => ("record.rate.limit", 1),
     };
+
     let starts = || group.logged("task started", "no such connector");
     let expected_starts = starts()? + usize::from(case.tasks);
     for limit in LIMITS {
@@ -93,10 +98,13 @@ async fn measure(
         if !status.is_success() {
             return Err(format!("connector \"{name}\" was refused: {body}").into());
         }
+
         let is_flowing = || async { count().is_ok_and(|count| count > 0) };
         wait_until("the first records", TIMEOUT, is_flowing).await?;
         tokio::time::sleep(SETTLE).await;
-        let (before, began) = (count()?, Instant::now());
+
+        let before = count()?;
+        let began = Instant::now();
         tokio::time::sleep(WINDOW).await;
         let rate = f64::from(u32::try_from(count()? - before)?) / began.elapsed().as_secs_f64();
         print_line(&format!(

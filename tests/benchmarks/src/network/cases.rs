@@ -129,6 +129,7 @@ impl Case {
                 "consumer"
             }
         };
+
         for (key, value) in client {
             config[format!("{prefix}.override.{key}")] = value.as_str().into();
         }

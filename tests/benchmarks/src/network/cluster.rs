@@ -57,9 +57,12 @@ impl Cluster {
     /// Broker 1 is also the controller.
     async fn start_broker(&self, id: i32, brokers: i32, controller: u16, folder: &Path) -> Outcome<Broker> {
         let address = || free_port().map(|port| format!("127.0.0.1:{port}"));
-        let (direct, behind_plaintext, behind_tls) = (address()?, address()?, address()?);
+        let direct = address()?;
+        let behind_plaintext = address()?;
+        let behind_tls = address()?;
         let plaintext = Link::to(&behind_plaintext, &self.services).await?;
         let tls = Link::to(&behind_tls, &self.services).await?;
+
         let (roles, controller_listener) = match id {
             1 => (
                 "broker,controller",
@@ -67,7 +70,10 @@ impl Cluster {
             ),
             _ => ("broker", String::new()),
         };
-        let (far, far_tls, root) = (&plaintext.address, &tls.address, folder.display());
+
+        let far = &plaintext.address;
+        let far_tls = &tls.address;
+        let root = folder.display();
         let properties = folder.join(format!("broker-{id}.properties"));
         let text = format!(
             "process.roles={roles}\nnode.id={id}\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
@@ -84,12 +90,14 @@ impl Cluster {
              transaction.state.log.num.partitions=1\n"
         );
         std::fs::write(&properties, text)?;
+
         let mut format = self.java(&["-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool", "format"]);
         let formatted = format.args(["-t", CLUSTER_ID, "-c"]).arg(&properties).output()?;
         if !formatted.status.success() {
             let reason = String::from_utf8_lossy(&formatted.stderr);
             return Err(format!("could not format the storage of broker {id}: {reason}").into());
         }
+
         let jmx_port = free_port()?;
         let mut broker = self.java(&[
             "-Xms1g",
@@ -105,6 +113,7 @@ impl Cluster {
         ];
         broker.args(jmx.map(|setting| format!("-Dcom.sun.management.jmxremote.{setting}")));
         broker.arg("kafka.Kafka").arg(&properties);
+
         let process = Process::spawn(broker, folder.join(format!("broker-{id}.log")))?;
         Ok(Broker {
             direct,
@@ -129,7 +138,8 @@ impl Cluster {
         lines: &str,
         heap: &str,
     ) -> Outcome<(Rest, Process)> {
-        let (port, properties) = (free_port()?, folder.join("connect.properties"));
+        let port = free_port()?;
+        let properties = folder.join("connect.properties");
         let text = format!(
             "bootstrap.servers={}\ngroup.id=java\nlisteners=http://127.0.0.1:{port}\nplugin.discovery=service_load\n\
              key.converter=org.apache.kafka.connect.json.JsonConverter\n\
@@ -140,11 +150,13 @@ impl Cluster {
             self.direct(),
         );
         std::fs::write(&properties, text)?;
+
         let mut command = self.java(&["-Xms256m", heap, "-XX:+UseG1GC", "-XX:+ExitOnOutOfMemoryError"]);
         command
             .arg("org.apache.kafka.connect.cli.ConnectDistributed")
             .arg(properties);
         let process = Process::spawn(command, folder.join("connect.log"))?;
+
         let rest = Rest::new(format!("http://127.0.0.1:{port}"));
         wait_until("Kafka Connect to start", READY, || rest.get("/health")).await?;
         Ok((rest, process))
@@ -171,8 +183,10 @@ impl Cluster {
             tool.args(["--one-time", "true", "--report-format", "properties"]);
             tool.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()
         };
+
         let mut total = 0.0;
-        for tool in Vec::from_iter(self.brokers.iter().map(start)) {
+        let tools: Vec<_> = self.brokers.iter().map(start).collect();
+        for tool in tools {
             let output = String::from_utf8(tool?.wait_with_output()?.stdout)?;
             let count = output.lines().find_map(|line| line.split_once(":Count="));
             total += count.ok_or("JmxTool has printed no count")?.1.parse::<f64>()?;

@@ -40,14 +40,18 @@ enum Ends {
 /// The connector must have been created with `topic` and `file`, which must exist.
 pub(super) async fn measure(observer: &Observer, case: &Case, topic: &str, file: &Path) -> Outcome<Latency> {
     let mut ends = Ends::open(observer, case, topic, file)?;
-    let (mut written, mut latencies) = (Vec::new(), Vec::new());
-    let (began, mut measured_from) = (Instant::now(), None);
+    let mut written = Vec::new();
+    let mut latencies = Vec::new();
+    let began = Instant::now();
+    let mut measured_from = None;
     let mut pace = tokio::time::interval(PACE);
+
     while latencies.len() < RECORDS {
         pace.tick().await;
         if began.elapsed() > LIMIT {
             return Err(format!("only {} of {RECORDS} records arrived", latencies.len()).into());
         }
+
         let line = format!(
             "{:0DIGITS$}{}",
             written.len(),
@@ -55,6 +59,7 @@ pub(super) async fn measure(observer: &Observer, case: &Case, topic: &str, file:
         );
         written.push(Instant::now());
         ends.write(&line, case, topic)?;
+
         for number in ends.arrived()? {
             let skipped = usize::try_from(WARM_UP.as_millis() / PACE.as_millis())?;
             let first = *measured_from.get_or_insert(written.len() + skipped);
@@ -63,6 +68,7 @@ pub(super) async fn measure(observer: &Observer, case: &Case, topic: &str, file:
             }
         }
     }
+
     latencies.sort_by(f64::total_cmp);
     Ok(Latency {
         median_ms: latencies[RECORDS / 2],

@@ -63,6 +63,7 @@ impl Site {
         } else {
             "disabled"
         };
+
         let mut site = Self {
             java: None,
             observer: Observer::new(cluster.direct())?,
@@ -76,6 +77,7 @@ impl Site {
             names: 0,
             folder,
         };
+
         if with_java {
             // Fifty producer buffers of 32 MB exhaust Kafka Connect's default heap.
             let heap = if case.tasks > 1 { "-Xmx4g" } else { "-Xmx2g" };
@@ -93,9 +95,11 @@ impl Site {
             .set_round_trip(Duration::from_millis(case.round_trip_ms))
             .await?;
         write_lines(&self.path("input"), case)?;
+
         if let Some(previous) = self.input_topic.take() {
             self.observer.delete(&previous).await?;
         }
+
         if case.direction == Direction::Sink {
             let topic = self.new_topic(case).await?;
             let direct = Case {
@@ -129,11 +133,13 @@ impl Site {
                 Ok(usize::try_from(file.metadata().map_or(0, |file| file.len()))? / bytes_per_record)
             }
         };
+
         let kind = match case.direction {
             Direction::Source => "Produce",
             Direction::Sink => "FetchConsumer",
         };
         let requests = self.cluster.requests(kind)?;
+
         let bytes_per_record = if system == System::Librdkafka {
             1
         } else {
@@ -153,11 +159,13 @@ impl Site {
             worker.stop().await?;
             figures?
         };
+
         let records = f64::from(u32::try_from(progress(bytes_per_record)?)?);
         let brokers = BrokerFigures {
             percent_of_core: 100.0 * broker_cpu.as_secs_f64() / figures.seconds,
             records_per_request: records / (self.cluster.requests(kind)? - requests),
         };
+
         if case.direction == Direction::Source {
             self.observer.delete(&topic).await?;
         }
@@ -194,6 +202,7 @@ impl Site {
             let (rest, process) = self.java.as_ref().ok_or("the Java runtime was not started")?;
             (rest.clone(), process.id(), None)
         };
+
         let config = case.config(topic, file, &self.cluster.client_settings(case, true));
         let connectors: Vec<_> = (0..case.tasks)
             .map(|task| format!("run-{}-{task}", self.names))
@@ -201,6 +210,7 @@ impl Site {
         for name in &connectors {
             rest.create(name, &config).await?;
         }
+
         for name in &connectors {
             let path = format!("/connectors/{name}/status");
             let has_started = || async {
@@ -212,6 +222,7 @@ impl Site {
                 return Err(format!("the task of {name} has failed: {trace}").into());
             }
         }
+
         Ok(Worker {
             rest,
             pid,
@@ -227,12 +238,14 @@ impl Site {
                 .with_file_name("examples")
                 .join("throughput"),
         );
+
         let mut settings = self.cluster.client_settings(case, false);
         settings.extend([
             ("topic", topic.to_owned()),
             ("records", case.records().to_string()),
             ("bytes", case.line_bytes().to_string()),
         ]);
+
         command.arg(&settings[0].1);
         match direction {
             Direction::Source => {
@@ -247,6 +260,7 @@ impl Site {
                 settings.push(("partitions", case.partitions.to_string()));
             }
         }
+
         command.args(settings[1..].iter().map(|(key, value)| format!("{key}={value}")));
         Ok(command)
     }
@@ -285,17 +299,23 @@ async fn sample(
     case: &Case,
     progress: impl Fn() -> Outcome<usize>,
 ) -> Outcome<(Figures, Duration)> {
-    let (total, began) = (case.records(), Instant::now());
-    let (mut first_seen, mut last, mut resident) = (None, None, 0);
+    let total = case.records();
+    let began = Instant::now();
+    let mut first_seen = None;
+    let mut last = None;
+    let mut resident = 0;
     let mut start: Option<(Instant, usize, Duration, Duration)> = None;
+
     // The baseline exits when it has finished; the previous sample then counts.
     while let Ok(usage) = Usage::with_children(pid) {
-        let (now, records) = (Instant::now(), progress()?);
+        let now = Instant::now();
+        let records = progress()?;
         resident = resident.max(usage.resident_bytes);
         if records >= total {
             break;
         }
         last = Some((now, records, usage.cpu, cluster.cpu()?));
+
         match start {
             None if records == 0 && began.elapsed() > LIMIT => return Err("no record has arrived".into()),
             None if records == 0 => {}
@@ -305,6 +325,7 @@ async fn sample(
         }
         tokio::time::sleep(SAMPLE_INTERVAL).await;
     }
+
     let (start, end) = start
         .zip(last)
         .filter(|(start, end)| end.1 > start.1)
@@ -332,7 +353,9 @@ fn write_lines(file: &Path, case: &Case) -> Outcome<()> {
         "product_category=",
         "discount_code=",
     ];
-    let (mut out, mut random) = (BufWriter::new(File::create(file)?), SmallRng::seed_from_u64(1));
+
+    let mut out = BufWriter::new(File::create(file)?);
+    let mut random = SmallRng::seed_from_u64(1);
     let mut line = Vec::new();
     for number in 0..case.records() / case.tasks {
         line.clear();

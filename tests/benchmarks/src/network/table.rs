@@ -82,6 +82,7 @@ impl Table {
             }
             return Ok(());
         }
+
         let headings = [
             "records/s",
             "x Java",
@@ -95,6 +96,7 @@ impl Table {
             "p99 ms",
         ];
         print_row("case", "system", &headings.map(String::from));
+
         for row in &self.rows {
             let is_java =
                 |other: &&Row| other.case == row.case && other.system == System::KafkaConnect.name();

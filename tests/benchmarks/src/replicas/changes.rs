@@ -45,9 +45,11 @@ impl<'a> Changes<'a> {
 
     /// Inserts `count` rows, one per `pace`, and waits for their records. Returns the sorted latencies in milliseconds.
     pub(super) async fn measure(&mut self, count: u32, pace: Duration) -> Outcome<Vec<f64>> {
-        let (began, mut last_arrival) = (Instant::now(), Instant::now());
+        let began = Instant::now();
+        let mut last_arrival = Instant::now();
         let mut times = (0..count).map(|number| began + pace * number).peekable();
         let mut latencies = Vec::new();
+
         while latencies.len() < usize::try_from(count)? {
             if let Some(due) = times.next_if(|due| *due <= Instant::now()) {
                 let id = self.due.len();
@@ -58,6 +60,7 @@ impl<'a> Changes<'a> {
             } else {
                 tokio::time::sleep(TICK).await;
             }
+
             while let Some(message) = self.consumer.poll(Duration::ZERO) {
                 let key: Value = serde_json::from_slice(message?.key().unwrap_or_default())?;
                 let id = usize::try_from(key["id"].as_u64().ok_or("a record's key has no `id`")?)?;
@@ -65,10 +68,12 @@ impl<'a> Changes<'a> {
                 latencies.push(due.elapsed().as_secs_f64() * 1000.0);
                 last_arrival = Instant::now();
             }
+
             if last_arrival.elapsed() > STALL_TIMEOUT {
                 return Err(format!("no record has arrived for {STALL_TIMEOUT:?}").into());
             }
         }
+
         latencies.sort_by(f64::total_cmp);
         Ok(latencies)
     }

@@ -47,11 +47,10 @@ struct Spent {
 
 impl Site {
     pub(super) async fn start(with_java: bool) -> Outcome<Self> {
-        let (folder, services) = (
-            tempfile::tempdir()?,
-            Services::private(&[Service::Postgres]).await?,
-        );
+        let folder = tempfile::tempdir()?;
+        let services = Services::private(&[Service::Postgres]).await?;
         let cluster = Cluster::start(BROKERS, folder.path()).await?;
+
         let mut java = None;
         if with_java {
             let plugins = folder.path().join("plugins");
@@ -60,6 +59,7 @@ impl Site {
             let lines = format!("plugin.path={}\noffset.storage.partitions=1\n", plugins.display());
             java = Some(cluster.start_connect(folder.path(), &lines, "-Xmx2g").await?);
         }
+
         Ok(Self {
             java,
             postgres: Postgres::connect(services.postgres()).await?,
@@ -93,6 +93,7 @@ impl Site {
         self.names += 1;
         let name = format!("run_{}", self.names);
         self.reset_tables(&name, shape, load).await?;
+
         let towpath = match system {
             System::Towpath => Some(Towpath::start(self.cluster.direct(), self.folder.path(), "").await?),
             _ => None,
@@ -102,6 +103,7 @@ impl Site {
             (None, Some((rest, process))) => (rest, process.id()),
             (None, None) => return Err("the Java runtime was not started".into()),
         };
+
         let ends = self.observer.ends(&self.topics, shape.size().1)?;
         let config = self.config(&name, system);
         let create = rest.create(&name, &config);
@@ -113,6 +115,7 @@ impl Site {
         if let Some(trace) = rest.failure(&name).await {
             return Err(format!("the task has failed: {trace}").into());
         }
+
         rest.delete(&name).await?;
         wait_until("the slot to be released", LIMIT, || {
             self.postgres.drop_slot(&name)
@@ -129,8 +132,13 @@ impl Site {
         let (tables, _) = shape.size();
         let reset = (0..tables)
             .map(|table| format!("CREATE TABLE IF NOT EXISTS t{table} ({COLUMNS}); TRUNCATE t{table}"));
-        self.postgres.execute(&Vec::from_iter(reset).join(";")).await?;
-        let names = Vec::from_iter((0..tables).map(|table| format!("t{table}"))).join(",");
+        let reset: Vec<_> = reset.collect();
+        self.postgres.execute(&reset.join(";")).await?;
+
+        let names = (0..tables)
+            .map(|table| format!("t{table}"))
+            .collect::<Vec<_>>()
+            .join(",");
         self.postgres
             .execute(&format!("CREATE PUBLICATION {slot} FOR TABLE {names}"))
             .await?;
@@ -139,11 +147,12 @@ impl Site {
         if load != Load::Backlog {
             return Ok(());
         }
+
         let rows = TRANSACTION_ROWS / tables;
         let inserts = (0..tables).map(|table| {
             format!("INSERT INTO t{table} SELECT {ROW} FROM generate_series(low, low + {rows} - 1) id")
         });
-        let inserts = Vec::from_iter(inserts).join(";");
+        let inserts = inserts.collect::<Vec<_>>().join(";");
         let fill = format!(
             "DO $$ BEGIN FOR low IN 1..{BACKLOG_ROWS} BY {TRANSACTION_ROWS} LOOP {inserts}; COMMIT; END LOOP; END $$"
         );
@@ -160,10 +169,13 @@ impl Site {
         shape: Shape,
         ends: &TopicPartitionList,
     ) -> Outcome<Figures> {
-        let (requests, earlier) = (self.cluster.requests("Produce")?, observer::sum(ends)?);
+        let requests = self.cluster.requests("Produce")?;
+        let earlier = observer::sum(ends)?;
         quiet::wait().await?;
         create.await?;
-        let (began, mut first) = (Instant::now(), None);
+
+        let began = Instant::now();
+        let mut first = None;
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             let records = observer::sum(&self.observer.ends(&self.topics, shape.size().1)?)? - earlier;
@@ -189,16 +201,20 @@ impl Site {
         let mut changes = Changes::new(&self.postgres, shape.size().0, &self.observer.config, ends)?;
         let pace = Duration::from_secs(1) / per_second;
         create.await?;
+
         // One change to each table shows that the connector streams.
         changes
             .measure(u32::try_from(shape.size().0)?, Duration::ZERO)
             .await?;
         quiet::wait().await?;
         let first = changes.measure(per_second * MEASURED_SECONDS, pace).await?;
+
         let requests = self.cluster.requests("Produce")?;
         quiet::wait().await?;
-        let (before, count) = (self.spent(pid)?, per_second * MEASURED_SECONDS);
+        let before = self.spent(pid)?;
+        let count = per_second * MEASURED_SECONDS;
         let latencies = changes.measure(count, pace).await?;
+
         let p99 = |sorted: &[f64]| sorted[(sorted.len() - 1) * 99 / 100];
         Ok(Figures {
             median_ms: Some(latencies[latencies.len() / 2]),

@@ -64,7 +64,7 @@ impl Brokers {
 
     pub(super) async fn delete_topics(&self, pipeline: &str) -> Outcome<()> {
         let are_deleted = || async {
-            let names = Vec::from_iter(self.topics(pipeline)?.into_iter().map(|(name, _)| name));
+            let names: Vec<_> = self.topics(pipeline)?.into_iter().map(|(name, _)| name).collect();
             if names.is_empty() {
                 return Outcome::Ok(());
             }

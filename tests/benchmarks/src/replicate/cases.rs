@@ -86,6 +86,7 @@ impl Case {
             Self::ManyTables => (Shape::Many(2000), 100_000, 100_000),
             Self::Latency => (Shape::Narrow, 1000, 10_000),
         };
+
         let engine = if self == Self::Mysql {
             Source::MySql
         } else {

@@ -23,8 +23,10 @@ pub(super) fn insert_statement(table: &str, existing: u32, count: u32) -> String
 
 /// Returns the sorted latencies in milliseconds, from the first row.
 pub(super) async fn measure(pipeline: &Pipeline<'_>) -> Outcome<Vec<f64>> {
-    let (tables, count) = (&pipeline.workload.tables, pipeline.workload.changed.rows);
-    let (table, existing) = (&tables.names[0], tables.rows);
+    let tables = &pipeline.workload.tables;
+    let count = pipeline.workload.changed.rows;
+    let table = &tables.names[0];
+    let existing = tables.rows;
     let inserts = insert_statement(table, existing, count);
     let target = &pipeline.target.postgres()?.client;
     let sql = format!(
@@ -32,8 +34,10 @@ pub(super) async fn measure(pipeline: &Pipeline<'_>) -> Outcome<Vec<f64>> {
          FROM {table} WHERE id > $1 ORDER BY id"
     );
     let arrivals = target.prepare(&sql).await?;
+
     let observe = async {
-        let (mut last, mut latencies) = (i64::from(existing), Vec::new());
+        let mut last = i64::from(existing);
+        let mut latencies = Vec::new();
         while last < i64::from(existing + count) {
             tokio::time::sleep(POLL_INTERVAL).await;
             for row in target.query(&arrivals, &[&last]).await? {
@@ -43,6 +47,7 @@ pub(super) async fn measure(pipeline: &Pipeline<'_>) -> Outcome<Vec<f64>> {
         }
         Ok(latencies)
     };
+
     let ((), mut latencies) = tokio::try_join!(pipeline.source.execute(&inserts), observe)?;
     latencies.sort_by(f64::total_cmp);
     Ok(latencies)

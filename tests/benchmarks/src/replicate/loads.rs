@@ -82,6 +82,7 @@ pub(super) async fn run(args: &Args) -> Outcome<()> {
             .await?;
         server.admin.execute("SELECT pg_reload_conf()").await?;
     }
+
     let bench = Bench {
         args,
         source: &source,
@@ -91,6 +92,7 @@ pub(super) async fn run(args: &Args) -> Outcome<()> {
     let session = Postgres::connect(source.services.postgres()).await?;
     let tables = Tables::from_shape(String::new(), Shape::Narrow, args.rows, 1.0)?;
     fill(&session, &tables).await?;
+
     if !args.json {
         print_row("case", "system", &HEADINGS);
     }
@@ -100,6 +102,7 @@ pub(super) async fn run(args: &Args) -> Outcome<()> {
     if args.loads.iter().all(|case| *case == LoadCase::Kills) {
         return Ok(());
     }
+
     session.execute(CREATE_INDEXES).await?;
     flush_statistics(&session).await?;
     for &system in &args.systems {
@@ -162,6 +165,7 @@ async fn measure(
     replica.take_peak_mb()?;
     let read_before = rows_read(replica.source.postgres()?).await?;
     let mut watch = Watch::connect(bench).await?;
+
     let began = Instant::now();
     tokio::select! {
         outcome = replica.perform(case) => outcome?,
@@ -170,11 +174,13 @@ async fn measure(
     }
     line.seconds = began.elapsed().as_secs_f64();
     watch.finish(line).await?;
+
     replica.catch_up().await?;
     line.worker_peak_mb = replica.take_peak_mb()?;
     let source = replica.source.postgres()?;
     let target = replica.target.postgres()?;
     line.times_rows_read = (rows_read(source).await? - read_before) / f64::from(bench.args.rows);
+
     if case == LoadCase::Verify {
         let began = Instant::now();
         source.checksum("orders").await?;
@@ -182,6 +188,7 @@ async fn measure(
         line.times_checksums = Some(line.seconds / began.elapsed().as_secs_f64());
         return Ok(());
     }
+
     // Unlike `checksum`, this prints no values, which saves most of the time.
     let sql =
         "SELECT concat(count(*), ' rows with checksum ', sum(hash_record_extended(t, 0))) FROM orders t";

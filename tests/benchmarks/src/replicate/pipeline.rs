@@ -46,13 +46,15 @@ impl<'p> Pipeline<'p> {
         workload: &'p Workload,
         system: System,
     ) -> Outcome<Self> {
-        let (engine, brokers) = (workload.engine, bench.brokers);
+        let engine = workload.engine;
+        let brokers = bench.brokers;
         let name = format!("copy_{:08x}", rand::random::<u32>());
         let (source, ()) = tokio::try_join!(
             workload.open_source(bench.source, system),
             bench.target.clear(engine)
         )?;
         let target = bench.target.connect(engine).await?;
+
         let mut target_url = bench.target.url(engine);
         let mut towpath = None;
         let mut local = None;
@@ -62,6 +64,7 @@ impl<'p> Pipeline<'p> {
             link.delay(FAR_ROUND_TRIP).await?;
             target_url = target_url.replace(&address, &link.address);
         }
+
         if matches!(system, System::Ordered | System::Local | System::Default) {
             let logs = bench.args.logs.as_deref().unwrap_or(brokers.folder.path());
             let folder = logs.join(format!("{}-{}", cdc::name(&workload.case), cdc::name(&system)));
@@ -79,6 +82,7 @@ impl<'p> Pipeline<'p> {
                 .execute(&format!("CREATE PUBLICATION {name} FOR ALL TABLES"))
                 .await?;
         }
+
         Ok(Self {
             bench,
             workload,
@@ -123,7 +127,8 @@ impl<'p> Pipeline<'p> {
     }
 
     pub(super) async fn create(&self) -> Outcome<()> {
-        let (name, from) = (&self.name, self.bench.source.url(self.workload.engine));
+        let name = &self.name;
+        let from = self.bench.source.url(self.workload.engine);
         match (self.runtime(), self.workload.engine) {
             (Some(runtime), _) if self.system == System::Debezium => self.create_debezium(&runtime).await,
             (Some(runtime), _) => {
@@ -142,14 +147,17 @@ impl<'p> Pipeline<'p> {
     }
 
     async fn create_debezium(&self, runtime: &Runtime<'_>) -> Outcome<()> {
-        let (name, table) = (&self.name, &self.workload.tables.names[0]);
+        let name = &self.name;
+        let table = &self.workload.tables.names[0];
         let topics = [format!("{name}.public.{table}")];
         self.bench.brokers.observer.create(&topics, 1, 1).await?;
+
         let mut source = self.source.postgres()?.streaming_config(name, name);
         merge(
             &mut source,
             json!({ "topic.prefix": name, "snapshot.mode": "initial" }),
         );
+
         let services = &self.bench.target.services;
         let mut sink =
             jdbc_sink::Database::Postgres.config(services, systems::System::KafkaConnect, &topics[0]);
@@ -158,6 +166,7 @@ impl<'p> Pipeline<'p> {
             json!({ "collection.name.format": table, "primary.key.mode": "record_key" }),
         );
         merge(&mut sink, json!({ "delete.enabled": "true" }));
+
         for (connector, config) in self.connectors().iter().zip([source, sink]) {
             runtime.rest.create(connector, &config).await?;
         }

@@ -172,6 +172,10 @@ fn headings() -> String {
 }
 
 fn row([case, phase, system]: [&str; 3], cells: &[String]) -> String {
-    let cells = Vec::from_iter(cells.iter().map(|cell| format!("{cell:>9}"))).concat();
+    let cells = cells
+        .iter()
+        .map(|cell| format!("{cell:>9}"))
+        .collect::<Vec<_>>()
+        .concat();
     format!("{case:<12}{phase:<8}{system:<8}{}", cells.trim_end())
 }

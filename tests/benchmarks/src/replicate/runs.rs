@@ -34,7 +34,8 @@ impl Bench<'_> {
         system: System,
         mut results: Option<&mut Results<'_>>,
     ) -> Outcome<()> {
-        let (case, pipeline) = (workload.case, Pipeline::prepare(self, workload, system).await?);
+        let case = workload.case;
+        let pipeline = Pipeline::prepare(self, workload, system).await?;
         for &phase in case.phases() {
             let mut figures = Figures::new();
             let outcome =
@@ -44,6 +45,7 @@ impl Bench<'_> {
                 let reason = vec![Chain(cause.as_ref()).to_string()];
                 error = Some([reason, pipeline.statuses().await].concat().join("\n  "));
             }
+
             if let Some(results) = &mut results {
                 results.add(Line {
                     case,
@@ -69,7 +71,8 @@ impl Bench<'_> {
         phase: Phase,
         figures: Option<&mut Figures>,
     ) -> Outcome<()> {
-        let (workload, queries) = (pipeline.workload, self.prepare(pipeline, phase).await?);
+        let workload = pipeline.workload;
+        let queries = self.prepare(pipeline, phase).await?;
         let step = pipeline.supervise(async {
             match phase {
                 Phase::Copy => pipeline.create().await?,
@@ -78,13 +81,16 @@ impl Bench<'_> {
             }
             pipeline.await_rows(&queries).await.map(|()| Vec::new())
         });
+
         let Some(figures) = figures else {
             return step.await.map(drop);
         };
+
         let bytes_before = self.brokers.bytes(&pipeline.name)?;
         if !self.args.no_wait {
             quiet::wait().await?;
         }
+
         let label = [name(&workload.case), name(&phase), name(&pipeline.system)].join("-");
         let profiler = Profiler::start(self.args.perf.as_deref(), &label, &PERF_OPTIONS).await?;
         let meter = Meter::start(pipeline).await?;
@@ -94,6 +100,7 @@ impl Bench<'_> {
         } else {
             &workload.changed
         };
+
         let measured = meter.finish(tables.records);
         profiler.stop().await?;
         *figures = measured.map_err(|error| format!("cannot measure a process: {error}"))?;
@@ -104,6 +111,7 @@ impl Bench<'_> {
         if phase == Phase::Copy {
             figures.insert(Figure::TablesMb, megabytes(workload.bytes)?);
         }
+
         let latencies = outcome?;
         for (figure, percent) in [(Figure::MedianMs, 50), (Figure::P99Ms, 99)] {
             figures.extend(

@@ -87,7 +87,8 @@ fn print(args: &Args, mut lines: Vec<Line>) -> Outcome<()> {
     let figure = |line: &Line| line.p99_ms.unwrap_or(line.seconds);
     lines.sort_by(|a, b| key(a).cmp(&key(b)).then(figure(a).total_cmp(&figure(b))));
     let groups = lines.chunk_by(|a, b| key(a) == key(b));
-    let medians = Vec::from_iter(groups.map(|runs| runs[runs.len() / 2].clone()));
+    let medians: Vec<_> = groups.map(|runs| runs[runs.len() / 2].clone()).collect();
+
     if !args.json {
         print_row("case", "system", &HEADINGS);
     }
@@ -98,6 +99,7 @@ fn print(args: &Args, mut lines: Vec<Line>) -> Outcome<()> {
         };
         let baseline = medians.iter().find(|other| key(other) == baseline);
         line.times_baseline = baseline.map(|baseline| line.seconds / baseline.seconds);
+
         let cells = [
             (Some(line.seconds), 3),
             (line.times_baseline, 2),
@@ -147,6 +149,7 @@ impl Bench<'_> {
         }
         let runtime = replicator.map(Replicator::runtime);
         runtime.iter().try_for_each(Runtime::reset_peaks)?;
+
         let began = std::time::Instant::now();
         self.limit(case, step).await?;
         let seconds = began.elapsed().as_secs_f64();

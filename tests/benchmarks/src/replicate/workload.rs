@@ -68,6 +68,7 @@ impl Workload {
             condition: format!("{key} = {last}"),
             column,
         };
+
         if self.case != Case::Pgbench {
             return self
                 .tables
@@ -101,6 +102,7 @@ impl Workload {
                 "SELECT sum(data_length) FROM information_schema.tables WHERE table_schema = database()";
             return Ok(session.text(size).await?.parse()?);
         };
+
         self.create_tables(source, postgres).await?;
         if self.case == Case::Pgbench {
             self.initialize_pgbench(source, "G").await?;
@@ -114,6 +116,7 @@ impl Workload {
                     .await?;
             }
         }
+
         // Otherwise each run would pay for setting hint bits.
         postgres.execute("VACUUM ANALYZE").await?;
         let size = "SELECT sum(pg_relation_size(oid) + coalesce(pg_relation_size(reltoastrelid), 0))::text \
@@ -182,11 +185,11 @@ impl Workload {
 
     /// The writes of pgbench's default script, as a seeded loop in the server, which needs no round trips.
     fn pgbench_statement(&self) -> String {
-        let (accounts, branches) = (self.tables.records, self.branches());
-        let (tellers, count) = (
-            branches * PGBENCH_BRANCH_TELLERS,
-            self.changed.rows / PGBENCH_TRANSACTION_ROWS,
-        );
+        let accounts = self.tables.records;
+        let branches = self.branches();
+        let tellers = branches * PGBENCH_BRANCH_TELLERS;
+        let count = self.changed.rows / PGBENCH_TRANSACTION_ROWS;
+
         format!(
             "DO $$ DECLARE account int; teller int; branch int; amount int; BEGIN PERFORM setseed(0); \
              FOR n IN 1..{count} LOOP \

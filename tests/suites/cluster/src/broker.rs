@@ -99,7 +99,7 @@ impl Broker {
                 .1
                 .to_owned()
         };
-        Vec::from_iter(self.names.iter().map(address)).join(",")
+        self.names.iter().map(address).collect::<Vec<_>>().join(",")
     }
 
     async fn signal(&self, signal: &str) -> Result<(), ShellError> {

@@ -123,7 +123,8 @@ impl Users {
         let mut tasks = JoinSet::new();
         for user in 0..2 * USERS {
             let mut rng = StdRng::seed_from_u64(seed ^ (user + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-            let (users, stop) = (Arc::clone(self), stop.clone());
+            let users = Arc::clone(self);
+            let stop = stop.clone();
             tasks.spawn(async move {
                 let mut count = 0;
                 while !stop.is_cancelled() {
@@ -136,6 +137,7 @@ impl Users {
                 }
             });
         }
+
         tasks
     }
 
@@ -172,9 +174,11 @@ impl Users {
         let result = tokio::time::timeout(REQUEST_TIMEOUT, asked)
             .await
             .unwrap_or(Ok(Answer::Unknown));
+
         let face = if by_rest { "REST" } else { "gRPC" };
         self.journal
             .note(&format!("node-{} by {face}: {request:?}: {result:?}", node + 1));
+
         let mut all = self.kept();
         match result {
             Ok(answer) => {

@@ -38,15 +38,18 @@ pub fn libraries(folder: &Path) -> Result<String, ClockError> {
 }
 
 fn compiled(folder: &Path) -> Result<PathBuf, ClockError> {
-    let (file, library) = (folder.join("waits.c"), folder.join("waits.so"));
+    let file = folder.join("waits.c");
+    let library = folder.join("waits.so");
     if library.exists() {
         return Ok(library);
     }
+
     let io = |source| ClockError::Io {
         file: file.clone(),
         source,
     };
     std::fs::write(&file, WAITS).map_err(io)?;
+
     let output = Command::new("cc")
         .args(["-shared", "-fPIC", "-O2", "-o"])
         .args([&library, &file])

@@ -80,14 +80,17 @@ impl Cluster {
             network: &network,
             watch,
         };
+
         let mut disks = BTreeMap::new();
         for node in (0..NODES).filter(|node| plan.fills_disk_of(*node)) {
             disks.insert(node, Disk::mount(setting.data_of(node)).await?);
         }
+
         let mut programs = BTreeMap::new();
         for node in 0..NODES {
             programs.insert(Place::Node(node), Mutex::new(setting.node(node)?));
         }
+
         let broker = Broker::start(
             network.enter(Place::Broker),
             network.address(Place::Broker),
@@ -99,6 +102,7 @@ impl Cluster {
             let program = setting.worker(worker, &broker.bootstrap())?;
             programs.insert(Place::Worker(worker), Mutex::new(program));
         }
+
         Ok(Self {
             programs,
             broker: Mutex::new(broker),

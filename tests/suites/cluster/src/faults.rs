@@ -39,12 +39,14 @@ pub async fn carry_out(
     let begin = Instant::now();
     let mut faults = JoinSet::new();
     for timed in plan.faults.clone() {
-        let (cluster, journal) = (Arc::clone(cluster), Arc::clone(journal));
+        let cluster = Arc::clone(cluster);
+        let journal = Arc::clone(journal);
         faults.spawn(async move {
             sleep_until(begin + timed.at).await;
             cluster.inject(timed, &journal).await
         });
     }
+
     while let Some(joined) = faults.join_next().await {
         joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))?;
     }
@@ -112,6 +114,7 @@ impl Cluster {
                 self.inject_network_fault(fault, lasts).await?;
             }
         }
+
         journal.note(&format!("over: {fault}"));
         Ok(())
     }

@@ -46,7 +46,8 @@ pub async fn find(broker: &Broker, partitions: &[(String, u32)]) -> Result<BTree
 /// # Errors
 /// If Kafka's tool fails.
 pub async fn abort(broker: &Broker, hanging: &Hanging) -> Result<(), ShellError> {
-    let (partition, start) = (hanging.partition.to_string(), hanging.start.to_string());
+    let partition = hanging.partition.to_string();
+    let start = hanging.start.to_string();
     let words = [
         TOOL,
         "abort",

@@ -48,7 +48,9 @@ fn main() -> io::Result<ExitCode> {
 
 async fn make_runs(args: &Args) -> io::Result<ExitCode> {
     let first = args.seed.unwrap_or_else(|| u64::from(rand::random::<u16>()));
-    let (mut passed, mut failed, mut not_made) = (0, 0, 0);
+    let mut passed = 0;
+    let mut failed = 0;
+    let mut not_made = 0;
     for seed in first..first + args.runs {
         let begin = Instant::now();
         let faulty = Duration::from_secs(args.seconds);
@@ -57,6 +59,7 @@ async fn make_runs(args: &Args) -> io::Result<ExitCode> {
             .tempdir()?;
         // Some servers run as another user.
         std::fs::set_permissions(folder.path(), std::os::unix::fs::PermissionsExt::from_mode(0o711))?;
+
         let outcome = if args.replicated {
             replicated::run(seed, faulty, folder.path()).await
         } else {
@@ -67,6 +70,7 @@ async fn make_runs(args: &Args) -> io::Result<ExitCode> {
             Ok(_) => failed += 1,
             Err(_) => not_made += 1,
         }
+
         tell(seed, &outcome, begin.elapsed())?;
         if args.keep || outcome.is_err() || outcome.is_ok_and(|report| !report.violations.is_empty()) {
             let folder = folder.keep();
@@ -80,6 +84,7 @@ async fn make_runs(args: &Args) -> io::Result<ExitCode> {
             )?;
         }
     }
+
     writeln!(
         io::stdout(),
         "{passed} runs passed, {failed} failed, {not_made} could not be executed"
@@ -111,6 +116,7 @@ fn tell(seed: u64, outcome: &Result<Report, RunError>, took: Duration) -> io::Re
                 report.requests,
                 report.settled_after.as_secs_f64()
             )?;
+
             if let Some(gap) = report.silent_leader_gap {
                 let seconds = gap.as_secs_f64();
                 writeln!(
@@ -132,6 +138,7 @@ fn tell(seed: u64, outcome: &Result<Report, RunError>, took: Duration) -> io::Re
                     report.hanging
                 )?;
             }
+
             for violation in &report.violations {
                 writeln!(out, "  {violation}")?;
             }

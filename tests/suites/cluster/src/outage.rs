@@ -44,6 +44,7 @@ impl Outage<'_> {
     pub async fn run(&self, seed: u64, numbers: &[Numbers]) -> Result<OutageReport, RunError> {
         let first_lines = numbers.iter().map(|source| (source.source().to_owned(), 0..1));
         self.work.wait_for_all(&first_lines.collect()).await?;
+
         let mut report = OutageReport::default();
         report.violations.extend(self.interrupt(seed).await?);
         let recovered = async {
@@ -56,6 +57,7 @@ impl Outage<'_> {
         report
             .violations
             .extend(recovered.await.err().map(|error| error.to_string()));
+
         let runs = self.watch.runs();
         let outputs: Vec<_> = self.work.arrived().into_iter().map(|(_, lines)| lines).collect();
         for (task, source) in self.work.source_tasks() {
@@ -80,12 +82,14 @@ impl Outage<'_> {
             }
             nodes.push(program);
         }
+
         let have_stopped = || async {
             let running = self.watch.running();
             let runs = |task: &String| running.iter().any(|(unit, _)| unit == task);
             !self.work.source_tasks().any(|(task, _)| runs(&task))
         };
         let stopped = wait_until("source tasks to stop with the lease", STOP_TIMEOUT, have_stopped).await;
+
         for node in &mut nodes {
             node.start_again()?;
         }

@@ -308,7 +308,8 @@ impl fmt::Display for Fault {
             Self::Cut(one, other) => write!(f, "cut between {one} and {other}"),
             Self::Isolate(place) => write!(f, "cut around {place}"),
             Self::Split { node, worker } => {
-                let (node, worker) = (Place::Node(*node), Place::Worker(*worker));
+                let node = Place::Node(*node);
+                let worker = Place::Worker(*worker);
                 write!(f, "cut between {node} with {worker} and the others")
             }
             Self::Slow { place, kbit } => write!(f, "{place} sends at {kbit} kbit/s"),

@@ -89,6 +89,7 @@ impl Program {
             clock,
             ..
         } = &self.spec;
+
         let mut command = Command::new(&enter[0]);
         command
             .args(&enter[1..])
@@ -100,9 +101,10 @@ impl Program {
                 .env("LD_PRELOAD", libraries)
                 .env("FAKETIME_TIMESTAMP_FILE", file)
                 .env("FAKETIME_CACHE_DURATION", CLOCK_CACHE_S)
-                // Only the wall clock: no machine's monotonic clock jumps.
+                // Fake only the wall clock, because no machine's monotonic clock jumps.
                 .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         }
+
         self.process = Some(Process::spawn(command, log)?);
         self.may_end = false;
         Ok(())
@@ -166,11 +168,14 @@ impl Program {
         let Some(status) = process.ended()? else {
             return Ok(None);
         };
+
         let output = process.output()?;
         self.process = None;
         self.watch.ended(self.spec.place);
+
         let errors: Vec<&str> = output.lines().filter(|line| line.contains(" ERROR ")).collect();
-        let (place, last) = (self.spec.place, errors.last().unwrap_or(&"none"));
+        let place = self.spec.place;
+        let last = errors.last().unwrap_or(&"none");
         Ok(Some(ProcessExit {
             how: format!("{place} exited on its own ({status}); last error: {last}"),
             was_expected: self.may_end && errors.iter().any(|error| error.contains(STORE_STOPPED)),

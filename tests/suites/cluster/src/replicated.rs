@@ -45,7 +45,9 @@ pub async fn run(seed: u64, faulty: Duration, folder: &Path) -> Result<Report, R
     let journal = Arc::new(Journal::create(&folder.join("events.log"))?);
     let watch = Arc::new(Watch::new(Arc::clone(&journal)));
     let cluster = Arc::new(Cluster::start(&plan, folder, &watch).await?);
-    let (api, ended, mut looking) = (cluster.api(folder)?, Ended::default(), JoinSet::new());
+    let api = cluster.api(folder)?;
+    let ended = Ended::default();
+    let mut looking = JoinSet::new();
     looking.spawn(keep_looking(Arc::clone(&watch)));
     looking.spawn(faults::keep_alive(
         Arc::clone(&cluster),
@@ -77,7 +79,8 @@ pub async fn run(seed: u64, faulty: Duration, folder: &Path) -> Result<Report, R
             firsts
         }
     );
-    let (firsts, mut written) = (firsts?, Written::new());
+    let firsts = firsts?;
+    let mut written = Written::new();
     journal.note("all faults are repaired");
     for source in &mut numbers {
         let first = firsts.get(source.source()).copied().unwrap_or(0);
@@ -155,6 +158,7 @@ async fn disturb_kafka(
                 admin.create(*source).await?;
             }
         }
+
         journal.note(&format!("over: {fault:?}"));
         sleep(PAUSE).await;
         if let KafkaFault::Recreate(source) = *fault {
@@ -196,7 +200,8 @@ impl Admin {
     /// The first topic needs all its replicas, so any stopped broker blocks it while its producer serves other topics.
     /// The brokers may already have auto-created a deleted topic for its source.
     async fn create(&self, source: usize) -> Result<(), TimedOut> {
-        let (name, min_in_sync) = (topic(source), if source == 0 { 3 } else { 2 });
+        let name = topic(source);
+        let min_in_sync = if source == 0 { 3 } else { 2 };
         let created = || self.topics.ensure_replicated(&name, self.partitions, min_in_sync);
         wait_until("the topic's creation", ADMIN_TIMEOUT, created).await
     }

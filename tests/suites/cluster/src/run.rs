@@ -80,6 +80,7 @@ pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, RunError> {
     let watch = Arc::new(Watch::new(Arc::clone(&journal)));
     let cluster = Arc::new(Cluster::start(plan, folder, &watch).await?);
     let api = cluster.api(folder)?;
+
     let mut looking = JoinSet::new();
     looking.spawn(keep_looking(Arc::clone(&watch)));
     let ended = Ended::default();
@@ -88,10 +89,12 @@ pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, RunError> {
         Arc::clone(&journal),
         Arc::clone(&ended),
     ));
+
     let work = Work::create(plan, &api.rest[0], folder).await?;
     settled::wait(&api, &watch).await?;
     let users = Arc::new(Users::new(api, Arc::clone(&journal)));
     users.steady_were_created();
+
     let mut run = Run {
         plan,
         folder,
@@ -103,6 +106,7 @@ pub async fn run(plan: &Plan, folder: &Path) -> Result<Report, RunError> {
         ended,
         report: Report::default(),
     };
+
     let written = run.break_things().await?;
     run.heal(&written).await;
     run.judge(&written).await?;
@@ -224,6 +228,7 @@ impl Run<'_> {
         let broker = self.cluster.broker.lock().await;
         let lines = self.work.in_topics(&broker, written).await?;
         drop(broker);
+
         let found = &mut self.report.violations;
         let in_topics = delivered::check(delivery, partitions, written, &lines);
         found.extend(
@@ -232,11 +237,13 @@ impl Run<'_> {
                 .map(|wrong| format!("in the topics: {wrong}")),
         );
         self.report.repeats = delivered::repeats(&lines);
+
         for (sink, lines) in self.work.arrived() {
             // File sinks deliver at least once, even when the sources are exactly-once.
             let wrong = delivered::check(Delivery::AtLeastOnce, partitions, written, &lines);
             found.extend(wrong.into_iter().map(|wrong| format!("in {sink}: {wrong}")));
         }
+
         let (history, wrong) = self.users.results();
         self.report.requests = history.values().map(Vec::len).sum();
         found.extend(wrong);
@@ -251,18 +258,22 @@ impl Run<'_> {
         if let Err(error) = settled::delete_all(self.users.api(), &self.watch).await {
             self.report.violations.push(error.to_string());
         }
+
         let broker = self.cluster.broker.lock().await;
         if let Err(error) = settled::wait_for_empty_groups(&broker).await {
             self.report.violations.push(error.to_string());
         }
         drop(broker);
+
         let is_unfenced = |unit: &str| {
             let is_source_task = unit.matches('-').count() == 2 && !unit.starts_with("sink-");
             self.plan.delivery == Delivery::AtLeastOnce && is_source_task
         };
-        let (runs, frozen) = (self.watch.runs(), self.watch.frozen_times());
+        let runs = self.watch.runs();
+        let frozen = self.watch.frozen_times();
         let twice = overlaps::check(&runs, &frozen, is_unfenced, self.journal.now());
         self.report.violations.extend(twice);
+
         self.report.violations.extend(self.watch.panics());
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         self.report.violations.extend(ended.iter().cloned());

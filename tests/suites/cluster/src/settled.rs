@@ -93,11 +93,13 @@ fn check_settled(connectors: &[v1::ListedConnector], running: &Units) -> Result<
     // Units that may or may not be running: the instance of a stopped connector, and paused units, which may not log
     // their start until they are resumed.
     let mut allowed = Units::new();
+
     for listed in connectors {
         let name = &listed.name;
         let (Some(info), Some(status)) = (&listed.connector, &listed.status) else {
             return Err(format!("{name} has no status"));
         };
+
         let target = info.target_state();
         let instance = unit(name, status.connector.as_ref(), target)?;
         if target == v1::TargetState::Stopped {
@@ -107,6 +109,7 @@ fn check_settled(connectors: &[v1::ListedConnector], running: &Units) -> Result<
             }
             continue;
         }
+
         let is_paused = target == v1::TargetState::Paused;
         let found = if is_paused { &mut allowed } else { &mut wanted };
         found.insert(instance);
@@ -122,6 +125,7 @@ fn check_settled(connectors: &[v1::ListedConnector], running: &Units) -> Result<
             )?);
         }
     }
+
     let too_few: Vec<_> = wanted.difference(running).collect();
     let too_many: Vec<_> = running
         .difference(&wanted)
@@ -143,6 +147,7 @@ fn unit(
     target: v1::TargetState,
 ) -> Result<(String, Place), String> {
     let status = status.ok_or_else(|| format!("{name} has no status"))?;
+
     let wanted = match target {
         v1::TargetState::Paused => v1::UnitState::Paused,
         v1::TargetState::Stopped => v1::UnitState::Stopped,
@@ -157,6 +162,7 @@ fn unit(
             wanted.as_str_name()
         ));
     }
+
     let place = (0..WORKERS)
         .map(Place::Worker)
         .find(|place| status.worker_id == format!("{place}:8083"));

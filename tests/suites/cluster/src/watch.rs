@@ -216,7 +216,9 @@ impl<'a> LogEvent<'a> {
         if !began && !ended {
             return None;
         }
-        let (unit, epoch) = (field(line, "unit=")?, field(line, "epoch=")?);
+
+        let unit = field(line, "unit=")?;
+        let epoch = field(line, "epoch=")?;
         Some(if began {
             Self::Began { unit, epoch }
         } else {

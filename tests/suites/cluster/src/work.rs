@@ -53,6 +53,7 @@ impl Work {
             create(rest, &format!("source-{index}"), config).await?;
             inputs.insert(topic, input);
         }
+
         let topics: Vec<&str> = inputs.keys().map(String::as_str).collect();
         let mut outputs = Vec::new();
         for index in 0..SINKS {
@@ -68,6 +69,7 @@ impl Work {
             create(rest, &format!("sink-{index}"), pairs.to_vec()).await?;
             outputs.push(output);
         }
+
         for name in Users::steady() {
             let mut config = source(&folder.join("nothing.txt"), "api");
             config.push((VALUE.to_owned(), "steady".to_owned()));

@@ -82,6 +82,7 @@ fn in_members(path: &str, java: &JsonMap<String, Json>, towpath: &JsonMap<String
             &format!("{:?}", names(towpath)),
         ));
     }
+
     let key = java.get("name").and_then(Json::as_str).unwrap_or_default();
     let is_plugin_version = key.ends_with("plugin.version");
     java.iter().find_map(|(name, one)| {
@@ -94,11 +95,13 @@ fn in_members(path: &str, java: &JsonMap<String, Json>, towpath: &JsonMap<String
         if wanted_member(name, one, other).is_some() {
             return None;
         }
+
         let path = format!("{path}.{name}");
         match (name.as_str(), one, other) {
             ("recommended_values", Json::Array(one), Json::Array(other)) if names_a_plugin(key) => {
                 let (one, other) = shared(one, other, Json::clone);
-                let (one, other) = (one.into(), other.into());
+                let one = one.into();
+                let other = other.into();
                 find(&path, &one, &other).filter(|_| wanted_member(name, &one, &other).is_none())
             }
             ("configs", Json::Array(one), Json::Array(other)) => in_configs(&path, one, other),
@@ -134,7 +137,8 @@ fn is_of_tests(plugin: &Json) -> bool {
 }
 
 fn in_items(path: &str, java: &[Json], towpath: &[Json]) -> Option<String> {
-    let (mut java, mut towpath) = (java.to_vec(), towpath.to_vec());
+    let mut java = java.to_vec();
+    let mut towpath = towpath.to_vec();
     if java
         .iter()
         .chain(&towpath)
@@ -146,12 +150,14 @@ fn in_items(path: &str, java: &[Json], towpath: &[Json]) -> Option<String> {
             (plugin["class"].clone(), plugin["type"].clone())
         });
     }
+
     let is_unordered =
         |items: &[Json]| path.is_empty() && items.iter().all(Json::is_string) || path.ends_with(".offsets");
     if is_unordered(&java) {
         java.sort_by_key(ToString::to_string);
         towpath.sort_by_key(ToString::to_string);
     }
+
     if java.len() != towpath.len() {
         return Some(both(path, &short(&java.into()), &short(&towpath.into())));
     }
@@ -168,6 +174,7 @@ fn in_configs(path: &str, java: &[Json], towpath: &[Json]) -> Option<String> {
             .unwrap_or_default()
             .to_owned()
     };
+
     let split = |configs: &[Json]| {
         let names = configs.iter().map(name);
         let (mut unordered, ordered): (Vec<_>, Vec<_>) =
@@ -182,13 +189,15 @@ fn in_configs(path: &str, java: &[Json], towpath: &[Json]) -> Option<String> {
             &format!("{:?}", split(towpath)),
         ));
     }
+
     let sorted = |configs: &[Json]| {
         let mut configs = configs.to_vec();
         // A key may appear twice.
         configs.sort_by_key(name);
         configs
     };
-    let (java, towpath) = (sorted(java), sorted(towpath));
+    let java = sorted(java);
+    let towpath = sorted(towpath);
     let mut pairs = java.iter().zip(&towpath);
     pairs.find_map(|(one, other)| find(&format!("{path}[{}]", name(one)), one, other))
 }

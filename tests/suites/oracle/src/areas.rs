@@ -53,6 +53,7 @@ pub(crate) async fn records(runner: &mut Runner<'_>, cases: &[Case]) -> Outcome<
             }
         }
     }
+
     let summary = |area, way| Summary {
         area,
         cases: cases
@@ -66,6 +67,7 @@ pub(crate) async fn records(runner: &mut Runner<'_>, cases: &[Case]) -> Outcome<
             .count(),
     };
     let summaries = vec![summary("source", Way::Source), summary("sink", Way::Sink)];
+
     mismatches.truncate(MOST_SHOWN);
     show(&shrink(runner, mismatches).await?)?;
     Ok(summaries)

@@ -29,10 +29,12 @@ pub(crate) async fn compare(
         "key.converter".into(),
         "org.apache.kafka.connect.storage.StringConverter".into(),
     );
+
     let cases = generate::structured(seed, count / 2, &config);
     let mut schemas = Schemas::new(registry);
     let mut mismatches = Vec::new();
     let mut read_back = Vec::new();
+
     for (case, mut outcomes) in cases.iter().zip(runner.run(&cases).await?) {
         let written = outcomes[0]
             .written
@@ -48,10 +50,12 @@ pub(crate) async fn compare(
         }
         note(case, &outcomes, &mut mismatches);
     }
+
     read_back.retain(|case| !case.records.is_empty());
     for (case, outcomes) in read_back.iter().zip(runner.run(&read_back).await?) {
         note(case, &outcomes, &mut mismatches);
     }
+
     let summary = Summary {
         area: "avro",
         cases: cases

@@ -85,6 +85,7 @@ pub(crate) async fn compare(
     if dialects.is_empty() {
         return Ok(Vec::new());
     }
+
     // These areas have their own instances, because Debezium's jars would change the plugin lists that others compare.
     let plugins: Vec<&str> = dialects.iter().map(|dialect| dialect.plugin()).collect();
     let place = Place {
@@ -96,6 +97,7 @@ pub(crate) async fn compare(
     };
     let systems = Systems::start(place).await?;
     let runner = Runner::new(&systems, Registry::start());
+
     let mut summaries = Vec::new();
     for dialect in dialects {
         summaries.push(compare_area(&runner, dialect, seed, count, shrinks).await?);
@@ -110,11 +112,15 @@ async fn compare_area(
     count: usize,
     shrinks: bool,
 ) -> Outcome<Summary> {
-    let (area, folder) = (dialect.area(), &runner.systems.place.folder);
+    let area = dialect.area();
+    let folder = &runner.systems.place.folder;
     let groups = groups(dialect, seed, count)?;
     let runs = stream::iter(&groups).map(|group| async move { (group, runner.run(group).await) });
     let mut runs = runs.buffered(CONCURRENT_GROUPS);
-    let (mut mismatches, mut records, mut rejected) = (Vec::new(), 0, Vec::new());
+
+    let mut mismatches = Vec::new();
+    let mut records = 0;
+    let mut rejected = Vec::new();
     while let Some((group, run)) = runs.next().await {
         let run = run?;
         for (side, output) in Side::BOTH.into_iter().zip(&run.outputs) {
@@ -126,6 +132,7 @@ async fn compare_area(
             let name = format!("{area}-{}-{}.jsonl", group.cases[0].number, side.letter());
             std::fs::write(folder.join(name), lines)?;
         }
+
         records += run.outputs[0].records.len();
         rejected.extend(run.rejected);
         for (case, differences) in differences(&run.outputs, group.dialect) {
@@ -138,6 +145,7 @@ async fn compare_area(
             mismatches.push(mismatch);
         }
     }
+
     std::fs::write(
         folder.join(format!("{area}-rejected-sql.log")),
         rejected.join("\n"),
@@ -146,6 +154,7 @@ async fn compare_area(
         "{area}: Debezium wrote {records} records; the server rejected {} transactions",
         rejected.len()
     ));
+
     let summary = Summary {
         area,
         cases: count,
@@ -190,6 +199,7 @@ fn read_table<T: DeserializeOwned>(name: &str) -> Outcome<Vec<T>> {
 /// Removes cases, columns, statements and settings for as long as the first difference remains.
 async fn shrink(runner: &Runner<'_>, mut mismatch: Mismatch) -> Outcome<Mismatch> {
     let path = mismatch.differences[0].path.clone();
+
     // Returns the smallest part of a group that still differs at that path.
     let reproduce = async |group: Group| -> Outcome<Option<Mismatch>> {
         let found = differences(&runner.run(&group).await?.outputs, group.dialect).into_iter();
@@ -203,6 +213,7 @@ async fn shrink(runner: &Runner<'_>, mut mismatch: Mismatch) -> Outcome<Mismatch
         });
         Ok(found.min_by_key(|mismatch| mismatch.group.size()))
     };
+
     'smaller: loop {
         let group = &mismatch.group;
         let candidates = match &group.cases[..] {
@@ -224,6 +235,7 @@ async fn shrink(runner: &Runner<'_>, mut mismatch: Mismatch) -> Outcome<Mismatch
         }
         break;
     }
+
     for key in mismatch.group.settings.clone().keys() {
         let mut candidate = mismatch.group.clone();
         candidate.settings.remove(key);

@@ -20,7 +20,8 @@ type OfRecords = fn(&Difference) -> bool;
 const ANSWERS: &[Wanted<OfAnswers>] = &[Wanted {
     row: "A malformed request is answered with 400 and a clear message",
     applies: |java, towpath| {
-        let (java_message, message) = (message_of(java), message_of(towpath));
+        let java_message = message_of(java);
+        let message = message_of(towpath);
         let is_same = same_text(java_message, message) || same_text(without_class(java_message), message);
         (java.status, towpath.status) == (500, 400)
             && (is_same || PARSERS.iter().any(|words| java_message.contains(words)))
@@ -119,7 +120,9 @@ fn is_same_but_for_digits(java: &str, towpath: &str) -> bool {
         parts.sort_unstable();
         parts
     };
-    let (java, towpath) = (sorted(java), sorted(towpath));
+
+    let java = sorted(java);
+    let towpath = sorted(towpath);
     let is_number = |text: &str| text.contains('.') && text.parse::<f32>().is_ok();
     java.len() == towpath.len()
         && java.iter().zip(&towpath).all(|(java, towpath)| {

@@ -72,6 +72,7 @@ fn case(seed: u64, number: usize) -> Case {
         Way::Sink
     };
     let rng = &mut rng;
+
     // Cycle through the converters and transforms, so that all are covered regardless of the seed.
     let turn = number / 2;
     let converter = if turn.is_multiple_of(4) {
@@ -79,6 +80,7 @@ fn case(seed: u64, number: usize) -> Case {
     } else {
         CONVERTERS[0]
     };
+
     let mut config = BTreeMap::new();
     set_converter(rng, &mut config, "value", converter);
     let key_converter = if rng.random_bool(0.7) {
@@ -87,6 +89,7 @@ fn case(seed: u64, number: usize) -> Case {
         pick(rng, &CONVERTERS)
     };
     set_converter(rng, &mut config, "key", key_converter);
+
     if rng.random_bool(0.4) {
         let converter = pick(
             rng,
@@ -99,6 +102,7 @@ fn case(seed: u64, number: usize) -> Case {
         );
         set_converter(rng, &mut config, "header", converter);
     }
+
     transforms::add_chain(rng, &mut config, turn);
     let shapes = [shape(rng, key_converter), shape(rng, converter)];
     let records = (0..RECORDS_EACH).map(|_| match way {
@@ -171,10 +175,10 @@ fn sink_record(
         let has_schemas = !config.contains_key(&format!("{role}.converter.schemas.enable"));
         json_bytes::generate(rng, &schema, &value, has_schemas)
     };
-    let (key, value) = (
-        bytes(key, key_is_json, "key"),
-        bytes(value, value_is_json, "value"),
-    );
+
+    let key = bytes(key, key_is_json, "key");
+    let value = bytes(value, value_is_json, "value");
+
     let mut headers = Vec::new();
     while rng.random_bool(0.5) {
         headers.push(json!([pick(rng, &HEADER_NAMES), pick(rng, &HEADER_TEXTS)]));

@@ -114,8 +114,10 @@ async fn compare(args: Args) -> Outcome<bool> {
     let temporary = tempfile::tempdir()?;
     let folder = args.folder.unwrap_or_else(|| temporary.path().to_owned());
     std::fs::create_dir_all(&folder)?;
+
     let seed = args.seed.unwrap_or_else(|| rand::random::<u32>().into());
     say(&format!("oracle: seed {seed}"));
+
     let only = if args.table.is_some() {
         vec![Area::Records]
     } else {
@@ -123,6 +125,7 @@ async fn compare(args: Args) -> Outcome<bool> {
     };
     let wanted = |area: Area| only.is_empty() || only.contains(&area);
     let cases = areas::record_cases(args.table.as_deref(), seed, args.cases)?;
+
     let place = Place {
         kafka: args.kafka,
         registry: args.registry.filter(|_| wanted(Area::Avro)),
@@ -133,6 +136,7 @@ async fn compare(args: Args) -> Outcome<bool> {
         debezium: None,
         scripted: None,
     };
+
     let mut summaries = Vec::new();
     if [Area::Rest, Area::Validate, Area::Records, Area::Avro]
         .into_iter()
@@ -153,6 +157,7 @@ async fn compare(args: Args) -> Outcome<bool> {
             summaries.push(avro::compare(&mut runner, registry, seed, args.cases / 5).await?);
         }
     }
+
     let dialects = CDC_AREAS.into_iter().filter(|(area, _)| wanted(*area));
     let dialects: Vec<Dialect> = dialects.map(|(_, dialect)| dialect).collect();
     summaries.extend(cdc::compare(&place, &dialects, seed, args.cdc_cases, !args.no_shrink).await?);
@@ -163,6 +168,7 @@ async fn compare(args: Args) -> Outcome<bool> {
     if wanted(Area::Plugins) {
         summaries.push(plugins::compare(place).await?);
     }
+
     Ok(summarize(&summaries))
 }
 

@@ -74,8 +74,10 @@ mod tests {
             &Json::Null,
             &json!({"$map": [[1, "x"], [{"$int8": 1}, {"$decimal": "1.50"}]]}),
         );
+
         let decimal = json!({"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "version": 1, "parameters": {"scale": "2"}});
         there_and_back(&decimal, &json!({"$decimal": "1.50"}));
+
         let inner = json!({"type": "struct", "optional": true, "name": "in", "fields": [["x", "string?"]]});
         let outer = json!({"type": "struct", "fields": [
             ["id", "int64"], ["in", inner], ["all", {"type": "array", "values": inner}],

@@ -41,6 +41,7 @@ pub(crate) async fn compare(place: Place) -> Outcome<Summary> {
     };
     let systems = Systems::start(place).await?;
     let mut summary = lists(&systems).await?;
+
     // Bind without listening, so that connections are refused and no other process can take the port.
     let closed = TcpSocket::new_v4()?;
     closed.bind(([127, 0, 0, 1], 0).into())?;
@@ -48,6 +49,7 @@ pub(crate) async fn compare(place: Place) -> Outcome<Summary> {
         summary.cases += 1;
         summary.take(rest::run(&systems, &script).await?);
     }
+
     let cases = record_cases()?;
     let mut runner = Runner::new(&systems)?;
     debezium::compare(&mut runner, &mut summary).await?;
@@ -75,6 +77,7 @@ async fn lists(systems: &Systems) -> Outcome<Summary> {
         };
         native.iter().any(is_same)
     };
+
     let list = async |side: Side| {
         let listed = systems.rest(side).get(LIST).await.unwrap_or_default();
         let entries = listed
@@ -85,10 +88,13 @@ async fn lists(systems: &Systems) -> Outcome<Summary> {
         let lines = entries.map(|entry| format!("{} {} {}", entry["type"], entry["class"], entry["version"]));
         lines.collect::<Vec<_>>()
     };
-    let (java, towpath) = (list(Side::Java).await, list(Side::Towpath).await);
+
+    let java = list(Side::Java).await;
+    let towpath = list(Side::Towpath).await;
     if java.is_empty() {
         return Err("Kafka Connect lists no plugins".into());
     }
+
     let mut summary = Summary {
         area: "plugins",
         cases: java.len(),
@@ -112,6 +118,7 @@ async fn lists(systems: &Systems) -> Outcome<Summary> {
 fn requests(closed_port: u16) -> Outcome<Vec<Script>> {
     let lines = include_str!("../cases/plugin-validations.jsonl").replace(CLOSED, &closed_port.to_string());
     let mut validations: Vec<Validation> = table(&lines)?;
+
     // This area compares the jars, so a class that is also native is asked for by the jar's version.
     let jar_version = |class: &str| {
         let version = if class.contains(".jdbc.") {
@@ -127,6 +134,7 @@ fn requests(closed_port: u16) -> Outcome<Vec<Script>> {
                 .insert("connector.plugin.version".to_owned(), version.into());
         }
     }
+
     let classes: BTreeSet<&str> = validations.iter().map(|case| case.plugin.as_str()).collect();
     let keys = classes.iter().map(|class| {
         let version = jar_version(class).unwrap_or("latest");
@@ -139,6 +147,7 @@ fn requests(closed_port: u16) -> Outcome<Vec<Script>> {
     let creations =
         of_mongodb.map(|case| Request::new("PUT", "/connectors/checked/config", Some(json!(case.config))));
     let others = keys.chain(creations).map(Script::from_request);
+
     Ok(validations
         .iter()
         .map(Validation::to_script)

@@ -90,10 +90,8 @@ async fn compare(systems: &Systems, step: &Step) -> Outcome<Compared> {
             let wanted = step.until.as_deref().unwrap_or_default();
             answer.body.to_string().contains(wanted)
         };
-        let (found, is_early) = (
-            difference(&java, &towpath),
-            !(is_there(&java) && is_there(&towpath)),
-        );
+        let found = difference(&java, &towpath);
+        let is_early = !(is_there(&java) && is_there(&towpath));
         let found = found.filter(|_| wanted_answer(&java, &towpath).is_none());
         let max_wait = if is_early { TIMEOUT } else { CATCH_UP };
         if !is_early && (found.is_none() || !is_read) || begun.elapsed() > max_wait {
@@ -117,6 +115,7 @@ async fn ask(systems: &Systems, side: Side, request: &Request) -> Outcome<Answer
             .transpose()?,
         headers: request.headers.clone(),
     };
+
     let rest = systems.rest(side);
     let answer = rest.send(&request).await?;
     let text = |text: &str| {

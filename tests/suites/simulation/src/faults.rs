@@ -42,11 +42,9 @@ impl World {
     /// Stalls a link in one or both directions. After the outage it either delivers everything or is reset.
     fn hold_up_some_link(&mut self, outage: Millis) {
         let until = self.now() + outage;
-        let (there, back, breaks) = (
-            self.rng.random_bool(0.7),
-            self.rng.random_bool(0.7),
-            self.rng.random_bool(0.5),
-        );
+        let there = self.rng.random_bool(0.7);
+        let back = self.rng.random_bool(0.7);
+        let breaks = self.rng.random_bool(0.5);
         let Some(id) = self.some_link() else { return };
         if let Some(link) = self.links.get_mut(&id) {
             if there {

@@ -261,6 +261,7 @@ impl Group {
         let proposer = proposer_of(&command);
         let count = self.proposed.entry((node, proposer.clone())).or_default();
         *count += 1;
+
         // Seed the delay per proposer, because the runtime decides the order in which simultaneous proposals arrive
         // here.
         let mut rng = StdRng::seed_from_u64(self.seed ^ hash_of(&(node, &proposer, *count)));
@@ -268,6 +269,7 @@ impl Group {
         let delay = rng.random_range(1..=longest);
         let at = (self.agenda.now() + delay).max(self.nodes[node].last_decision);
         self.nodes[node].last_decision = at;
+
         self.proposal_count += 1;
         let pending = Pending {
             node,
@@ -300,6 +302,7 @@ impl Group {
             drop(pending.answer.send(no_quorum));
             return None;
         }
+
         let fate = self.rng.random_range(0..100);
         if self.writes_may_fail && fate < 5 {
             let refused = if fate < 2 {
@@ -310,6 +313,7 @@ impl Group {
             drop(pending.answer.send(refused));
             return None;
         }
+
         let node = pending.node;
         self.log.push(pending.command.clone());
         let outcome = self.apply_next(node);
@@ -320,6 +324,7 @@ impl Group {
             Ok(outcome.clone())
         };
         drop(pending.answer.send(answer));
+
         for follower in (0..NODES).filter(|follower| *follower != node) {
             self.replicate(follower);
         }

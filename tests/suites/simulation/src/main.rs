@@ -62,6 +62,7 @@ fn main() -> io::Result<ExitCode> {
     let (first, last) = args.seed.map_or(many, |seed| (seed, seed));
     let begin = Instant::now();
     let total = run_all(first, last)?;
+
     let mut out = io::stdout().lock();
     for violation in total.violations.iter().take(MAX_SHOWN) {
         writeln!(out, "\n{violation}")?;
@@ -75,6 +76,7 @@ fn main() -> io::Result<ExitCode> {
         total.slowest_ms,
         begin.elapsed().as_secs_f64()
     )?;
+
     let failed = total.violations.len();
     writeln!(
         out,
@@ -91,6 +93,7 @@ fn main() -> io::Result<ExitCode> {
 fn run_all(first: u64, last: u64) -> io::Result<Total> {
     let next = AtomicU64::new(first);
     let total = Mutex::new(Total::default());
+
     let work = || -> io::Result<()> {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -101,11 +104,13 @@ fn run_all(first: u64, last: u64) -> io::Result<Total> {
             let mut total = total.lock().unwrap_or_else(PoisonError::into_inner);
             total.add(outcome);
             if total.done.is_multiple_of(PROGRESS) {
-                let (done, failed) = (total.done, total.violations.len());
+                let done = total.done;
+                let failed = total.violations.len();
                 writeln!(io::stdout(), "{done} seeds, {failed} failed")?;
             }
         }
     };
+
     let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();

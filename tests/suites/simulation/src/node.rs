@@ -96,6 +96,7 @@ impl Node {
         .expect("the lease is long enough");
         let service = scheduler.service();
         tasks.spawn(scheduler.run());
+
         let agenda = Arc::clone(agenda);
         let dial = move |link, outgoing, tasks: &mut JoinSet<()>| {
             tasks.spawn(pump(service.clone(), link, outgoing, Arc::clone(&agenda)))

@@ -64,6 +64,7 @@ impl Users {
         let number = self.count;
         let connector = rng.random_range(0..self.connectors);
         let name = ConnectorName::new(format!("c{connector}")).expect("it is a name");
+
         let (request, action) = match rng.random_range(0..100) {
             0..30 => {
                 let value = number.to_string();
@@ -93,6 +94,7 @@ impl Users {
                 (Request::Write(command), None)
             }
         };
+
         if let Some(action) = action {
             let asked = Asked {
                 connector: name.as_str().to_owned(),
@@ -115,6 +117,7 @@ impl Users {
         let (Action::Create(value) | Action::Put(value)) = action else {
             return Request::Read(name);
         };
+
         let mut config = ConnectorConfig::new();
         config.insert("connector.class", class);
         config.insert("tasks.max", rng.random_range(0..=self.max_tasks).to_string());
@@ -124,6 +127,7 @@ impl Users {
             config.insert("autoscale.max.lag", "10");
             config.insert("autoscale.window.ms", "1000");
         }
+
         Request::Write(Command::PutConnector {
             name,
             config: Arc::new(config),

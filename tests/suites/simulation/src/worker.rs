@@ -151,7 +151,8 @@ impl Process {
     }
 
     pub(crate) fn describe_lease(&self) -> String {
-        let (until, clock) = (self.lease_until, self.clock);
+        let until = self.lease_until;
+        let clock = self.clock;
         let state = if self.lease_is_lost { "lost" } else { "held" };
         format!("lease until {until:?}, {state}, {clock:?}")
     }

@@ -81,6 +81,7 @@ impl World {
         let nodes = (0..NODES)
             .map(|node| Some(Node::start(&group, node, seed, &agenda, &living, &mut tasks)))
             .collect();
+
         let worker_count = rng.random_range(1..=4);
         let workers = (0..worker_count)
             .map(|number| Worker {
@@ -97,6 +98,7 @@ impl World {
                 alarm: None,
             })
             .collect();
+
         Self {
             users: Users::new(&mut rng, placement::is_measured(seed)),
             departures: BTreeMap::new(),
@@ -205,6 +207,7 @@ impl World {
         loop {
             let next = self.now() + LOOK_MS;
             self.until(next).await?;
+
             let state = {
                 let group = lock(&self.group);
                 group.leader.map(|leader| group.nodes[leader].state.clone())
@@ -216,6 +219,7 @@ impl World {
                 }
                 None => Err("there is no leader".to_owned()),
             };
+
             let time_limit = CONVERGENCE_MS + most_to_drain * DRAINED_UNIT_MS;
             match seen {
                 Ok(()) => return Ok(self.now() - begin),
@@ -232,7 +236,8 @@ impl World {
     /// Waits until load balancing and autoscaling have stopped changing the layout, and checks the result.
     async fn come_to_rest(&mut self) -> Result<(), Violation> {
         let deadline = self.now() + REST_DEADLINE_MS;
-        let (mut layout, mut since) = (None, self.now());
+        let mut layout = None;
+        let mut since = self.now();
         while self.now() < since + REST_MS {
             self.until(self.now() + LOOK_MS).await?;
             let newest = Some(lock(&self.group).newest().layout_revision());
@@ -243,6 +248,7 @@ impl World {
                 return Err(self.violation("tasks still move or scale under a steady load".to_owned()));
             }
         }
+
         let settings = placement::settings(self.seed);
         let state = lock(&self.group).newest().clone();
         converged(&state, &self.workers, &settings)
@@ -259,6 +265,7 @@ impl World {
             self.ask(number, users::Request::Read(name));
         }
         self.until(now + LOOK_MS).await?;
+
         linearizable::check(&self.users.history).map_err(|error| self.violation(error.to_string()))?;
         let group = lock(&self.group);
         let leader = group.leader.unwrap_or(0);

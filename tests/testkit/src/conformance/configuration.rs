@@ -144,6 +144,7 @@ fn keys_are_well_defined(plugin: &Plugin) -> Result<(), Violation> {
             key.default == Default::Required || unset.errors.is_empty(),
             format!("the default of `{name}` must be valid"),
         )?;
+
         let is_secret = ["password", "secret", "token"]
             .iter()
             .any(|word| name.ends_with(word));

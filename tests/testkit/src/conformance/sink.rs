@@ -192,7 +192,8 @@ pub fn numbered_records(partition: &TopicPartition, offsets: Range<i64>) -> Resu
         let value = Value::Struct(Struct::of(Arc::clone(&schema), vec![n.clone()])?);
         let mut record =
             ConnectRecord::of_value(Arc::clone(&partition.topic), Some(Arc::clone(&schema)), value);
-        (record.key_schema, record.key) = (Some(Schema::required(Type::Int64)), n);
+        record.key_schema = Some(Schema::required(Type::Int64));
+        record.key = n;
         Ok(SinkRecord::new(
             record,
             partition.partition,

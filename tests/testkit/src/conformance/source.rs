@@ -82,6 +82,7 @@ impl SourceRun {
             }
         })
         .await?;
+
         for SourceRecord { record, .. } in &records {
             for (schema, value) in [
                 (&record.key_schema, &record.key),

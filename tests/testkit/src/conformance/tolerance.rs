@@ -62,7 +62,8 @@ pub async fn bad_record(
 }
 
 async fn fails_or_waits(run: &mut SinkRun, records: &[SinkRecord]) -> Result<(), Violation> {
-    let (mut pending, mut retries) = (records, 0);
+    let mut pending = records;
+    let mut retries = 0;
     while retries < RETRIES {
         let mut outcome = run.task.put(pending).await;
         if outcome.is_ok() {
@@ -81,11 +82,13 @@ async fn fails_or_waits(run: &mut SinkRun, records: &[SinkRecord]) -> Result<(),
             )?;
             outcome = committable.map(drop);
         }
+
         let outgoing = run.context.take_outgoing();
         require(
             outgoing.reported.is_empty(),
             format!("a broken pipeline must not skip records: {:?}", outgoing.reported),
         )?;
+
         match outcome {
             Err(error) if error.kind() != ErrorKind::Retriable => return Ok(()),
             Err(_) => retries += 1,

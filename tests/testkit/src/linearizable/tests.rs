@@ -98,6 +98,7 @@ fn create_and_delete_results_depend_on_whether_the_key_exists() {
         create(2, 3, 2, Answer::Done)
     ]));
     assert!(!is_linearizable(&[create(0, 1, 1, Answer::Refused)]));
+
     assert!(is_linearizable(&[
         put(0, 1, 1),
         delete(2, 3, Answer::Done),
@@ -135,6 +136,7 @@ fn unacknowledged_write_may_apply_late_but_at_most_once() {
         read(1, 2, None),
         read(100, 101, Some(1))
     ]));
+
     assert!(
         !is_linearizable(&[lost_put(5, 1), read(1, 2, Some(1))]),
         "not before its call"
@@ -150,6 +152,7 @@ fn unacknowledged_write_may_apply_late_but_at_most_once() {
         put(3, 4, 2),
         read(5, 6, Some(1))
     ]));
+
     let failed = operation(0, 1, Action::Put(1), Answer::Failed);
     assert!(
         !is_linearizable(&[failed, read(2, 3, Some(1))]),
@@ -207,6 +210,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
         Just(Action::Read),
         Just(Action::Read),
     ];
+
     let event = (
         action,
         0..40u64,
@@ -235,6 +239,7 @@ fn history_of(events: &[Event]) -> Vec<Operation<u32>> {
             (Action::Create(_), Some(_)) | (Action::Update(_) | Action::Delete, None) => Answer::Refused,
             (Action::Create(_) | Action::Put(_) | Action::Update(_) | Action::Delete, _) => Answer::Done,
         };
+
         if answer == Answer::Done && (!event.is_lost || event.had_effect) {
             value = match event.action {
                 Action::Create(new) | Action::Put(new) | Action::Update(new) => Some(new),
@@ -244,6 +249,7 @@ fn history_of(events: &[Event]) -> Vec<Operation<u32>> {
         if event.is_lost {
             answer = Answer::Unknown;
         }
+
         operations.push(operation(
             at - event.before,
             at + event.after,
@@ -259,7 +265,8 @@ proptest! {
     fn generated_linearizable_history_is_accepted(events in events(), swap in any::<prop::sample::Index>()) {
         let mut operations = history_of(&events);
         prop_assert!(is_linearizable(&operations));
-        let (last, swapped) = (operations.len() - 1, swap.index(operations.len()));
+        let last = operations.len() - 1;
+        let swapped = swap.index(operations.len());
         operations.swap(swapped, last);
         prop_assert!(is_linearizable(&operations), "in whatever order they are named");
     }

@@ -58,14 +58,18 @@ impl Normalizer {
             Body::Named(name) if got["name"] == **name && got["config"]["name"] == **name => return Ok(()),
             Body::Named(name) => return Err(format!("body: expected the entity {name:?}, got {got}")),
         };
-        let (mut expected, mut got) = (expected.clone(), self.in_recorded_words(got));
+
+        let mut expected = expected.clone();
+        let mut got = self.in_recorded_words(got);
         prepare(n, &mut expected, &mut got);
         normalize(&mut expected);
         normalize(&mut got);
         keep_common_recommendations(&mut expected, &mut got);
+
         if expected != got {
             return Err(format!("body: expected {expected}\n           got {got}"));
         }
+
         if LISTS.contains(&n) {
             return Ok(());
         }
@@ -112,25 +116,32 @@ fn prepare(n: u32, expected: &mut Value, got: &mut Value) {
         sort(expected);
         sort(got);
     }
+
     if PLUGIN_LISTS.contains(&n) {
         keep_common_plugins(expected, got);
     }
+
     if n == MAP_IN_MESSAGE {
         sort_parts(&mut expected["message"]);
         sort_parts(&mut got["message"]);
     }
+
     if n == METHODS {
         sort_parts(expected);
         sort_parts(got);
     }
+
     if SHAPES.contains(&n) {
-        (*expected, *got) = (shape(expected), shape(got));
+        *expected = shape(expected);
+        *got = shape(got);
     }
+
     if TASKS_PENDING.contains(&n) {
         for side in [&mut *expected, &mut *got] {
             side["tasks"] = Value::Null;
         }
     }
+
     if n == ONE_FAILED {
         for side in [expected, got] {
             side["tasks"] = one_failed(&side["tasks"]);
@@ -174,7 +185,8 @@ fn sort(value: &mut Value) {
 fn keep_common_plugins(expected: &mut Value, got: &mut Value) {
     let id = |plugin: &Value| (plugin["class"].to_string(), plugin["type"].to_string());
     let ids = |list: &Value| list.as_array().into_iter().flatten().map(id).collect::<Vec<_>>();
-    let (known, offered) = (ids(expected), ids(got));
+    let known = ids(expected);
+    let offered = ids(got);
     for (side, other) in [(expected, offered), (got, known)] {
         if let Value::Array(plugins) = side {
             plugins.retain(|plugin| other.contains(&id(plugin)));
@@ -262,7 +274,8 @@ fn keep_common_recommendations(expected: &mut Value, got: &mut Value) {
                 let Some(other) = got.get_mut(key) else { continue };
                 match (key.as_str(), one, other) {
                     ("recommended_values", Value::Array(one), Value::Array(other)) => {
-                        let (known, offered) = (one.clone(), other.clone());
+                        let known = one.clone();
+                        let offered = other.clone();
                         one.retain(|value| offered.contains(value));
                         other.retain(|value| known.contains(value));
                     }
@@ -290,9 +303,11 @@ fn same_order(expected: &Value, got: &Value, place: &Place) -> Result<(), String
         (Value::Object(expected), Value::Object(got)) => {
             let is_free = place.is_config && UNORDERED_CONFIG.contains(&place.n);
             if !is_free && !expected.keys().eq(got.keys()) {
-                let (expected, got): (Vec<_>, Vec<_>) = (expected.keys().collect(), got.keys().collect());
+                let expected: Vec<_> = expected.keys().collect();
+                let got: Vec<_> = got.keys().collect();
                 return Err(format!("order of members: expected {expected:?}, got {got:?}"));
             }
+
             expected.iter().try_for_each(|(key, one)| {
                 // Partitions and offsets are unordered maps defined by the connector.
                 if key == "partition" || key == "offset" {

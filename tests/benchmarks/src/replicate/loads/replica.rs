@@ -45,6 +45,7 @@ impl<'r> Replica<'r> {
             towpath: None,
             killed_peak_bytes: 0,
         };
+
         if system == System::Native {
             let publish = format!("CREATE PUBLICATION {name} FOR TABLE pulse");
             replica.source.execute(&publish).await?;
@@ -65,6 +66,7 @@ impl<'r> Replica<'r> {
             let command = format!("replicate {name} --from {from} --to {to} --tables pulse --ordered --wait");
             replica.kcctl(&command).await?;
         }
+
         Ok(replica)
     }
 

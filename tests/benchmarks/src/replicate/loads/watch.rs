@@ -47,6 +47,7 @@ impl Watch {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let began = Instant::now();
+
         loop {
             ticks.tick().await;
             let age: f64 = self.target.client.query_one(&age_query, &[]).await?.try_get(0)?;
@@ -59,6 +60,7 @@ impl Watch {
                 ));
             }
             self.ages.push(age);
+
             let id = rand::random::<u32>() % self.rows + 1;
             let writes = format!(
                 "INSERT INTO pulse VALUES (now()); UPDATE orders SET quantity = quantity + 1 WHERE id = {id}"

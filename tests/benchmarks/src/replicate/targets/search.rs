@@ -79,6 +79,7 @@ impl<'b> Blog<'b> {
         let authors = Tables::from_shape(String::new(), Shape::Narrow, AUTHORS, scale)?.rows;
         bench.source.clear(Source::Postgres).await?;
         let source = Postgres::connect(bench.source.services.postgres()).await?;
+
         let tables = format!(
             "CREATE TABLE authors (id int PRIMARY KEY, name text); \
              CREATE TABLE tags (id int PRIMARY KEY, name text); \
@@ -93,6 +94,7 @@ impl<'b> Blog<'b> {
         );
         source.execute(&tables).await?;
         source.execute("VACUUM ANALYZE").await?;
+
         Ok(Self {
             replicator: Replicator::start(bench, system).await?,
             source,
@@ -124,10 +126,11 @@ impl<'b> Blog<'b> {
             }
             Outcome::Ok(())
         };
+
         let observe = async {
             while latencies.len() < usize::try_from(self.authors)? {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                let ids = Vec::from_iter(pending.borrow().keys().copied());
+                let ids: Vec<_> = pending.borrow().keys().copied().collect();
                 let filter = json!([
                     { "terms": { "id": ids } },
                     { "multi_match": { "query": "changed", "fields": ["title", "author.name", "tags.name"] } },

@@ -137,7 +137,8 @@ fn out_of_order(lines: &[&Line]) -> Option<String> {
 /// Finds an old record that ends up behind a newer one of its partition. If the two had the same key, a compacted topic
 /// or an upsert would keep the old value. Sending again is fine as long as all later records follow again.
 pub fn stale(lines: &[Line]) -> Option<String> {
-    let (mut seen, mut following) = (BTreeSet::new(), BTreeMap::new());
+    let mut seen = BTreeSet::new();
+    let mut following = BTreeMap::new();
     let last_arrivals = lines
         .iter()
         .rev()

@@ -40,7 +40,8 @@ mod tests {
                 .map(|line| Line::parse(line).unwrap())
                 .collect::<Vec<_>>()
         };
-        let (clean, repeated) = (lines("a:0 a:1 b:0 b:0"), lines("a:0 a:1 a:1"));
+        let clean = lines("a:0 a:1 b:0 b:0");
+        let repeated = lines("a:0 a:1 a:1");
         assert_eq!(check("a", &[clean, repeated.clone()]), None);
         assert!(check("a", &[repeated.clone(), repeated]).is_some());
     }

@@ -41,6 +41,7 @@ pub(super) fn new(seed: u64, faulty: Duration) -> (Plan, Vec<KafkaFault>) {
         rates: (0..SOURCES).map(|_| rng.random_range(20..=300)).collect(),
         faults: worker_faults(&mut rng, faulty.max(LONGEST_KAFKA_FAULTS)),
     };
+
     let mut order = [0, 1, 2];
     order.shuffle(&mut rng);
     let mut restart = |brokers: &[usize], longest_ms| KafkaFault::Restart {
@@ -51,6 +52,7 @@ pub(super) fn new(seed: u64, faulty: Duration) -> (Plan, Vec<KafkaFault>) {
     let mut faults = vec![restart(&order[..2], 6000)];
     faults.extend(order.chunks(1).map(|broker| restart(broker, 1000)));
     faults.rotate_left(rng.random_range(0..2));
+
     // The first topic is never recreated, so that all of its numbers are checked.
     let recreate = KafkaFault::Recreate(rng.random_range(1..SOURCES));
     faults.insert(rng.random_range(1..=faults.len()), recreate);
@@ -59,7 +61,8 @@ pub(super) fn new(seed: u64, faulty: Duration) -> (Plan, Vec<KafkaFault>) {
 
 /// Faults that move tasks, one at a time. No worker is frozen: it would send its queued records when it continues.
 fn worker_faults(rng: &mut StdRng, faulty: Duration) -> Vec<Timed> {
-    let (mut faults, mut at) = (Vec::new(), Duration::from_millis(rng.random_range(1500..4000)));
+    let mut faults = Vec::new();
+    let mut at = Duration::from_millis(rng.random_range(1500..4000));
     while at < faulty {
         let worker = rng.random_range(0..WORKERS);
         let fault = match rng.random_range(0..10) {
@@ -72,6 +75,7 @@ fn worker_faults(rng: &mut StdRng, faulty: Duration) -> Vec<Timed> {
                 worker,
             },
         };
+
         let lasts = Duration::from_millis(rng.random_range(500..9000));
         faults.push(Timed { at, lasts, fault });
         at += lasts + Duration::from_millis(rng.random_range(500..4000));

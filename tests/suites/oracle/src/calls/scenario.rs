@@ -146,6 +146,7 @@ impl Scenario {
             "predicates": "tombstone",
             "predicates.tombstone.type": "org.apache.kafka.connect.transforms.predicates.RecordIsTombstone",
         });
+
         match &self.kind {
             Kind::Source(source) => source.configure(&mut config, name),
             Kind::Sink(sink) => sink.configure(&mut config, name),

@@ -43,6 +43,7 @@ impl<'a> Reader<'a> {
             let branch = branches.get(self.length()?)?;
             return self.datum(branch, namespace);
         }
+
         let namespace = schema["namespace"].as_str().unwrap_or(namespace);
         Some(match schema.as_str().or(schema["type"].as_str())? {
             "null" => Json::Null,

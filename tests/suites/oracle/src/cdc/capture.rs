@@ -55,7 +55,8 @@ impl Capture<'_> {
 
     /// Reads records until one satisfies `is_end`.
     pub(super) async fn read_until(&mut self, what: &str, is_end: impl Fn(&Json) -> bool) -> Outcome<()> {
-        let (began, mut batch) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut batch = Vec::new();
         let mut end = None;
         while self.output.failure.is_none() && end.is_none() {
             match self.consumer.next(POLL_INTERVAL * 3, &mut batch).await? {
@@ -70,6 +71,7 @@ impl Capture<'_> {
                 ConsumerEvent::Records => {}
                 ConsumerEvent::Idle => self.check_task(what, began).await?,
             }
+
             for record in batch.drain(..) {
                 let Some(record) = self.parse(&record)? else {
                     continue;
@@ -79,6 +81,7 @@ impl Capture<'_> {
                 end = end.or(is_last.then_some(self.output.records.len()));
             }
         }
+
         self.end = end.unwrap_or(self.output.records.len());
         Ok(())
     }

@@ -29,7 +29,8 @@ pub(super) struct Difference {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (java, towpath) = (self.java.to_string(), self.towpath.to_string());
+        let java = self.java.to_string();
+        let towpath = self.towpath.to_string();
         writeln!(f, "{}: {}", self.record, self.path)?;
         write!(
             f,
@@ -44,7 +45,8 @@ pub(super) fn differences(
     dialect: Dialect,
 ) -> BTreeMap<Option<usize>, Vec<Difference>> {
     let whole = |path: &str, [java, towpath]: [Json; 2]| {
-        let (record, path) = ("the connector".to_owned(), path.to_owned());
+        let record = "the connector".to_owned();
+        let path = path.to_owned();
         BTreeMap::from([(
             None,
             vec![Difference {
@@ -55,12 +57,14 @@ pub(super) fn differences(
             }],
         )])
     };
+
     if outputs.iter().any(|output| output.failure.is_some()) {
         return whole(
             "failure",
             outputs.each_ref().map(|output| output.failure.clone().into()),
         );
     }
+
     let mut found = BTreeMap::new();
     for (case, [java, towpath]) in by_case(outputs) {
         let differences = in_records(normalize(java, dialect), normalize(towpath, dialect));
@@ -68,11 +72,13 @@ pub(super) fn differences(
             found.insert(case, differences);
         }
     }
+
     if let [Some(java), Some(towpath)] = outputs.each_ref().map(|output| &output.offset)
         && java != towpath
     {
         found.extend(whole("offset", [java.clone(), towpath.clone()]));
     }
+
     let [java, towpath] = outputs.each_ref().map(|output| &output.records);
     let mut topics = java
         .iter()
@@ -96,6 +102,7 @@ fn by_case(outputs: &[Output; 2]) -> BTreeMap<Option<usize>, [Vec<Json>; 2]> {
         ];
         names.into_iter().find_map(|name| tagged(name.as_str()?))
     };
+
     let records = outputs.iter().flat_map(|output| &output.records);
     let transactions: HashMap<String, usize> = records
         .filter_map(|record| {
@@ -105,6 +112,7 @@ fn by_case(outputs: &[Output; 2]) -> BTreeMap<Option<usize>, [Vec<Json>; 2]> {
             ))
         })
         .collect();
+
     let mut cases: BTreeMap<_, [Vec<Json>; 2]> = BTreeMap::new();
     for (side, output) in outputs.iter().enumerate() {
         for record in &output.records {
@@ -147,6 +155,7 @@ fn normalize(mut records: Vec<Json>, dialect: Dialect) -> Vec<Json> {
         let is_snapshot = source(record)["snapshot"]
             .as_str()
             .is_some_and(|marker| marker != "false");
+
         if !source(record).is_null() {
             mask(record, "/value/payload", &TIMES);
         }
@@ -156,6 +165,7 @@ fn normalize(mut records: Vec<Json>, dialect: Dialect) -> Vec<Json> {
         if is_snapshot {
             mask(record, "/value/payload/source", &POSITIONS);
         }
+
         mask(record, "/headers", &["__debezium.context.runId"]);
         mask_message_counts(record);
         if dialect != Dialect::Postgres {
@@ -163,6 +173,7 @@ fn normalize(mut records: Vec<Json>, dialect: Dialect) -> Vec<Json> {
         }
         normalize_history(record);
     }
+
     let is_same_snapshot = |a: &Json, b: &Json| a["topic"] == b["topic"] && [a, b].map(operation) == ["r"; 2];
     for rows in records
         .chunk_by_mut(is_same_snapshot)
@@ -188,6 +199,7 @@ fn normalize_history(record: &mut Json) {
     let Some(position) = fields.get_mut("position") else {
         return;
     };
+
     let last = if position["snapshot"].is_null() {
         "ts_sec"
     } else {
@@ -195,6 +207,7 @@ fn normalize_history(record: &mut Json) {
     };
     let compared = ["file", "pos", "server_id", "snapshot", last];
     *position = Json::from_iter(compared.map(|name| (name, position[name].clone())));
+
     fields.retain(|name, _| !name.starts_with("towpath"));
     let changes = fields.get_mut("tableChanges").and_then(Json::as_array_mut);
     for change in changes.into_iter().flatten() {
@@ -202,6 +215,7 @@ fn normalize_history(record: &mut Json) {
             table.retain(|name, _| !name.starts_with("towpath"));
         }
     }
+
     let is_alter = fields
         .get("ddl")
         .and_then(Json::as_str)

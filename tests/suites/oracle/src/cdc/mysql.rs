@@ -60,6 +60,7 @@ impl MySql {
         } else {
             Service::MySql
         };
+
         let options = group
             .settings
             .iter()
@@ -69,12 +70,14 @@ impl MySql {
             // Otherwise MariaDB 11.4 omits the positions inside a transaction, which only Towpath computes.
             options.push_str("--loose-binlog-legacy-event-pos=ON");
         }
+
         let services = Services::private_mysql(&[service], &options).await?;
         let server = if is_mariadb {
             services.mariadb()
         } else {
             services.mysql()
         };
+
         let options = OptsBuilder::default()
             .ip_or_hostname(server.host.clone())
             .tcp_port(server.port)

@@ -73,6 +73,7 @@ impl<'s> Runner<'s> {
         );
         database.execute(&marker).await?;
         let mut rejected = play(database, group, 0).await;
+
         // Nothing may be written between the starts, so that both snapshots have the same position.
         let java = database.admit(&name_on(Side::Java, name), group).await?;
         let towpath = database.admit(&name_on(Side::Towpath, name), group).await?;
@@ -81,6 +82,7 @@ impl<'s> Runner<'s> {
             self.start(Side::Towpath, name, group, towpath),
         );
         let mut captures: [Capture<'_>; 2] = starts.await?.into();
+
         let streams = !group.has("snapshot.mode", "initial_only");
         for capture in &mut captures {
             if streams {
@@ -90,6 +92,7 @@ impl<'s> Runner<'s> {
                 capture.read_until("the end of the snapshot", is_last).await?;
             }
         }
+
         for round in (1..=ROUNDS).filter(|_| streams) {
             catch_up(database, group, round, &mut captures).await?;
             if round == RESTART_ROUND && group.settings.contains_key(RESTART) && are_running(&captures) {
@@ -97,9 +100,11 @@ impl<'s> Runner<'s> {
             }
             rejected.extend(play(database, group, round).await);
         }
+
         if streams && are_running(&captures) {
             read_offsets(database, &mut captures).await?;
         }
+
         let [java, towpath] = captures;
         let (java, towpath) = join(self.finish(java), self.finish(towpath)).await;
         Ok(Run {
@@ -110,7 +115,8 @@ impl<'s> Runner<'s> {
 
     /// Creates a connector. `config` has its class and connection settings.
     async fn start(&self, side: Side, prefix: &str, group: &Group, mut config: Json) -> Outcome<Capture<'_>> {
-        let (rest, name) = (self.systems.rest(side), name_on(side, prefix));
+        let rest = self.systems.rest(side);
+        let name = name_on(side, prefix);
         for (key, value) in [
             ("topic.prefix", prefix),
             ("transforms", "funnel"),
@@ -124,6 +130,7 @@ impl<'s> Runner<'s> {
         ] {
             config[key] = value.into();
         }
+
         if group.dialect != Dialect::Postgres {
             config["schema.history.internal.kafka.bootstrap.servers"] =
                 self.systems.place.kafka.as_str().into();
@@ -136,6 +143,7 @@ impl<'s> Runner<'s> {
                 config["unreliable.key.handling.mode"] = "allow".into();
             }
         }
+
         let registry = group.is_avro.then_some(&self.registry);
         for role in ["key", "value"] {
             config[format!("{role}.converter")] = "org.apache.kafka.connect.json.JsonConverter".into();
@@ -145,11 +153,13 @@ impl<'s> Runner<'s> {
                 }
             }
         }
+
         for (key, value) in &group.settings {
             if key != RESTART && !key.starts_with(SERVER_PREFIX) {
                 config[key] = value.as_str().into();
             }
         }
+
         let consumer = self.topics.follow(&name).await?;
         let failure = rest.create(&name, &config).await?.err();
         Ok(Capture {
@@ -243,12 +253,14 @@ async fn read_offsets(database: &dyn Database, captures: &mut [Capture<'_>; 2]) 
     let Some(end) = database.end_offset().await? else {
         return Ok(());
     };
+
     let fields = |offset: &Json| Json::from_iter(RESUME_FIELDS.map(|field| (field, offset[field].clone())));
     for capture in captures {
         let mut offset = fields(&capture.stop().await?["offset"]);
         // The marker's event has one row, so skipping that row and skipping the event mean the same.
         if let (Some(event), Some(1)) = (offset["event"].as_u64(), offset["row"].as_u64()) {
-            (offset["event"], offset["row"]) = ((event + 1).into(), Json::Null);
+            offset["event"] = (event + 1).into();
+            offset["row"] = Json::Null;
         }
         capture.output.offset = Some(offset).filter(|offset| !is_at_end(offset, &end));
     }

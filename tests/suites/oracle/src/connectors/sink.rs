@@ -77,6 +77,7 @@ fn line(record: &SinkRecord) -> Json {
         TimestampType::CreateTime => "CreateTime",
         TimestampType::LogAppendTime => "LogAppendTime",
     };
+
     let offset = record.original_offset();
     let record = &record.record;
     let headers = record.headers.iter().map(|header| {

@@ -95,16 +95,16 @@ impl SourceTask for RecordSourceTask {
 }
 
 fn record(json: &Json, prefix: &str) -> Result<ConnectRecord> {
-    let (key_schema, value_schema) = (
-        read_schema(&json["keySchema"])?,
-        read_schema(&json["valueSchema"])?,
-    );
+    let key_schema = read_schema(&json["keySchema"])?;
+    let value_schema = read_schema(&json["valueSchema"])?;
+
     let mut headers = Headers::new();
     for header in json["headers"].as_array().into_iter().flatten() {
         let schema = read_schema(&header[1])?;
         let value = read_value(schema.as_ref(), &header[2])?;
         headers.add_checked(header[0].as_str().unwrap_or_default(), schema, value)?;
     }
+
     Ok(ConnectRecord {
         topic: format!("{prefix}{}", json["topic"].as_str().unwrap_or_default()).into(),
         partition: None,

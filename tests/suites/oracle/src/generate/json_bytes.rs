@@ -48,6 +48,7 @@ fn envelope(schema: &Json) -> Json {
     if schema.is_null() {
         return Json::Null;
     }
+
     let kind = schema["type"].as_str().unwrap_or_default();
     let mut out = json!({ "type": type_name(kind), "optional": schema["optional"] == true });
     for attribute in ["name", "version", "doc", "parameters"] {
@@ -58,6 +59,7 @@ fn envelope(schema: &Json) -> Json {
     if let Some(default) = schema.get("default") {
         out["default"] = payload(schema, default);
     }
+
     match kind {
         "struct" => {
             let fields = schema["fields"].as_array().into_iter().flatten().map(|field| {

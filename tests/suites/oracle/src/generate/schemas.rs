@@ -115,6 +115,7 @@ pub(super) fn for_avro(rng: &mut StdRng) -> Json {
             }
         }
     }
+
     schema["name"] = "com.acme.Order".into();
     // Apicurio's converter writes an optional record without the union that its schema declares.
     schema["optional"] = false.into();
@@ -170,6 +171,7 @@ fn field(rng: &mut StdRng, name: &str) -> Json {
         "id" => json!({ "type": pick(rng, &["int32", "int64", "int64", "string"]) }),
         _ => json!({ "type": "string" }),
     };
+
     if rng.random_bool(0.4) {
         schema["optional"] = true.into();
     }

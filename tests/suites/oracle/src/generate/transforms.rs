@@ -70,6 +70,7 @@ pub(super) fn add_chain(rng: &mut StdRng, config: &mut Config, turn: usize) {
             true => pick(rng, &["Value", "Value", "Value", "Key"]),
             false => "",
         };
+
         let mut set = |key: &str, text: String| config.insert(format!("transforms.{name}.{key}"), text);
         set(
             "type",
@@ -78,6 +79,7 @@ pub(super) fn add_chain(rng: &mut StdRng, config: &mut Config, turn: usize) {
         for (key, text) in keys(rng) {
             set(key, text);
         }
+
         if class == "Filter" || rng.random_bool(0.25) {
             add_predicate(rng, config, name);
         }
@@ -102,6 +104,7 @@ fn add_predicate(rng: &mut StdRng, config: &mut Config, transform: &str) {
             )),
         ),
     };
+
     config.insert(
         format!("predicates.{name}.type"),
         format!("org.apache.kafka.connect.transforms.predicates.{class}"),
@@ -109,10 +112,12 @@ fn add_predicate(rng: &mut StdRng, config: &mut Config, transform: &str) {
     if let Some((key, text)) = key {
         config.insert(format!("predicates.{name}.{key}"), text);
     }
+
     config.insert(format!("transforms.{transform}.predicate"), name.clone());
     if rng.random_bool(0.5) {
         config.insert(format!("transforms.{transform}.negate"), "true".to_owned());
     }
+
     let names = config.entry("predicates".to_owned()).or_default();
     *names = if names.is_empty() {
         name

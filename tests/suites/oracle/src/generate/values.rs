@@ -60,6 +60,7 @@ pub(super) fn not_null(rng: &mut StdRng, schema: &Json) -> Json {
         .or_else(|| schema["type"].as_str())
         .unwrap_or_default()
         .trim_end_matches('?');
+
     match (name, kind) {
         ("Decimal", _) => {
             // Occasionally use the wrong scale.

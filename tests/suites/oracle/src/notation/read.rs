@@ -45,10 +45,12 @@ fn full_schema(json: &Json) -> Result<SchemaRef> {
         }
         _ => SchemaBuilder::new(kind),
     };
+
     for field in json["fields"].as_array().into_iter().flatten() {
         let of_field = schema(&field[1])?.ok_or_else(|| wrong("schema", field))?;
         builder = builder.field(field[0].as_str().unwrap_or_default(), of_field);
     }
+
     builder = builder.with_optional(json["optional"] == true);
     if let Some(name) = text("name") {
         builder = builder.name(name);
@@ -65,6 +67,7 @@ fn full_schema(json: &Json) -> Result<SchemaRef> {
     for (key, parameter) in json["parameters"].as_object().into_iter().flatten() {
         builder = builder.parameter(key.as_str(), parameter.as_str().unwrap_or_default());
     }
+
     match json.get("default") {
         None => builder.build(),
         Some(default) => {

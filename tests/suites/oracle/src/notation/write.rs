@@ -25,6 +25,7 @@ fn one_schema(schema: &SchemaRef) -> Json {
         let optional = if schema.is_optional() { "?" } else { "" };
         return Json::String(format!("{name}{optional}"));
     }
+
     let mut out = json!({ "type": name });
     if schema.is_optional() {
         out["optional"] = true.into();
@@ -52,6 +53,7 @@ fn one_schema(schema: &SchemaRef) -> Json {
         "default",
         schema.default_value().map(|default| value(Some(schema), default)),
     );
+
     match schema.kind() {
         Type::Struct => {
             let fields = schema

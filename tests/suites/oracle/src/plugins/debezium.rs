@@ -59,6 +59,7 @@ pub(super) async fn compare(runner: &mut Runner<'_>, summary: &mut Summary) -> O
             }
             continue;
         }
+
         let differences = differences(&case, &outcomes);
         if !row.fails && !differences.is_empty() {
             summary.mismatches += 1;
@@ -81,6 +82,7 @@ impl Row {
             set("transforms.t.type", &format!("io.debezium.{class}"));
             prefix = "transforms.t.";
         }
+
         if self
             .class
             .as_ref()
@@ -100,6 +102,7 @@ impl Row {
         for (key, value) in &self.config {
             set(&format!("{prefix}{key}"), value);
         }
+
         let mut records = match self.events {
             Events::Temporal => temporal_events(),
             Events::Typed => typed_events(),
@@ -114,6 +117,7 @@ impl Row {
             records.push(record(&schema_change, &json!({"ddl": "DROP TABLE a"})));
             records.extend([heartbeat(), record(&Json::Null, &Json::Null)]);
         }
+
         Case {
             way: Way::Source,
             note: String::new(),
@@ -181,6 +185,7 @@ fn temporal_events() -> Vec<Json> {
         ["clock", logical("int64", "io.debezium.time.MicroTime")],
         ["ts_ms", "int64?"],
     ]);
+
     let rows = [
         ("2024-01-15T10:00:00.120000Z", "23:30:00.500Z", 1_705_312_800_i64),
         ("2024-03-31T01:59:59Z", "00:00Z", 1_711_850_399),
@@ -220,6 +225,7 @@ fn typed_events() -> Vec<Json> {
         ["bits", logical("bytes", "io.debezium.data.Bits")],
         ["unset", {"type": "string", "optional": true, "default": "none"}],
     ]);
+
     let rows = json!([
         {"c": 12}, {"a": -128}, {"b": -300}, {"c": i32::MAX}, {"c": i32::MIN}, {"c": -1}, {"d": -5_000_000_000_i64},
         {"d": i64::MAX}, {"e": 1.5}, {"e": {"$float32": "NaN"}}, {"f": {"$float64": "NaN"}}, {"f": {"$float64": "NaN"}},
@@ -255,6 +261,7 @@ fn header_events() -> Vec<Json> {
         ]),
         json!([["other", "string", "x"]]),
     ];
+
     let with_headers = |headers| {
         let mut event = event(&columns, "orders", "u", &row, &row);
         event["headers"] = headers;
@@ -283,7 +290,8 @@ fn messages() -> Vec<Json> {
 
 /// Binary and other values.
 fn payloads() -> Vec<Json> {
-    let (bytes, none) = (json!({"$bytes": "AP8B"}), Json::Null);
+    let bytes = json!({"$bytes": "AP8B"});
+    let none = Json::Null;
     vec![
         record(&json!("bytes"), &bytes),
         record(&none, &bytes),

@@ -42,6 +42,7 @@ pub(crate) fn differences(case: &Case, [java, towpath]: &[CaseOutcome; 2]) -> Ve
             found.push(difference);
         }
     };
+
     if java.refused != towpath.refused {
         note(
             "the refusal of the connector",
@@ -54,6 +55,7 @@ pub(crate) fn differences(case: &Case, [java, towpath]: &[CaseOutcome; 2]) -> Ve
         let [java, towpath] = traces;
         note("the failure of the task", java, towpath);
     }
+
     let pairs = [
         (&java.written, &towpath.written, "record"),
         (&java.letters, &towpath.letters, "dead letter"),
@@ -72,6 +74,7 @@ pub(crate) fn differences(case: &Case, [java, towpath]: &[CaseOutcome; 2]) -> Ve
             );
         }
     }
+
     for number in 0..case.records.len() {
         let [java, towpath] =
             [java, towpath].map(|outcome| outcome.errors.iter().find(|error| error.number == number));
@@ -180,10 +183,8 @@ mod tests {
 
     #[test]
     fn record_comparison_ignores_order_only_for_map_entries() {
-        let (one, other) = (
-            json!({"value": "{\"a\":1,\"b\":[2]}"}),
-            json!({"value": "{\"b\":[2],\"a\":1}"}),
-        );
+        let one = json!({"value": "{\"a\":1,\"b\":[2]}"});
+        let other = json!({"value": "{\"b\":[2],\"a\":1}"});
         assert!(same(Some(&one), Some(&other), true));
         assert!(!same(Some(&one), Some(&other), false));
         let changed = json!({"value": "{\"a\":2,\"b\":[1]}"});

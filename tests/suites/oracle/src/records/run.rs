@@ -72,6 +72,7 @@ impl<'s> Runner<'s> {
         let (java, towpath) =
             futures::try_join!(self.go(Side::Java, &batch), self.go(Side::Towpath, &batch))?;
         batch.outcomes = [java, towpath];
+
         self.read_topics(&mut batch).await?;
         self.read_java_log(&mut batch)?;
         let [java, towpath] = batch.outcomes;
@@ -127,6 +128,7 @@ impl<'s> Runner<'s> {
             })
         });
         let mut outcomes: Vec<CaseOutcome> = stream::iter(creations).buffered(REQUESTS).try_collect().await?;
+
         self.await_done(side, batch, &mut outcomes).await?;
         let names = numbers.map(|number| self.name(side.letter(), number));
         let deletions = names.map(|name| async move { rest.delete(&name).await });
@@ -139,7 +141,8 @@ impl<'s> Runner<'s> {
     }
 
     fn config(&self, side: Side, number: usize, case: &Case, first: usize) -> Json {
-        let (name, shared) = (self.name(side.letter(), number), self.name('c', number));
+        let name = self.name(side.letter(), number);
+        let shared = self.name('c', number);
         let journal = Journal::path(&self.folder, &name).display().to_string();
         let mut config = json!({
             "tasks.max": "1",
@@ -150,6 +153,7 @@ impl<'s> Runner<'s> {
             "errors.deadletterqueue.context.headers.enable": "true",
             JOURNAL: journal,
         });
+
         match case.way {
             Way::Source => {
                 config["connector.class"] = SOURCE.into();
@@ -168,6 +172,7 @@ impl<'s> Runner<'s> {
                 config["topics"] = format!("{shared}-{TOPIC}").into();
             }
         }
+
         for (key, text) in &case.config {
             config[key] = text.as_str().into();
         }
@@ -191,6 +196,7 @@ impl<'s> Runner<'s> {
                 self.note_failures(side, batch, outcomes).await;
                 next_status = Instant::now() + STATUS_POLL_INTERVAL;
             }
+
             let mut still_open = Vec::new();
             for index in open {
                 let journal = Journal::read(&self.folder, &self.name(side.letter(), batch.first + index))?;
@@ -199,6 +205,7 @@ impl<'s> Runner<'s> {
                 }
             }
             open = still_open;
+
             if Instant::now() > deadline {
                 for index in &open {
                     outcomes[*index].failed = Some("its records were not through in time".to_owned());
@@ -274,6 +281,7 @@ impl<'s> Runner<'s> {
         let of_topic = |topic: &str| topic.get(..11).and_then(|begin| begins.get(begin)).copied();
         let wanted =
             |topic: &str| letters.iter().any(|letters| letters == topic) || of_topic(topic).is_some();
+
         for record in self.topics.read(wanted).await? {
             if let Some((side, number)) = of_topic(record.topic()) {
                 let written = self.common(side, number, &as_json(&record, |_| true))?;
@@ -285,6 +293,7 @@ impl<'s> Runner<'s> {
                 self.add_dead_letter(&record, side, number, batch)?;
             }
         }
+
         for (side, number) in begins.into_values() {
             if batch.cases[number - batch.first].way == Way::Sink {
                 let journal = Journal::read(&self.folder, &self.name(side.letter(), number))?;
@@ -320,6 +329,7 @@ impl<'s> Runner<'s> {
                     .ok_or("a dead letter of a source without its offset")?,
             )?
         };
+
         let error = RecordError {
             number: place,
             stage: header(record, "stage"),

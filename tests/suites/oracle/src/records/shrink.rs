@@ -30,6 +30,7 @@ pub(crate) async fn shrink(runner: &mut Runner<'_>, mut mismatches: Vec<Mismatch
         if candidates.is_empty() {
             break;
         }
+
         let cases: Vec<Case> = candidates.iter().map(|(_, case)| case.clone()).collect();
         let outcomes = runner.run(&cases).await?;
         let mut shrunk: Vec<usize> = Vec::new();
@@ -58,6 +59,7 @@ fn smaller(case: &Case) -> Vec<Case> {
             .map(|record| with_records(vec![record.clone()]))
             .collect();
     }
+
     let mut out = without_a_transform(case);
     out.extend(
         case.config
@@ -70,6 +72,7 @@ fn smaller(case: &Case) -> Vec<Case> {
                 smaller
             }),
     );
+
     let Some(record) = case.records.first() else {
         return out;
     };
@@ -82,6 +85,7 @@ fn smaller(case: &Case) -> Vec<Case> {
     if bare != *record {
         out.push(with_records(vec![bare]));
     }
+
     if case.way == Way::Source {
         out.extend(
             without_a_field(record)

@@ -27,7 +27,11 @@ impl Jvm {
             let errors = String::from_utf8_lossy(&output.stderr);
             return Err(format!("cannot fetch Kafka Connect: {errors}").into());
         }
-        let arguments = Vec::from_iter(String::from_utf8(output.stdout)?.lines().map(str::to_owned));
+
+        let arguments: Vec<_> = String::from_utf8(output.stdout)?
+            .lines()
+            .map(str::to_owned)
+            .collect();
         let class_path = arguments.iter().position(|argument| argument == "-cp");
         let class_path = class_path.and_then(|index| arguments.get(index + 1));
         Ok(Self {
@@ -86,10 +90,8 @@ fn run(mut command: Command) -> Outcome<()> {
 
 /// Installs Apicurio's Avro converter in the same way as the benchmarks.
 fn install_avro(jvm: &Jvm, plugins: &Path) -> Outcome<()> {
-    let (sources, folder) = (
-        repository_root().join("tests/benchmarks/java"),
-        plugins.join("apicurio"),
-    );
+    let sources = repository_root().join("tests/benchmarks/java");
+    let folder = plugins.join("apicurio");
     let mut maven = Command::new("mvn");
     maven
         .args(["-q", "-B", "dependency:copy", "-f"])
@@ -101,11 +103,13 @@ fn install_avro(jvm: &Jvm, plugins: &Path) -> Outcome<()> {
 
 pub(super) fn start(place: &Place) -> Outcome<Started> {
     let jvm = Jvm::of_tools(&place.services)?;
-    let (plugins, properties) = (place.own_plugins(), place.folder.join("java.properties"));
+    let plugins = place.own_plugins();
+    let properties = place.folder.join("java.properties");
     let folder = plugins.join("oracle");
     std::fs::create_dir_all(&folder)?;
     let sources = repository_root().join("tests/suites/oracle/java");
     jvm.compile(&sources, &folder, &folder.join("connectors.jar"))?;
+
     if place.scripted.is_some() {
         let sources = repository_root().join("tests/suites/oracle/scripted");
         jvm.compile(&sources, &folder, &folder.join("scripted.jar"))?;
@@ -113,6 +117,7 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
     if place.registry.is_some() || place.debezium.is_some() {
         install_avro(&jvm, &plugins)?;
     }
+
     let port = free_port()?;
     std::fs::write(&properties, settings(place, port))?;
     let log = log_of(&place.folder, "java");
@@ -139,7 +144,9 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
 }
 
 fn settings(place: &Place, port: u16) -> String {
-    let (kafka, run, plugins) = (&place.kafka, place.run, place.plugin_path());
+    let kafka = &place.kafka;
+    let run = place.run;
+    let plugins = place.plugin_path();
     let topics = ["config", "offset", "status"].map(|kind| {
         format!("{kind}.storage.topic=oracle-{run}-{kind}\n{kind}.storage.replication.factor=1\n")
     });

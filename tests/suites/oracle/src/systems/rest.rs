@@ -63,6 +63,7 @@ impl Rest {
             Some(Json::String(text)) => builder.body(text.clone()),
             Some(json) => builder.body(json.to_string()),
         };
+
         match &request.headers {
             Some(headers) => {
                 for (name, value) in headers {
@@ -72,12 +73,14 @@ impl Rest {
             None if request.body.is_some() => builder = builder.header("Content-Type", "application/json"),
             None => {}
         }
+
         let response = builder.send().await?;
         let location = response.headers().get("location");
         let location = location
             .and_then(|location| location.to_str().ok())
             .map(str::to_owned);
-        let (status, text) = (response.status().as_u16(), response.text().await?);
+        let status = response.status().as_u16();
+        let text = response.text().await?;
         let body = match text.as_str() {
             "" => Json::Null,
             text => serde_json::from_str(text).unwrap_or_else(|_| text.into()),

@@ -8,7 +8,9 @@ use super::{Place, Started, log_of};
 use crate::Outcome;
 
 pub(super) fn start(place: &Place) -> Outcome<Started> {
-    let (rest, grpc, folder) = (free_port()?, free_port()?, &place.folder);
+    let rest = free_port()?;
+    let grpc = free_port()?;
+    let folder = &place.folder;
     let mut control_plane = Command::new(binary("towpath-control-plane")?);
     control_plane
         .envs([LONG_LEASE])
@@ -17,6 +19,7 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
         .arg("--peer-address=127.0.0.1:0")
         .arg("--data-dir")
         .arg(folder.join("control-plane"));
+
     let properties = folder.join("towpath.properties");
     std::fs::write(&properties, settings(place, grpc))?;
     // The scripted plugins need no native twins, so they also run on the worker of an earlier release.

@@ -22,6 +22,7 @@ pub(crate) fn at_rest(state: &ClusterState, zone_label: Option<&str>) -> Check {
         };
         loads.record(state, measured.map(|unit| (unit.clone(), usage(cores(unit)))));
     }
+
     let policy = Policy {
         zone_label,
         loads: Some(&loads),
@@ -31,6 +32,7 @@ pub(crate) fn at_rest(state: &ClusterState, zone_label: Option<&str>) -> Check {
     if !commands.is_empty() {
         return Err(format!("the load is not balanced: {commands:?}"));
     }
+
     for name in state.list() {
         let connector = state.connector(name.as_str()).expect("it is listed");
         let mut units = connector

@@ -26,6 +26,7 @@ pub(crate) fn converged(state: &ClusterState, workers: &[Worker], settings: &Pla
     if let Some((unit, worker)) = state.leaving().next() {
         return Err(format!("{worker} has not let go of {unit}"));
     }
+
     let loads = (settings.balance == Balance::Load).then(Loads::default);
     let policy = Policy {
         zone_label: settings.zone_label.as_deref(),
@@ -36,6 +37,7 @@ pub(crate) fn converged(state: &ClusterState, workers: &[Worker], settings: &Pla
     if !commands.is_empty() {
         return Err(format!("there is something left to plan: {commands:?}"));
     }
+
     let mut wanted = BTreeMap::new();
     for name in state.list() {
         let connector = state.connector(name.as_str()).expect("it is listed");
@@ -47,6 +49,7 @@ pub(crate) fn converged(state: &ClusterState, workers: &[Worker], settings: &Pla
         }
     }
     nothing_else_runs(workers, &wanted)?;
+
     // Loads, zones and pins take precedence over even counts.
     let has_pins = wanted
         .keys()
@@ -75,6 +78,7 @@ fn tasks_are_current(name: &ConnectorName, connector: &Connector) -> Check {
     if connector.target != TargetState::Running || connector.unit.holder.is_none() || instance_failed {
         return Ok(());
     }
+
     let asked = connector.config.get("tasks.max").unwrap_or("1");
     let is_allowed = match connector.autoscaling() {
         Some(settings) => (1..=settings.max_tasks as usize).contains(&connector.tasks.len()),
@@ -112,6 +116,7 @@ fn runs_where_it_should(
             _ => Err(format!("{id} is on no worker")),
         };
     };
+
     is_drained(state, &holder.worker, id, can_run)?;
     if let Some(pin) = &unit.pin
         && pin.worker != holder.worker
@@ -127,6 +132,7 @@ fn runs_where_it_should(
         // No other worker can run it either, or the plan would not be empty.
         return Ok(Some(holder.worker.clone()));
     }
+
     let expected = match connector.target {
         TargetState::Running => UnitState::Running,
         TargetState::Paused => UnitState::Paused,
@@ -173,6 +179,7 @@ fn nothing_else_runs(
             seen.insert(unit);
         }
     }
+
     match wanted.keys().find(|unit| !seen.contains(unit)) {
         Some(unit) => Err(format!("{unit} does not run")),
         None => Ok(()),
@@ -196,6 +203,7 @@ fn no_counts_are_far_apart(state: &ClusterState) -> Check {
         })
         .map(|(id, _)| id)
         .collect();
+
     for is_task in [false, true] {
         let count = |worker: &&&WorkerId| {
             let units = state.desired_units(worker).into_iter();

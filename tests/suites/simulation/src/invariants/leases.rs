@@ -22,6 +22,7 @@ pub(crate) fn leases_hold(state: &ClusterState, workers: &[Worker], now: Millis)
                 process.describe_lease()
             ));
         }
+
         let mut own = process
             .runs
             .iter()

@@ -28,7 +28,8 @@ impl StaleRuns {
         if *first == runner {
             return Ok(());
         }
-        let ((worker, process), (before, its_process)) = (runner, first);
+        let (worker, process) = runner;
+        let (before, its_process) = first;
         Err(format!(
             "process {process} of {worker} runs {unit} in epoch {epoch}, as did process {its_process} of {before}"
         ))

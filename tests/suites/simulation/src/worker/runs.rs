@@ -98,6 +98,7 @@ impl Process {
             }
             return;
         }
+
         let wanted = std::mem::take(&mut self.wanted);
         let lease_ends_it = self.sources_must_end();
         self.stop_where(now, |unit, run| {
@@ -105,6 +106,7 @@ impl Process {
             let is_wanted = desired.is_some_and(|desired| desired.epoch == run.epoch.get());
             !is_wanted || lease_ends_it && run.is_unfenced(unit)
         });
+
         for (unit, desired) in &wanted.units {
             match self.runs.get(unit) {
                 None => self.start(unit, desired, now),
@@ -112,6 +114,7 @@ impl Process {
                 Some(_) => {}
             }
         }
+
         let must_confirm_releases = std::mem::take(&mut self.must_confirm_releases);
         for (unit, epoch) in wanted.releases.iter().filter(|_| must_confirm_releases) {
             if !self.runs.contains_key(unit) {
@@ -140,6 +143,7 @@ impl Process {
         } else {
             MAX_STOP_MS
         };
+
         for (unit, run) in &mut self.runs {
             match run.phase {
                 // If the lease expires while the unit is stopping, its deadline moves up.
@@ -205,6 +209,7 @@ impl Process {
         if unit.task_number().is_some() || run.target != v1::TargetState::Running {
             return;
         }
+
         let count = run
             .task_count
             .or_else(|| number(&run.config, "tasks.max"))
@@ -216,6 +221,7 @@ impl Process {
         let configs = (0..count).map(|number| v1::Config {
             entries: vec![entry("number", number), entry("count", count)],
         });
+
         let configs = v1::TaskConfigs {
             connector: Some(unit.into()),
             epoch: run.epoch.get(),
@@ -265,6 +271,7 @@ impl Process {
         for unit in due {
             self.pass(&unit);
         }
+
         if self.next_record <= now {
             self.next_record = now + self.clock.takes(RECORD_MS);
             for run in self.runs.values_mut() {
@@ -273,6 +280,7 @@ impl Process {
                 }
             }
         }
+
         if self.next_flush <= now {
             self.next_flush = now + self.clock.takes(FLUSH_MS);
             for (unit, run) in &mut self.runs {

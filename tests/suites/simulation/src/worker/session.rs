@@ -119,7 +119,8 @@ impl Process {
             }
             Session::Leaving { until, .. } if *until <= now => self.acts.push(Act::Exit),
             Session::Disconnected { node, retry, tries } if *retry <= now => {
-                let (node, tries) = (*node, *tries);
+                let node = *node;
+                let tries = *tries;
                 self.session = Session::Opening {
                     node,
                     link: None,
@@ -186,6 +187,7 @@ impl Process {
         if let Some(link) = self.session.link() {
             self.acts.push(Act::Close(link));
         }
+
         let before = std::mem::replace(&mut self.session, Session::disconnected_at(0, now));
         let (node, tries) = match before {
             Session::Disconnected { node, tries, .. } | Session::Opening { node, tries, .. } => {
@@ -203,6 +205,7 @@ impl Process {
             }
             Session::Leaving { .. } => (0, 0),
         };
+
         let wait = (50 << tries.min(5)).min(MAX_RECONNECT_MS);
         let wait = self.rng.random_range(wait / 2..=wait);
         self.has_assignment = false;
@@ -326,6 +329,7 @@ impl Process {
         let Session::Open(stream) = &mut self.session else {
             return;
         };
+
         let reports = self.outbox.take_reports();
         if !reports.is_empty() {
             stream.say(&mut self.acts, Outbound::UnitReports(v1::UnitReports { reports }));
@@ -333,6 +337,7 @@ impl Process {
         for configs in self.outbox.take_configs() {
             stream.say(&mut self.acts, Outbound::TaskConfigs(configs));
         }
+
         for unit in std::mem::take(&mut self.outbox.reads) {
             let Some(run) = self.runs.get(&unit) else { continue };
             let request_id = stream.take_id();
@@ -344,6 +349,7 @@ impl Process {
             };
             stream.say(&mut self.acts, Outbound::OffsetRead(read));
         }
+
         if stream.commit.is_none() && !self.outbox.commits.is_empty() {
             let commits = std::mem::take(&mut self.outbox.commits);
             let request_id = stream.take_id();
@@ -362,11 +368,13 @@ impl Process {
                 units: units.collect(),
             };
             stream.say(&mut self.acts, Outbound::OffsetCommit(message));
+
             let waiting = commits
                 .into_iter()
                 .map(|(unit, (epoch, offset))| (unit, epoch, offset));
             stream.commit = Some((request_id, waiting.collect()));
         }
+
         if self.is_leaving && self.runs.is_empty() && stream.commit.is_none() {
             stream.say(&mut self.acts, Outbound::Goodbye(v1::Goodbye {}));
             self.session = Session::Leaving {

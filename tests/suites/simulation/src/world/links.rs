@@ -38,6 +38,7 @@ impl World {
         self.last_link += 1;
         let id = self.last_link;
         let now = self.now();
+
         let mut link = Link {
             worker,
             node,
@@ -47,6 +48,7 @@ impl World {
             unread: Unread::new(),
             rng: StdRng::seed_from_u64(self.rng.random()),
         };
+
         let reaches = self.is_healed || link.rng.random_bool(0.95);
         let mut tasks = std::mem::take(&mut self.tasks);
         link.connection = self
@@ -54,6 +56,7 @@ impl World {
             .filter(|_| reaches)
             .map(|node| node.connect(id, &mut tasks));
         self.tasks = tasks;
+
         let is_refused = link.connection.is_none();
         self.links.insert(id, link);
         if let Some(process) = &mut self.workers[worker].process {

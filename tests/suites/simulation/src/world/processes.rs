@@ -116,6 +116,7 @@ impl World {
             };
             process.advance(&identity, now);
             acts.extend(process.take_acts());
+
             if acts.is_empty() {
                 let at = process.next_due().max(now + 1);
                 let incarnation = worker.incarnation;
@@ -128,6 +129,7 @@ impl World {
                 }
                 return;
             }
+
             for act in acts.drain(..) {
                 self.act(number, act, &identity);
             }

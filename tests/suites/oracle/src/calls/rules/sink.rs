@@ -62,7 +62,8 @@ pub(in crate::calls) fn unwritten(
     for calls in trace.tasks() {
         let mut buffer: BTreeSet<Position> = BTreeSet::new();
         for pair in calls.windows(2) {
-            let (call, next) = (pair[0], pair[1]);
+            let call = pair[0];
+            let next = pair[1];
             let is_of_call = |(partition, _): &Position| call.partitions.contains(partition);
             match (call.name.as_str(), call.has_returned()) {
                 ("put", true) => buffer.extend(&call.records),
@@ -136,7 +137,8 @@ fn check_closes(calls: &[&Call], is_only_task: bool, broken: &mut Broken) {
     );
 
     for pair in calls.windows(2) {
-        let (before, call) = (pair[0], pair[1]);
+        let before = pair[0];
+        let call = pair[1];
         if call.name == "close" {
             let is_flushed = before.name == "preCommit" && before.partitions == call.partitions;
             broken.unless(
@@ -239,7 +241,8 @@ fn check_order(calls: &[&Call], sink: &Sink, broken: &mut Broken) {
 }
 
 fn check_commit_rate(calls: &[&Call], trace: &Trace, broken: &mut Broken) {
-    let (first, last) = (calls[0], calls[calls.len() - 1]);
+    let first = calls[0];
+    let last = calls[calls.len() - 1];
     let is_request = |call: &Call| {
         let is_honored = call.name != "preCommit" && call.has_step("requestCommit");
         is_honored || call.has_step("requestCommitLater") || call.name == "close"

@@ -107,12 +107,16 @@ impl Generator<'_> {
     fn column_clause(&mut self) -> (usize, String) {
         let position = self.rng.random_range(0..self.columns.len());
         let mut column = self.columns.remove(position);
-        let (index, name) = (column.index, column.name.clone());
-        let (word, mut place) = (self.maybe(0.5, " COLUMN"), self.place());
+        let index = column.index;
+        let name = column.name.clone();
+        let word = self.maybe(0.5, " COLUMN");
+        let mut place = self.place();
+
         // Debezium duplicates a column whose name has a capital letter if it moves after the last one, and then fails.
         if name.contains(char::is_uppercase) && place.starts_with(" AFTER") {
             place.clear();
         }
+
         let if_exists = self.maybe_in_mariadb(" IF EXISTS");
         let renamed = format!("renamed{}", char::from(b'a' + u8::try_from(index).unwrap_or(0)));
         let clause = match (
@@ -156,19 +160,24 @@ impl Generator<'_> {
                 return self.add_clause(word, &place);
             }
         };
+
         self.columns.insert(position, column);
         (index, clause)
     }
 
     fn add_clause(&mut self, word: &str, place: &str) -> (usize, String) {
         let (column, definition) = self.new_column();
-        let (index, if_not_exists) = (column.index, self.maybe_in_mariadb(" IF NOT EXISTS"));
+        let index = column.index;
+        let if_not_exists = self.maybe_in_mariadb(" IF NOT EXISTS");
         self.columns.push(column);
+
         if self.rng.random_bool(0.8) {
             return (index, format!("ADD{word}{if_not_exists} {definition}{place}"));
         }
+
         let (second, second_definition) = self.new_column();
         self.columns.push(second);
+
         // In a list, Debezium's MariaDB parser gives each column the nullability of the previous one, and so turns NULL
         // into zero. Its MySQL parser ignores `COLLATE`, and so decodes with the wrong character set.
         let mut added = self.columns.iter().rev().take(2);

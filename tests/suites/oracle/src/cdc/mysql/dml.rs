@@ -32,7 +32,8 @@ impl Generator<'_> {
                 self.and_row(start, id)
             }
             (14, Some(id)) => {
-                let (start, new) = (self.with_column_list("INSERT INTO"), self.new_id());
+                let start = self.with_column_list("INSERT INTO");
+                let new = self.new_id();
                 self.and_row(start, id)
                     .and(format!(" ON DUPLICATE KEY UPDATE id = {new}"))
             }

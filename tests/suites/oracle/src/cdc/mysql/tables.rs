@@ -111,13 +111,15 @@ impl<'r> Generator<'r> {
             let insert = self.insert("INSERT INTO", 1);
             self.push(insert);
         }
+
         for round in 1..ROUNDS {
             self.round = round;
             for _ in 0..self.rng.random_range(0..3) {
                 self.change_schema();
             }
             for position in 0..self.rng.random_range(1..5) {
-                let (sql, continues) = (self.change_rows(), self.rng.random_bool(0.35));
+                let sql = self.change_rows();
+                let continues = self.rng.random_bool(0.35);
                 self.statements.push(Statement {
                     round,
                     continues: position > 0 && continues,
@@ -196,12 +198,14 @@ impl<'r> Generator<'r> {
             .kind
             .default(self.rng)
             .filter(|_| self.rng.random_bool(0.4));
+
         // In existing rows, MariaDB fills a required spatial column with an invalid value, and Debezium drops those rows.
         let fits_rows = self.is_creating || !column.kind.is_spatial();
         column.is_required = fits_rows && column.kind.can_be_required() && self.rng.random_bool(0.3);
         // Debezium keeps a unique index as the key after it has become nullable, so that rows can share a key.
         column.is_required |= column.is_in_unique_key;
         column.has_default = default.is_some();
+
         let mut attributes = vec![match column.is_required {
             true => " NOT NULL".to_owned(),
             false => self.maybe(0.3, " NULL").to_owned(),
@@ -211,6 +215,7 @@ impl<'r> Generator<'r> {
             None if column.is_required => String::new(),
             None => self.maybe(0.2, " DEFAULT NULL").to_owned(),
         });
+
         // Debezium fails on a comment for a spatial column.
         if !column.kind.is_spatial() && self.rng.random_bool(0.15) {
             attributes.push(format!(" COMMENT {}", pick(self.rng, &COMMENTS)));
@@ -230,6 +235,7 @@ impl<'r> Generator<'r> {
         self.unused_names.shuffle(self.rng);
         self.columns.clear();
         self.ids.clear();
+
         let (id, constraint) = match self.rng.random_range(0..12) {
             0 => ("int PRIMARY KEY", ""),
             1 => ("bigint NOT NULL AUTO_INCREMENT PRIMARY KEY", ""),
@@ -241,6 +247,7 @@ impl<'r> Generator<'r> {
             _ => (pick(self.rng, &ID_TYPES), "PRIMARY KEY"),
         };
         self.has_primary_key = [id, constraint].concat().contains("PRIMARY");
+
         let mut sql = Sql::new(format!("{verb} {} (id {id}", self.table()));
         self.is_creating = true;
         for _ in 0..self.rng.random_range(1..8) {
@@ -249,6 +256,7 @@ impl<'r> Generator<'r> {
             self.columns.push(column);
         }
         self.is_creating = false;
+
         // A generated column cannot refer to an auto-increment column.
         if !constraint.is_empty() && self.rng.random_bool(0.15) {
             sql = sql.and_for(COLUMNS.len(), format!(", {}", pick(self.rng, &GENERATED_COLUMNS)));
@@ -261,11 +269,13 @@ impl<'r> Generator<'r> {
                     && column.is_required
             });
             if let Some(column) = second {
-                (column.is_key, column.is_in_unique_key) = (true, !self.has_primary_key);
+                column.is_key = true;
+                column.is_in_unique_key = !self.has_primary_key;
                 sql = sql.and_for(column.index, format!("{}, ", column.name));
             }
             sql = sql.and("id)").and(self.maybe(0.1, ", CHECK (id > 0)"));
         }
+
         sql = sql
             .and(self.maybe(0.15, ", KEY by_id (id DESC) USING BTREE"))
             .and(")");

@@ -43,10 +43,12 @@ struct Generator<'r> {
 pub(super) fn case(rng: &mut StdRng, types: &[Type<'_>], number: usize) -> Case {
     let mut unused_names = COLUMNS.to_vec();
     unused_names.shuffle(rng);
+
     // With a domain over an enum, Debezium streams a generated column as null, or drops the table's changes.
     let has_generated_column = rng.random_bool(0.05);
     let mut types = types.to_vec();
     types.retain(|kind| !has_generated_column || kind.name() != "feeling");
+
     let mut generator = Generator {
         has_generated_column,
         table: format!("\"{}\".\"{}{TAG}\"", pick(rng, &SCHEMAS), pick(rng, &TABLES)),
@@ -72,6 +74,7 @@ impl Generator<'_> {
     fn generate(&mut self) {
         self.round = usize::from(self.rng.random_bool(0.1));
         self.create_table();
+
         let has_composite_key = self.columns.iter().any(|column| column.is_key);
         // A partitioned table cannot be clustered in a transaction.
         let most_rows = if has_composite_key && self.is_partitioned {
@@ -83,6 +86,7 @@ impl Generator<'_> {
             let insert = self.insert();
             self.push(insert, false);
         }
+
         if has_composite_key && !self.is_partitioned {
             // A skipped row takes its `snapshot` marker with it, so both connectors must read the rows in the same order.
             self.push(
@@ -90,13 +94,15 @@ impl Generator<'_> {
                 false,
             );
         }
+
         for round in 1..ROUNDS {
             self.round = round;
             if round > 1 && self.rng.random_bool(0.6) {
                 self.alter_table();
             }
             for position in 0..self.rng.random_range(1..5) {
-                let (change, continues) = (self.change(), self.rng.random_bool(0.35));
+                let change = self.change();
+                let continues = self.rng.random_bool(0.35);
                 self.push(change, position > 0 && continues);
             }
         }
@@ -121,6 +127,7 @@ impl Generator<'_> {
         } else {
             Type::random(rng, self.types, |_| true)
         };
+
         let is_free = kind.can_have_constraint() && !kind.is_serial();
         let default = (is_free && rng.random_bool(0.3)).then(|| kind.default(rng));
         let column = Column {
@@ -132,6 +139,7 @@ impl Generator<'_> {
             has_default: kind.is_serial() || default.is_some(),
             is_key: false,
         };
+
         let definition = format!(
             "{} {}{}{}",
             column.name,
@@ -146,6 +154,7 @@ impl Generator<'_> {
 
     fn create_table(&mut self) {
         let table = self.table.clone();
+
         let id = pick(
             self.rng,
             &[
@@ -156,6 +165,7 @@ impl Generator<'_> {
                 "numeric(9)",
             ],
         );
+
         let mut sql = Sql::new(format!("CREATE TABLE {table} (id {id} NOT NULL"));
         for _ in 0..self.rng.random_range(1..8) {
             let (index, definition) = self.add_column(true);
@@ -167,6 +177,7 @@ impl Generator<'_> {
                 ", doubled bigint GENERATED ALWAYS AS (id * 2) STORED",
             );
         }
+
         let constraint = pick(
             self.rng,
             &[
@@ -192,6 +203,7 @@ impl Generator<'_> {
             sql = sql.and("id)");
         }
         self.has_identity = constraint == "PRIMARY KEY";
+
         if self.is_partitioned {
             sql = sql.and(") PARTITION BY RANGE (id)");
             for (suffix, bounds) in [("low", "FOR VALUES FROM (0) TO (3)"), ("rest", "DEFAULT")] {
@@ -203,6 +215,7 @@ impl Generator<'_> {
         } else {
             sql = sql.and(")");
         }
+
         for column in self.columns.iter().filter(|column| column.kind.large().is_some()) {
             let storage = format!("; ALTER TABLE {table} ALTER {} SET STORAGE EXTERNAL", column.name);
             sql = sql.and_for(column.index, storage);
@@ -231,6 +244,7 @@ impl Generator<'_> {
             index, name, kind, ..
         } = self.columns[position].clone();
         let is_plain = !self.columns[position].is_key && !kind.is_serial();
+
         let (index, action) = match self.rng.random_range(0..10) {
             0 if is_plain && self.columns.len() > 1 => {
                 self.columns.remove(position);
@@ -272,6 +286,7 @@ impl Generator<'_> {
                 (index, format!("ADD {definition}"))
             }
         };
+
         let sql = Sql::default().and_for(index, format!("ALTER TABLE {} {action}", self.table));
         self.push(sql, false);
     }
