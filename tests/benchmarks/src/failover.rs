@@ -122,7 +122,7 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
 
 async fn measure_towpath(args: &Args, figures: &mut Figures) -> Outcome<()> {
     let services = Services::private(&[Service::Kafka]).await?;
-    let folder = Folder::new()?;
+    let folder = ScratchDirectory::new()?;
     let mut towpath = Towpath::start(services.kafka_bootstrap(), folder.path()).await?;
     let flow = begin_flow(&services, &folder, &towpath.group.nodes[0].rest).await?;
     for &case in &args.cases {
@@ -147,7 +147,7 @@ async fn measure_java(
     figures: &mut Figures,
 ) -> Outcome<()> {
     let services = Services::private(&[Service::Kafka, Service::Connect]).await?;
-    let folder = Folder::new()?;
+    let folder = ScratchDirectory::new()?;
     let mut java = Java::start(&services, folder.path(), system.name(), delay).await?;
     let flow = begin_flow(&services, &folder, java.any_rest()).await?;
 
@@ -167,18 +167,18 @@ async fn measure_java(
     Ok(())
 }
 
-async fn begin_flow(services: &Services, folder: &Folder, rest: &crate::rest::Rest) -> Outcome<Flow> {
+async fn begin_flow(services: &Services, folder: &ScratchDirectory, rest: &crate::rest::Rest) -> Outcome<Flow> {
     let flow = Flow::start(services.kafka_bootstrap(), &folder.path().join("flow"), PAIRS).await?;
     flow.create_connectors(rest).await?;
     Ok(flow)
 }
 
 /// A directory for logs and data. It is kept for inspection if the benchmark fails.
-struct Folder {
+struct ScratchDirectory {
     inner: TempDir,
 }
 
-impl Folder {
+impl ScratchDirectory {
     fn new() -> Outcome<Self> {
         let mut inner = tempfile::Builder::new().prefix("towpath-bench-").tempdir()?;
         inner.disable_cleanup(true);

@@ -28,7 +28,7 @@ use towpath_types::{ConnectorName, WorkerId};
 
 use self::board::{Board, Kind, Origin};
 pub use self::fit::{PlacementError, WithoutKafka};
-use self::survey::Survey;
+use self::survey::UnitInventory;
 use crate::{Assignment, ClusterState, Command, Loads, Revocation};
 
 /// The maximum number of concurrent moves, so that a joining or draining worker does not stop everything at once.
@@ -135,7 +135,7 @@ pub fn plan_with(state: &ClusterState, live: &LiveWorkers, policy: Policy<'_>) -
 /// exceed `budget`.
 fn required_moves<'a>(
     state: &'a ClusterState,
-    survey: &Survey<'a>,
+    survey: &UnitInventory<'a>,
     board: &mut Board<'a>,
     budget: usize,
 ) -> Vec<Revocation> {

@@ -10,8 +10,9 @@ use crate::{ClusterState, Connector, Loads, Unit, Usage};
 /// The highest load of one task, which keeps sums of weights far from overflowing.
 const MAX_POINTS: f64 = 1e7;
 
+/// The result of the survey: the units that need a worker or a move, grouped by the reason.
 #[derive(Debug, Default)]
-pub(super) struct Survey<'a> {
+pub(super) struct UnitInventory<'a> {
     /// Unassigned units, in order of their connectors.
     pub(super) unassigned: Vec<Wanted<'a>>,
     /// Units that are pinned to another worker than their holder.
@@ -31,8 +32,8 @@ pub(super) fn survey<'a>(
     live: &'a LiveWorkers,
     loads: Option<&Loads>,
     board: &mut Board<'a>,
-) -> Survey<'a> {
-    let mut survey = Survey::default();
+) -> UnitInventory<'a> {
+    let mut survey = UnitInventory::default();
     let cluster_average = loads.and_then(Loads::average_points).unwrap_or(IDLE_POINTS);
     for (rank, (name, connector)) in state.tables.connectors.iter().enumerate() {
         let class = board.add_connector(connector, live.excluded_for(name));
@@ -96,7 +97,7 @@ struct Visit<'b, 'a> {
 }
 
 impl<'a> Visit<'_, 'a> {
-    fn unit(&mut self, wanted: Wanted<'a>, survey: &mut Survey<'a>) {
+    fn unit(&mut self, wanted: Wanted<'a>, survey: &mut UnitInventory<'a>) {
         let Some(holder) = wanted.holder else {
             return self.unheld(wanted, survey);
         };
@@ -116,7 +117,7 @@ impl<'a> Visit<'_, 'a> {
         }
     }
 
-    fn unheld(&mut self, wanted: Wanted<'a>, survey: &mut Survey<'a>) {
+    fn unheld(&mut self, wanted: Wanted<'a>, survey: &mut UnitInventory<'a>) {
         if !self.is_leaving(wanted.task) {
             survey.unassigned.push(wanted);
             return;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::input::Input;
 use crate::lines::{Line, Lines};
 use crate::rotation;
-use crate::text_file::{Place, TextFile};
+use crate::text_file::{Checkpoint, TextFile};
 
 /// How long to wait for the last line of a renamed file to be terminated. Block-buffered writers need a moment.
 const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ pub(crate) struct Follower {
     max_line: usize,
     /// The position to start at when the file is opened. `seen` identifies the content that was already read.
     begin: i64,
-    seen: Place,
+    seen: Checkpoint,
     current: Option<Source>,
     /// The previous file, kept open after a rotation.
     previous: Option<Source>,
@@ -52,7 +52,7 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    pub(crate) fn new(path: Option<PathBuf>, start: Place, max_line: usize) -> Self {
+    pub(crate) fn new(path: Option<PathBuf>, start: Checkpoint, max_line: usize) -> Self {
         Self {
             path,
             max_line,
@@ -81,7 +81,7 @@ impl Follower {
 
     /// Returns the next buffered line and the position after it.
     #[inline]
-    pub(crate) fn next(&mut self) -> Option<(ByteString, Place)> {
+    pub(crate) fn next(&mut self) -> Option<(ByteString, Checkpoint)> {
         let source = self.current.as_mut()?;
         let Line { text, position } = match self.late.pop_front() {
             Some(text) => Line {
@@ -90,7 +90,7 @@ impl Follower {
             },
             None => source.lines.next()?,
         };
-        Some((text, source.place(position)))
+        Some((text, source.checkpoint(position)))
     }
 
     /// Opens the file if it is not open, or reopens it if the content already read has changed. Call this once
@@ -106,7 +106,7 @@ impl Follower {
             }
             self.begin = lines.position();
             self.cut = lines.take_rest().map(|line| line.text);
-            self.seen = file.place(lines.position());
+            self.seen = file.checkpoint(lines.position());
             self.current = None;
         }
         self.open()
@@ -196,7 +196,7 @@ impl Follower {
         };
 
         // Keep the position if the new file starts with the content already read, as when an editor saves the file.
-        let begin = if next.holds(file.place(source.lines.end()))? {
+        let begin = if next.holds(file.checkpoint(source.lines.end()))? {
             source.lines.position()
         } else if source.lines.has_rest() && source.quiet_for() < LAST_LINE_TIMEOUT {
             return Ok(false);
@@ -243,10 +243,10 @@ impl Source {
     }
 
     #[inline]
-    fn place(&self, position: i64) -> Place {
+    fn checkpoint(&self, position: i64) -> Checkpoint {
         match &self.input {
-            Input::Regular(file) => file.place(position),
-            Input::Stream(_) => Place {
+            Input::Regular(file) => file.checkpoint(position),
+            Input::Stream(_) => Checkpoint {
                 position,
                 fingerprint: None,
             },

@@ -15,7 +15,7 @@ use towpath_connect::{
 use towpath_connector_kit::{Backoff, Jitter};
 
 use crate::follower::Follower;
-use crate::text_file::Place;
+use crate::text_file::Checkpoint;
 
 pub(crate) const FILENAME_FIELD: &str = "filename";
 pub(crate) const POSITION_FIELD: &str = "position";
@@ -35,7 +35,7 @@ const LONGEST_IDLE_WAIT: Duration = Duration::from_secs(1);
 pub(crate) struct Job {
     /// The file to read, or `None` for standard input.
     pub(crate) file: Option<String>,
-    pub(crate) start: Place,
+    pub(crate) start: Checkpoint,
     pub(crate) topic: Topic,
     pub(crate) partition: OffsetMap,
     pub(crate) batch_size: usize,
@@ -53,26 +53,26 @@ struct Shared {
 }
 
 impl Shared {
-    fn record(&self, text: ByteString, place: Place, timestamp: i64) -> SourceRecord {
+    fn record(&self, text: ByteString, checkpoint: Checkpoint, timestamp: i64) -> SourceRecord {
         let schema = Some(Arc::clone(&self.schema));
         let mut record = ConnectRecord::of_value(Arc::clone(&self.topic), schema, Value::String(text));
         record.timestamp = Some(timestamp);
         SourceRecord {
             record,
             source_partition: Some(Arc::clone(&self.partition)),
-            source_offset: Some(self.offset(place)),
+            source_offset: Some(self.offset(checkpoint)),
         }
     }
 
-    fn offset(&self, place: Place) -> OffsetMap {
+    fn offset(&self, checkpoint: Checkpoint) -> OffsetMap {
         let position = if self.positions {
-            OffsetValue::Long(place.position)
+            OffsetValue::Long(checkpoint.position)
         } else {
             OffsetValue::Null
         };
         let mut offset = OffsetMap::new();
         offset.insert_static(POSITION_FIELD, position);
-        if let Some(fingerprint) = place.fingerprint {
+        if let Some(fingerprint) = checkpoint.fingerprint {
             offset.insert_static(FINGERPRINT_FIELD, fingerprint);
         }
         offset
@@ -165,19 +165,19 @@ impl Reader {
 
     /// Moves complete lines into the batch until it is full or no lines remain.
     fn take_lines(&mut self, batch: &mut Vec<SourceRecord>) {
-        let Some((text, place)) = self.follower.next() else {
+        let Some((text, checkpoint)) = self.follower.next() else {
             return;
         };
         if batch.is_empty() {
             batch.reserve(self.batch_size.min(BATCH_CAPACITY));
         }
         let timestamp = now_ms();
-        batch.push(self.shared.record(text, place, timestamp));
+        batch.push(self.shared.record(text, checkpoint, timestamp));
         while batch.len() < self.batch_size {
-            let Some((text, place)) = self.follower.next() else {
+            let Some((text, checkpoint)) = self.follower.next() else {
                 return;
             };
-            batch.push(self.shared.record(text, place, timestamp));
+            batch.push(self.shared.record(text, checkpoint, timestamp));
         }
     }
 

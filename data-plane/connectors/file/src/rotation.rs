@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::text_file::{Place, TextFile};
+use crate::text_file::{Checkpoint, TextFile};
 
 /// Returns the file to read after `current` has been read to the end. Returns `None` if `path` still refers to
 /// `current` or does not exist. If the log was rotated several times, older files come first.
@@ -29,15 +29,15 @@ pub(crate) fn next(path: &Path, current: &TextFile) -> io::Result<Option<TextFil
     }
 }
 
-/// Finds the rotated file (renamed or copied) in the directory of `path` whose content matches `place`.
-pub(crate) fn find(path: &Path, place: Place) -> Option<(PathBuf, TextFile)> {
+/// Finds the rotated file (renamed or copied) in the directory of `path` whose content matches `checkpoint`.
+pub(crate) fn find(path: &Path, checkpoint: Checkpoint) -> Option<(PathBuf, TextFile)> {
     // The file can be identified only if something was read and the offset has a fingerprint.
-    place.fingerprint.filter(|_| place.position > 0)?;
+    checkpoint.fingerprint.filter(|_| checkpoint.position > 0)?;
     let mut files = sibling_files(path);
     files.sort_by_key(|(_, metadata)| std::cmp::Reverse(modified(metadata)));
     files.into_iter().find_map(|(path, _)| {
         let file = TextFile::open(&path).ok()?;
-        file.holds(place).ok()?.then_some((path, file))
+        file.holds(checkpoint).ok()?.then_some((path, file))
     })
 }
 

@@ -12,7 +12,7 @@ use towpath_connector_kit::key::{DefineAll, int, optional};
 
 use crate::FILE;
 use crate::reader::{FILENAME_FIELD, FINGERPRINT_FIELD, Job, POSITION_FIELD, Reader};
-use crate::text_file::Place;
+use crate::text_file::Checkpoint;
 
 const TOPIC: &str = "topic";
 const BATCH_SIZE: &str = "batch.size";
@@ -146,8 +146,8 @@ impl SourceTask for FileStreamSourceTask {
         let partition = OffsetMap::single(FILENAME_FIELD.into(), name);
 
         let start = match file {
-            Some(_) => stored_place(&context, &partition).await?,
-            None => Place::default(),
+            Some(_) => stored_checkpoint(&context, &partition).await?,
+            None => Checkpoint::default(),
         };
         if let Some(file) = &file {
             self.can_reread = tokio::fs::metadata(file).await.is_ok_and(|found| found.is_file());
@@ -189,9 +189,9 @@ impl SourceTask for FileStreamSourceTask {
     }
 }
 
-async fn stored_place(context: &SourceTaskContext, partition: &OffsetMap) -> Result<Place> {
+async fn stored_checkpoint(context: &SourceTaskContext, partition: &OffsetMap) -> Result<Checkpoint> {
     let Some(offset) = context.offset(partition).await? else {
-        return Ok(Place::default());
+        return Ok(Checkpoint::default());
     };
     let position = match offset.get(POSITION_FIELD) {
         None | Some(OffsetValue::Null) => 0,
@@ -200,7 +200,7 @@ async fn stored_place(context: &SourceTaskContext, partition: &OffsetMap) -> Res
             return Err(ConnectorError::external("Offset position is the incorrect type"));
         }
     };
-    Ok(Place {
+    Ok(Checkpoint {
         position,
         fingerprint: offset.get_long(FINGERPRINT_FIELD),
     })

@@ -12,7 +12,7 @@ const HEAD: usize = 1023;
 
 /// A read position, together with the fingerprint of the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Checkpoint {
     pub(crate) position: i64,
     /// The file's fingerprint. Offsets written by Kafka Connect or by users have none.
     pub(crate) fingerprint: Option<i64>,
@@ -45,15 +45,15 @@ impl TextFile {
         Ok((own.dev(), own.ino()) == (found.dev(), found.ino()))
     }
 
-    /// Whether this file matches `place`, judging by its length and fingerprint.
-    pub(crate) fn holds(&self, place: Place) -> io::Result<bool> {
-        let Ok(position) = u64::try_from(place.position) else {
+    /// Whether this file matches `checkpoint`, judging by its length and fingerprint.
+    pub(crate) fn holds(&self, checkpoint: Checkpoint) -> io::Result<bool> {
+        let Ok(position) = u64::try_from(checkpoint.position) else {
             return Ok(false);
         };
         if self.metadata()?.len() < position {
             return Ok(false);
         }
-        let Some(fingerprint) = place.fingerprint else {
+        let Some(fingerprint) = checkpoint.fingerprint else {
             return Ok(true);
         };
         let length = usize::try_from(fingerprint).unwrap_or_default() & HEAD;
@@ -91,13 +91,13 @@ impl TextFile {
 
     /// Returns the offset to store for a position that has been read.
     #[inline]
-    pub(crate) fn place(&self, position: i64) -> Place {
+    pub(crate) fn checkpoint(&self, position: i64) -> Checkpoint {
         let length = usize::try_from(position).unwrap_or_default();
         let fingerprint = match self.fingerprint {
             Some(fingerprint) if length >= HEAD => fingerprint,
             _ => fingerprint_of(&self.head[..length.min(self.head.len())]),
         };
-        Place {
+        Checkpoint {
             position,
             fingerprint: Some(fingerprint),
         }

@@ -19,4 +19,4 @@ pub(crate) use self::check::Check;
 pub(crate) use self::fingerprint::Reaction;
 pub(crate) use self::probes::has_unchecked_key;
 pub(crate) use self::publishing::{publishable, update_publication};
-pub(crate) use self::survey::Survey;
+pub(crate) use self::survey::CatalogSnapshot;

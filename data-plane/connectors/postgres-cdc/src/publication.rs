@@ -9,7 +9,7 @@ use towpath_postgres_types::{ListedTable, list_tables};
 use towpath_postgres_wire::{Connection, quote_identifier, quote_literal};
 use tracing::{info, warn};
 
-use crate::auto_backfill::{self, Survey};
+use crate::auto_backfill::{self, CatalogSnapshot};
 use crate::database::{Database, UNDEFINED_TABLE, is_true, joined, parsed, quoted};
 use crate::partitions::Partitions;
 use crate::settings::{Creation, ReplicaIdentity, Settings};
@@ -192,7 +192,7 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
     let settings = database.settings.clone();
     let is_automatic = settings.common.auto_backfill.is_some();
     if is_automatic {
-        let survey = Survey::read(&mut database.connection, &settings).await?;
+        let survey = CatalogSnapshot::read(&mut database.connection, &settings).await?;
         auto_backfill::update_publication(database, &survey).await?;
     }
 

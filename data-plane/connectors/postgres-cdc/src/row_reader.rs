@@ -19,7 +19,7 @@ use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Result, Value};
 use towpath_postgres_types::ListedTable;
 use towpath_postgres_wire::{Connection, Lsn, Tuple, quote_identifier, quote_literal};
 
-use crate::auto_backfill::Survey;
+use crate::auto_backfill::CatalogSnapshot;
 use crate::database::{Database, joined, parsed};
 use crate::on_demand::visibility::{Gate, may_split_record};
 use crate::on_demand::{Reader, is_locked};
@@ -53,7 +53,7 @@ pub(crate) async fn open(config: &ConfigMap) -> Result<Box<dyn RowReader>> {
     let settings = Arc::new(Settings::parse(config)?);
     check_streams(&settings.common)?;
     let mut database = Database::open(&settings).await?;
-    let survey = Survey::read(&mut database.connection, &settings).await?;
+    let survey = CatalogSnapshot::read(&mut database.connection, &settings).await?;
     let mut tables = BTreeMap::new();
     for table in &survey.tables {
         let flaw = survey.comparison_flaw(table, &settings);

@@ -29,9 +29,9 @@ pub(crate) fn connect_schema(
     version: Option<i32>,
     settings: &Settings,
 ) -> Result<SchemaRef> {
-    let place = Place {
+    let inherited = InheritedAttributes {
         version,
-        ..Place::default()
+        ..InheritedAttributes::default()
     };
     let mut max_recursion = MAX_RECURSION;
     loop {
@@ -44,7 +44,7 @@ pub(crate) fn connect_schema(
             max_recursion,
             is_recursive: false,
         };
-        match builder.schema(&avro.root, &place) {
+        match builder.schema(&avro.root, &inherited) {
             Err(_) if builder.is_too_big() && builder.is_recursive && max_recursion > 0 => max_recursion /= 2,
             outcome => return outcome,
         }
@@ -102,7 +102,7 @@ pub(crate) fn map_entry<'a>(avro: &'a AvroSchema, items: &Node) -> Result<Option
 
 /// Attributes that a type's Connect schema inherits from its context.
 #[derive(Clone, Copy, Debug, Default)]
-struct Place<'a> {
+struct InheritedAttributes<'a> {
     optional: bool,
     /// The default of the enclosing field.
     default: Option<&'a Json>,
@@ -152,7 +152,7 @@ impl<'a> Builder<'a> {
         self.open.len() > MAX_DEPTH || self.count > MAX_TYPES
     }
 
-    fn schema(&mut self, node: &'a Node, place: &Place<'a>) -> Result<SchemaRef> {
+    fn schema(&mut self, node: &'a Node, inherited: &InheritedAttributes<'a>) -> Result<SchemaRef> {
         self.count += 1;
         if self.is_too_big() {
             return Err(ConnectorError::data(format!(
@@ -163,16 +163,16 @@ impl<'a> Builder<'a> {
         let within = match &node.kind {
             Kind::Union(types) => {
                 let (index, optional) = match union_form(types, self.settings) {
-                    Union::Only => (0, place.optional),
+                    Union::Only => (0, inherited.optional),
                     Union::Optional(index) => (index, true),
-                    Union::Struct => return self.union(types, place),
+                    Union::Struct => return self.union(types, inherited),
                 };
-                let place = Place {
+                let inherited = InheritedAttributes {
                     optional,
-                    doc: place.doc,
-                    ..Place::default()
+                    doc: inherited.doc,
+                    ..InheritedAttributes::default()
                 };
-                return self.schema(&types[index], &place);
+                return self.schema(&types[index], &inherited);
             }
             Kind::Named(index) => Some(*index),
             Kind::Primitive(_) | Kind::Array(_) | Kind::Map(_) => None,
@@ -182,14 +182,14 @@ impl<'a> Builder<'a> {
             let recursions = self.open.iter().filter(|open| **open == within).count();
             self.is_recursive |= recursions > 0;
             if recursions > self.max_recursion {
-                return recursion::placeholder(place.optional);
+                return recursion::placeholder(inherited.optional);
             }
         }
 
         self.open.push(within);
         let partial = self.begin(node)?;
         self.open.pop();
-        self.complete(partial, node, place)
+        self.complete(partial, node, inherited)
     }
 
     fn begin(&mut self, node: &'a Node) -> Result<PartialSchema> {
@@ -236,7 +236,7 @@ impl<'a> Builder<'a> {
     }
 
     fn plain(&mut self, node: &'a Node) -> Result<SchemaRef> {
-        self.schema(node, &Place::default())
+        self.schema(node, &InheritedAttributes::default())
     }
 
     fn named(&mut self, named: &'a Named) -> Result<PartialSchema> {
@@ -296,12 +296,12 @@ impl<'a> Builder<'a> {
                 builder = builder.parameter(format!("{}{}", parameter::FIELD_DOC, field.name), doc);
             }
 
-            let place = Place {
+            let inherited = InheritedAttributes {
                 default: field.default.as_ref(),
                 doc: field.doc.as_deref(),
-                ..Place::default()
+                ..InheritedAttributes::default()
             };
-            let mut schema = self.schema(&field.node, &place)?;
+            let mut schema = self.schema(&field.node, &inherited)?;
             if let Some(Json::Object(parameters)) = field.properties.get(property::PARAMETERS)
                 && self.settings.meta_data
             {
@@ -312,7 +312,7 @@ impl<'a> Builder<'a> {
         Ok(builder)
     }
 
-    fn union(&mut self, types: &'a [Node], place: &Place<'a>) -> Result<SchemaRef> {
+    fn union(&mut self, types: &'a [Node], inherited: &InheritedAttributes<'a>) -> Result<SchemaRef> {
         let general = self.settings.generalized;
         let mut builder = SchemaBuilder::new_struct();
         if general {
@@ -342,25 +342,25 @@ impl<'a> Builder<'a> {
                 ));
             }
 
-            let optional = Place {
+            let optional = InheritedAttributes {
                 optional: true,
-                ..Place::default()
+                ..InheritedAttributes::default()
             };
             builder = builder.field(name.as_str(), self.schema(node, &optional)?);
             names.push(name);
         }
 
-        if let Some(version) = place.version {
+        if let Some(version) = inherited.version {
             builder = builder.version(version);
         }
-        if place.default.is_some() && self.settings.meta_data && !self.settings.discard_docs {
+        if inherited.default.is_some() && self.settings.meta_data && !self.settings.discard_docs {
             builder = builder.parameter(parameter::DEFAULT_OF_FIELD, "true");
         }
         let with_null = types.iter().any(|node| node.is(Primitive::Null));
-        builder.with_optional(place.optional || with_null).build()
+        builder.with_optional(inherited.optional || with_null).build()
     }
 
-    fn complete(&self, partial: PartialSchema, node: &Node, place: &Place<'_>) -> Result<SchemaRef> {
+    fn complete(&self, partial: PartialSchema, node: &Node, inherited: &InheritedAttributes<'_>) -> Result<SchemaRef> {
         let properties = self.avro.properties(node);
         let named = match node.kind {
             Kind::Named(index) => Some(&self.avro.types[index]),
@@ -368,11 +368,11 @@ impl<'a> Builder<'a> {
         };
         let PartialSchema { mut builder, logical } = partial;
 
-        builder = self.doc(builder, properties, named, place);
+        builder = self.doc(builder, properties, named, inherited);
         let version = version(properties)?;
         match (logical, version) {
             (None, _) => {
-                if let Some(version) = version.or(place.version).filter(|&version| version >= 0) {
+                if let Some(version) = version.or(inherited.version).filter(|&version| version >= 0) {
                     builder = builder.version(version);
                 }
             }
@@ -387,7 +387,7 @@ impl<'a> Builder<'a> {
 
         builder = self.parameters(builder, properties)?;
         let own_default = properties.get(property::DEFAULT);
-        if place.default.is_some()
+        if inherited.default.is_some()
             && own_default.is_none()
             && self.settings.meta_data
             && !self.settings.discard_docs
@@ -398,8 +398,8 @@ impl<'a> Builder<'a> {
             builder = builder.name(name);
         }
 
-        let schema = builder.with_optional(place.optional).build()?;
-        match place.default.or(own_default) {
+        let schema = builder.with_optional(inherited.optional).build()?;
+        match inherited.default.or(own_default) {
             Some(default) => Ok(self.with_default(schema, default)),
             None => Ok(schema),
         }
@@ -410,7 +410,7 @@ impl<'a> Builder<'a> {
         builder: SchemaBuilder,
         properties: &Properties,
         named: Option<&Named>,
-        place: &Place<'_>,
+        inherited: &InheritedAttributes<'_>,
     ) -> SchemaBuilder {
         let connect_doc = properties.get(property::DOC).and_then(Json::as_str);
         let type_doc = named.and_then(|named| named.doc.as_deref());
@@ -421,7 +421,7 @@ impl<'a> Builder<'a> {
             };
         }
 
-        let builder = match place.doc.or(type_doc).or(connect_doc) {
+        let builder = match inherited.doc.or(type_doc).or(connect_doc) {
             Some(doc) => builder.doc(doc),
             None => builder,
         };

@@ -8,7 +8,7 @@ use towpath_connect::{ConnectorError, Result, Schema, Type};
 use towpath_json::DecimalFormat;
 
 use crate::names;
-use crate::schema::document::{Documents, Place};
+use crate::schema::document::{Documents, Subschema};
 use crate::settings::Settings;
 use crate::variant;
 
@@ -76,20 +76,20 @@ struct Comparison<'d> {
 }
 
 impl<'d> Comparison<'d> {
-    fn nullable(&mut self, own: &Schema, place: &Place<'d>) -> Outcome {
-        let fit = self.value(Some(own), place)?;
+    fn nullable(&mut self, own: &Schema, subschema: &Subschema<'d>) -> Outcome {
+        let fit = self.value(Some(own), subschema)?;
         let has_default = own.default_value().is_some() && !self.settings.ignore_default_for_nullables;
         if !own.is_optional() || has_default {
             return Ok(fit);
         }
-        Ok(fit.min(self.value(None, place).unwrap_or(Fit::Sometimes)))
+        Ok(fit.min(self.value(None, subschema).unwrap_or(Fit::Sometimes)))
     }
 
-    /// Checks the non-null values of `own` against the JSON Schema at `place`. If `own` is `None`, checks null instead.
-    fn value(&mut self, own: Option<&Schema>, place: &Place<'d>) -> Outcome {
+    /// Checks the non-null values of `own` against the JSON Schema at `subschema`. If `own` is `None`, checks null instead.
+    fn value(&mut self, own: Option<&Schema>, subschema: &Subschema<'d>) -> Outcome {
         self.steps += 1;
         let has_any_type = own.is_some_and(|own| names::is_union(own) || variant::is_variant(own));
-        let keywords = match place.json {
+        let keywords = match subschema.json {
             Json::Bool(true) => return Ok(Fit::Always),
             Json::Bool(false) => return Err("it allows no such member".to_owned()),
             Json::Object(keywords) if !has_any_type && self.depth < MAX_DEPTH && self.steps < MAX_STEPS => {
@@ -104,29 +104,29 @@ impl<'d> Comparison<'d> {
             Fit::Sometimes
         };
         self.depth += 1;
-        let outcome = self.keywords(own, place);
+        let outcome = self.keywords(own, subschema);
         self.depth -= 1;
         Ok(fit.min(outcome?))
     }
 
-    fn keywords(&mut self, own: Option<&Schema>, place: &Place<'d>) -> Outcome {
-        self.check_type(own, place.json)?;
+    fn keywords(&mut self, own: Option<&Schema>, subschema: &Subschema<'d>) -> Outcome {
+        self.check_type(own, subschema.json)?;
         let mut fit = Fit::Always;
-        if let Some(reference) = place.json.get("$ref").and_then(Json::as_str) {
+        if let Some(reference) = subschema.json.get("$ref").and_then(Json::as_str) {
             let registered = self.registered;
-            fit = match registered.resolve(place, reference) {
+            fit = match registered.resolve(subschema, reference) {
                 Ok(referred) => self.value(own, &referred)?,
                 Err(error) => return Err(error.to_string()),
             };
         }
         for keyword in ["oneOf", "anyOf"] {
-            if let Some(choices) = place.json.get(keyword).and_then(Json::as_array) {
-                fit = fit.min(self.choice(own, place, choices)?);
+            if let Some(choices) = subschema.json.get(keyword).and_then(Json::as_array) {
+                fit = fit.min(self.choice(own, subschema, choices)?);
             }
         }
         Ok(fit.min(match own {
-            Some(own) if own.kind() == Type::Struct => self.structure(own, place)?,
-            Some(own) if matches!(own.kind(), Type::Array | Type::Map) => self.collection(own, place)?,
+            Some(own) if own.kind() == Type::Struct => self.structure(own, subschema)?,
+            Some(own) if matches!(own.kind(), Type::Array | Type::Map) => self.collection(own, subschema)?,
             _ => Fit::Always,
         }))
     }
@@ -161,11 +161,11 @@ impl<'d> Comparison<'d> {
         }
     }
 
-    fn choice(&mut self, own: Option<&Schema>, place: &Place<'d>, choices: &'d [Json]) -> Outcome {
+    fn choice(&mut self, own: Option<&Schema>, subschema: &Subschema<'d>, choices: &'d [Json]) -> Outcome {
         let mut fits = Vec::new();
         let mut reason = None;
         for choice in choices {
-            match self.value(own, &place.part(choice)) {
+            match self.value(own, &subschema.part(choice)) {
                 Ok(fit) => fits.push(fit),
                 Err(found) if choice["type"] != "null" => reason = reason.or(Some(found)),
                 Err(_) => {}
@@ -178,8 +178,8 @@ impl<'d> Comparison<'d> {
         }
     }
 
-    fn structure(&mut self, own: &Schema, place: &Place<'d>) -> Outcome {
-        let json = place.json;
+    fn structure(&mut self, own: &Schema, subschema: &Subschema<'d>) -> Outcome {
+        let json = subschema.json;
         // In these cases, some property names are known only from the record itself.
         if own.fields().iter().any(variant::is_additional) || json.get("patternProperties").is_some() {
             return Ok(Fit::Sometimes);
@@ -200,15 +200,15 @@ impl<'d> Comparison<'d> {
         for field in own.fields() {
             let property = json["properties"].get(&*field.name);
             if let Some(property) = property.or(json.get("additionalProperties")) {
-                let outcome = self.nullable(&field.schema, &place.part(property));
+                let outcome = self.nullable(&field.schema, &subschema.part(property));
                 fit = fit.min(outcome.map_err(|reason| format!("field `{}`: {reason}", field.name))?);
             }
         }
         Ok(fit)
     }
 
-    fn collection(&mut self, own: &Schema, place: &Place<'d>) -> Outcome {
-        let json = place.json;
+    fn collection(&mut self, own: &Schema, subschema: &Subschema<'d>) -> Outcome {
+        let json = subschema.json;
         let is_object = names::is_object_map(own);
         if is_object
             && ["properties", "required"]
@@ -225,7 +225,7 @@ impl<'d> Comparison<'d> {
         match (elements, own.value_schema()) {
             (None, _) => Ok(Fit::Always),
             (Some(elements), Some(values)) if is_object || own.kind() == Type::Array => {
-                self.nullable(values, &place.part(elements))
+                self.nullable(values, &subschema.part(elements))
             }
             (Some(_), _) => Ok(Fit::Sometimes),
         }

@@ -73,7 +73,7 @@ struct Builder<'s> {
 }
 
 /// The name, number and label of a field to add.
-struct Place {
+struct FieldHeader {
     name: String,
     number: i32,
     label: Label,
@@ -102,12 +102,12 @@ impl Builder<'_> {
                 }
             };
             let optional = self.settings.optional_for_nullables && field.schema.is_optional();
-            let place = Place {
+            let header = FieldHeader {
                 name: self.settings.name(&field.name),
                 number,
                 label: if optional { Label::Optional } else { Label::Plain },
             };
-            self.field(&mut message, place, &field.schema)?;
+            self.field(&mut message, header, &field.schema)?;
         }
 
         self.depth -= 1;
@@ -115,7 +115,7 @@ impl Builder<'_> {
     }
 
     /// Adds a field, along with the types and imports it needs.
-    fn field(&mut self, message: &mut MessageDef, mut place: Place, schema: &Schema) -> Result<()> {
+    fn field(&mut self, message: &mut MessageDef, mut header: FieldHeader, schema: &Schema) -> Result<()> {
         self.fields += 1;
         if self.fields > MAX_FIELDS {
             return Err(ConnectorError::data(format!(
@@ -126,24 +126,24 @@ impl Builder<'_> {
         let mut schema = schema;
         let repeated = matches!(schema.kind(), Type::Array | Type::Map);
         if repeated {
-            if matches!(place.label, Label::OneOf(_)) {
+            if matches!(header.label, Label::OneOf(_)) {
                 return Err(ConnectorError::data(format!(
                     "field \"{}\" is in a union, where Protobuf has neither lists nor maps",
-                    place.name
+                    header.name
                 )));
             }
-            place.label = Label::Repeated;
+            header.label = Label::Repeated;
         }
         if schema.kind() == Type::Array {
             schema = element(schema)?;
         }
         if is_union(schema) {
-            return self.union(message, &place, schema);
+            return self.union(message, &header, schema);
         }
 
         let mut params = Vec::new();
-        let in_oneof = matches!(place.label, Label::OneOf(_));
-        let kind = self.kind(schema, &place.name, in_oneof, &mut params)?;
+        let in_oneof = matches!(header.label, Label::OneOf(_));
+        let kind = self.kind(schema, &header.name, in_oneof, &mut params)?;
         if let FieldKind::Named(name) = &kind {
             self.define(message, name, schema)?;
         }
@@ -154,16 +154,16 @@ impl Builder<'_> {
         }
 
         message.fields.push(FieldDef {
-            name: place.name,
-            number: place.number,
+            name: header.name,
+            number: header.number,
             kind,
-            label: place.label,
+            label: header.label,
             params,
         });
         Ok(())
     }
 
-    fn union(&mut self, message: &mut MessageDef, place: &Place, schema: &Schema) -> Result<()> {
+    fn union(&mut self, message: &mut MessageDef, header: &FieldHeader, schema: &Schema) -> Result<()> {
         let name = match schema.parameter(CONNECT_UNION) {
             Some(name) if self.settings.generalized_sum_types => name.to_owned(),
             _ => schema
@@ -172,18 +172,18 @@ impl Builder<'_> {
                 .map(|name| self.settings.name(unqualified(name)))
                 .unwrap_or_default(),
         };
-        if name.is_empty() || matches!(place.label, Label::Repeated | Label::OneOf(_)) {
+        if name.is_empty() || matches!(header.label, Label::Repeated | Label::OneOf(_)) {
             return Err(ConnectorError::data(format!(
                 "field \"{}\" is a union that Protobuf cannot have: it needs a name after \"{UNION}.\", and \
                  cannot be in a list, a map or another union",
-                place.name
+                header.name
             )));
         }
 
         let index = message.oneofs.len();
         message.oneofs.push(name);
         for field in schema.fields() {
-            let member = Place {
+            let member = FieldHeader {
                 name: self.settings.name(&field.name),
                 number: tag(&field.schema)?.unwrap_or_default(),
                 label: Label::OneOf(index),
@@ -233,13 +233,13 @@ impl Builder<'_> {
         };
         let parts = [("key", schema.key_schema()), ("value", schema.value_schema())];
         for ((name, part), number) in parts.into_iter().zip(1..) {
-            let place = Place {
+            let header = FieldHeader {
                 name: name.to_owned(),
                 number,
                 label: Label::Plain,
             };
             let part = part.ok_or_else(|| ConnectorError::data(format!("a map has no {name} schema")))?;
-            self.field(&mut entry, place, part)?;
+            self.field(&mut entry, header, part)?;
         }
 
         self.depth -= 1;

@@ -34,14 +34,14 @@ pub(crate) struct MessageReader {
 pub(crate) struct FieldReader {
     pub(crate) name: String,
     pub(crate) number: u32,
-    pub(crate) place: Place,
+    pub(crate) destination: Destination,
     pub(crate) repeated: bool,
     pub(crate) value: ValueReader,
 }
 
 /// The destination of a decoded value.
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
+pub(crate) enum Destination {
     Field(usize),
     /// A member of a union struct, in which only one field is set.
     Union {
@@ -137,11 +137,11 @@ impl MessageReader {
                 _ => input.skip(number, wire)?,
             }
         }
-        if let Some((name, _)) = self.required.iter().find(|(_, place)| values[*place].is_null()) {
+        if let Some((name, _)) = self.required.iter().find(|(_, slot)| values[*slot].is_null()) {
             return Err(ValueError::new("it is missing, but has to be there").within(name));
         }
-        for &place in &self.maps {
-            values[place] = close_map(std::mem::take(&mut values[place]));
+        for &slot in &self.maps {
+            values[slot] = close_map(std::mem::take(&mut values[slot]));
         }
         Ok(())
     }
@@ -163,10 +163,10 @@ impl MessageReader {
     /// Unpacks a decoded message so that another occurrence of the same field can be merged into it.
     fn reopen(&self, message: Struct) -> Vec<Value> {
         let mut values = message.into_values();
-        for &place in &self.maps {
-            if let Value::Map(map) = std::mem::take(&mut values[place]) {
+        for &slot in &self.maps {
+            if let Value::Map(map) = std::mem::take(&mut values[slot]) {
                 let parts = map.into_iter().flat_map(|(key, value)| [key, value]);
-                values[place] = Value::Array(parts.collect());
+                values[slot] = Value::Array(parts.collect());
             }
         }
         values
@@ -198,21 +198,21 @@ impl FieldReader {
         values: &mut [Value],
         budget: &mut Budget,
     ) -> Result<()> {
-        match &self.place {
-            Place::Nowhere => {
+        match &self.destination {
+            Destination::Nowhere => {
                 self.value.read(input, Value::Null, budget)?;
             }
-            Place::Field(field) => {
+            Destination::Field(field) => {
                 self.put(input, wire, &mut values[*field], budget)?;
             }
-            Place::Flat { field, all } => {
+            Destination::Flat { field, all } => {
                 if self.put(input, wire, &mut values[*field], budget)? {
                     for other in all.iter().filter(|other| *other != field) {
                         values[*other] = Value::Null;
                     }
                 }
             }
-            Place::Union {
+            Destination::Union {
                 field,
                 member,
                 schema,

@@ -17,7 +17,7 @@ use crate::files::{Files, Symbol, Symbols};
 use crate::limits::{MAX_FIELDS, MAX_NESTING, MAX_RECURSION};
 use crate::names::unqualified;
 use crate::parameters::{CONNECT_UNION, UNION};
-use crate::read::{FieldReader, MessageReader, Place, ScalarReader, ValueReader};
+use crate::read::{FieldReader, MessageReader, Destination, ScalarReader, ValueReader};
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 
@@ -122,16 +122,16 @@ struct Draft {
 impl Draft {
     /// Adds a field to the struct and returns its index.
     fn add(&mut self, name: &str, schema: SchemaRef, initial: Value) -> usize {
-        let place = self.reader.initial.len();
+        let slot = self.reader.initial.len();
         if matches!(initial, Value::Map(_)) {
-            self.reader.maps.push(place);
+            self.reader.maps.push(slot);
             self.reader.initial.push(Value::Array(Vec::new()));
         } else {
             self.reader.initial.push(initial);
         }
         let schema_builder = std::mem::replace(&mut self.schema, SchemaBuilder::new_struct());
         self.schema = schema_builder.field(name, schema);
-        place
+        slot
     }
 }
 
@@ -212,18 +212,18 @@ impl<'f> Builder<'_, 'f> {
             return Ok(());
         };
 
-        let place = match typed.schema {
+        let destination = match typed.schema {
             Some(schema) => {
                 let initial = self.initial(owner, field, &typed.value);
-                let place = draft.add(field.name(), schema, initial);
+                let slot = draft.add(field.name(), schema, initial);
                 if field.label() == Label::Required {
-                    draft.reader.required.push((field.name().to_owned(), place));
+                    draft.reader.required.push((field.name().to_owned(), slot));
                 }
-                Place::Field(place)
+                Destination::Field(slot)
             }
-            None => Place::Nowhere,
+            None => Destination::Nowhere,
         };
-        draft.reader.fields.push(reader(field, typed.value, place)?);
+        draft.reader.fields.push(reader(field, typed.value, destination)?);
         Ok(())
     }
 
@@ -256,20 +256,20 @@ impl<'f> Builder<'_, 'f> {
             };
             let mut member = None;
             if let Some(schema) = typed.schema {
-                let place = if self.settings.flatten_unions {
+                let slot = if self.settings.flatten_unions {
                     draft.add(field.name(), schema, Value::Null)
                 } else {
                     union = union.field(field.name(), schema);
                     flat.len()
                 };
-                flat.push(place);
-                member = Some(place);
+                flat.push(slot);
+                member = Some(slot);
             }
             typed_members.push((field, typed.value, member));
         }
 
         let all: Arc<[usize]> = flat.into();
-        let mut struct_place = None;
+        let mut struct_slot = None;
         if !self.settings.flatten_unions {
             let schema = union.build()?;
             let field = if self.settings.index_for_unions {
@@ -277,24 +277,24 @@ impl<'f> Builder<'_, 'f> {
             } else {
                 oneof.to_owned()
             };
-            let place = draft.add(&field, SchemaRef::clone(&schema), Value::Null);
-            struct_place = Some((place, schema));
+            let slot = draft.add(&field, SchemaRef::clone(&schema), Value::Null);
+            struct_slot = Some((slot, schema));
         }
 
         for (field, value, member) in typed_members {
-            let place = match (member, &struct_place) {
-                (Some(member), Some((place, schema))) => Place::Union {
-                    field: *place,
+            let destination = match (member, &struct_slot) {
+                (Some(member), Some((slot, schema))) => Destination::Union {
+                    field: *slot,
                     member,
                     schema: SchemaRef::clone(schema),
                 },
-                (Some(member), None) => Place::Flat {
+                (Some(member), None) => Destination::Flat {
                     field: member,
                     all: Arc::clone(&all),
                 },
-                (None, _) => Place::Nowhere,
+                (None, _) => Destination::Nowhere,
             };
-            draft.reader.fields.push(reader(field, value, place)?);
+            draft.reader.fields.push(reader(field, value, destination)?);
         }
         Ok(())
     }
@@ -320,12 +320,12 @@ pub(crate) fn real_oneof(field: &FieldDescriptorProto) -> Option<usize> {
     field.oneof_index.and_then(|index| usize::try_from(index).ok())
 }
 
-fn reader(field: &FieldDescriptorProto, value: ValueReader, place: Place) -> Result<FieldReader> {
+fn reader(field: &FieldDescriptorProto, value: ValueReader, destination: Destination) -> Result<FieldReader> {
     Ok(FieldReader {
         name: field.name().to_owned(),
         number: u32::try_from(field.number())
             .map_err(|_| ConnectorError::data(format!("field {} has a negative number", field.name())))?,
-        place,
+        destination,
         repeated: field.label() == Label::Repeated,
         value,
     })

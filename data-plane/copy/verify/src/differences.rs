@@ -42,7 +42,7 @@ impl Difference {
     fn new(plan: &Plan, view: View, suspect: Suspect) -> Self {
         Self {
             view,
-            mismatch: suspect.mismatch(view, plan.place(view, suspect.table)),
+            mismatch: suspect.mismatch(view, plan.destination(view, suspect.table)),
             suspect,
             in_target: None,
             is_stage_known: true,
@@ -146,7 +146,7 @@ pub(crate) fn report(differences: &[Difference], plan: &Plan) -> Vec<(usize, v1:
         let index = difference.suspect.table;
         let view = difference.view;
         let table = &plan.tables[&index];
-        let place = plan.place(view, index);
+        let destination = plan.destination(view, index);
 
         let (kind, columns) = match &difference.mismatch {
             Mismatch::Missing => ("MISSING", &[][..]),
@@ -159,12 +159,12 @@ pub(crate) fn report(differences: &[Difference], plan: &Plan) -> Vec<(usize, v1:
             View::Target => "UNKNOWN",
         };
         let key = match difference.key() {
-            _ if place.tables.iter().any(|table| plan.tables[table].has_masked_key) => "[masked]".to_owned(),
+            _ if destination.tables.iter().any(|table| plan.tables[table].has_masked_key) => "[masked]".to_owned(),
             Some(key) => key.text(),
             None => "[no longer in the topic]".to_owned(),
         };
 
-        let names = columns.iter().filter_map(|column| place.columns.get(column));
+        let names = columns.iter().filter_map(|column| destination.columns.get(column));
         let difference = v1::RowDifference {
             table: table.name.clone(),
             key,
@@ -192,18 +192,18 @@ fn drop_keys_of_other_tables(session: &mut Session<'_>, suspects: [&mut Suspects
         let probed = session.prober().probe(&name);
         match probed {
             Ok(routes) => {
-                shared[0].extend(routes.topic.map(|route| (route.place, name.clone())));
-                shared[1].extend(routes.target.map(|route| (route.place, name.clone())));
+                shared[0].extend(routes.topic.map(|route| (route.destination, name.clone())));
+                shared[1].extend(routes.target.map(|route| (route.destination, name.clone())));
             }
-            // The probe failed, so assume that `name` may write to any place not named after a compared table.
+            // The probe failed, so assume that `name` may write to any destination not named after a compared table.
             Err(Stop::Reader(_)) => {
                 for table in session.plan.tables.values() {
-                    for (place, shared) in [Some(&table.place_in_topic), table.target.as_ref()]
+                    for (destination, shared) in [Some(&table.destination_in_topic), table.target.as_ref()]
                         .into_iter()
                         .zip(&mut shared)
                     {
-                        let place = place.filter(|place| !is_named_after(place, &table.name, &name));
-                        shared.extend(place.map(|place| (Arc::clone(place), name.clone())));
+                        let destination = destination.filter(|destination| !is_named_after(destination, &table.name, &name));
+                        shared.extend(destination.map(|destination| (Arc::clone(destination), name.clone())));
                     }
                 }
             }
@@ -213,12 +213,12 @@ fn drop_keys_of_other_tables(session: &mut Session<'_>, suspects: [&mut Suspects
 
     for ((view, suspects), shared) in [View::Topic, View::Target].into_iter().zip(suspects).zip(shared) {
         suspects.retain(|_, suspect| {
-            let place = &session.plan.place(view, suspect.table).name;
-            let Some(other) = shared.get(place).filter(|_| is_extra(suspect)) else {
+            let destination = &session.plan.destination(view, suspect.table).name;
+            let Some(other) = shared.get(destination).filter(|_| is_extra(suspect)) else {
                 return true;
             };
             let gap = format!(
-                "extra keys cannot be found, because {other} may be copied to {place} too; verify both tables together"
+                "extra keys cannot be found, because {other} may be copied to {destination} too; verify both tables together"
             );
             session.context.progress.gap(suspect.table, &gap);
             false
@@ -227,13 +227,13 @@ fn drop_keys_of_other_tables(session: &mut Session<'_>, suspects: [&mut Suspects
     Ok(())
 }
 
-/// Whether the place's name contains a part of the table's qualified name that `other` does not have.
-fn is_named_after(place: &str, table: &str, other: &str) -> bool {
+/// Whether the destination's name contains a part of the table's qualified name that `other` does not have.
+fn is_named_after(destination: &str, table: &str, other: &str) -> bool {
     let is_distinctive = |part: &str| other.split('.').all(|own| own != part);
-    let place = place.to_lowercase();
+    let destination = destination.to_lowercase();
     table
         .split('.')
-        .any(|part| is_distinctive(part) && place.contains(&part.to_lowercase()))
+        .any(|part| is_distinctive(part) && destination.contains(&part.to_lowercase()))
 }
 
 /// Finds the values of the topics' extra keys by rereading their records, because the scan kept only digests. Returns a

@@ -42,8 +42,8 @@ pub(crate) enum Key {
 /// The new state of one key.
 #[derive(Clone, Debug)]
 pub(crate) struct Update {
-    /// The table or index, or the result of [`place_in_topic`].
-    pub(crate) place: Arc<str>,
+    /// The table or index, or the result of [`destination_in_topic`].
+    pub(crate) destination: Arc<str>,
     pub(crate) digest: KeyDigest,
     pub(crate) key: Key,
     /// The key's new row, or `None` if the key is deleted.
@@ -84,9 +84,9 @@ impl Notation {
 
 impl Effect {
     pub(crate) fn on_topic(record: &ConnectRecord, notation: &Notation, digester: &mut Digester) -> Self {
-        let place = place_in_topic(record);
+        let destination = destination_in_topic(record);
         let row = match operation(&record.value) {
-            Some("t") => return Self::Truncate(place),
+            Some("t") => return Self::Truncate(destination),
             Some("d") => None,
             _ => Some(row_value(&record.value)).filter(|row| !row.is_null()),
         };
@@ -95,8 +95,8 @@ impl Effect {
         }
         let row = row.filter(|row| !field(row, DELETED).is_some_and(is_true));
         Self::Update(Update {
-            digest: digester.topic_key(&place, &record.key),
-            place,
+            digest: digester.topic_key(&destination, &record.key),
+            destination,
             key: Key::Topic(record.key.clone()),
             row: row.map(|row| digest_row(row, notation, digester)),
         })
@@ -107,7 +107,7 @@ impl Effect {
             TargetChange::Write(target, row) => Self::Update(Update::in_target(target, row, digester)),
             TargetChange::Delete(target, key) => Self::Update(Update {
                 digest: digester.target_key(&target, &key),
-                place: target,
+                destination: target,
                 key: Key::Target(key),
                 row: None,
             }),
@@ -137,7 +137,7 @@ impl Update {
             )
         });
         Self {
-            place: target,
+            destination: target,
             digest,
             row: (!is_deleted).then(|| Row(cells.collect())),
             key: Key::Target(row.key),
@@ -196,7 +196,7 @@ impl Key {
 
 /// Returns the record's topic, followed by the table's name if that name has characters that are invalid in a topic.
 /// Those characters become `_`, so unrelated tables can share a topic, and their keys must be kept apart.
-fn place_in_topic(record: &ConnectRecord) -> Arc<str> {
+fn destination_in_topic(record: &ConnectRecord) -> Arc<str> {
     let own = || {
         let source = operation(&record.value).and(field(&record.value, "source"))?;
         let part = |name| field(source, name)?.as_str();

@@ -8,7 +8,7 @@ use towpath_connect::TopicPartitionOffsets;
 use crate::context::{Context, Outcome};
 use crate::digest::KeyDigest;
 use crate::effect::View;
-use crate::plan::Place;
+use crate::plan::Destination;
 use crate::recheck::{Recheck, Suspect, Suspects};
 use crate::scan::entries::{RecordEntry, RowEntry};
 use crate::scan::{History, Scans};
@@ -66,7 +66,7 @@ impl<'s> Join<'s> {
         session.context.progress.begin("comparing");
         while !self.is_finished() && keys.len() < BATCH_DIFFERENCES {
             for suspect in self.advance(session)? {
-                bytes += Suspect::bytes(session.plan.place(view, suspect.table));
+                bytes += Suspect::bytes(session.plan.destination(view, suspect.table));
                 pending.insert(suspect.digest, suspect);
             }
             if bytes >= MAX_SUSPECT_BYTES || self.is_finished() {
@@ -133,12 +133,12 @@ fn in_topics(session: &Session<'_>, scans: &Scans, bucket: usize) -> Outcome<Unm
     let mut unmatched = Unmatched::default();
 
     for expected in expected_rows(context, &scans.expected.in_topics, bucket, &mut latest)? {
-        let place = plan.place(View::Topic, expected.table);
+        let destination = plan.destination(View::Topic, expected.table);
         let found = latest.remove(&expected.digest);
         let sum = found
             .as_ref()
             .and_then(|found| found.row.as_ref())
-            .map(|row| place.actual_sum(row));
+            .map(|row| destination.actual_sum(row));
         if found.is_none()
             && scans
                 .history
@@ -152,7 +152,7 @@ fn in_topics(session: &Session<'_>, scans: &Scans, bucket: usize) -> Outcome<Unm
     }
 
     let extra = latest.into_values().filter(|record| {
-        record.row.is_some() && can_have_extra_keys(context, plan.place(View::Topic, record.table))
+        record.row.is_some() && can_have_extra_keys(context, plan.destination(View::Topic, record.table))
     });
     unmatched.suspects.extend(extra.map(Suspect::only_in_topic));
     Ok(unmatched)
@@ -172,7 +172,7 @@ fn in_targets(session: &Session<'_>, scans: &Scans, bucket: usize) -> Outcome<Un
             .remove(&expected.digest)
             .is_none_or(|row| row.sum != expected.sum)
     });
-    let is_extra = |row: &RowEntry| can_have_extra_keys(context, plan.place(View::Target, row.table));
+    let is_extra = |row: &RowEntry| can_have_extra_keys(context, plan.destination(View::Target, row.table));
     rows.extend(stored.into_values().filter(is_extra));
     Ok(Unmatched {
         suspects: rows.into_iter().map(Suspect::in_target).collect(),
@@ -227,8 +227,8 @@ fn expected_rows<T>(
     Ok(rows.into_values().flatten().collect())
 }
 
-fn can_have_extra_keys(context: &Context<'_>, place: &Place) -> bool {
+fn can_have_extra_keys(context: &Context<'_>, destination: &Destination) -> bool {
     let progress = context.progress;
     let is_known = |table: &usize| !progress.update(*table, |table| table.has_unknown_keys);
-    place.applies_deletes && place.tables.iter().all(is_known)
+    destination.applies_deletes && destination.tables.iter().all(is_known)
 }

@@ -11,7 +11,7 @@
 //!
 //! Terms:
 //! - A *view* is what the source is compared with: the topics or the targets.
-//! - A *place* is where a table's rows are in a view: a topic, a table or an index.
+//! - A *destination* is where a table's rows are in a view: a topic, a table or an index.
 //! - A *suspect* is a key whose digests differ. It becomes a *difference* if the recheck confirms it.
 //! - A *gap* is something that could not be compared. It keeps a table from being reported as equal.
 //! - A table is *abandoned* if its results cannot be trusted. Its differences are discarded.

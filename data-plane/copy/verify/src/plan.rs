@@ -15,11 +15,11 @@ use crate::context::{Context, Outcome, Stop};
 use crate::digest::{ColumnId, NULL, Row, UNKNOWN};
 use crate::effect::View;
 
-/// A destination of rows: a topic, one table's events in a shared topic, or a sink's table or index.
+/// Where rows are copied to: a topic, one table's events in a shared topic, or a sink's table or index.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Destination {
     pub(crate) name: Arc<str>,
-    /// The tables that are copied here. Counts for the whole place are reported under the first table.
+    /// The tables that are copied here. Counts for the whole destination are reported under the first table.
     pub(crate) tables: Vec<usize>,
     /// The columns to compare. Columns that vary with an event's time, offset or operation are in `unstable`.
     pub(crate) columns: HashMap<ColumnId, Arc<str>>,
@@ -28,7 +28,7 @@ pub(crate) struct Place {
     pub(crate) applies_deletes: bool,
 }
 
-impl Place {
+impl Destination {
     pub(crate) fn expected_sum(&self, row: &Row) -> u64 {
         row.sum(|column| !self.unstable.contains(&column))
     }
@@ -43,7 +43,7 @@ impl Place {
         expected: &'r Row,
         actual: &'r Row,
     ) -> impl Iterator<Item = ColumnId> + 'r {
-        // A column that `expected` lacks must be null in `actual`, unless several tables share this place.
+        // A column that `expected` lacks must be null in `actual`, unless several tables share this destination.
         let mut find = expected.finder();
         let unexpected = actual.0.iter().filter(move |(column, cell)| {
             self.tables.len() == 1
@@ -80,7 +80,7 @@ pub(crate) struct Table {
     pub(crate) name: String,
     pub(crate) topic: Arc<str>,
     /// The table's key in [`Plan::topics`].
-    pub(crate) place_in_topic: Arc<str>,
+    pub(crate) destination_in_topic: Arc<str>,
     pub(crate) target: Option<Arc<str>>,
     pub(crate) has_masked_key: bool,
     /// The names of the columns in the source's events.
@@ -94,8 +94,8 @@ pub(crate) struct Plan {
     /// The tables that are compared, by their index in `Progress`.
     pub(crate) tables: BTreeMap<usize, Table>,
     pub(crate) tables_by_topic: BTreeMap<Arc<str>, Vec<usize>>,
-    pub(crate) topics: BTreeMap<Arc<str>, Place>,
-    pub(crate) targets: BTreeMap<Arc<str>, Place>,
+    pub(crate) topics: BTreeMap<Arc<str>, Destination>,
+    pub(crate) targets: BTreeMap<Arc<str>, Destination>,
     /// The captured tables that the request does not name, or that cannot be compared.
     pub(crate) others: Vec<String>,
     /// All requested tables, including those that cannot be compared.
@@ -171,7 +171,7 @@ impl Plan {
         Ok(plan)
     }
 
-    pub(crate) fn places(&self, view: View) -> &BTreeMap<Arc<str>, Place> {
+    pub(crate) fn destinations(&self, view: View) -> &BTreeMap<Arc<str>, Destination> {
         match view {
             View::Topic => &self.topics,
             View::Target => &self.targets,
@@ -179,13 +179,13 @@ impl Plan {
     }
 
     /// Returns the topic or the target of `table`, as `view` selects. Panics if the table is not compared there.
-    pub(crate) fn place(&self, view: View, table: usize) -> &Place {
+    pub(crate) fn destination(&self, view: View, table: usize) -> &Destination {
         let table = &self.tables[&table];
         let name = match view {
-            View::Topic => &*table.place_in_topic,
+            View::Topic => &*table.destination_in_topic,
             View::Target => table.target.as_deref().unwrap_or_default(),
         };
-        &self.places(view)[name]
+        &self.destinations(view)[name]
     }
 
     fn add(&mut self, context: &Context<'_>, index: usize, name: String, routes: Routes) {
@@ -208,7 +208,7 @@ impl Plan {
         let table = Table {
             name,
             topic: routes.topic_name,
-            place_in_topic: add_route(&mut self.topics, index, topic),
+            destination_in_topic: add_route(&mut self.topics, index, topic),
             target: routes
                 .target
                 .map(|route| add_route(&mut self.targets, index, route)),
@@ -237,19 +237,19 @@ pub(crate) fn unknown_table(name: &str, example: Option<&String>) -> Stop {
     ))
 }
 
-/// Returns the name of the place.
-fn add_route(places: &mut BTreeMap<Arc<str>, Place>, table: usize, route: Route) -> Arc<str> {
-    let place = places.entry(Arc::clone(&route.place)).or_insert_with(|| Place {
-        name: Arc::clone(&route.place),
+/// Returns the name of the destination.
+fn add_route(destinations: &mut BTreeMap<Arc<str>, Destination>, table: usize, route: Route) -> Arc<str> {
+    let destination = destinations.entry(Arc::clone(&route.destination)).or_insert_with(|| Destination {
+        name: Arc::clone(&route.destination),
         tables: Vec::new(),
         columns: HashMap::default(),
         unstable: HashSet::default(),
         applies_deletes: true,
     });
-    place.tables.push(table);
-    place.applies_deletes &= route.applies_deletes;
-    place.unstable.extend(route.unstable.into_keys());
-    place.columns.extend(route.columns);
-    place.columns.retain(|column, _| !place.unstable.contains(column));
-    route.place
+    destination.tables.push(table);
+    destination.applies_deletes &= route.applies_deletes;
+    destination.unstable.extend(route.unstable.into_keys());
+    destination.columns.extend(route.columns);
+    destination.columns.retain(|column, _| !destination.unstable.contains(column));
+    route.destination
 }

@@ -83,20 +83,20 @@ impl Recheck<'_> {
         }
 
         for suspect in suspects.values_mut() {
-            suspect.compare_with_last(session.plan.place(view, suspect.table), true);
+            suspect.compare_with_last(session.plan.destination(view, suspect.table), true);
         }
         read_events(session, view, [from, &applied, &to], suspects)?;
         *from = to;
 
         suspects.retain(|_, suspect| {
-            let place = session.plan.place(view, suspect.table);
-            if suspect.has_vanished(place) {
+            let destination = session.plan.destination(view, suspect.table);
+            if suspect.has_vanished(destination) {
                 let gap =
                     "some rows could not be read again by their key, and no event deletes them; run it again";
                 progress.gap(suspect.table, gap);
                 return false;
             }
-            let is_explained = suspect.is_explained(view, place);
+            let is_explained = suspect.is_explained(view, destination);
             if is_explained && view == View::Topic && suspect.is_incomplete() {
                 progress.update(suspect.table, |table| table.counts.not_retained += 1);
             }
@@ -187,7 +187,7 @@ fn read_target(
     let Some(target) = &mut session.target else {
         return Ok(());
     };
-    let name = &session.plan.place(View::Target, table).name;
+    let name = &session.plan.destination(View::Target, table).name;
     let mut digester = Digester::default();
     for row in target.fetch(name, keys)? {
         let stored = Update::in_target(Arc::clone(name), row, &mut digester);
@@ -228,18 +228,18 @@ fn read_events(
                         if let Some(suspect) = suspects.get_mut(&update.digest) {
                             suspect.add_event(update.row);
                             suspect.compare_with_last(
-                                plan.place(view, suspect.table),
+                                plan.destination(view, suspect.table),
                                 precedes(record, applied),
                             );
                         }
                     }
-                    Effect::Truncate(place) => {
+                    Effect::Truncate(destination) => {
                         let reason = "the table was truncated during the verification; run it again";
                         for table in plan
-                            .places(view)
-                            .get(&place)
+                            .destinations(view)
+                            .get(&destination)
                             .into_iter()
-                            .flat_map(|place| &place.tables)
+                            .flat_map(|destination| &destination.tables)
                         {
                             context.progress.abandon(*table, reason.to_owned());
                         }

@@ -189,7 +189,7 @@ fn find_displaced(
         let Some(target) = &mut session.target else {
             return Ok(());
         };
-        let name = &session.plan.place(view, table).name;
+        let name = &session.plan.destination(view, table).name;
         let deleted: BTreeSet<_> = keys.iter().collect();
 
         for row in target
@@ -316,8 +316,8 @@ fn choose<'d>(
 /// Guesses the source key of a copied row. A guess is accepted only if its delete event would remove exactly that row.
 fn find_source_key(session: &mut Session<'_>, difference: &Difference) -> Outcome<Option<(usize, RowKey)>> {
     let readings = difference.key().map(|key| key.readings()).unwrap_or_default();
-    let place = session.plan.place(difference.view, difference.suspect.table);
-    let guesses = place
+    let destination = session.plan.destination(difference.view, difference.suspect.table);
+    let guesses = destination
         .tables
         .iter()
         .flat_map(|&table| readings.iter().map(move |values| (table, values)));
@@ -338,7 +338,7 @@ fn find_source_key(session: &mut Session<'_>, difference: &Difference) -> Outcom
         let last = effects
             .iter()
             .filter_map(Effect::update)
-            .rfind(|update| update.place == place.name);
+            .rfind(|update| update.destination == destination.name);
         if last.is_some_and(|update| update.digest == difference.suspect.digest) {
             return Ok(Some((table, deletion.key)));
         }

@@ -16,7 +16,7 @@ use crate::context::{Context, Outcome, Pacer, Stop};
 use crate::digest::Digester;
 use crate::effect::{Effect, Key, Update};
 use crate::host::Origin;
-use crate::plan::{Place, Plan};
+use crate::plan::{Destination, Plan};
 use crate::readers::Target;
 use crate::render::TopicView;
 use crate::session::Session;
@@ -34,7 +34,7 @@ pub(crate) struct Scans {
 pub(crate) struct History {
     /// One [`RecordEntry`] for each write or delete.
     pub(crate) records: Spill,
-    /// The position of each place's last truncate event, keyed by the index of the place's first table.
+    /// The position of each destination's last truncate event, keyed by the index of the destination's first table.
     pub(crate) truncations: BTreeMap<usize, Position>,
     /// The topics from which retention has removed records.
     pub(crate) expired: BTreeSet<Topic>,
@@ -96,8 +96,8 @@ fn read_topics(context: &Context<'_>, plan: &Plan, ends: &TopicPartitionOffsets)
         for record in batch {
             let effect = view.effect(record)?;
             let tables = match &effect {
-                Effect::Update(Update { place, .. }) | Effect::Truncate(place) => {
-                    plan.topics.get(place).map(|place| &place.tables)
+                Effect::Update(Update { destination, .. }) | Effect::Truncate(destination) => {
+                    plan.topics.get(destination).map(|destination| &destination.tables)
                 }
                 Effect::Nothing | Effect::Invalid(_) => plan.tables_by_topic.get(&record.topic),
             };
@@ -158,10 +158,10 @@ fn read_targets(context: &Context<'_>, plan: &Plan) -> Outcome<Spill> {
     if !plan.targets.is_empty()
         && let Some(mut target) = Target::open(context)?
     {
-        for place in plan.targets.values() {
+        for destination in plan.targets.values() {
             context.isolate(
-                &place.tables,
-                read_target(context, plan, place, &mut target, &mut rows),
+                &destination.tables,
+                read_target(context, plan, destination, &mut target, &mut rows),
             )?;
         }
     }
@@ -171,19 +171,19 @@ fn read_targets(context: &Context<'_>, plan: &Plan) -> Outcome<Spill> {
 fn read_target(
     context: &Context<'_>,
     plan: &Plan,
-    place: &Place,
+    destination: &Destination,
     target: &mut Target<'_>,
     rows: &mut Spill,
 ) -> Outcome<()> {
-    let table = place.tables[0];
+    let table = destination.tables[0];
     let mut digester = Digester::default();
     let mut pacer = Pacer::new(context);
-    for table in &place.tables {
+    for table in &destination.tables {
         target.changes(plan.tables[table].sink_example.as_slice())?;
     }
 
     loop {
-        let batch = target.scan(&place.name)?;
+        let batch = target.scan(&destination.name)?;
         let count = batch.len();
         if count == 0 {
             return Ok(());
@@ -191,12 +191,12 @@ fn read_target(
 
         let mut has_foreign_value = false;
         for row in batch {
-            let update = Update::in_target(Arc::clone(&place.name), row, &mut digester);
+            let update = Update::in_target(Arc::clone(&destination.name), row, &mut digester);
             if let (Some(row), Key::Target(target_key)) = (update.row, update.key) {
-                has_foreign_value = has_foreign_value || place.has_foreign_value(&row);
+                has_foreign_value = has_foreign_value || destination.has_foreign_value(&row);
                 let entry = RowEntry {
                     digest: update.digest,
-                    sum: place.actual_sum(&row),
+                    sum: destination.actual_sum(&row),
                     table,
                     source_key: Vec::new(),
                     target_key,

@@ -10,9 +10,9 @@ use rusqlite::{Connection, ErrorCode};
 use towpath_kafka_api::ConsumedRecord;
 use zstd::bulk::Decompressor;
 
-use crate::folder::{DATABASE, Folder, WAL};
+use crate::folder::{DATABASE, LockedDirectory, WAL};
 use crate::frame;
-use crate::state::{Place, Read, Topic, Topics};
+use crate::state::{LogPosition, Read, Topic, Topics};
 
 /// Part of every checksum, so that a log in another format is discarded.
 const FORMAT: u32 = 1;
@@ -62,7 +62,7 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    pub(crate) fn open(folder: &Folder) -> Result<(Self, Topics)> {
+    pub(crate) fn open(folder: &LockedDirectory) -> Result<(Self, Topics)> {
         // SQLite would fall back to reading, and later report missing permissions like a damaged header.
         for name in [DATABASE, WAL] {
             File::options()
@@ -112,7 +112,7 @@ impl Database {
     }
 
     /// Checks that the files have not been deleted, because SQLite would continue to write to a deleted file.
-    pub(crate) fn check_files(&self, folder: &Folder) -> Result<()> {
+    pub(crate) fn check_files(&self, folder: &LockedDirectory) -> Result<()> {
         ensure(self.inodes == inodes(folder), "a file was deleted or replaced")
     }
 
@@ -159,7 +159,7 @@ impl Database {
 
     /// Returns the record's offset.
     pub(crate) fn append(&self, topic: &mut Topic, frame: &[u8]) -> Result<i64> {
-        let Place { offset, bytes } = topic.end;
+        let LogPosition { offset, bytes } = topic.end;
         let sql = format!("INSERT INTO records_{} VALUES (?, ?, ?, ?, ?)", topic.id);
         let checksum = checksum(&topic.id, offset, frame);
         let row = (offset, bytes, towpath_clock::now_ms(), checksum, frame);
@@ -197,8 +197,8 @@ impl Database {
         Ok(records)
     }
 
-    /// Deletes the oldest records up to the first one that `keeps` accepts, given its place and its time of writing.
-    pub(crate) fn trim(&self, topic: &mut Topic, keeps: impl Fn(Place, i64) -> bool) -> Result<()> {
+    /// Deletes the oldest records up to the first one that `keeps` accepts, given its position and its time of writing.
+    pub(crate) fn trim(&self, topic: &mut Topic, keeps: impl Fn(LogPosition, i64) -> bool) -> Result<()> {
         let id = &topic.id;
         let sql = format!(
             "SELECT offset, bytes_before, written_ms, length(frame) FROM records_{id} ORDER BY offset"
@@ -269,7 +269,7 @@ impl Database {
     }
 }
 
-fn inodes(folder: &Folder) -> [Option<u64>; 2] {
+fn inodes(folder: &LockedDirectory) -> [Option<u64>; 2] {
     [DATABASE, WAL].map(|name| folder.inode(name))
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct Disk {
     pub(crate) free_bytes: u64,
 }
 
-pub(crate) struct Folder {
+pub(crate) struct LockedDirectory {
     pub(crate) path: PathBuf,
     /// The folder itself, opened for locking. Unlike a lock file, it needs no disk space.
     lock: File,
@@ -34,7 +34,7 @@ pub(crate) struct Folder {
     pub(crate) measure: fn(&Path) -> Disk,
 }
 
-impl Folder {
+impl LockedDirectory {
     pub(crate) fn lock(path: &Path) -> Result<Self, OpenError> {
         let failed = |error| OpenError::Io(path.to_owned(), error);
         let created = DirBuilder::new().recursive(true).mode(0o700).create(path);

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
-use self::folder::Folder;
+use self::folder::LockedDirectory;
 pub use self::folder::check_space;
 use self::state::Shared;
 use self::storage::Storage;
@@ -49,7 +49,7 @@ impl LocalLog {
     /// # Errors
     /// If the folder or its files cannot be opened or locked. Damaged files cause no error.
     pub fn open(folder: &Path, max_bytes: Option<u64>) -> Result<Self, OpenError> {
-        let storage = Storage::open(Folder::lock(folder)?, max_bytes);
+        let storage = Storage::open(LockedDirectory::lock(folder)?, max_bytes);
         storage
             .and_then(Self::start)
             .map_err(|error| OpenError::Io(folder.to_owned(), error))

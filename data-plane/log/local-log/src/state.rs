@@ -68,8 +68,8 @@ pub(crate) struct Read {
 pub(crate) struct Topic {
     pub(crate) id: String,
     /// The bounds of the durable records. Only the storage thread moves them.
-    pub(crate) start: Place,
-    pub(crate) end: Place,
+    pub(crate) start: LogPosition,
+    pub(crate) end: LogPosition,
     /// The consumer groups, by connector name.
     pub(crate) groups: BTreeMap<Arc<str>, Group>,
     /// The first offset that each running verification may read.
@@ -78,7 +78,7 @@ pub(crate) struct Topic {
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct LogPosition {
     pub(crate) offset: i64,
     /// The stored size of all earlier records, including deleted ones.
     pub(crate) bytes: u64,
@@ -104,8 +104,8 @@ impl Default for Topic {
     fn default() -> Self {
         Self {
             id: Uuid::new_v4().simple().to_string(),
-            start: Place::default(),
-            end: Place::default(),
+            start: LogPosition::default(),
+            end: LogPosition::default(),
             groups: BTreeMap::new(),
             pins: Vec::new(),
         }

@@ -13,7 +13,7 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use crate::database::{Database, ROW_BYTES, Result, StorageError};
-use crate::folder::{Disk, Folder, MIN_FREE_BYTES, START_FREE_BYTES, WAL};
+use crate::folder::{Disk, LockedDirectory, MIN_FREE_BYTES, START_FREE_BYTES, WAL};
 use crate::frame;
 use crate::producer::queued_bytes;
 use crate::retention::{self, Backpressure, Budget, DEFAULT_LIMIT_BYTES, MIN_LIMIT_BYTES};
@@ -29,7 +29,7 @@ pub(crate) struct Storage {
     pub(crate) shared: Arc<Shared>,
     /// `None` after it was discarded, until a new one can be created.
     pub(crate) database: Option<Database>,
-    folder: Folder,
+    folder: LockedDirectory,
     /// The records of the next transaction. They outlast a failed one, so producers see no errors.
     batch: Vec<Pending>,
     backpressure: Backpressure,
@@ -44,7 +44,7 @@ struct Pending {
 }
 
 impl Storage {
-    pub(crate) fn open(folder: Folder, max_bytes: Option<u64>) -> io::Result<Self> {
+    pub(crate) fn open(folder: LockedDirectory, max_bytes: Option<u64>) -> io::Result<Self> {
         let disk = folder.adjust_reserve(START_FREE_BYTES);
         let max_bytes = max_bytes.unwrap_or(DEFAULT_LIMIT_BYTES.min(disk.total_bytes / 4));
         let mut storage = Self {

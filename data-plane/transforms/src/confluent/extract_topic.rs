@@ -16,7 +16,7 @@ const SKIP: &str = "skip.missing.or.null";
 
 #[derive(Debug)]
 pub(super) struct ExtractTopic {
-    place: Place,
+    source: TopicSource,
     skips_missing: bool,
 }
 
@@ -31,7 +31,7 @@ pub(super) enum Origin {
 
 /// The exact location of the topic name in a record.
 #[derive(Debug)]
-enum Place {
+enum TopicSource {
     Header(String),
     Whole(Side),
     Field(Side, String),
@@ -60,15 +60,15 @@ impl ExtractTopic {
                 "Invalid value {field} for configuration {FIELD}: {problem}"
             ))
         };
-        let place = match origin {
+        let source = match origin {
             Origin::Header if field.is_empty() => return Err(refused("name the header")),
             Origin::Header if is_path => {
                 return Err(refused(&format!(
                     "a header has a name, so `{FORMAT}` has to be `PLAIN`"
                 )));
             }
-            Origin::Header => Place::Header(field.to_owned()),
-            Origin::Side(side) if field.is_empty() => Place::Whole(side),
+            Origin::Header => TopicSource::Header(field.to_owned()),
+            Origin::Side(side) if field.is_empty() => TopicSource::Whole(side),
             Origin::Side(side) if is_path => {
                 let path = JsonPath::parse(field).map_err(|problem| refused(&problem))?;
                 if !path.is_definite() {
@@ -76,19 +76,19 @@ impl ExtractTopic {
                         "the path can match several values, but a record has one topic",
                     ));
                 }
-                Place::Path(side, path)
+                TopicSource::Path(side, path)
             }
-            Origin::Side(side) => Place::Field(side, field.to_owned()),
+            Origin::Side(side) => TopicSource::Field(side, field.to_owned()),
         };
 
         Ok(Self {
-            place,
+            source,
             skips_missing: parsed.boolean(SKIP),
         })
     }
 }
 
-impl Place {
+impl TopicSource {
     /// Returns the value that names the topic, or null if it is missing.
     fn value(&self, record: &ConnectRecord) -> Result<Value> {
         Ok(match self {
@@ -120,7 +120,7 @@ impl Place {
 
 impl Transform for ExtractTopic {
     fn apply(&mut self, mut record: ConnectRecord, _origin: RecordOrigin) -> Result<Option<ConnectRecord>> {
-        let problem = match self.place.value(&record)? {
+        let problem = match self.source.value(&record)? {
             Value::String(topic) if !topic.is_empty() => {
                 if record.topic.as_ref() != topic.as_ref() as &str {
                     record.topic = Topic::from(topic.as_ref() as &str);

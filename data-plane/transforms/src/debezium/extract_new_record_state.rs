@@ -133,7 +133,7 @@ impl Transform for ExtractNewRecordState {
         let make = |schema: &_| Plan::new(schema, additions, rewrites).map(Arc::new);
         let plan = Arc::clone(self.plans.get_or_make(&schema, make)?);
         plan.add_headers(&event, &mut record.headers);
-        let added: Vec<Value> = plan.fields.iter().map(|place| place.value(&event)).collect();
+        let added: Vec<Value> = plan.fields.iter().map(|position| position.value(&event)).collect();
 
         let mut values = event.into_values();
         let after = std::mem::take(&mut values[plan.after.index]);
@@ -182,8 +182,8 @@ fn route(record: &mut ConnectRecord, row: &Struct, field: &str) -> Result<()> {
 
 impl Plan {
     fn add_headers(&self, event: &Struct, headers: &mut Headers) {
-        for (name, schema, place) in &self.headers {
-            headers.add(Arc::clone(name), Some(Arc::clone(schema)), place.value(event));
+        for (name, schema, position) in &self.headers {
+            headers.add(Arc::clone(name), Some(Arc::clone(schema)), position.value(event));
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::clients::{Api, Grpc, Rest};
 use crate::clock::{self, ClockError};
 use crate::disk::{Disk, DiskError};
 use crate::network::Network;
-use crate::plan::{Delivery, NODES, Place, Plan, WORKERS};
+use crate::plan::{Delivery, Machine, NODES, Plan, WORKERS};
 use crate::program::{Program, ProgramError, Spec};
 use crate::shell::ShellError;
 use crate::watch::Watch;
@@ -53,7 +53,7 @@ pub enum ClusterError {
 #[derive(Debug)]
 pub struct Cluster {
     /// The Towpath processes. Each is locked for the duration of any fault that affects it.
-    pub programs: BTreeMap<Place, Mutex<Program>>,
+    pub programs: BTreeMap<Machine, Mutex<Program>>,
     pub broker: Mutex<Broker>,
     /// The disks of the nodes that get a full-disk fault.
     pub disks: BTreeMap<usize, Disk>,
@@ -88,19 +88,19 @@ impl Cluster {
 
         let mut programs = BTreeMap::new();
         for node in 0..NODES {
-            programs.insert(Place::Node(node), Mutex::new(setting.node(node)?));
+            programs.insert(Machine::Node(node), Mutex::new(setting.node(node)?));
         }
 
         let broker = Broker::start(
-            network.enter(Place::Broker),
-            network.address(Place::Broker),
+            network.enter(Machine::Broker),
+            network.address(Machine::Broker),
             folder.join("services"),
             plan,
         );
         let broker = broker.await?;
         for worker in 0..WORKERS {
             let program = setting.worker(worker, &broker.bootstrap())?;
-            programs.insert(Place::Worker(worker), Mutex::new(program));
+            programs.insert(Machine::Worker(worker), Mutex::new(program));
         }
 
         Ok(Self {
@@ -114,7 +114,7 @@ impl Cluster {
     /// # Errors
     /// When an address cannot be used.
     pub fn api(&self, folder: &Path) -> Result<Api, ClusterError> {
-        let address = |node, port| format!("{}:{port}", self.network.address(Place::Node(node)));
+        let address = |node, port| format!("{}:{port}", self.network.address(Machine::Node(node)));
         let grpc = (0..NODES).map(|node| Grpc::new(&address(node, GRPC_PORT)));
         Ok(Api {
             rest: (0..NODES)
@@ -143,11 +143,11 @@ pub fn source(file: &Path, topic: &str) -> Vec<(String, String)> {
 
 impl Setting<'_> {
     fn data_of(&self, node: usize) -> PathBuf {
-        self.folder.join(format!("{}-data", Place::Node(node)))
+        self.folder.join(format!("{}-data", Machine::Node(node)))
     }
 
     fn node(&self, node: usize) -> Result<Program, ClusterError> {
-        let address = |node| self.network.address(Place::Node(node));
+        let address = |node| self.network.address(Machine::Node(node));
         let members: Vec<String> = (0..NODES)
             .map(|node| format!("{}={}:{PEER_PORT}/{GRPC_PORT}", node + 1, address(node)))
             .collect();
@@ -160,22 +160,22 @@ impl Setting<'_> {
             format!("--peer-address={own}:{PEER_PORT}"),
             format!("--data-dir={}", self.data_of(node).display()),
         ];
-        self.program(Place::Node(node), "towpath-control-plane", arguments)
+        self.program(Machine::Node(node), "towpath-control-plane", arguments)
     }
 
     fn worker(&self, worker: usize, bootstrap: &str) -> Result<Program, ClusterError> {
-        let place = Place::Worker(worker);
-        let file = self.folder.join(format!("{place}.properties"));
-        std::fs::write(&file, self.properties(place, bootstrap)).map_err(|source| ClusterError::Write {
+        let machine = Machine::Worker(worker);
+        let file = self.folder.join(format!("{machine}.properties"));
+        std::fs::write(&file, self.properties(machine, bootstrap)).map_err(|source| ClusterError::Write {
             file: file.clone(),
             source,
         })?;
-        self.program(place, "towpath-worker", vec![file.display().to_string()])
+        self.program(machine, "towpath-worker", vec![file.display().to_string()])
     }
 
-    fn properties(&self, place: Place, bootstrap: &str) -> String {
+    fn properties(&self, machine: Machine, bootstrap: &str) -> String {
         let endpoints: Vec<String> = (0..NODES)
-            .map(|node| format!("{}:{GRPC_PORT}", self.network.address(Place::Node(node))))
+            .map(|node| format!("{}:{GRPC_PORT}", self.network.address(Machine::Node(node))))
             .collect();
         let replicas = if self.plan.is_replicated { 3 } else { 1 };
         let exactly_once = match self.plan.delivery {
@@ -192,7 +192,7 @@ impl Setting<'_> {
             "bootstrap.servers={bootstrap}\n\
              group.id=cluster\n\
              control.plane.endpoints={}\n\
-             worker.id={place}:8083\n\
+             worker.id={machine}:8083\n\
              worker.admin.listener=127.0.0.1:0\n\
              key.converter={STRING}\n\
              value.converter={STRING}\n\
@@ -203,18 +203,18 @@ impl Setting<'_> {
         )
     }
 
-    fn program(&self, place: Place, name: &str, arguments: Vec<String>) -> Result<Program, ClusterError> {
-        let log = self.folder.join(format!("{place}.log"));
-        self.watch.follow(place, log.clone());
-        let clock = if self.plan.sets_clock_of(place) {
+    fn program(&self, machine: Machine, name: &str, arguments: Vec<String>) -> Result<Program, ClusterError> {
+        let log = self.folder.join(format!("{machine}.log"));
+        self.watch.follow(machine, log.clone());
+        let clock = if self.plan.sets_clock_of(machine) {
             let libraries = clock::libraries(self.folder)?;
-            Some((self.folder.join(format!("{place}.clock")), libraries))
+            Some((self.folder.join(format!("{machine}.clock")), libraries))
         } else {
             None
         };
         let spec = Spec {
-            place,
-            enter: self.network.enter(place),
+            machine,
+            enter: self.network.enter(machine),
             binary: binary(name)?,
             arguments,
             log,

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::cluster::Cluster;
 use crate::disk::DiskError;
 use crate::journal::Journal;
-use crate::plan::{Fault, Place, Plan, Timed};
+use crate::plan::{Fault, Machine, Plan, Timed};
 use crate::program::ProgramError;
 use crate::shell::ShellError;
 
@@ -74,12 +74,12 @@ impl Cluster {
         let Timed { lasts, fault, .. } = timed;
         let begins = || journal.note(&format!("{fault}, for {:.1} s", lasts.as_secs_f64()));
         match fault {
-            Fault::Kill(Place::Broker) | Fault::Stop(Place::Broker) | Fault::Freeze(Place::Broker) => {
+            Fault::Kill(Machine::Broker) | Fault::Stop(Machine::Broker) | Fault::Freeze(Machine::Broker) => {
                 begins();
                 self.inject_broker_fault(fault, lasts).await?;
             }
-            Fault::Kill(place) | Fault::Stop(place) | Fault::Freeze(place) => {
-                let mut program = self.programs[&place].lock().await;
+            Fault::Kill(machine) | Fault::Stop(machine) | Fault::Freeze(machine) => {
+                let mut program = self.programs[&machine].lock().await;
                 begins();
                 match fault {
                     Fault::Kill(_) => program.kill()?,
@@ -93,16 +93,16 @@ impl Cluster {
                 }
             }
             Fault::FullDisk(node) => {
-                let mut program = self.programs[&Place::Node(node)].lock().await;
+                let mut program = self.programs[&Machine::Node(node)].lock().await;
                 begins();
                 self.disks[&node].fill()?;
                 sleep(lasts).await;
                 self.disks[&node].free()?;
                 program.allow_exit();
             }
-            Fault::Jump { place, seconds } => {
+            Fault::Jump { machine, seconds } => {
                 begins();
-                self.programs[&place].lock().await.jump(seconds)?;
+                self.programs[&machine].lock().await.jump(seconds)?;
             }
             Fault::CutOneWay { .. }
             | Fault::Cut(..)
@@ -137,15 +137,15 @@ impl Cluster {
     async fn inject_network_fault(&self, fault: Fault, lasts: Duration) -> Result<(), FaultError> {
         let network = &self.network;
         match fault {
-            Fault::Slow { place, kbit } => {
-                network.slow(place, kbit).await?;
+            Fault::Slow { machine, kbit } => {
+                network.slow(machine, kbit).await?;
                 sleep(lasts).await;
-                network.full_speed(place).await?;
+                network.full_speed(machine).await?;
             }
-            Fault::Lossy { place, percent } => {
-                network.lose(place, percent).await?;
+            Fault::Lossy { machine, percent } => {
+                network.lose(machine, percent).await?;
                 sleep(lasts).await;
-                network.lose_nothing(place).await?;
+                network.lose_nothing(machine).await?;
             }
             _ => {
                 for (from, to) in fault.links() {

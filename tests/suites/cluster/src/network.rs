@@ -10,7 +10,7 @@ use std::process::Command;
 
 use tokio::sync::Mutex;
 
-use crate::plan::{Place, places};
+use crate::plan::{Machine, machines};
 use crate::shell::{self, ShellError};
 
 const PREFIX: &str = "towpath";
@@ -29,9 +29,9 @@ const RULES: &str = "table inet faults {
 /// A network impairment. A fault that ends late may overlap with the next fault of the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Impairment {
-    Cut { from: Place, to: Place },
-    Lossy(Place),
-    Slow(Place),
+    Cut { from: Machine, to: Machine },
+    Lossy(Machine),
+    Slow(Machine),
 }
 
 /// Dropping it removes all namespaces and links.
@@ -60,16 +60,16 @@ impl Network {
         let own = format!("{}/24", network.address_of(OWN));
         shell::run("ip", &["addr", "add", &own, "dev", &bridge]).await?;
         shell::run("ip", &["link", "set", &bridge, "up"]).await?;
-        for place in places() {
-            network.add(place).await?;
+        for machine in machines() {
+            network.add(machine).await?;
         }
         Ok(network)
     }
 
-    async fn add(&self, place: Place) -> Result<(), ShellError> {
-        let namespace = self.namespace(place);
-        let outside = outside_of(self.owner, place);
-        let address = format!("{}/24", self.address(place));
+    async fn add(&self, machine: Machine) -> Result<(), ShellError> {
+        let namespace = self.namespace(machine);
+        let outside = outside_of(self.owner, machine);
+        let address = format!("{}/24", self.address(machine));
         shell::run("ip", &["netns", "add", &namespace]).await?;
         let pair = [
             "link", "add", &outside, "type", "veth", "peer", "name", "eth0", "netns", &namespace,
@@ -80,28 +80,28 @@ impl Network {
         for device in ["lo", "eth0"] {
             shell::run("ip", &["-n", &namespace, "link", "set", device, "up"]).await?;
         }
-        self.rule(place, RULES).await
+        self.rule(machine, RULES).await
     }
 
-    pub fn address(&self, place: Place) -> String {
-        self.address_of(host_part(place))
+    pub fn address(&self, machine: Machine) -> String {
+        self.address_of(host_part(machine))
     }
 
     fn address_of(&self, host: usize) -> String {
         format!("10.213.{}.{host}", self.subnet)
     }
 
-    fn namespace(&self, place: Place) -> String {
-        format!("{PREFIX}-{}-{place}", self.owner)
+    fn namespace(&self, machine: Machine) -> String {
+        format!("{PREFIX}-{}-{machine}", self.owner)
     }
 
     fn bridge(&self) -> String {
         format!("{BRIDGE}{}", self.owner)
     }
 
-    /// The command prefix that runs a program in the namespace of `place`.
-    pub fn enter(&self, place: Place) -> Vec<String> {
-        let namespace = format!("--net=/run/netns/{}", self.namespace(place));
+    /// The command prefix that runs a program in the namespace of `machine`.
+    pub fn enter(&self, machine: Machine) -> Vec<String> {
+        let namespace = format!("--net=/run/netns/{}", self.namespace(machine));
         vec!["nsenter".to_owned(), namespace, "--".to_owned()]
     }
 
@@ -109,41 +109,41 @@ impl Network {
     ///
     /// # Errors
     /// If a command fails. The same applies to the methods below.
-    pub async fn cut(&self, from: Place, to: Place) -> Result<(), ShellError> {
+    pub async fn cut(&self, from: Machine, to: Machine) -> Result<(), ShellError> {
         let element = format!("add element inet faults unheard {{ {} }}", self.address(from));
         self.begin(Impairment::Cut { from, to }, self.rule(to, &element))
             .await
     }
 
-    pub async fn join(&self, from: Place, to: Place) -> Result<(), ShellError> {
+    pub async fn join(&self, from: Machine, to: Machine) -> Result<(), ShellError> {
         let element = format!("delete element inet faults unheard {{ {} }}", self.address(from));
         self.end(Impairment::Cut { from, to }, self.rule(to, &element))
             .await
     }
 
-    pub async fn lose(&self, place: Place, percent: u32) -> Result<(), ShellError> {
+    pub async fn lose(&self, machine: Machine, percent: u32) -> Result<(), ShellError> {
         let rule = format!("add rule inet faults loss numgen random mod 100 < {percent} drop");
-        self.begin(Impairment::Lossy(place), self.rule(place, &rule))
+        self.begin(Impairment::Lossy(machine), self.rule(machine, &rule))
             .await
     }
 
-    pub(crate) async fn lose_nothing(&self, place: Place) -> Result<(), ShellError> {
+    pub(crate) async fn lose_nothing(&self, machine: Machine) -> Result<(), ShellError> {
         self.end(
-            Impairment::Lossy(place),
-            self.rule(place, "flush chain inet faults loss"),
+            Impairment::Lossy(machine),
+            self.rule(machine, "flush chain inet faults loss"),
         )
         .await
     }
 
-    pub async fn slow(&self, place: Place, kbit: u32) -> Result<(), ShellError> {
+    pub async fn slow(&self, machine: Machine, kbit: u32) -> Result<(), ShellError> {
         let rate = format!("{kbit}kbit");
         let bucket = ["tbf", "rate", &rate, "burst", "3000", "latency", "500ms"];
-        self.begin(Impairment::Slow(place), self.queue(place, "add", &bucket))
+        self.begin(Impairment::Slow(machine), self.queue(machine, "add", &bucket))
             .await
     }
 
-    pub(crate) async fn full_speed(&self, place: Place) -> Result<(), ShellError> {
-        self.end(Impairment::Slow(place), self.queue(place, "del", &[]))
+    pub(crate) async fn full_speed(&self, machine: Machine) -> Result<(), ShellError> {
+        self.end(Impairment::Slow(machine), self.queue(machine, "del", &[]))
             .await
     }
 
@@ -171,14 +171,14 @@ impl Network {
         if *count == 0 { repair.await } else { Ok(()) }
     }
 
-    async fn queue(&self, place: Place, verb: &str, bucket: &[&str]) -> Result<(), ShellError> {
-        let namespace = self.namespace(place);
+    async fn queue(&self, machine: Machine, verb: &str, bucket: &[&str]) -> Result<(), ShellError> {
+        let namespace = self.namespace(machine);
         let words = ["-n", &namespace, "qdisc", verb, "dev", "eth0", "root"];
         shell::run("tc", &[&words[..], bucket].concat()).await.map(drop)
     }
 
-    async fn rule(&self, place: Place, rule: &str) -> Result<(), ShellError> {
-        let enter = self.enter(place);
+    async fn rule(&self, machine: Machine, rule: &str) -> Result<(), ShellError> {
+        let enter = self.enter(machine);
         let words: Vec<&str> = enter.iter().map(String::as_str).chain(["nft", rule]).collect();
         shell::run(words[0], &words[1..]).await.map(drop)
     }
@@ -190,17 +190,17 @@ impl Drop for Network {
     }
 }
 
-fn host_part(place: Place) -> usize {
-    match place {
-        Place::Node(index) => 11 + index,
-        Place::Worker(index) => 21 + index,
-        Place::Broker => 31,
+fn host_part(machine: Machine) -> usize {
+    match machine {
+        Machine::Node(index) => 11 + index,
+        Machine::Worker(index) => 21 + index,
+        Machine::Broker => 31,
     }
 }
 
-/// The name of the bridge-side end of the veth link of `place`.
-fn outside_of(owner: u32, place: Place) -> String {
-    format!("tp{owner}x{}", host_part(place))
+/// The name of the bridge-side end of the veth link of `machine`.
+fn outside_of(owner: u32, machine: Machine) -> String {
+    format!("tp{owner}x{}", host_part(machine))
 }
 
 /// Finds a subnet that no concurrent run is using.
@@ -232,8 +232,8 @@ async fn sweep() -> Result<(), ShellError> {
 /// Kills the processes in the namespaces of `owner` and removes the namespaces. A failed command means that there was
 /// nothing to remove.
 fn remove(owner: u32) {
-    for place in places() {
-        let namespace = format!("{PREFIX}-{owner}-{place}");
+    for machine in machines() {
+        let namespace = format!("{PREFIX}-{owner}-{machine}");
         let pids = Command::new("ip").args(["netns", "pids", &namespace]).output();
         let pids = pids.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
         for pid in pids.unwrap_or_default().lines() {
@@ -242,7 +242,7 @@ fn remove(owner: u32) {
         // Delete the link first. Deleting the namespace would remove it too, but only after a delay, and this process's
         // next run reuses the names.
         for words in [
-            ["link", "del", &outside_of(owner, place)],
+            ["link", "del", &outside_of(owner, machine)],
             ["netns", "del", &namespace],
         ] {
             Command::new("ip").args(words).output().ok();

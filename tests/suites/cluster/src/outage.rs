@@ -11,7 +11,7 @@ use crate::journal::Journal;
 use crate::numbers::Numbers;
 use crate::oracles::delivered::Written;
 use crate::oracles::stayed;
-use crate::plan::{NODES, Place};
+use crate::plan::{Machine, NODES};
 use crate::run::RunError;
 use crate::watch::Watch;
 use crate::work::Work;
@@ -74,7 +74,7 @@ impl Outage<'_> {
         self.journal.note("the whole control plane goes down");
         let mut nodes = Vec::new();
         for node in 0..NODES {
-            let mut program = self.cluster.programs[&Place::Node(node)].lock().await;
+            let mut program = self.cluster.programs[&Machine::Node(node)].lock().await;
             if seed.is_multiple_of(2) {
                 program.kill()?;
             } else {

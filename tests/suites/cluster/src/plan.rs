@@ -32,9 +32,9 @@ pub enum Delivery {
     ExactlyOnce,
 }
 
-/// A process and its network namespace. Indexes start at 0.
+/// A simulated machine: a process and its network namespace. Indexes start at 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Place {
+pub enum Machine {
     Node(usize),
     Worker(usize),
     Broker,
@@ -43,19 +43,19 @@ pub enum Place {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// SIGKILL; started again when the fault is over.
-    Kill(Place),
+    Kill(Machine),
     /// SIGTERM; started again when the fault is over.
-    Stop(Place),
+    Stop(Machine),
     /// SIGSTOP, and SIGCONT when it is over.
-    Freeze(Place),
+    Freeze(Machine),
     /// Drops all packets in one direction.
     CutOneWay {
-        from: Place,
-        to: Place,
+        from: Machine,
+        to: Machine,
     },
-    Cut(Place, Place),
+    Cut(Machine, Machine),
     /// Cuts the process off from all others, in both directions.
-    Isolate(Place),
+    Isolate(Machine),
     /// Partitions this node and this worker from all other nodes and workers, in both directions. Both sides can still
     /// reach the broker.
     Split {
@@ -64,19 +64,19 @@ pub enum Fault {
     },
     /// Limits the rate of outgoing traffic, dropping packets that overflow the queue.
     Slow {
-        place: Place,
+        machine: Machine,
         kbit: u32,
     },
     /// Drops a percentage of incoming packets.
     Lossy {
-        place: Place,
+        machine: Machine,
         percent: u32,
     },
     /// Fills the disk that holds this node's Raft log.
     FullDisk(usize),
     /// Shifts the wall clock of one process. The shift is not undone.
     Jump {
-        place: Place,
+        machine: Machine,
         seconds: i64,
     },
 }
@@ -92,7 +92,7 @@ pub struct Timed {
 pub struct Plan {
     pub seed: u64,
     pub faulty: Duration,
-    /// Whether Kafka has three brokers, which share the place [`Place::Broker`], and records have keys.
+    /// Whether Kafka has three brokers, which share [`Machine::Broker`], and records have keys.
     pub is_replicated: bool,
     pub delivery: Delivery,
     /// The number of partitions of each topic.
@@ -105,11 +105,11 @@ pub struct Plan {
 /// A resource that a fault affects. Two faults on the same resource never overlap.
 #[derive(Debug, PartialEq, Eq)]
 enum Resource {
-    Process(Place),
-    Outgoing(Place),
-    Incoming(Place),
-    Link(Place, Place),
-    Clock(Place),
+    Process(Machine),
+    Outgoing(Machine),
+    Incoming(Machine),
+    Link(Machine, Machine),
+    Clock(Machine),
 }
 
 impl Plan {
@@ -132,8 +132,8 @@ impl Plan {
     }
 
     /// Whether any fault shifts the clock of this process. Only then does it run with an adjustable clock.
-    pub(crate) fn sets_clock_of(&self, place: Place) -> bool {
-        let sets = |timed: &Timed| matches!(timed.fault, Fault::Jump { place: of, .. } if of == place);
+    pub(crate) fn sets_clock_of(&self, machine: Machine) -> bool {
+        let sets = |timed: &Timed| matches!(timed.fault, Fault::Jump { machine: of, .. } if of == machine);
         self.faults.iter().any(sets)
     }
 
@@ -185,38 +185,38 @@ fn draw(rng: &mut StdRng) -> Fault {
             worker: rng.random_range(0..WORKERS),
         },
         72..79 => Fault::Slow {
-            place: anybody(rng),
+            machine: anybody(rng),
             kbit: *KBITS.choose(rng).expect("there are some"),
         },
         79..86 => Fault::Lossy {
-            place: anybody(rng),
+            machine: anybody(rng),
             percent: *PERCENTS.choose(rng).expect("there are some"),
         },
         86..92 => Fault::FullDisk(rng.random_range(0..NODES)),
         _ => Fault::Jump {
-            place: one_of_ours(rng),
+            machine: one_of_ours(rng),
             seconds: *JUMPS_S.choose(rng).expect("there are some"),
         },
     }
 }
 
-fn one_of_ours(rng: &mut StdRng) -> Place {
+fn one_of_ours(rng: &mut StdRng) -> Machine {
     if rng.random_bool(0.5) {
-        Place::Node(rng.random_range(0..NODES))
+        Machine::Node(rng.random_range(0..NODES))
     } else {
-        Place::Worker(rng.random_range(0..WORKERS))
+        Machine::Worker(rng.random_range(0..WORKERS))
     }
 }
 
-fn anybody(rng: &mut StdRng) -> Place {
+fn anybody(rng: &mut StdRng) -> Machine {
     if rng.random_bool(0.12) {
-        Place::Broker
+        Machine::Broker
     } else {
         one_of_ours(rng)
     }
 }
 
-fn pair(rng: &mut StdRng) -> (Place, Place) {
+fn pair(rng: &mut StdRng) -> (Machine, Machine) {
     let one = anybody(rng);
     loop {
         let other = anybody(rng);
@@ -227,11 +227,11 @@ fn pair(rng: &mut StdRng) -> (Place, Place) {
 }
 
 /// Every process of a run.
-pub fn places() -> impl Iterator<Item = Place> {
-    let nodes = (0..NODES).map(Place::Node);
+pub fn machines() -> impl Iterator<Item = Machine> {
+    let nodes = (0..NODES).map(Machine::Node);
     nodes
-        .chain((0..WORKERS).map(Place::Worker))
-        .chain([Place::Broker])
+        .chain((0..WORKERS).map(Machine::Worker))
+        .chain([Machine::Broker])
 }
 
 fn collide(one: &Timed, other: &Timed) -> bool {
@@ -248,11 +248,13 @@ fn collide(one: &Timed, other: &Timed) -> bool {
 impl Fault {
     fn resources(self) -> Vec<Resource> {
         match self {
-            Self::Kill(place) | Self::Stop(place) | Self::Freeze(place) => vec![Resource::Process(place)],
-            Self::FullDisk(node) => vec![Resource::Process(Place::Node(node))],
-            Self::Slow { place, .. } => vec![Resource::Outgoing(place)],
-            Self::Lossy { place, .. } => vec![Resource::Incoming(place)],
-            Self::Jump { place, .. } => vec![Resource::Clock(place)],
+            Self::Kill(machine) | Self::Stop(machine) | Self::Freeze(machine) => {
+                vec![Resource::Process(machine)]
+            }
+            Self::FullDisk(node) => vec![Resource::Process(Machine::Node(node))],
+            Self::Slow { machine, .. } => vec![Resource::Outgoing(machine)],
+            Self::Lossy { machine, .. } => vec![Resource::Incoming(machine)],
+            Self::Jump { machine, .. } => vec![Resource::Clock(machine)],
             Self::CutOneWay { .. } | Self::Cut(..) | Self::Isolate(_) | Self::Split { .. } => {
                 let links = self.links().into_iter();
                 links.map(|(from, to)| Resource::Link(from, to)).collect()
@@ -261,17 +263,17 @@ impl Fault {
     }
 
     /// The links that this fault cuts, as (from, to) pairs.
-    pub fn links(self) -> Vec<(Place, Place)> {
+    pub fn links(self) -> Vec<(Machine, Machine)> {
         match self {
             Self::CutOneWay { from, to } => vec![(from, to)],
             Self::Cut(one, other) => vec![(one, other), (other, one)],
-            Self::Isolate(alone) => places()
+            Self::Isolate(alone) => machines()
                 .filter(|other| *other != alone)
                 .flat_map(|other| [(alone, other), (other, alone)])
                 .collect(),
             Self::Split { node, worker } => {
-                let both = [Place::Node(node), Place::Worker(worker)];
-                let others = places().filter(|other| *other != Place::Broker && !both.contains(other));
+                let both = [Machine::Node(node), Machine::Worker(worker)];
+                let others = machines().filter(|other| *other != Machine::Broker && !both.contains(other));
                 others
                     .flat_map(|other| both.map(|one| [(one, other), (other, one)]))
                     .flatten()
@@ -288,7 +290,7 @@ impl Fault {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(index) => write!(f, "node-{}", index + 1),
@@ -301,21 +303,23 @@ impl fmt::Display for Place {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Kill(place) => write!(f, "SIGKILL of {place}"),
-            Self::Stop(place) => write!(f, "SIGTERM of {place}"),
-            Self::Freeze(place) => write!(f, "SIGSTOP of {place}"),
+            Self::Kill(machine) => write!(f, "SIGKILL of {machine}"),
+            Self::Stop(machine) => write!(f, "SIGTERM of {machine}"),
+            Self::Freeze(machine) => write!(f, "SIGSTOP of {machine}"),
             Self::CutOneWay { from, to } => write!(f, "cut from {from} to {to}"),
             Self::Cut(one, other) => write!(f, "cut between {one} and {other}"),
-            Self::Isolate(place) => write!(f, "cut around {place}"),
+            Self::Isolate(machine) => write!(f, "cut around {machine}"),
             Self::Split { node, worker } => {
-                let node = Place::Node(*node);
-                let worker = Place::Worker(*worker);
+                let node = Machine::Node(*node);
+                let worker = Machine::Worker(*worker);
                 write!(f, "cut between {node} with {worker} and the others")
             }
-            Self::Slow { place, kbit } => write!(f, "{place} sends at {kbit} kbit/s"),
-            Self::Lossy { place, percent } => write!(f, "{place} loses {percent} % of what is sent to it"),
-            Self::FullDisk(node) => write!(f, "full disk of {}", Place::Node(*node)),
-            Self::Jump { place, seconds } => write!(f, "the clock of {place} jumps by {seconds} s"),
+            Self::Slow { machine, kbit } => write!(f, "{machine} sends at {kbit} kbit/s"),
+            Self::Lossy { machine, percent } => {
+                write!(f, "{machine} loses {percent} % of what is sent to it")
+            }
+            Self::FullDisk(node) => write!(f, "full disk of {}", Machine::Node(*node)),
+            Self::Jump { machine, seconds } => write!(f, "the clock of {machine} jumps by {seconds} s"),
         }
     }
 }
@@ -348,11 +352,11 @@ mod tests {
         let kinds: std::collections::HashSet<_> = faults.iter().map(discriminant).collect();
         assert_eq!(kinds.len(), 11);
         let killed = |fault: &Fault| match fault {
-            Fault::Kill(place) => Some(*place),
+            Fault::Kill(machine) => Some(*machine),
             _ => None,
         };
-        let hit: BTreeSet<Place> = faults.iter().filter_map(killed).collect();
-        assert_eq!(hit, places().collect());
+        let hit: BTreeSet<Machine> = faults.iter().filter_map(killed).collect();
+        assert_eq!(hit, machines().collect());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use towpath_testkit::Process;
 use towpath_testkit::process::ProcessError;
 
-use crate::plan::Place;
+use crate::plan::Machine;
 use crate::watch::Watch;
 
 /// SIGTERM must stop a process within this time. Nodes and workers have shorter shutdown deadlines of their own.
@@ -35,7 +35,7 @@ pub enum ProgramError {
 /// The program to run, and where to run it.
 #[derive(Debug)]
 pub struct Spec {
-    pub place: Place,
+    pub machine: Machine,
     /// The command prefix that enters the program's namespace.
     pub enter: Vec<String>,
     pub binary: PathBuf,
@@ -116,7 +116,7 @@ impl Program {
         if let Some(mut process) = self.process.take() {
             process.kill()?;
         }
-        self.watch.ended(self.spec.place);
+        self.watch.ended(self.spec.machine);
         Ok(())
     }
 
@@ -124,7 +124,7 @@ impl Program {
         if let Some(mut process) = self.process.take() {
             process.terminate(STOP_DEADLINE).await?;
         }
-        self.watch.ended(self.spec.place);
+        self.watch.ended(self.spec.machine);
         Ok(())
     }
 
@@ -132,12 +132,12 @@ impl Program {
         if let Some(process) = &self.process {
             process.pause()?;
         }
-        self.watch.frozen(self.spec.place);
+        self.watch.frozen(self.spec.machine);
         Ok(())
     }
 
     pub fn thaw(&self) -> Result<(), ProgramError> {
-        self.watch.thawed(self.spec.place);
+        self.watch.thawed(self.spec.machine);
         if let Some(process) = &self.process {
             process.resume()?;
         }
@@ -171,13 +171,13 @@ impl Program {
 
         let output = process.output()?;
         self.process = None;
-        self.watch.ended(self.spec.place);
+        self.watch.ended(self.spec.machine);
 
         let errors: Vec<&str> = output.lines().filter(|line| line.contains(" ERROR ")).collect();
-        let place = self.spec.place;
+        let machine = self.spec.machine;
         let last = errors.last().unwrap_or(&"none");
         Ok(Some(ProcessExit {
-            how: format!("{place} exited on its own ({status}); last error: {last}"),
+            how: format!("{machine} exited on its own ({status}); last error: {last}"),
             was_expected: self.may_end && errors.iter().any(|error| error.contains(STORE_STOPPED)),
         }))
     }

@@ -9,7 +9,7 @@ use towpath_wire::v1;
 
 use crate::broker::Broker;
 use crate::clients::{Api, Grpc};
-use crate::plan::{Place, WORKERS};
+use crate::plan::{Machine, WORKERS};
 use crate::shell::ShellError;
 use crate::watch::Watch;
 
@@ -19,7 +19,7 @@ const SETTLE: Duration = Duration::from_secs(60);
 const GONE: Duration = Duration::from_secs(60);
 
 /// Units, each with the worker it is on.
-type Units = BTreeSet<(String, Place)>;
+type Units = BTreeSet<(String, Machine)>;
 
 /// Waits until every node reports that all units are in their target states.
 ///
@@ -145,7 +145,7 @@ fn unit(
     name: &str,
     status: Option<&v1::UnitStatus>,
     target: v1::TargetState,
-) -> Result<(String, Place), String> {
+) -> Result<(String, Machine), String> {
     let status = status.ok_or_else(|| format!("{name} has no status"))?;
 
     let wanted = match target {
@@ -163,11 +163,11 @@ fn unit(
         ));
     }
 
-    let place = (0..WORKERS)
-        .map(Place::Worker)
-        .find(|place| status.worker_id == format!("{place}:8083"));
-    let place = place.ok_or_else(|| format!("{name} is on an unknown worker: `{}`", status.worker_id))?;
-    Ok((name.to_owned(), place))
+    let machine = (0..WORKERS)
+        .map(Machine::Worker)
+        .find(|machine| status.worker_id == format!("{machine}:8083"));
+    let machine = machine.ok_or_else(|| format!("{name} is on an unknown worker: `{}`", status.worker_id))?;
+    Ok((name.to_owned(), machine))
 }
 
 #[cfg(test)]
@@ -204,7 +204,7 @@ mod tests {
     fn on(units: &[(&str, usize)]) -> Units {
         units
             .iter()
-            .map(|(unit, worker)| ((*unit).to_owned(), Place::Worker(*worker)))
+            .map(|(unit, worker)| ((*unit).to_owned(), Machine::Worker(*worker)))
             .collect()
     }
 

@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::journal::Journal;
 use crate::numbers::Numbers;
 use crate::oracles::delivered::repeats;
-use crate::plan::{Fault, Place, Timed};
+use crate::plan::{Fault, Machine, Timed};
 use crate::run::RunError;
 use crate::watch::Watch;
 use crate::work::Work;
@@ -58,12 +58,12 @@ impl SilentLeader<'_> {
         Ok(report)
     }
 
-    async fn leader(&self) -> Result<Place, TimedOut> {
+    async fn leader(&self) -> Result<Machine, TimedOut> {
         let find = || async {
             let mut leaders = Vec::new();
             for (node, rest) in self.api.rest.iter().enumerate() {
                 if rest.is_leader().await.map_err(|error| error.to_string())? {
-                    leaders.push(Place::Node(node));
+                    leaders.push(Machine::Node(node));
                 }
             }
             match leaders[..] {

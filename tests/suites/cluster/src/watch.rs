@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::journal::Journal;
-use crate::plan::Place;
+use crate::plan::Machine;
 
 /// One run of a unit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnitRun {
     pub unit: String,
     pub epoch: String,
-    pub place: Place,
+    pub machine: Machine,
     pub from: Duration,
     /// When the run ended. `None` while the unit is running.
     pub to: Option<Duration>,
@@ -25,7 +25,7 @@ pub struct UnitRun {
 /// A period during which a process was frozen. `to` is `None` if it has not been resumed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frozen {
-    pub place: Place,
+    pub machine: Machine,
     pub from: Duration,
     pub to: Option<Duration>,
 }
@@ -55,7 +55,7 @@ struct Tail {
 
 #[derive(Debug, Default)]
 struct Seen {
-    tails: BTreeMap<Place, Tail>,
+    tails: BTreeMap<Machine, Tail>,
     runs: Vec<UnitRun>,
     frozen: Vec<Frozen>,
     panics: Vec<String>,
@@ -76,47 +76,47 @@ impl Watch {
         }
     }
 
-    pub fn follow(&self, place: Place, file: PathBuf) {
+    pub fn follow(&self, machine: Machine, file: PathBuf) {
         let tail = Tail {
             file,
             read: 0,
             rest: String::new(),
         };
-        self.lock().tails.insert(place, tail);
+        self.lock().tails.insert(machine, tail);
     }
 
     /// Reads the log lines written since the last call.
     pub fn look(&self) {
         let mut seen = self.lock();
-        let places: Vec<Place> = seen.tails.keys().copied().collect();
-        for place in places {
-            seen.look_at(place, self.journal.now());
+        let machines: Vec<Machine> = seen.tails.keys().copied().collect();
+        for machine in machines {
+            seen.look_at(machine, self.journal.now());
         }
     }
 
     /// Records that the process has exited, which ends all of its units.
-    pub fn ended(&self, place: Place) {
+    pub fn ended(&self, machine: Machine) {
         let now = self.journal.now();
         let mut seen = self.lock();
-        seen.look_at(place, now);
+        seen.look_at(machine, now);
         for run in &mut seen.runs {
-            if run.place == place && run.to.is_none() {
+            if run.machine == machine && run.to.is_none() {
                 run.to = Some(now);
             }
         }
     }
 
-    pub fn frozen(&self, place: Place) {
+    pub fn frozen(&self, machine: Machine) {
         let from = self.journal.now();
         let to = None;
-        self.lock().frozen.push(Frozen { place, from, to });
+        self.lock().frozen.push(Frozen { machine, from, to });
     }
 
-    pub fn thawed(&self, place: Place) {
+    pub fn thawed(&self, machine: Machine) {
         let now = self.journal.now();
         let mut seen = self.lock();
         let mut open = seen.frozen.iter_mut().rev();
-        if let Some(frozen) = open.find(|frozen| frozen.place == place && frozen.to.is_none()) {
+        if let Some(frozen) = open.find(|frozen| frozen.machine == machine && frozen.to.is_none()) {
             frozen.to = Some(now);
         }
     }
@@ -135,10 +135,10 @@ impl Watch {
     }
 
     /// The units that are running now, with their workers.
-    pub fn running(&self) -> BTreeSet<(String, Place)> {
+    pub fn running(&self) -> BTreeSet<(String, Machine)> {
         let seen = self.lock();
         let running = seen.runs.iter().filter(|run| run.to.is_none());
-        running.map(|run| (run.unit.clone(), run.place)).collect()
+        running.map(|run| (run.unit.clone(), run.machine)).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, Seen> {
@@ -147,42 +147,42 @@ impl Watch {
 }
 
 impl Seen {
-    fn look_at(&mut self, place: Place, now: Duration) {
-        let Some(tail) = self.tails.get_mut(&place) else {
+    fn look_at(&mut self, machine: Machine, now: Duration) {
+        let Some(tail) = self.tails.get_mut(&machine) else {
             return;
         };
         for line in tail.new_lines() {
-            self.handle_line(place, &line, now);
+            self.handle_line(machine, &line, now);
         }
     }
 
-    fn handle_line(&mut self, place: Place, line: &str, now: Duration) {
+    fn handle_line(&mut self, machine: Machine, line: &str, now: Duration) {
         match LogEvent::in_line(line) {
             // A task that restarts itself logs its start again.
-            Some(LogEvent::Began { unit, epoch }) if self.open(place, unit, epoch).is_none() => {
+            Some(LogEvent::Began { unit, epoch }) if self.open(machine, unit, epoch).is_none() => {
                 self.runs.push(UnitRun {
                     unit: unit.to_owned(),
                     epoch: epoch.to_owned(),
-                    place,
+                    machine,
                     from: now,
                     to: None,
                 });
             }
             Some(LogEvent::Began { .. }) => {}
             Some(LogEvent::Ended { unit, epoch }) => {
-                if let Some(run) = self.open(place, unit, epoch) {
+                if let Some(run) = self.open(machine, unit, epoch) {
                     run.to = Some(now);
                 }
             }
-            Some(LogEvent::Panicked) => self.panics.push(format!("{place}: {line}")),
+            Some(LogEvent::Panicked) => self.panics.push(format!("{machine}: {line}")),
             None => {}
         }
     }
 
-    fn open(&mut self, place: Place, unit: &str, epoch: &str) -> Option<&mut UnitRun> {
+    fn open(&mut self, machine: Machine, unit: &str, epoch: &str) -> Option<&mut UnitRun> {
         self.runs
             .iter_mut()
-            .find(|run| run.place == place && run.to.is_none() && run.unit == unit && run.epoch == epoch)
+            .find(|run| run.machine == machine && run.to.is_none() && run.unit == unit && run.epoch == epoch)
     }
 }
 
@@ -244,7 +244,7 @@ mod tests {
         let journal = Arc::new(Journal::create(&folder.path().join("events")).unwrap());
         let watch = Watch::new(journal);
         let log = folder.path().join("log");
-        watch.follow(Place::Worker(0), log.clone());
+        watch.follow(Machine::Worker(0), log.clone());
         (watch, log)
     }
 
@@ -260,7 +260,7 @@ mod tests {
         watch.look();
         assert_eq!(
             watch.running(),
-            BTreeSet::from([("a-0".to_owned(), Place::Worker(0))])
+            BTreeSet::from([("a-0".to_owned(), Machine::Worker(0))])
         );
         std::fs::write(&log, format!("{BEGAN}{ENDED}")).unwrap();
         watch.look();
@@ -273,7 +273,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (watch, log) = watching(&folder);
         std::fs::write(&log, BEGAN).unwrap();
-        watch.ended(Place::Worker(0));
+        watch.ended(Machine::Worker(0));
         assert!(watch.running().is_empty());
         assert!(watch.runs()[0].to.is_some());
     }

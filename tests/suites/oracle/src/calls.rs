@@ -17,7 +17,7 @@ use tokio::process::Command;
 use self::run::Run;
 use self::scenario::Scenario;
 use crate::areas::Summary;
-use crate::systems::{Jars, Place, Scripted, Side, Systems};
+use crate::systems::{Jars, Environment, Scripted, Side, Systems};
 use crate::{Outcome, say};
 
 /// Seeds that have failed before, and so are part of every run.
@@ -30,7 +30,7 @@ const OUTAGE_SECONDS: u32 = 3;
 
 /// Runs the scenario of each seed. `java_host` replaces the Java host of this checkout.
 pub(crate) async fn compare(
-    common: &Place,
+    common: &Environment,
     seeds: impl Iterator<Item = u64>,
     java_host: Option<String>,
 ) -> Outcome<Summary> {
@@ -50,7 +50,7 @@ pub(crate) async fn compare(
         }
 
         let number = 3 + u16::from(is_exactly_once);
-        let systems = Systems::start(Place {
+        let systems = Systems::start(Environment {
             folder: common.folder.join(format!("calls-{number}")),
             run: common.run.wrapping_add(number),
             registry: None,
@@ -76,7 +76,7 @@ async fn run_batch(systems: &Systems, scenarios: &[&Scenario]) -> Outcome<usize>
     let runs = scenarios
         .iter()
         .flat_map(|scenario| Side::BOTH.map(|side| check(systems, scenario, side)));
-    let (results, outage) = join(join_all(runs), freeze_broker(&systems.place.services)).await;
+    let (results, outage) = join(join_all(runs), freeze_broker(&systems.environment.services)).await;
     outage?;
     Ok(results.into_iter().filter(|is_correct| !is_correct).count())
 }

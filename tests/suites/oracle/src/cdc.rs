@@ -32,7 +32,7 @@ use self::registry::Registry;
 use self::run::Runner;
 use self::settings::Settings;
 use crate::areas::{Summary, table};
-use crate::systems::{Jars, Place, Side, Systems};
+use crate::systems::{Jars, Environment, Side, Systems};
 use crate::{Outcome, say};
 
 const CASES_PER_GROUP: usize = 20;
@@ -69,7 +69,7 @@ struct Mismatch {
 
 /// Compares `count` generated cases for each dialect. The first mismatch of each is shrunk if `shrinks` is set.
 pub(crate) async fn compare(
-    common: &Place,
+    common: &Environment,
     dialects: &[Dialect],
     seed: u64,
     count: usize,
@@ -88,14 +88,14 @@ pub(crate) async fn compare(
 
     // These areas have their own instances, because Debezium's jars would change the plugin lists that others compare.
     let plugins: Vec<&str> = dialects.iter().map(|dialect| dialect.plugin()).collect();
-    let place = Place {
+    let environment = Environment {
         folder: common.folder.join("cdc"),
         registry: None,
         debezium: Some(Jars::fetch(&plugins).await?.connectors),
         run: common.run.wrapping_add(2),
         ..common.clone()
     };
-    let systems = Systems::start(place).await?;
+    let systems = Systems::start(environment).await?;
     let runner = Runner::new(&systems, Registry::start());
 
     let mut summaries = Vec::new();
@@ -113,7 +113,7 @@ async fn compare_area(
     shrinks: bool,
 ) -> Outcome<Summary> {
     let area = dialect.area();
-    let folder = &runner.systems.place.folder;
+    let folder = &runner.systems.environment.folder;
     let groups = groups(dialect, seed, count)?;
     let runs = stream::iter(&groups).map(|group| async move { (group, runner.run(group).await) });
     let mut runs = runs.buffered(CONCURRENT_GROUPS);

@@ -26,7 +26,7 @@ use clap::{Parser, ValueEnum};
 use crate::areas::Summary;
 use crate::cdc::Dialect;
 use crate::records::Runner;
-use crate::systems::{Place, Systems};
+use crate::systems::{Environment, Systems};
 
 type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -126,7 +126,7 @@ async fn compare(args: Args) -> Outcome<bool> {
     let wanted = |area: Area| only.is_empty() || only.contains(&area);
     let cases = areas::record_cases(args.table.as_deref(), seed, args.cases)?;
 
-    let place = Place {
+    let environment = Environment {
         kafka: args.kafka,
         registry: args.registry.filter(|_| wanted(Area::Avro)),
         services: args.services,
@@ -142,7 +142,7 @@ async fn compare(args: Args) -> Outcome<bool> {
         .into_iter()
         .any(wanted)
     {
-        let systems = Systems::start(place.clone()).await?;
+        let systems = Systems::start(environment.clone()).await?;
         let mut runner = Runner::new(&systems)?;
         if wanted(Area::Rest) {
             summaries.push(areas::requests(&systems).await?);
@@ -153,20 +153,20 @@ async fn compare(args: Args) -> Outcome<bool> {
         if wanted(Area::Records) {
             summaries.extend(areas::records(&mut runner, &cases).await?);
         }
-        if let Some(registry) = &systems.place.registry {
+        if let Some(registry) = &systems.environment.registry {
             summaries.push(avro::compare(&mut runner, registry, seed, args.cases / 5).await?);
         }
     }
 
     let dialects = CDC_AREAS.into_iter().filter(|(area, _)| wanted(*area));
     let dialects: Vec<Dialect> = dialects.map(|(_, dialect)| dialect).collect();
-    summaries.extend(cdc::compare(&place, &dialects, seed, args.cdc_cases, !args.no_shrink).await?);
+    summaries.extend(cdc::compare(&environment, &dialects, seed, args.cdc_cases, !args.no_shrink).await?);
     if wanted(Area::Calls) {
         let seeds = (seed..seed + args.call_cases).chain(calls::FAILED_BEFORE);
-        summaries.push(calls::compare(&place, seeds, args.java_host).await?);
+        summaries.push(calls::compare(&environment, seeds, args.java_host).await?);
     }
     if wanted(Area::Plugins) {
-        summaries.push(plugins::compare(place).await?);
+        summaries.push(plugins::compare(environment).await?);
     }
 
     Ok(summarize(&summaries))

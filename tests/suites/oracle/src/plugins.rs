@@ -12,7 +12,7 @@ use crate::Outcome;
 use crate::areas::{self, Summary, table};
 use crate::records::{Case, Mismatch, Runner, differences};
 use crate::rest::{self, Difference, Script};
-use crate::systems::{Jars, Place, Request, Side, Systems};
+use crate::systems::{Jars, Environment, Request, Side, Systems};
 use crate::validations::Validation;
 
 /// The plugin names that `tests/services` uses.
@@ -30,16 +30,16 @@ const DEBEZIUM_VERSION: &str = "3.7.1.Final";
 const JDBC_SINK_VERSION: &str = "3.1.2.Final";
 const LIST: &str = "/connector-plugins?connectorsOnly=false";
 
-pub(crate) async fn compare(place: Place) -> Outcome<Summary> {
-    let place = Place {
-        folder: place.folder.join("with-jars"),
+pub(crate) async fn compare(environment: Environment) -> Outcome<Summary> {
+    let environment = Environment {
+        folder: environment.folder.join("with-jars"),
         jars: Some(Jars::fetch(&CONNECTORS).await?),
         registry: None,
         debezium: None,
-        run: place.run.wrapping_add(1),
-        ..place
+        run: environment.run.wrapping_add(1),
+        ..environment
     };
-    let systems = Systems::start(place).await?;
+    let systems = Systems::start(environment).await?;
     let mut summary = lists(&systems).await?;
 
     // Bind without listening, so that connections are refused and no other process can take the port.

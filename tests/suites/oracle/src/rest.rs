@@ -105,7 +105,7 @@ async fn compare(systems: &Systems, step: &Step) -> Outcome<Compared> {
 }
 
 async fn ask(systems: &Systems, side: Side, request: &Request) -> Outcome<Answer> {
-    let folder = &systems.place.folder;
+    let folder = &systems.environment.folder;
     let request = Request {
         request: request.request.clone(),
         body: request

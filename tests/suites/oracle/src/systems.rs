@@ -43,7 +43,7 @@ impl Side {
 
 /// The addresses and directories of a run.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct Environment {
     /// The broker's `host:port`.
     pub(crate) kafka: String,
     /// The schema registry, if Avro is to be compared.
@@ -72,7 +72,7 @@ impl Scripted {
     pub(crate) const COMMIT_INTERVAL_MS: u64 = 1000;
 }
 
-impl Place {
+impl Environment {
     /// Where the plugins of `java/` are built.
     fn own_plugins(&self) -> PathBuf {
         self.folder.join("plugins")
@@ -134,7 +134,7 @@ impl Jars {
 /// Both systems. Their processes end when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Systems {
-    pub(crate) place: Place,
+    pub(crate) environment: Environment,
     java: Rest,
     towpath: Rest,
     java_log: PathBuf,
@@ -142,9 +142,9 @@ pub(crate) struct Systems {
 }
 
 impl Systems {
-    pub(crate) async fn start(place: Place) -> Outcome<Self> {
-        let java = java::start(&place)?;
-        let towpath = towpath::start(&place)?;
+    pub(crate) async fn start(environment: Environment) -> Outcome<Self> {
+        let java = java::start(&environment)?;
+        let towpath = towpath::start(&environment)?;
         let systems = Self {
             java: Rest::new(java.port),
             towpath: Rest::new(towpath.port),
@@ -153,7 +153,7 @@ impl Systems {
                 .into_iter()
                 .flatten()
                 .collect(),
-            place,
+            environment,
         };
         for side in Side::BOTH {
             systems.await_ready(side).await?;
@@ -181,7 +181,7 @@ impl Systems {
         };
         wait_until(&format!("{} to be ready", side.name()), READY, has_plugins)
             .await
-            .map_err(|error| format!("{error}; see the logs in {}", self.place.folder.display()))?;
+            .map_err(|error| format!("{error}; see the logs in {}", self.environment.folder.display()))?;
         Ok(())
     }
 }

@@ -76,7 +76,7 @@ impl Normalizer {
         same_order(
             &expected,
             &got,
-            &Place {
+            &OrderContext {
                 n,
                 is_config: CONFIGS.contains(&n),
             },
@@ -288,20 +288,20 @@ fn keep_common_recommendations(expected: &mut Value, got: &mut Value) {
 }
 
 #[derive(Clone, Copy)]
-struct Place {
+struct OrderContext {
     n: u32,
     is_config: bool,
 }
 
 /// Checks that equal values have their fields in the same order, wherever Kafka Connect defines one.
-fn same_order(expected: &Value, got: &Value, place: &Place) -> Result<(), String> {
+fn same_order(expected: &Value, got: &Value, context: &OrderContext) -> Result<(), String> {
     match (expected, got) {
         (Value::Array(expected), Value::Array(got)) => expected
             .iter()
             .zip(got)
-            .try_for_each(|(one, other)| same_order(one, other, place)),
+            .try_for_each(|(one, other)| same_order(one, other, context)),
         (Value::Object(expected), Value::Object(got)) => {
-            let is_free = place.is_config && UNORDERED_CONFIG.contains(&place.n);
+            let is_free = context.is_config && UNORDERED_CONFIG.contains(&context.n);
             if !is_free && !expected.keys().eq(got.keys()) {
                 let expected: Vec<_> = expected.keys().collect();
                 let got: Vec<_> = got.keys().collect();
@@ -316,8 +316,8 @@ fn same_order(expected: &Value, got: &Value, place: &Place) -> Result<(), String
                 same_order(
                     one,
                     &got[key],
-                    &Place {
-                        n: place.n,
+                    &OrderContext {
+                        n: context.n,
                         is_config: key == "config",
                     },
                 )

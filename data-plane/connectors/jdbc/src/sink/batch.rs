@@ -10,7 +10,7 @@ use towpath_connector_kit::change_events::{self, Operation};
 use super::cell::{Cell, EncodedKey};
 use super::change;
 use super::ddl::Ddl;
-use super::layout::{Origin, Place};
+use super::layout::{Origin, CellSource};
 use super::plan::{Plan, RejectionReason};
 use super::settings::{InsertMode, SinkSettings};
 use super::store::{Action, Step, Target, TargetColumn};
@@ -277,7 +277,7 @@ pub(crate) fn decide<'p>(
         return Ok(None);
     };
 
-    let place = Place {
+    let source = CellSource {
         record,
         row: change.row,
         // In a change event, null is the actual value of the source column.
@@ -285,13 +285,13 @@ pub(crate) fn decide<'p>(
     };
     row.clear();
     if action != Action::Truncate {
-        fill(row, target, place, settings)?;
+        fill(row, target, source, settings)?;
         check_key(row, target, action)?;
     }
 
     let unchanged = match action {
         Action::Upsert | Action::Update if plan.has_source_rows(settings) => {
-            unchanged_in_event(target, place, plan)?
+            unchanged_in_event(target, source, plan)?
         }
         Action::Upsert | Action::Update if row.iter().any(change::is_unchanged) => {
             let others = target.others();
@@ -310,16 +310,16 @@ pub(crate) fn decide<'p>(
 }
 
 /// Returns the columns for which a change event has a placeholder.
-fn unchanged_in_event(target: &Target, place: Place<'_>, plan: &Plan) -> Result<Vec<usize>, RejectionReason> {
+fn unchanged_in_event(target: &Target, source: CellSource<'_>, plan: &Plan) -> Result<Vec<usize>, RejectionReason> {
     let has_placeholder = |index: &usize| {
-        let value = place.row_field(target.columns[*index].origin);
+        let value = source.row_field(target.columns[*index].origin);
         value.is_some_and(change_events::is_placeholder)
     };
     let unchanged: Vec<usize> = (0..target.columns.len()).filter(has_placeholder).collect();
     let Some(first) = unchanged.first() else {
         return Ok(unchanged);
     };
-    match change::operation_code(&place.record.record, plan.is_event) {
+    match change::operation_code(&source.record.record, plan.is_event) {
         // A snapshot reads whole rows, so this is the column's actual value.
         Some("r") => Ok(Vec::new()),
         // An update of the key arrives as a delete and a create, so the old row is already gone.
@@ -366,11 +366,11 @@ fn action_of(mode: InsertMode) -> Action {
 fn fill(
     row: &mut Vec<Cell>,
     target: &Target,
-    place: Place<'_>,
+    source: CellSource<'_>,
     settings: &SinkSettings,
 ) -> Result<(), RejectionReason> {
     for column in &target.columns {
-        let cell = place.cell(column.origin, &column.field_type, &settings.clocks);
+        let cell = source.cell(column.origin, &column.field_type, &settings.clocks);
         let cell = cell.map_err(|problem| format!("has a field \"{}\" that holds {problem}", column.name))?;
         row.push(cell);
     }

@@ -364,13 +364,13 @@ fn value_fields(settings: &Fields, schema: Option<&SchemaRef>) -> Result<Vec<Fie
 
 /// A record and its row, from which cell values are read.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place<'r> {
+pub(crate) struct CellSource<'r> {
     pub(crate) record: &'r SinkRecord,
     pub(crate) row: Option<&'r Value>,
     pub(crate) nulls_are_defaults: bool,
 }
 
-impl<'r> Place<'r> {
+impl<'r> CellSource<'r> {
     fn field(&self, inner: &'r Value, index: usize) -> Option<&'r Value> {
         let inner: &Struct = inner.as_struct()?;
         if self.nulls_are_defaults {

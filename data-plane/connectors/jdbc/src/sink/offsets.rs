@@ -46,15 +46,15 @@ pub(crate) struct Offsets {
     unconfirmed_mirrors: TopicGaps,
 }
 
-/// What the database holds.
+/// The result of a survey: the offsets that the database holds.
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
+pub(crate) struct StoredOffsets {
     rows: Rows,
     /// The tables that the rows name, but that do not exist.
     dropped: BTreeSet<TableId>,
 }
 
-impl Survey {
+impl StoredOffsets {
     fn differs_from(&self, partition: &TopicPartition, position: &Position) -> bool {
         position.needs_seek(position.stored(self.rows.get(partition)))
             || !position.tables.is_disjoint(&self.dropped)
@@ -195,25 +195,25 @@ impl Offsets {
 
     /// Reads what the database holds. It writes nothing, because it also runs while the connector is paused, for example
     /// during a restore.
-    pub(crate) async fn survey(&mut self, store: &mut dyn Store) -> Result<Survey, DbError> {
+    pub(crate) async fn survey(&mut self, store: &mut dyn Store) -> Result<StoredOffsets, DbError> {
         if !self.table.inspect(store).await? {
-            return Ok(Survey::default());
+            return Ok(StoredOffsets::default());
         }
         let mut rows = self.table.read_all(store).await?;
         rows.retain(|partition, _| self.positions.contains_key(partition));
         self.survey_rows(store, rows).await
     }
 
-    async fn survey_rows(&mut self, store: &mut dyn Store, rows: Rows) -> Result<Survey, DbError> {
+    async fn survey_rows(&mut self, store: &mut dyn Store, rows: Rows) -> Result<StoredOffsets, DbError> {
         let named = rows.values().flat_map(|row| &row.tables).cloned().collect();
         let dropped = tables::find_absent(store, self.database, named).await?;
-        let survey = Survey { rows, dropped };
+        let survey = StoredOffsets { rows, dropped };
         self.note_presence(&survey);
         Ok(survey)
     }
 
     /// Whether [`Self::adopt`] would seek or find a newly dropped table.
-    pub(crate) fn differs_from(&self, survey: &Survey) -> bool {
+    pub(crate) fn differs_from(&self, survey: &StoredOffsets) -> bool {
         self.positions
             .iter()
             .any(|(partition, position)| survey.differs_from(partition, position))
@@ -254,7 +254,7 @@ impl Offsets {
     }
 
     /// Continues from what the database holds, and returns the partitions in which that needs a seek.
-    pub(crate) fn adopt(&mut self, survey: &Survey) -> Vec<TopicPartition> {
+    pub(crate) fn adopt(&mut self, survey: &StoredOffsets) -> Vec<TopicPartition> {
         let mut moved = Vec::new();
         for (partition, position) in &mut self.positions {
             let topic = &partition.topic;

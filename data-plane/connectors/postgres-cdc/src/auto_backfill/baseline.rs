@@ -13,7 +13,7 @@ use tracing::info;
 
 use super::check::read_survey;
 use super::fingerprint::{Column, Fingerprint, Reaction, hash};
-use super::survey::Survey;
+use super::survey::CatalogSnapshot;
 use crate::database::{Database, parsed};
 use crate::records::Records;
 
@@ -98,7 +98,7 @@ impl Baseline {
     /// The fingerprints that follow these after a survey. `empty` has the partitions without rows.
     pub(super) fn successors(
         &self,
-        survey: &Survey,
+        survey: &CatalogSnapshot,
         empty: &BTreeSet<u64>,
     ) -> BTreeMap<TableKey, Fingerprint> {
         let entries = survey.tables.iter().map(|table| {
@@ -245,7 +245,7 @@ impl Baseline {
         }
     }
 
-    pub(crate) fn from_survey(survey: &Survey) -> Self {
+    pub(crate) fn from_survey(survey: &CatalogSnapshot) -> Self {
         let mut baseline = Self::default();
         baseline.replace(baseline.successors(survey, &BTreeSet::new()));
         baseline
@@ -268,7 +268,7 @@ pub(crate) async fn take_if_missing(database: &mut Database, records: &mut Recor
 }
 
 /// `auto.backfill` prefers the replica identity's index, so enabling it can change the key of a table that has records.
-async fn first_baseline(database: &mut Database, survey: &Survey, is_resumed: bool) -> Result<Baseline> {
+async fn first_baseline(database: &mut Database, survey: &CatalogSnapshot, is_resumed: bool) -> Result<Baseline> {
     let mut baseline = Baseline::from_survey(survey);
     if is_resumed {
         let indexed = survey.tables.iter().filter(|table| table.own.key != 0);
@@ -311,7 +311,7 @@ pub(crate) async fn select_for_snapshot(
     tables: &mut Vec<ListedTable>,
     is_at_slot: bool,
 ) -> Result<()> {
-    let survey = Survey::read(&mut database.connection, &database.settings).await?;
+    let survey = CatalogSnapshot::read(&mut database.connection, &database.settings).await?;
     if records.baseline.is_none() {
         let mut baseline = first_baseline(database, &survey, records.is_resumed).await?;
         if !is_at_slot {
@@ -334,7 +334,7 @@ pub(crate) async fn select_for_snapshot(
     Ok(())
 }
 
-fn withhold_flawed(survey: &Survey, database: &Database, records: &mut Records) {
+fn withhold_flawed(survey: &CatalogSnapshot, database: &Database, records: &mut Records) {
     for table in &survey.tables {
         if let Some(flaw) = survey.flaw(table, &database.settings) {
             records.common.requests.withhold(&table.name, &flaw);

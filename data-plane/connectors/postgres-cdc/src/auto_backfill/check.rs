@@ -14,7 +14,7 @@ use super::fingerprint::{Fingerprint, Reaction};
 use super::inheritance::inheritance_finding;
 use super::probes::{empty_partitions, intact_relations};
 use super::publishing::update_publication;
-use super::survey::{Survey, Surveyed};
+use super::survey::{CatalogSnapshot, Surveyed};
 use crate::database::{BEGIN_CHECK, Database, parsed};
 use crate::records::Records;
 use crate::settings::Settings;
@@ -28,7 +28,7 @@ const AWAITS_COMMIT: &str =
 pub(crate) struct Check {
     /// The position that the stream must reach first, or `None` if nothing has changed.
     pub(crate) position: Option<Lsn>,
-    survey: Survey,
+    survey: CatalogSnapshot,
     oldest_xid: u32,
     /// See [`Comparison::intact`].
     intact: BTreeSet<u64>,
@@ -168,7 +168,7 @@ impl Check {
 }
 
 /// Also returns the end of the log and the oldest running transaction at the time of the survey.
-pub(super) async fn read_survey(database: &mut Database) -> Result<(Survey, Lsn, u32)> {
+pub(super) async fn read_survey(database: &mut Database) -> Result<(CatalogSnapshot, Lsn, u32)> {
     let sql = format!(
         "{BEGIN_CHECK}; SET LOCAL jit = off; SELECT {FLUSHED_WAL_END}, \
          pg_catalog.txid_snapshot_xmin(pg_catalog.txid_current_snapshot()) % 4294967296"
@@ -179,7 +179,7 @@ pub(super) async fn read_survey(database: &mut Database) -> Result<(Survey, Lsn,
             "the server returned an invalid transaction snapshot",
         ));
     };
-    let survey = Survey::read(&mut database.connection, &database.settings).await?;
+    let survey = CatalogSnapshot::read(&mut database.connection, &database.settings).await?;
     database.connection.query("COMMIT").await?;
     Ok((survey, position, oldest_xid))
 }

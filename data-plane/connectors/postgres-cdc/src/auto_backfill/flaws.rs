@@ -2,12 +2,12 @@
 
 use towpath_postgres_wire::quote_identifier;
 
-use super::survey::{Attribute, Relation, Survey, Surveyed};
+use super::survey::{Attribute, Relation, CatalogSnapshot, Surveyed};
 use crate::database::quoted;
 use crate::settings::Settings;
 use crate::writes::rejection;
 
-impl Survey {
+impl CatalogSnapshot {
     pub(super) fn flaw(&self, table: &Surveyed, settings: &Settings) -> Option<String> {
         table
             .key_flaw()

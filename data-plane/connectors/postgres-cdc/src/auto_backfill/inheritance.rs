@@ -7,14 +7,14 @@ use towpath_cdc::auto_backfill::incomplete_copy;
 use towpath_cdc::validation::listed;
 use towpath_connect::{Finding, Result};
 
-use super::survey::Survey;
+use super::survey::CatalogSnapshot;
 use crate::database::{Database, parsed};
 
 const CHILDREN: &str = "SELECT h.inhparent, n.nspname, c.relname FROM pg_catalog.pg_inherits h \
     JOIN pg_catalog.pg_class c ON c.oid = h.inhrelid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
     WHERE NOT c.relispartition AND c.relkind = 'r' AND c.relpersistence <> 't'";
 
-pub(crate) async fn inheritance_finding(database: &mut Database, survey: &Survey) -> Result<Option<Finding>> {
+pub(crate) async fn inheritance_finding(database: &mut Database, survey: &CatalogSnapshot) -> Result<Option<Finding>> {
     let copied = survey.tables.iter().map(|table| (table.listed.oid, &table.name));
     let copied: BTreeMap<u32, &String> = copied.collect();
     let mut parents = BTreeSet::new();

@@ -10,7 +10,7 @@ use towpath_postgres_wire::Tuple;
 
 use super::baseline::{Baseline, TableKey};
 use super::fingerprint::{Column, Reaction, Storage};
-use super::survey::Survey;
+use super::survey::CatalogSnapshot;
 use crate::database::{Database, is_true, parsed};
 
 /// `VACUUM FULL` and `CLUSTER` give a table a new file, as `TRUNCATE` and a rewrite by `ALTER TABLE` do. A row that is
@@ -18,7 +18,7 @@ use crate::database::{Database, is_true, parsed};
 pub(super) async fn intact_relations(
     database: &mut Database,
     baseline: &Baseline,
-    survey: &Survey,
+    survey: &CatalogSnapshot,
 ) -> Result<BTreeSet<u64>> {
     let mut intact = BTreeSet::new();
     let Some(oldest_xid) = baseline.oldest_xid else {
@@ -50,7 +50,7 @@ pub(super) async fn intact_relations(
 pub(super) async fn empty_partitions(
     database: &mut Database,
     baseline: &Baseline,
-    survey: &Survey,
+    survey: &CatalogSnapshot,
     requests: &Requests,
 ) -> Result<BTreeSet<u64>> {
     let mut empty = BTreeSet::new();

@@ -7,11 +7,11 @@ use towpath_postgres_types::ListedTable;
 use towpath_postgres_wire::quote_identifier;
 use tracing::{debug, info};
 
-use super::survey::{Survey, Surveyed};
+use super::survey::{CatalogSnapshot, Surveyed};
 use crate::database::{Database, quoted, rows_of};
 use crate::settings::Creation;
 
-impl Survey {
+impl CatalogSnapshot {
     /// A partitioned table whose partitions were not surveyed could publish one without a replica identity.
     fn may_publish(&self, table: &Surveyed) -> bool {
         table.own.is_logged
@@ -33,7 +33,7 @@ pub(crate) async fn publishable(
     database: &mut Database,
     mut tables: Vec<ListedTable>,
 ) -> Result<Vec<ListedTable>> {
-    let survey = Survey::read(&mut database.connection, &database.settings).await?;
+    let survey = CatalogSnapshot::read(&mut database.connection, &database.settings).await?;
     let allowed = survey.tables.iter().filter(|table| survey.may_publish(table));
     let allowed: BTreeSet<u32> = allowed.map(|table| table.listed.oid).collect();
     tables
@@ -43,7 +43,7 @@ pub(crate) async fn publishable(
 
 /// Adds the missing tables, and drops those that have lost their replica identity. Returns whether anything changed.
 /// A table that is locked or has another owner is left for the next check, and the status reports it meanwhile.
-pub(crate) async fn update_publication(database: &mut Database, survey: &Survey) -> Result<bool> {
+pub(crate) async fn update_publication(database: &mut Database, survey: &CatalogSnapshot) -> Result<bool> {
     if database.settings.publication.creation != Creation::Filtered {
         return Ok(false);
     }

@@ -45,8 +45,8 @@ const ATTRIBUTES: &str = "SELECT a.attrelid, a.attname, a.atttypid, a.atttypmod,
       AND d.adnum = a.attnum) END, pg_catalog.has_column_privilege(a.attrelid, a.attnum, 'SELECT'), \
     a.attgenerated = 'v' FROM pg_catalog.pg_attribute a WHERE a.attnum > 0";
 
-/// The state of the catalog at one moment, provided that it is read in a `REPEATABLE READ` transaction.
-pub(crate) struct Survey {
+/// The result of a survey: the catalog at one moment, provided that it is read in a `REPEATABLE READ` transaction.
+pub(crate) struct CatalogSnapshot {
     /// The captured tables, without signal tables and without partitions that are copied through their root.
     pub(crate) tables: Vec<Surveyed>,
     pub(crate) publication: Publication,
@@ -128,7 +128,7 @@ pub(crate) struct Attribute {
     pub(crate) is_enum: bool,
 }
 
-impl Survey {
+impl CatalogSnapshot {
     pub(crate) async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self> {
         let mut listed = towpath_postgres_types::list_tables(connection).await?;
         listed.retain(|table| settings.captures(&table.id) && !settings.common.signals.is_table(&table.id));

@@ -10,7 +10,7 @@ use towpath_postgres_wire::{Connection, Lsn};
 
 use super::definitions::{Definitions, field, grouped};
 use crate::auto_backfill::inheritance::inheritance_finding;
-use crate::auto_backfill::{Survey, update_publication};
+use crate::auto_backfill::{CatalogSnapshot, update_publication};
 use crate::database::{BEGIN_CHECK, Database};
 use crate::on_demand::visibility::{Gate, HORIZON, Horizon};
 use crate::settings::Creation;
@@ -260,7 +260,7 @@ async fn try_read(
     let settings = Arc::clone(&database.settings);
     database.connection.query(BEGIN_CHECK).await?;
     let moment = Moment::read(&mut database.connection).await?;
-    let survey = Survey::read(&mut database.connection, &settings).await?;
+    let survey = CatalogSnapshot::read(&mut database.connection, &settings).await?;
 
     let needs_publishing = settings.publication.creation == Creation::Filtered
         && survey

@@ -25,7 +25,7 @@ use self::types::Member;
 pub(super) use self::types::Types;
 use super::rows::{RowEncoder, Treatment};
 use crate::auto_backfill::fingerprint::{EXCLUDED, Fingerprint, digest, hash};
-use crate::auto_backfill::survey::{Attribute, Relation, Survey, Surveyed};
+use crate::auto_backfill::survey::{Attribute, Relation, CatalogSnapshot, Surveyed};
 use crate::database::{joined, parsed, quoted};
 use crate::settings::Settings;
 
@@ -34,7 +34,7 @@ const MAX_STATEMENTS: usize = 20;
 
 pub(crate) struct Definitions {
     /// The survey, whose tables have moved into the definitions.
-    pub(crate) survey: Survey,
+    pub(crate) survey: CatalogSnapshot,
     pub(crate) tables: BTreeMap<u32, Definition>,
     pub(super) types: Types,
     /// The tables whose expressions could not be read, so that they lack an index or are withheld.
@@ -62,7 +62,7 @@ pub(crate) struct Definition {
 
 impl Definitions {
     pub(crate) async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self> {
-        let survey = Survey::read(connection, settings).await?;
+        let survey = CatalogSnapshot::read(connection, settings).await?;
         Box::pin(Self::from_survey(connection, settings, survey, None)).await
     }
 
@@ -70,7 +70,7 @@ impl Definitions {
     pub(super) async fn from_survey(
         connection: &mut Connection,
         settings: &Settings,
-        mut survey: Survey,
+        mut survey: CatalogSnapshot,
         previous: Option<&Self>,
     ) -> Result<Self> {
         let surveyed = std::mem::take(&mut survey.tables);
@@ -115,11 +115,11 @@ impl Definitions {
             expressions::read(connection, objects, previous.map(|all| &all.expressions)).await?;
         let mut incomplete = BTreeSet::new();
         // In reverse, so that removing an index does not move those that are still to come.
-        for (object, place) in wanted.into_iter().rev() {
+        for (object, text_owner) in wanted.into_iter().rev() {
             let texts = expressions.get(&object);
             incomplete.extend(texts.is_none().then_some(object.table));
             if let Some(definition) = tables.get_mut(&object.table) {
-                definition.set_texts(place, texts);
+                definition.set_texts(text_owner, texts);
             }
         }
 
@@ -155,9 +155,9 @@ impl Definitions {
     }
 }
 
-/// The position in a table's columns or indexes to which an object's texts belong.
+/// The column or index, by its position in the table, to which an object's texts belong.
 #[derive(Clone, Copy)]
-enum Place {
+enum TextOwner {
     Column(usize),
     Index(usize),
 }
@@ -272,7 +272,7 @@ impl Definition {
     }
 
     /// Omits the indexes that need an excluded column, or the original type of a masked one.
-    fn add_indexes(&mut self, rows: Vec<IndexRow>, wanted: &mut Vec<(Object, Place)>) {
+    fn add_indexes(&mut self, rows: Vec<IndexRow>, wanted: &mut Vec<(Object, TextOwner)>) {
         for mut row in rows {
             let is_copied = |id: u32| self.table.column(id).is_some();
             let is_plain = row.index.method == "btree"
@@ -288,14 +288,14 @@ impl Definition {
                 let Some(object) = self.object(row.oid, referenced) else {
                     continue;
                 };
-                wanted.push((object, Place::Index(self.table.indexes.len())));
+                wanted.push((object, TextOwner::Index(self.table.indexes.len())));
             }
             self.table.indexes.push(row.index);
         }
     }
 
     /// The target computes the generated columns that are not streamed.
-    fn add_generators(&mut self, members: &[Member], wanted: &mut Vec<(Object, Place)>) {
+    fn add_generators(&mut self, members: &[Member], wanted: &mut Vec<(Object, TextOwner)>) {
         for member in members {
             let Some((oid, referenced)) = member.generator.as_ref().filter(|_| !self.is_streamed(member.id))
             else {
@@ -313,7 +313,7 @@ impl Definition {
                 .object(*oid, referenced)
                 .filter(|_| self.is_verbatim(member.id))
             {
-                Some(object) => wanted.push((object, Place::Column(index))),
+                Some(object) => wanted.push((object, TextOwner::Column(index))),
                 None => self.flaws.push(Flaw::with_advice(
                     FlawKind::Unsupported,
                     format!(
@@ -344,22 +344,22 @@ impl Definition {
         })
     }
 
-    fn set_texts(&mut self, place: Place, texts: Option<&Vec<String>>) {
-        match (place, texts.and_then(|texts| texts.split_first())) {
-            (Place::Column(index), Some((text, _))) => self.table.columns[index].expression.clone_from(text),
-            (Place::Column(_), None) => self.flaws.push(Flaw::with_advice(
+    fn set_texts(&mut self, text_owner: TextOwner, texts: Option<&Vec<String>>) {
+        match (text_owner, texts.and_then(|texts| texts.split_first())) {
+            (TextOwner::Column(index), Some((text, _))) => self.table.columns[index].expression.clone_from(text),
+            (TextOwner::Column(_), None) => self.flaws.push(Flaw::with_advice(
                 FlawKind::Unsupported,
                 "it is locked, so the expression of a generated column cannot be read",
                 "end the transaction that locks it",
             )),
-            (Place::Index(index), Some((predicate, texts))) => {
+            (TextOwner::Index(index), Some((predicate, texts))) => {
                 let index = &mut self.table.indexes[index];
                 index.predicate.clone_from(predicate);
                 for (part, text) in index.parts.iter_mut().zip(texts) {
                     part.expression.clone_from(text);
                 }
             }
-            (Place::Index(index), None) => drop(self.table.indexes.remove(index)),
+            (TextOwner::Index(index), None) => drop(self.table.indexes.remove(index)),
         }
     }
 

@@ -9,7 +9,7 @@ use towpath_copy::connector::offset::{self, Resync, VERSION, VERSION_KEY, invali
 use towpath_postgres_wire::{Connection, Lsn};
 
 use super::tables;
-use crate::auto_backfill::Survey;
+use crate::auto_backfill::CatalogSnapshot;
 use crate::position::Run;
 use crate::settings::Settings;
 
@@ -104,7 +104,7 @@ pub(crate) async fn check_offset(config: &ConfigMap, offset: &OffsetMap) -> Resu
     };
     let settings = Settings::parse(config)?;
     let mut connection = Connection::open(&settings.connection).await?;
-    let survey = Survey::read(&mut connection, &settings).await?;
+    let survey = CatalogSnapshot::read(&mut connection, &settings).await?;
     connection.close().await;
     let copied: BTreeSet<_> = survey.tables.iter().map(|table| &table.name).collect();
     let unknown = request.tables.iter().find(|name| !copied.contains(name));

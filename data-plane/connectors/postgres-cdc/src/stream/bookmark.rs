@@ -4,7 +4,7 @@
 use towpath_postgres_wire::{Error, Lsn, Message, Received};
 
 /// A change's position, and its number among the changes at that position.
-type Place = (Lsn, u64);
+type ChangePosition = (Lsn, u64);
 
 #[derive(Default)]
 pub(super) struct Bookmark {
@@ -14,9 +14,9 @@ pub(super) struct Bookmark {
     /// How often the server has restarted the open transaction.
     pub(super) restarts: u32,
     /// The last change of the open transaction on the current connection.
-    current: Place,
+    current: ChangePosition,
     /// The last change that was delivered, until the current connection has reached it.
-    skip_through: Option<Place>,
+    skip_through: Option<ChangePosition>,
 }
 
 impl Bookmark {
@@ -85,7 +85,7 @@ impl Bookmark {
             )));
         }
         self.skip_through = self.skip_through.or(Some(self.current));
-        self.current = Place::default();
+        self.current = ChangePosition::default();
         self.restarts += 1;
         Ok(())
     }

@@ -10,7 +10,7 @@ use towpath_postgres_wire::Connection;
 use super::advice::first_listed;
 use super::tables::Tables;
 use super::{Findings, names};
-use crate::auto_backfill::{Baseline, Survey};
+use crate::auto_backfill::{Baseline, CatalogSnapshot};
 use crate::settings::Settings;
 
 const TABLES: &str = "table.include.list";
@@ -20,7 +20,7 @@ pub(super) async fn check(
     settings: &Settings,
     findings: &mut Findings,
 ) -> Result<()> {
-    let survey = Survey::read(connection, settings).await?;
+    let survey = CatalogSnapshot::read(connection, settings).await?;
     // A migration can queue a read of every table. Each name is stored with escaped quotes and a comma.
     let queue: usize = survey.tables.iter().map(|table| table.name.len() + 5).sum();
     if let Some(finding) = size_finding(Baseline::from_survey(&survey).stored_bytes() + queue) {

@@ -29,14 +29,14 @@ struct Position {
 
 /// A subschema within a document.
 #[derive(Clone, Debug)]
-pub(crate) struct Place<'d> {
+pub(crate) struct Subschema<'d> {
     pub(crate) json: &'d Json,
     document: usize,
     /// The base URI for relative references.
     base: Url,
 }
 
-impl<'d> Place<'d> {
+impl<'d> Subschema<'d> {
     pub(crate) fn base(&self) -> &Url {
         &self.base
     }
@@ -90,9 +90,9 @@ impl Documents {
         Ok(Self { documents, named })
     }
 
-    pub(crate) fn root(&self) -> Place<'_> {
+    pub(crate) fn root(&self) -> Subschema<'_> {
         let (base, json) = &self.documents[0];
-        Place {
+        Subschema {
             json,
             document: 0,
             base: base.clone(),
@@ -103,19 +103,19 @@ impl Documents {
     pub(crate) fn at(&self, address: &str) -> Option<&Json> {
         let mut address = Url::parse(address).ok()?;
         address.set_fragment(None);
-        self.document(&address).map(|place| place.json)
+        self.document(&address).map(|subschema| subschema.json)
     }
 
-    /// Resolves `reference` relative to `place`.
+    /// Resolves `reference` relative to `subschema`.
     ///
     /// # Errors
     /// `Data` if no document contains the target.
-    pub(crate) fn resolve(&self, place: &Place<'_>, reference: &str) -> Result<Place<'_>> {
+    pub(crate) fn resolve(&self, subschema: &Subschema<'_>, reference: &str) -> Result<Subschema<'_>> {
         let found = match reference.strip_prefix('#') {
             Some(fragment) => self
-                .whole(place.document)
+                .whole(subschema.document)
                 .and_then(|whole| self.within(whole, fragment)),
-            None => self.by_address(place, reference),
+            None => self.by_address(subschema, reference),
         };
         found.ok_or_else(|| {
             ConnectorError::data(format!(
@@ -125,33 +125,33 @@ impl Documents {
         })
     }
 
-    fn by_address(&self, place: &Place<'_>, reference: &str) -> Option<Place<'_>> {
-        let mut address = place.base.join(reference).ok()?;
+    fn by_address(&self, subschema: &Subschema<'_>, reference: &str) -> Option<Subschema<'_>> {
+        let mut address = subschema.base.join(reference).ok()?;
         let fragment = address.fragment().unwrap_or_default().to_owned();
         address.set_fragment(None);
         let whole = self.document(&address).or_else(|| self.named(&address))?;
         self.within(whole, &fragment)
     }
 
-    fn document(&self, address: &Url) -> Option<Place<'_>> {
+    fn document(&self, address: &Url) -> Option<Subschema<'_>> {
         let document = self.documents.iter().position(|(own, _)| own == address)?;
         self.whole(document)
     }
 
-    fn whole(&self, document: usize) -> Option<Place<'_>> {
+    fn whole(&self, document: usize) -> Option<Subschema<'_>> {
         let (base, json) = self.documents.get(document)?;
-        Some(Place {
+        Some(Subschema {
             json,
             document,
             base: base.clone(),
         })
     }
 
-    fn named(&self, address: &Url) -> Option<Place<'_>> {
+    fn named(&self, address: &Url) -> Option<Subschema<'_>> {
         let Position { document, pointer } = self.named.get(address)?;
         let mut base = address.clone();
         base.set_fragment(None);
-        Some(Place {
+        Some(Subschema {
             json: self.documents.get(*document)?.1.pointer(pointer)?,
             document: *document,
             base,
@@ -159,7 +159,7 @@ impl Documents {
     }
 
     /// Resolves a URI fragment, which is either a JSON pointer or an anchor name.
-    fn within<'d>(&'d self, whole: Place<'d>, fragment: &str) -> Option<Place<'d>> {
+    fn within<'d>(&'d self, whole: Subschema<'d>, fragment: &str) -> Option<Subschema<'d>> {
         let fragment = percent_encoding::percent_decode_str(fragment).decode_utf8_lossy();
         if fragment.is_empty() {
             return Some(whole);

@@ -5,7 +5,7 @@ use serde_json::Value as Json;
 use towpath_connect::{ConnectorError, Result};
 use towpath_connector_kit::java_order;
 
-use super::document::{Documents, Place};
+use super::document::{Documents, Subschema};
 
 /// The JSON Schema versions that this converter treats differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,10 +55,10 @@ pub(super) enum Node<'d> {
     Enum(Vec<&'d Json>),
     Const(&'d Json),
     /// An array and its item schema, which is `None` if `items` is absent or is a tuple.
-    Array(Option<Place<'d>>),
+    Array(Option<Subschema<'d>>),
     Object(Object<'d>),
     Combined(Criterion, Vec<Loaded<'d>>),
-    Reference(Place<'d>),
+    Reference(Subschema<'d>),
     /// Every value is valid.
     Anything,
     /// A schema that implies no type: `not`, `if` or `false`.
@@ -67,43 +67,43 @@ pub(super) enum Node<'d> {
 
 #[derive(Clone, Debug)]
 pub(super) struct Object<'d> {
-    place: Place<'d>,
+    subschema: Subschema<'d>,
 }
 
 impl<'d> Object<'d> {
     /// Returns the name and schema of each property.
-    pub(super) fn properties(&self) -> impl Iterator<Item = (&'d str, Place<'d>)> {
-        let properties = self.place.json.get("properties").and_then(Json::as_object);
+    pub(super) fn properties(&self) -> impl Iterator<Item = (&'d str, Subschema<'d>)> {
+        let properties = self.subschema.json.get("properties").and_then(Json::as_object);
         properties
             .into_iter()
             .flatten()
-            .map(|(name, json)| (name.as_str(), self.place.part(json)))
+            .map(|(name, json)| (name.as_str(), self.subschema.part(json)))
     }
 
-    pub(super) fn property(&self, name: &str) -> Option<Place<'d>> {
-        let json = self.place.json.get("properties")?.get(name)?;
-        Some(self.place.part(json))
+    pub(super) fn property(&self, name: &str) -> Option<Subschema<'d>> {
+        let json = self.subschema.json.get("properties")?.get(name)?;
+        Some(self.subschema.part(json))
     }
 
     pub(super) fn requires(&self, name: &str) -> bool {
-        let required = self.place.json.get("required").and_then(Json::as_array);
+        let required = self.subschema.json.get("required").and_then(Json::as_array);
         required.is_some_and(|names| names.iter().any(|required| required.as_str() == Some(name)))
     }
 
     /// Whether the schema declares neither properties nor pattern properties.
     pub(super) fn has_no_named_members(&self) -> bool {
-        self.properties().next().is_none() && self.place.json.get("patternProperties").is_none()
+        self.properties().next().is_none() && self.subschema.json.get("patternProperties").is_none()
     }
 
     /// Whether additional properties are allowed.
     pub(super) fn allows_others(&self) -> bool {
-        self.place.json.get("additionalProperties") != Some(&Json::Bool(false))
+        self.subschema.json.get("additionalProperties") != Some(&Json::Bool(false))
     }
 
     /// Returns the schema for additional properties.
-    pub(super) fn additional(&self) -> Option<Place<'d>> {
-        let json = self.place.json.get("additionalProperties")?;
-        json.is_object().then(|| self.place.part(json))
+    pub(super) fn additional(&self) -> Option<Subschema<'d>> {
+        let json = self.subschema.json.get("additionalProperties")?;
+        json.is_object().then(|| self.subschema.part(json))
     }
 }
 
@@ -156,11 +156,11 @@ const STRING: &[&str] = &["minLength", "maxLength", "pattern"];
 ///
 /// # Errors
 /// `Data` if the JSON is not a schema or has an unresolvable reference.
-pub(super) fn load<'d>(documents: &'d Documents, dialect: Dialect, place: &Place<'d>) -> Result<Loaded<'d>> {
+pub(super) fn load<'d>(documents: &'d Documents, dialect: Dialect, subschema: &Subschema<'d>) -> Result<Loaded<'d>> {
     Loader {
         documents,
         dialect,
-        place,
+        subschema,
     }
     .load()
 }
@@ -168,12 +168,12 @@ pub(super) fn load<'d>(documents: &'d Documents, dialect: Dialect, place: &Place
 struct Loader<'p, 'd> {
     documents: &'d Documents,
     dialect: Dialect,
-    place: &'p Place<'d>,
+    subschema: &'p Subschema<'d>,
 }
 
 impl<'d> Loader<'_, 'd> {
     fn load(&self) -> Result<Loaded<'d>> {
-        let json = self.place.json;
+        let json = self.subschema.json;
         let bare = |node| {
             Ok(Loaded {
                 node,
@@ -210,7 +210,7 @@ impl<'d> Loader<'_, 'd> {
     }
 
     fn get(&self, keyword: &str) -> Option<&'d Json> {
-        self.place.json.get(keyword)
+        self.subschema.json.get(keyword)
     }
 
     /// Returns one node per keyword group. A value must satisfy all of them.
@@ -219,7 +219,7 @@ impl<'d> Loader<'_, 'd> {
         let references = ["$ref", "$dynamicRef", "$recursiveRef"];
         let reference = references.iter().find_map(|keyword| self.get(keyword)?.as_str());
         if let Some(reference) = reference {
-            let referred = Node::Reference(self.documents.resolve(self.place, reference)?);
+            let referred = Node::Reference(self.documents.resolve(self.subschema, reference)?);
             if self.dialect != Dialect::Modern {
                 return Ok(vec![referred]);
             }
@@ -249,7 +249,7 @@ impl<'d> Loader<'_, 'd> {
         self.typed_parts(&mut parts)?;
 
         if self.dialect == Dialect::Modern {
-            let members = self.place.json.as_object().map_or(0, serde_json::Map::len);
+            let members = self.subschema.json.as_object().map_or(0, serde_json::Map::len);
             java_order::sort(&mut parts, java_order::grown(members), |(keyword, _)| keyword);
         }
         Ok(parts.into_iter().map(|(_, node)| node).collect())
@@ -258,7 +258,7 @@ impl<'d> Loader<'_, 'd> {
     fn all(&self, schemas: &'d [Json]) -> Result<Vec<Loaded<'d>>> {
         let mut all = Vec::new();
         for json in schemas {
-            let loaded = load(self.documents, self.dialect, &self.place.part(json))?;
+            let loaded = load(self.documents, self.dialect, &self.subschema.part(json))?;
             match loaded.node {
                 // In draft 2019-09 and later, Confluent's converter flattens a subschema's keywords into the list.
                 Node::Combined(Criterion::Keywords, parts) if self.dialect == Dialect::Modern => {
@@ -346,12 +346,12 @@ impl<'d> Loader<'_, 'd> {
 
     fn array(&self) -> Node<'d> {
         let items = self.get("items").filter(|items| !items.is_array());
-        Node::Array(items.map(|json| self.place.part(json)))
+        Node::Array(items.map(|json| self.subschema.part(json)))
     }
 
     fn object(&self) -> Node<'d> {
         Node::Object(Object {
-            place: self.place.clone(),
+            subschema: self.subschema.clone(),
         })
     }
 }

@@ -6,7 +6,7 @@ use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Decimal, Result, Schema, SchemaBuilder, SchemaRef, Type, Value};
 use towpath_schema_registry::recursion::{self, MAX_RECURSION};
 
-use super::document::{Documents, Place};
+use super::document::{Documents, Subschema};
 use super::keywords::{self, Criterion, Dialect, Loaded, Node, Object};
 use crate::convert_error::{ConvertError, FieldPath};
 use crate::names;
@@ -42,7 +42,7 @@ pub(crate) fn read(documents: &Documents, version: Option<i32>, settings: &Setti
             is_recursive: false,
             is_too_big: false,
         };
-        match reader.place(&root, Use::with_version(version)) {
+        match reader.subschema(&root, Use::with_version(version)) {
             Err(_) if reader.is_too_big && reader.is_recursive && max_recursion > 0 => max_recursion /= 2,
             Ok(schema) if recursion::is_placeholder(&schema) => {
                 return Err(ConnectorError::data(
@@ -95,8 +95,8 @@ impl Use {
 }
 
 impl<'d> SchemaReader<'d> {
-    pub(super) fn place(&mut self, place: &Place<'d>, used: Use) -> Result<SchemaRef> {
-        let address = std::ptr::from_ref(place.json).addr();
+    pub(super) fn subschema(&mut self, subschema: &Subschema<'d>, used: Use) -> Result<SchemaRef> {
+        let address = std::ptr::from_ref(subschema.json).addr();
         let recursions = self.open.iter().filter(|open| **open == address).count();
         self.is_recursive |= recursions > 0;
         if recursions > self.max_recursion {
@@ -110,7 +110,7 @@ impl<'d> SchemaReader<'d> {
             )));
         }
         self.open.push(address);
-        let loaded = keywords::load(self.documents, self.dialect, place)?;
+        let loaded = keywords::load(self.documents, self.dialect, subschema)?;
         let schema = self.loaded(&loaded, used)?;
         self.open.pop();
         Ok(schema)
@@ -145,14 +145,14 @@ impl<'d> SchemaReader<'d> {
                 let values = object.additional().ok_or_else(|| null_part("value"))?;
                 SchemaBuilder::map(
                     Schema::required(Type::String),
-                    self.place(&values, Use::default())?,
+                    self.subschema(&values, Use::default())?,
                 )
             }
             Node::Object(object) => match self.dictionary(object, used)? {
                 Some(map) => map,
                 None => self.structure(object)?,
             },
-            Node::Reference(place) => return self.place(place, used),
+            Node::Reference(subschema) => return self.subschema(subschema, used),
             Node::Anything => variant::builder(),
             Node::Null => return Err(unsupported("a schema that allows only null")),
             Node::Unusable(keyword) => return Err(unsupported(&format!("`{keyword}` without a type"))),
@@ -212,7 +212,7 @@ impl<'d> SchemaReader<'d> {
         Ok(builder)
     }
 
-    fn array(&mut self, items: Option<&Place<'d>>, connect_type: Option<&str>) -> Result<SchemaBuilder> {
+    fn array(&mut self, items: Option<&Subschema<'d>>, connect_type: Option<&str>) -> Result<SchemaBuilder> {
         let items =
             items.ok_or_else(|| ConnectorError::data("Array schema did not specify the items type"))?;
         if connect_type == Some("map")
@@ -220,10 +220,10 @@ impl<'d> SchemaReader<'d> {
         {
             let key = entry.property(names::KEY).ok_or_else(|| null_part("key"))?;
             let value = entry.property(names::VALUE).ok_or_else(|| null_part("value"))?;
-            let key = self.place(&key, Use::default())?;
-            return Ok(SchemaBuilder::map(key, self.place(&value, Use::default())?));
+            let key = self.subschema(&key, Use::default())?;
+            return Ok(SchemaBuilder::map(key, self.subschema(&value, Use::default())?));
         }
-        Ok(SchemaBuilder::array(self.place(items, Use::default())?))
+        Ok(SchemaBuilder::array(self.subschema(items, Use::default())?))
     }
 
     /// Converts an object with only `additionalProperties` to a map, because a struct would have no fields. Returns
@@ -235,7 +235,7 @@ impl<'d> SchemaReader<'d> {
             return Ok(None);
         };
         let depth = self.open.len();
-        match self.place(&values, Use::default()) {
+        match self.subschema(&values, Use::default()) {
             Ok(values) if variant::is_variant(&values) => Ok(None),
             Ok(values) => Ok(Some(SchemaBuilder::map(Schema::required(Type::String), values))),
             Err(error) if self.is_too_big => Err(error),
@@ -250,15 +250,15 @@ impl<'d> SchemaReader<'d> {
 
     fn structure(&mut self, object: &Object<'d>) -> Result<SchemaBuilder> {
         let mut properties: Vec<_> = object.properties().enumerate().collect();
-        properties.sort_by_key(|(position, (_, place))| {
-            let index = place.json.get(names::INDEX).and_then(Json::as_u64);
+        properties.sort_by_key(|(position, (_, subschema))| {
+            let index = subschema.json.get(names::INDEX).and_then(Json::as_u64);
             index
                 .and_then(|index| usize::try_from(index).ok())
                 .unwrap_or(*position)
         });
         let mut builder = SchemaBuilder::new_struct();
-        for (_, (name, place)) in properties {
-            let schema = self.property(name, &place, object.requires(name))?;
+        for (_, (name, subschema)) in properties {
+            let schema = self.property(name, &subschema, object.requires(name))?;
             builder = builder.field(name, schema);
         }
         if self.settings.preserve_additional_properties && object.allows_others() {
@@ -270,15 +270,15 @@ impl<'d> SchemaReader<'d> {
         Ok(builder)
     }
 
-    pub(super) fn property(&mut self, name: &str, place: &Place<'d>, is_required: bool) -> Result<SchemaRef> {
+    pub(super) fn property(&mut self, name: &str, subschema: &Subschema<'d>, is_required: bool) -> Result<SchemaRef> {
         // A property with `connect.index` was written by a Kafka Connect converter. Such schemas have no `required`
         // list and mark optional fields as nullable instead, so a separate setting applies.
         let optional = !is_required
-            && match place.json.get(names::INDEX) {
+            && match subschema.json.get(names::INDEX) {
                 Some(_) => self.settings.optional_in_connect_schemas,
                 None => self.settings.optional_for_nonrequired,
             };
-        let schema = self.place(place, Use::optional(optional));
+        let schema = self.subschema(subschema, Use::optional(optional));
         schema.inspect_err(|_| self.path.push(name))
     }
 }

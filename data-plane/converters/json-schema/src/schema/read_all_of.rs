@@ -6,12 +6,12 @@ use std::collections::HashSet;
 use indexmap::IndexMap;
 use towpath_connect::{ConnectorError, Result, SchemaBuilder, SchemaRef};
 
-use super::document::Place;
+use super::document::Subschema;
 use super::keywords::{self, Criterion, Loaded, Node};
 use super::read::{SchemaReader, Use};
 
 /// Maps each property name to its schema and whether it is required.
-type Properties<'d> = IndexMap<&'d str, (Place<'d>, bool)>;
+type Properties<'d> = IndexMap<&'d str, (Subschema<'d>, bool)>;
 
 impl<'d> SchemaReader<'d> {
     pub(super) fn all_of(&mut self, parts: &[Loaded<'d>], used: Use) -> Result<SchemaRef> {
@@ -21,8 +21,8 @@ impl<'d> SchemaReader<'d> {
         }
         if !properties.is_empty() {
             let mut builder = SchemaBuilder::new_struct().with_optional(used.optional);
-            for (name, (place, is_required)) in properties {
-                builder = builder.field(name, self.property(name, &place, is_required)?);
+            for (name, (subschema, is_required)) in properties {
+                builder = builder.field(name, self.property(name, &subschema, is_required)?);
             }
             return builder.build();
         }
@@ -47,11 +47,11 @@ impl<'d> SchemaReader<'d> {
                 .try_for_each(|part| self.collect(part, properties, visited)),
             Node::Object(object) => {
                 let own = object.properties();
-                properties.extend(own.map(|(name, place)| (name, (place, object.requires(name)))));
+                properties.extend(own.map(|(name, subschema)| (name, (subschema, object.requires(name)))));
                 Ok(())
             }
-            Node::Reference(place) if visited.insert(std::ptr::from_ref(place.json).addr()) => {
-                let referred = keywords::load(self.documents, self.dialect, place)?;
+            Node::Reference(subschema) if visited.insert(std::ptr::from_ref(subschema.json).addr()) => {
+                let referred = keywords::load(self.documents, self.dialect, subschema)?;
                 self.collect(&referred, properties, visited)
             }
             _ => Ok(()),

@@ -19,22 +19,22 @@ const NULL: &str = "{\"type\":\"null\"}";
 /// # Errors
 /// `Data` if the schema is nested too deeply or has an invalid default.
 pub(crate) fn write(schema: &Schema, settings: &Settings) -> Result<String> {
-    SchemaWriter { settings }.schema(schema, Place::default())
+    SchemaWriter { settings }.schema(schema, Nesting::default())
 }
 
 struct SchemaWriter<'s> {
     settings: &'s Settings,
 }
 
-/// The position of a schema within its parent.
+/// The position of a schema within its parent, and its depth.
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct Nesting {
     /// The field index, if the parent is a struct.
     index: Option<usize>,
     depth: usize,
 }
 
-impl Place {
+impl Nesting {
     fn part(self, index: Option<usize>) -> Self {
         Self {
             index,
@@ -71,41 +71,41 @@ impl Object {
 }
 
 impl SchemaWriter<'_> {
-    fn schema(&self, schema: &Schema, place: Place) -> Result<String> {
-        if place.depth >= MAX_DEPTH {
+    fn schema(&self, schema: &Schema, nesting: Nesting) -> Result<String> {
+        if nesting.depth >= MAX_DEPTH {
             return Err(ConnectorError::data(format!(
                 "the schema cannot be written as JSON Schema: it is nested deeper than {MAX_DEPTH} levels"
             )));
         }
         if schema.kind() == Type::Struct && names::is_union(schema) {
-            return self.union(schema, place);
+            return self.union(schema, nesting);
         }
         if !schema.is_optional() {
-            return self.never_null(schema, place);
+            return self.never_null(schema, nesting);
         }
-        let inner = self.never_null(schema, Place { index: None, ..place })?;
-        Ok(one_of(&[NULL.to_owned(), inner], place))
+        let inner = self.never_null(schema, Nesting { index: None, ..nesting })?;
+        Ok(one_of(&[NULL.to_owned(), inner], nesting))
     }
 
     /// Writes a `oneOf` with one branch per field of the struct.
-    fn union(&self, schema: &Schema, place: Place) -> Result<String> {
+    fn union(&self, schema: &Schema, nesting: Nesting) -> Result<String> {
         let mut choices = Vec::new();
         if schema.is_optional() {
             choices.push(NULL.to_owned());
         }
         for field in schema.fields() {
-            let place = place.part(Some(field.index));
+            let nesting = nesting.part(Some(field.index));
             let is_union = field.schema.kind() == Type::Struct && names::is_union(&field.schema);
             choices.push(if is_union {
-                self.union(&field.schema, place)?
+                self.union(&field.schema, nesting)?
             } else {
-                self.never_null(&field.schema, place)?
+                self.never_null(&field.schema, nesting)?
             });
         }
-        Ok(one_of(&choices, place))
+        Ok(one_of(&choices, nesting))
     }
 
-    fn never_null(&self, schema: &Schema, place: Place) -> Result<String> {
+    fn never_null(&self, schema: &Schema, nesting: Nesting) -> Result<String> {
         let mut object = match schema.kind() {
             Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64 => Object::with_type("integer"),
             Type::Float32 | Type::Float64 => Object::with_type("number"),
@@ -125,31 +125,31 @@ impl SchemaWriter<'_> {
         if is_object && !self.settings.additional_properties {
             object.member("additionalProperties", "false");
         }
-        self.attributes(&mut object, schema, place.index)?;
+        self.attributes(&mut object, schema, nesting.index)?;
 
         match schema.kind() {
             Type::Boolean => object.member("type", "\"boolean\""),
             Type::Array => object.member(
                 "items",
-                &self.part(schema, schema.value_schema(), place.part(None))?,
+                &self.part(schema, schema.value_schema(), nesting.part(None))?,
             ),
-            Type::Map => self.map(&mut object, schema, place)?,
-            Type::Struct if is_object => self.properties(&mut object, schema, place)?,
+            Type::Map => self.map(&mut object, schema, nesting)?,
+            Type::Struct if is_object => self.properties(&mut object, schema, nesting)?,
             _ => {}
         }
         Ok(object.text())
     }
 
-    fn map(&self, object: &mut Object, schema: &Schema, place: Place) -> Result<()> {
+    fn map(&self, object: &mut Object, schema: &Schema, nesting: Nesting) -> Result<()> {
         if names::is_object_map(schema) {
-            let values = self.part(schema, schema.value_schema(), place.part(None))?;
+            let values = self.part(schema, schema.value_schema(), nesting.part(None))?;
             object.member("additionalProperties", &values);
             return Ok(());
         }
         let mut properties = Object::default();
-        let value = self.part(schema, schema.value_schema(), place.part(Some(1)))?;
+        let value = self.part(schema, schema.value_schema(), nesting.part(Some(1)))?;
         properties.member(names::VALUE, &value);
-        let key = self.part(schema, schema.key_schema(), place.part(Some(0)))?;
+        let key = self.part(schema, schema.key_schema(), nesting.part(Some(0)))?;
         properties.member(names::KEY, &key);
         let mut entry = Object::with_type("object");
         entry.member("properties", &properties.text());
@@ -157,16 +157,16 @@ impl SchemaWriter<'_> {
         Ok(())
     }
 
-    fn part(&self, whole: &Schema, part: Option<&SchemaRef>, place: Place) -> Result<String> {
+    fn part(&self, whole: &Schema, part: Option<&SchemaRef>, nesting: Nesting) -> Result<String> {
         let part = part.ok_or_else(|| {
             ConnectorError::data(format!(
                 "the schema {whole} cannot be written as JSON Schema: it does not say what its elements are"
             ))
         })?;
-        self.schema(part, place)
+        self.schema(part, nesting)
     }
 
-    fn properties(&self, object: &mut Object, schema: &Schema, place: Place) -> Result<()> {
+    fn properties(&self, object: &mut Object, schema: &Schema, nesting: Nesting) -> Result<()> {
         let is_property =
             |field: &&Field| !self.settings.preserve_additional_properties || !variant::is_additional(field);
         let mut fields: Vec<&Field> = schema.fields().iter().filter(is_property).collect();
@@ -177,7 +177,7 @@ impl SchemaWriter<'_> {
         java_order::sort(&mut fields, capacity, |field| &field.name);
         let mut properties = Object::default();
         for field in fields {
-            let text = self.schema(&field.schema, place.part(Some(field.index)))?;
+            let text = self.schema(&field.schema, nesting.part(Some(field.index)))?;
             properties.member(&field.name, &text);
         }
         object.member("properties", &properties.text());
@@ -238,9 +238,9 @@ impl SchemaWriter<'_> {
     }
 }
 
-fn one_of(choices: &[String], place: Place) -> String {
+fn one_of(choices: &[String], nesting: Nesting) -> String {
     let mut object = Object::default();
-    if let Some(index) = place.index {
+    if let Some(index) = nesting.index {
         object.member(names::INDEX, &index.to_string());
     }
     object.member("oneOf", &format!("[{}]", choices.join(",")));

@@ -49,10 +49,10 @@ impl Builder<'_, '_> {
 pub(super) fn entry_reader(message: &MessageReader) -> MessageReader {
     let mut entry = message.clone();
     for field in &message.fields {
-        if let read::Place::Field(place) = field.place
-            && entry.initial[place].is_null()
+        if let read::Destination::Field(slot) = field.destination
+            && entry.initial[slot].is_null()
         {
-            entry.initial[place] = absent_value(&field.value).unwrap_or_default();
+            entry.initial[slot] = absent_value(&field.value).unwrap_or_default();
         }
     }
     entry.weight = entry.initial.iter().map(weight).sum();

@@ -22,10 +22,10 @@ const VARIES: &str = "whose values differ between the source's snapshots and cha
 
 type Columns = BTreeMap<ColumnId, Arc<str>>;
 
-/// How a table is copied to one place.
+/// How a table is copied to one destination.
 #[derive(Debug)]
 pub(crate) struct Route {
-    pub(crate) place: Arc<str>,
+    pub(crate) destination: Arc<str>,
     pub(super) columns: Columns,
     pub(super) unstable: Columns,
     pub(super) applies_deletes: bool,
@@ -145,7 +145,7 @@ impl Prober<'_, '_> {
         routes.target = Some(routes.route(View::Target, &writes, &deletion, names)?);
 
         if let Some(route) = &routes.target {
-            for (column, reason) in target.omitted_columns(&route.place) {
+            for (column, reason) in target.omitted_columns(&route.destination) {
                 routes
                     .gaps
                     .push(format!("the target's column {column} was not compared: {reason}"));
@@ -163,11 +163,11 @@ impl Routes {
         deletion: &[Effect],
         names: Vec<Arc<str>>,
     ) -> Outcome<Route> {
-        let (stage, place) = match view {
+        let (stage, destination) = match view {
             View::Topic => ("source", "topic"),
             View::Target => ("sink", "target"),
         };
-        let refuse = |reason: &str| Err(Stop::Reader(format!("the {place} cannot be compared: {reason}")));
+        let refuse = |reason: &str| Err(Stop::Reader(format!("the {destination} cannot be compared: {reason}")));
 
         if let Some(Effect::Invalid(reason)) =
             writes.iter().find(|effect| matches!(effect, Effect::Invalid(_)))
@@ -211,18 +211,18 @@ impl Routes {
         let deleted = deletion
             .iter()
             .filter_map(Effect::update)
-            .rfind(|update| update.place == first.place);
+            .rfind(|update| update.destination == first.destination);
         let route = Route {
-            place: Arc::clone(&first.place),
+            destination: Arc::clone(&first.destination),
             applies_deletes: deleted.is_some_and(|last| last.digest == first.digest && last.row.is_none()),
             columns,
             unstable,
         };
-        self.describe(place, &route);
+        self.describe(destination, &route);
         Ok(route)
     }
 
-    fn describe(&mut self, place: &str, route: &Route) {
+    fn describe(&mut self, destination: &str, route: &Route) {
         let list = |names: Vec<&Arc<str>>| {
             names
                 .into_iter()
@@ -234,7 +234,7 @@ impl Routes {
         if !route.unstable.is_empty() {
             let names = list(route.unstable.values().collect());
             let note =
-                format!("these fields of the {place} differ from event to event, and are ignored: {names}");
+                format!("these fields of the {destination} differ from event to event, and are ignored: {names}");
             self.notes.push(note);
             // A transform may have renamed an ignored column, so test for absence from the compared columns.
             let is_ignored = |name: &&Arc<str>| !route.columns.contains_key(&column_id(name));
@@ -252,11 +252,11 @@ impl Routes {
         if route.columns.len() < self.columns.len() && !absent.is_empty() {
             let names = list(absent);
             self.notes
-                .push(format!("the {place} has no column of these names: {names}"));
+                .push(format!("the {destination} has no column of these names: {names}"));
         }
 
         if !route.applies_deletes {
-            let note = format!("deletes do not reach the {place}, so extra rows in it are not differences");
+            let note = format!("deletes do not reach the {destination}, so extra rows in it are not differences");
             self.notes.push(note);
         }
     }

@@ -4,7 +4,7 @@ use towpath_connect::verify::RowKey;
 
 use crate::digest::{ColumnId, KeyDigest, Row};
 use crate::effect::{Key, View};
-use crate::plan::Place;
+use crate::plan::Destination;
 use crate::scan::entries::{Position, RecordEntry, RowEntry};
 
 /// A key whose digests did not match. In each `Option<Row>`, `None` means that the row does not exist.
@@ -82,9 +82,9 @@ impl Suspect {
     }
 
     /// The approximate memory of a suspect during a round.
-    pub(crate) fn bytes(place: &Place) -> usize {
+    pub(crate) fn bytes(destination: &Destination) -> usize {
         const KEYS: usize = 300;
-        2 * size_of::<Self>() + KEYS + 3 * place.columns.len() * size_of::<(ColumnId, u64)>()
+        2 * size_of::<Self>() + KEYS + 3 * destination.columns.len() * size_of::<(ColumnId, u64)>()
     }
 
     /// Returns a copy for confirming a repair. The copy forgets the row that earlier events produced.
@@ -113,16 +113,16 @@ impl Suspect {
 
     /// Compares the source and target rows with the key's latest event. `is_applied` means that the sink committed this
     /// event before the target was read, so a match with an older event no longer counts.
-    pub(super) fn compare_with_last(&mut self, place: &Place, is_applied: bool) {
+    pub(super) fn compare_with_last(&mut self, destination: &Destination, is_applied: bool) {
         let Some(last) = &self.last else { return };
         let round = &mut self.round;
-        round.is_expected_seen |= place.matches(round.expected.as_ref(), last.as_ref());
+        round.is_expected_seen |= destination.matches(round.expected.as_ref(), last.as_ref());
         // The events omit unchanged values, so take those from the source's row.
         let mut complete = last.clone();
         if let Some((row, expected)) = complete.as_mut().zip(round.expected.as_ref()) {
             row.fill_from(expected);
         }
-        let is_stored = place.matches(complete.as_ref(), round.stored.as_ref());
+        let is_stored = destination.matches(complete.as_ref(), round.stored.as_ref());
         round.is_stored_seen = is_stored || (round.is_stored_seen && !is_applied);
     }
 
@@ -135,9 +135,9 @@ impl Suspect {
     }
 
     /// Whether the copy matched the source at some point in this round.
-    pub(super) fn is_explained(&self, view: View, place: &Place) -> bool {
+    pub(super) fn is_explained(&self, view: View, destination: &Destination) -> bool {
         let round = &self.round;
-        if round.expected.is_none() && !place.applies_deletes {
+        if round.expected.is_none() && !destination.applies_deletes {
             return true;
         }
         // Without a source key, the row cannot be looked up. A new event proves that the source had the row.
@@ -148,7 +148,7 @@ impl Suspect {
         match view {
             View::Topic => is_from_source,
             View::Target => {
-                let is_equal = place.matches(round.expected.as_ref(), round.stored.as_ref());
+                let is_equal = destination.matches(round.expected.as_ref(), round.stored.as_ref());
                 is_equal || (is_from_source && round.is_stored_seen)
             }
         }
@@ -156,8 +156,8 @@ impl Suspect {
 
     /// Whether a scanned row can no longer be found by key, although no event deleted it. The lookup may be at fault,
     /// so the key counts as neither equal nor different.
-    pub(super) fn has_vanished(&self, place: &Place) -> bool {
-        self.is_scanned && self.round.expected.is_none() && !self.has_event && place.applies_deletes
+    pub(super) fn has_vanished(&self, destination: &Destination) -> bool {
+        self.is_scanned && self.round.expected.is_none() && !self.has_event && destination.applies_deletes
     }
 
     /// Whether a value of the row is unknown, because all events that the topic retains omit it.
@@ -166,7 +166,7 @@ impl Suspect {
     }
 
     /// Classifies a confirmed difference.
-    pub(crate) fn mismatch(&self, view: View, place: &Place) -> Mismatch {
+    pub(crate) fn mismatch(&self, view: View, destination: &Destination) -> Mismatch {
         let last = self.last.as_ref().and_then(Option::as_ref);
         let (expected, actual) = match view {
             View::Topic => (self.round.expected.as_ref(), last),
@@ -175,7 +175,7 @@ impl Suspect {
         };
         match (expected, actual) {
             (Some(expected), Some(actual)) => {
-                Mismatch::Changed(place.differences(expected, actual).collect())
+                Mismatch::Changed(destination.differences(expected, actual).collect())
             }
             (None, _) => Mismatch::Extra,
             (Some(_), None) => Mismatch::Missing,

@@ -179,11 +179,11 @@ impl<'s, 'a> SourceScan<'s, 'a> {
             Effect::Truncate(_) | Effect::Nothing => return Ok(()),
         };
 
-        let place = self.plan.place(view, table);
-        if update.place != place.name {
+        let destination = self.plan.destination(view, table);
+        if update.destination != destination.name {
             return Err(Stop::Reader(format!(
                 "the table cannot be compared, because its rows go to both {} and {}",
-                place.name, update.place
+                destination.name, update.destination
             )));
         }
 
@@ -194,7 +194,7 @@ impl<'s, 'a> SourceScan<'s, 'a> {
         };
         let entry = RowEntry {
             digest: update.digest,
-            sum: place.expected_sum(&row),
+            sum: destination.expected_sum(&row),
             table,
             source_key,
             target_key,

@@ -6,7 +6,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::clause::{Action, Alteration, Clause, Place};
+use crate::clause::{Action, Alteration, Clause, ColumnPosition};
 use crate::column::Column;
 use crate::default_value::DefaultValue;
 use crate::dialect::Dialect;
@@ -122,18 +122,18 @@ impl Editor {
 
     /// Puts the column of a clause in its place.
     fn arrange(&mut self, index: usize, action: &Action) -> Option<()> {
-        let place = match action {
-            Action::Replace { place: None, .. } if index < self.old_names.len() => return Some(()),
-            Action::Add(_, place) | Action::Replace { place, .. } => place,
+        let requested = match action {
+            Action::Replace { position: None, .. } if index < self.old_names.len() => return Some(()),
+            Action::Add(_, position) | Action::Replace { position, .. } => position,
             _ => return Some(()),
         };
         if !matches!(action, Action::Add(..)) {
             self.order.retain(|other| *other != index);
         }
-        let position = match place {
+        let position = match requested {
             None => self.order.len(),
-            Some(Place::First) => 0,
-            Some(Place::After(name)) => {
+            Some(ColumnPosition::First) => 0,
+            Some(ColumnPosition::After(name)) => {
                 let previous = find(&self.new_names, name)?;
                 self.order.iter().position(|other| *other == previous)? + 1
             }

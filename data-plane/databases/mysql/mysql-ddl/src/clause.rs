@@ -8,19 +8,20 @@ use crate::default_value::{self, DefaultValue};
 use crate::element::{self, Charset, Element, KeyParts, TableOptions};
 use crate::shape::{ForeignKey, IndexKind};
 
+/// A `FIRST` or `AFTER` clause.
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
+pub(crate) enum ColumnPosition {
     First,
     After(String),
 }
 
 #[derive(Clone, Debug)]
 pub(crate) enum Action {
-    Add(Box<Column>, Option<Place>),
+    Add(Box<Column>, Option<ColumnPosition>),
     /// Replaces a column. As in Debezium, `CHANGE` keeps some of the old attributes, and `MODIFY` keeps none.
     Replace {
         column: Box<Column>,
-        place: Option<Place>,
+        position: Option<ColumnPosition>,
         keeps_attributes: bool,
     },
     Drop,
@@ -65,13 +66,13 @@ pub(crate) enum Clause {
 }
 
 impl Clause {
-    fn add(element: Element, place: Option<Place>, is_conditional: bool) -> Self {
+    fn add(element: Element, position: Option<ColumnPosition>, is_conditional: bool) -> Self {
         match element {
             Element::Column(column) => {
                 let name = column.definition.name.clone();
                 Self::Column {
                     name,
-                    action: Action::Add(column, place),
+                    action: Action::Add(column, position),
                     is_conditional,
                 }
             }
@@ -136,11 +137,11 @@ impl OtherTables {
     }
 }
 
-fn place(cursor: &mut Cursor<'_>) -> Option<Option<Place>> {
+fn position(cursor: &mut Cursor<'_>) -> Option<Option<ColumnPosition>> {
     Some(if cursor.eat("AFTER") {
-        Some(Place::After(cursor.name()?))
+        Some(ColumnPosition::After(cursor.name()?))
     } else {
-        cursor.eat("FIRST").then_some(Place::First)
+        cursor.eat("FIRST").then_some(ColumnPosition::First)
     })
 }
 
@@ -175,7 +176,7 @@ fn add(cursor: &mut Cursor<'_>, clauses: &mut Vec<Clause>) -> Option<()> {
     let is_conditional = cursor.eat("IF NOT EXISTS");
     if !cursor.is_at("(") {
         let column = Element::Column(altered_column(cursor)?);
-        clauses.push(Clause::add(column, place(cursor)?, is_conditional));
+        clauses.push(Clause::add(column, position(cursor)?, is_conditional));
         return Some(());
     }
 
@@ -205,7 +206,7 @@ fn replace(cursor: &mut Cursor<'_>, is_change: bool) -> Option<Clause> {
     let name = old_name.unwrap_or_else(|| column.definition.name.clone());
     let action = Action::Replace {
         column,
-        place: place(cursor)?,
+        position: position(cursor)?,
         keeps_attributes: is_change,
     };
     Some(Clause::Column {

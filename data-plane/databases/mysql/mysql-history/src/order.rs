@@ -15,7 +15,7 @@ const SNAPSHOT: &str = "snapshot";
 
 /// Where a record is, relative to an offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum RecordOrder {
     Before,
     /// The statement belongs to the transaction at which the stream resumes, so the stream may deliver it again.
     AtOffset,
@@ -44,17 +44,17 @@ impl<'a> Position<'a> {
         }
     }
 
-    /// The place of a record with this position.
-    pub(crate) fn place(&self, offset: &Position<'_>) -> Place {
+    /// Whether a record with this position is before, at or after `offset`.
+    pub(crate) fn order(&self, offset: &Position<'_>) -> RecordOrder {
         let record = self.fields;
         let by_file = compare_files(self.fields, offset.fields);
         let is_settled = is_snapshot(record) || record.get(COMPLETED).is_some();
         let same_transaction = if is_settled {
-            Place::Before
+            RecordOrder::Before
         } else {
-            Place::AtOffset
+            RecordOrder::AtOffset
         };
-        let before_if = |is_before| if is_before { Place::Before } else { Place::After };
+        let before_if = |is_before| if is_before { RecordOrder::Before } else { RecordOrder::After };
 
         // Sequence numbers cannot order two positions with a setback between them. The files must agree, because a new
         // snapshot or an offset of Debezium starts counting again.
@@ -64,21 +64,21 @@ impl<'a> Position<'a> {
         }
 
         match (&self.gtids, &offset.gtids) {
-            (Some(recorded), Some(reached)) if !recorded.is_subset_of(reached) => Place::After,
-            (Some(recorded), Some(reached)) if !reached.is_subset_of(recorded) => Place::Before,
+            (Some(recorded), Some(reached)) if !recorded.is_subset_of(reached) => RecordOrder::After,
+            (Some(recorded), Some(reached)) if !reached.is_subset_of(recorded) => RecordOrder::Before,
             // A statement of a source that is not admitted does not advance the admitted set.
             (Some(_), Some(_)) if record.get(COMPLETED).is_some() => {
                 let sets = self.all_gtids.as_ref().zip(offset.all_gtids.as_ref());
                 before_if(sets.is_none_or(|(recorded, reached)| recorded.is_subset_of(reached)))
             }
-            (Some(_), Some(_)) if is_settled => Place::Before,
+            (Some(_), Some(_)) if is_settled => RecordOrder::Before,
             // Debezium ignores the file here, and so applies later statements if its GTID set has stopped advancing.
             (Some(_), Some(_)) if is_snapshot(offset.fields) || by_file == Some(Ordering::Greater) => {
-                Place::After
+                RecordOrder::After
             }
-            (Some(_), Some(_)) => Place::AtOffset,
+            (Some(_), Some(_)) => RecordOrder::AtOffset,
             // GTIDs were enabled after the record was written.
-            (None, Some(_)) => Place::Before,
+            (None, Some(_)) => RecordOrder::Before,
             (recorded, None) => {
                 let servers = [record, offset.fields].map(|fields| number(fields, "server_id"));
                 match (servers, by_file) {

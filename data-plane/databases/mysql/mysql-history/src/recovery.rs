@@ -10,7 +10,7 @@ use tracing::warn;
 
 use crate::Scope;
 use crate::format::{Record, SNAPSHOT_START, TableChange};
-use crate::order::{self, Place, Position};
+use crate::order::{self, RecordOrder, Position};
 
 pub(crate) struct Recovery<'a> {
     scope: &'a Scope,
@@ -18,8 +18,8 @@ pub(crate) struct Recovery<'a> {
     catalog: Catalog,
     /// The records at the offset. They are applied last, so that they can be undone.
     at_offset: Vec<Record>,
-    /// The position of the previous record, which all records of a snapshot share, and its place.
-    previous: Option<(OffsetMap, Place)>,
+    /// The position of the previous record, which all records of a snapshot share, and its order relative to the offset.
+    previous: Option<(OffsetMap, RecordOrder)>,
     /// The number of records that the last snapshot still lacks. `None` until a snapshot starts.
     missing: Option<usize>,
     /// Why a record after the last snapshot could not be read.
@@ -62,10 +62,10 @@ impl<'a> Recovery<'a> {
         }
 
         self.has_records = true;
-        match self.place(&record.position) {
-            Place::After => self.later_tables.extend(record.changes().map(TableChange::id)),
-            Place::AtOffset => self.at_offset.push(record),
-            Place::Before => {
+        match self.order(&record.position) {
+            RecordOrder::After => self.later_tables.extend(record.changes().map(TableChange::id)),
+            RecordOrder::AtOffset => self.at_offset.push(record),
+            RecordOrder::Before => {
                 if record.database().is_empty() && record.ddl().starts_with(SNAPSHOT_START) {
                     self.catalog = Catalog::new(self.scope.options.clone());
                     self.at_offset.clear();
@@ -79,17 +79,17 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    fn place(&mut self, position: &OffsetMap) -> Place {
-        if let Some((_, place)) = self
+    fn order(&mut self, position: &OffsetMap) -> RecordOrder {
+        if let Some((_, order)) = self
             .previous
             .as_ref()
             .filter(|(previous, _)| previous == position)
         {
-            return *place;
+            return *order;
         }
-        let place = Position::new(position, self.scope).place(&self.offset);
-        self.previous = Some((position.clone(), place));
-        place
+        let order = Position::new(position, self.scope).order(&self.offset);
+        self.previous = Some((position.clone(), order));
+        order
     }
 
     /// Returns `None` unless the history has a whole snapshot and everything after it. Retention and compaction remove

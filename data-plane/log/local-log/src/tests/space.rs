@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::*;
 use crate::database::Database;
-use crate::folder::{Disk, Folder, RESERVE};
+use crate::folder::{Disk, LockedDirectory, RESERVE};
 use crate::producer::Producer;
 use crate::retention::{self, Backpressure, Budget, MAX_BACKPRESSURE, POLL_TIMEOUT, TAIL_BYTES};
 use crate::state::{State, Topic};
@@ -21,7 +21,7 @@ fn small_disk(folder: &Path) -> Disk {
 }
 
 fn open_on_small_disk(path: &Path) -> LocalLog {
-    let mut folder = Folder::lock(path).unwrap();
+    let mut folder = LockedDirectory::lock(path).unwrap();
     folder.measure = small_disk;
     LocalLog::start(Storage::open(folder, Some(100 * MIB)).unwrap()).unwrap()
 }
@@ -132,7 +132,7 @@ async fn consumed_records_and_deleted_topics_return_their_space() {
 async fn consumed_records_expire_after_a_day_and_abandoned_groups_after_a_week() {
     let folder = tempdir().unwrap();
     write(&LocalLog::open(folder.path(), None).unwrap(), TOPIC, 0..10, 10).await;
-    let (mut database, topics) = Database::open(&Folder::lock(folder.path()).unwrap()).unwrap();
+    let (mut database, topics) = Database::open(&LockedDirectory::lock(folder.path()).unwrap()).unwrap();
     let mut state = State::default();
     state.topics = topics;
     state.consumers.entry("running".into()).or_default();
@@ -220,7 +220,7 @@ async fn opening_on_a_full_disk_frees_the_reserve_and_then_the_log() {
             path,
             file_bytes(path, &["filler"]) + small_disk(path).free_bytes - 2 * MIB,
         );
-        let mut locked = Folder::lock(path).unwrap();
+        let mut locked = LockedDirectory::lock(path).unwrap();
         locked.measure = small_disk;
         let storage = Storage::open(locked, None).unwrap();
         assert!(small_disk(path).free_bytes > 3 * MIB);
@@ -231,7 +231,7 @@ async fn opening_on_a_full_disk_frees_the_reserve_and_then_the_log() {
 #[tokio::test]
 async fn failed_write_is_neither_visible_nor_acknowledged_until_space_returns() {
     let folder = tempdir().unwrap();
-    let mut storage = Storage::open(Folder::lock(folder.path()).unwrap(), None).unwrap();
+    let mut storage = Storage::open(LockedDirectory::lock(folder.path()).unwrap(), None).unwrap();
     let limit_pages = |storage: &Storage, pages: u32| {
         let connection = &storage.database.as_ref().unwrap().connection;
         connection.pragma_update(None, "max_page_count", pages).unwrap();

@@ -16,9 +16,9 @@ pub(super) struct Plan {
     pub(super) before: Row,
     pub(super) after: Row,
     /// The source of each field that is added to the row, in order.
-    pub(super) fields: Vec<Place>,
+    pub(super) fields: Vec<FieldPosition>,
     /// The name and schema of each added header, and the position of its value in the envelope.
-    pub(super) headers: Vec<(Arc<str>, SchemaRef, Place)>,
+    pub(super) headers: Vec<(Arc<str>, SchemaRef, FieldPosition)>,
 }
 
 /// The `before` or `after` row of an envelope.
@@ -34,12 +34,12 @@ pub(super) struct Row {
 
 /// The position of a field in the envelope, or in a struct within it.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Place {
+pub(super) enum FieldPosition {
     Envelope(usize),
     Inner { parent: usize, index: usize },
 }
 
-impl Place {
+impl FieldPosition {
     /// Returns the stored value, or null if the enclosing struct is null.
     pub(super) fn value(self, event: &Struct) -> Value {
         match self {
@@ -56,16 +56,16 @@ impl Plan {
         let mut added = Vec::new();
         let mut fields = Vec::new();
         for reference in &additions.fields {
-            if let Some((place, schema)) = find(envelope, reference)? {
-                fields.push(place);
+            if let Some((position, schema)) = find(envelope, reference)? {
+                fields.push(position);
                 added.push((&reference.new_name, schema));
             }
         }
 
         let mut headers = Vec::new();
         for reference in &additions.headers {
-            if let Some((place, schema)) = find(envelope, reference)? {
-                headers.push((Arc::clone(&reference.new_name), schema, place));
+            if let Some((position, schema)) = find(envelope, reference)? {
+                headers.push((Arc::clone(&reference.new_name), schema, position));
             }
         }
 
@@ -105,11 +105,11 @@ fn required_field<'s>(envelope: &'s Schema, name: &str) -> Result<&'s Field> {
 
 /// Returns a field's position and a copy of its schema that is made optional, or `None` if there is no such field. A
 /// missing field is not an error, because events from other sources may have it.
-fn find(envelope: &Schema, reference: &Reference) -> Result<Option<(Place, SchemaRef)>> {
+fn find(envelope: &Schema, reference: &Reference) -> Result<Option<(FieldPosition, SchemaRef)>> {
     let of_envelope = |name: &str| {
         envelope
             .field(name)
-            .map(|field| (Place::Envelope(field.index), field))
+            .map(|field| (FieldPosition::Envelope(field.index), field))
     };
     let found = match &reference.parent {
         None => of_envelope(&reference.field),
@@ -122,18 +122,18 @@ fn find(envelope: &Schema, reference: &Reference) -> Result<Option<(Place, Schem
                 ))
             })?;
             let inner = parent.schema.field(&reference.field).map(|field| {
-                let place = Place::Inner {
+                let position = FieldPosition::Inner {
                     parent: parent.index,
                     index: field.index,
                 };
-                (place, field)
+                (position, field)
             });
             inner.or_else(|| of_envelope(&reference.field))
         }
     };
 
     found
-        .map(|(place, field)| Ok((place, optional(&field.schema)?)))
+        .map(|(position, field)| Ok((position, optional(&field.schema)?)))
         .transpose()
 }
 

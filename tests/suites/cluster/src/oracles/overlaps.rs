@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::plan::Place;
+use crate::plan::Machine;
 use crate::watch::{Frozen, UnitRun};
 
 /// How long two runs may appear to overlap, to allow for log polling and for scheduling delays on a busy machine.
@@ -43,14 +43,14 @@ fn describe(run: &UnitRun) -> String {
         .map_or_else(|| "the end".to_owned(), |to| format!("{to:.1?}"));
     format!(
         "on {} from {:.1?} to {to} (epoch {})",
-        run.place, run.from, run.epoch
+        run.machine, run.from, run.epoch
     )
 }
 
 /// The parts of a run during which its process was not frozen.
 fn at_work(run: &UnitRun, frozen: &[Frozen], now: Duration) -> Vec<Span> {
     let mut spans = vec![(run.from, run.to.unwrap_or(now))];
-    let own = |frozen: &&Frozen| is_of(frozen, run.place);
+    let own = |frozen: &&Frozen| is_of(frozen, run.machine);
     for stop in frozen.iter().filter(own) {
         let until = stop.to.map_or(now, |to| to + NOTICE);
         spans = spans
@@ -62,8 +62,8 @@ fn at_work(run: &UnitRun, frozen: &[Frozen], now: Duration) -> Vec<Span> {
     spans
 }
 
-fn is_of(frozen: &Frozen, place: Place) -> bool {
-    frozen.place == place
+fn is_of(frozen: &Frozen, machine: Machine) -> bool {
+    frozen.machine == machine
 }
 
 fn together(one: &[Span], other: &[Span]) -> Duration {
@@ -83,7 +83,7 @@ mod tests {
         UnitRun {
             unit: "s-0".to_owned(),
             epoch: worker.to_string(),
-            place: Place::Worker(worker),
+            machine: Machine::Worker(worker),
             from: Duration::from_secs(from),
             to: Some(Duration::from_secs(to)),
         }
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn overlap_with_a_frozen_process_is_allowed_within_a_grace_period() {
         let frozen = |to: u64| Frozen {
-            place: Place::Worker(0),
+            machine: Machine::Worker(0),
             from: Duration::from_secs(5),
             to: Some(Duration::from_secs(to)),
         };

@@ -8,8 +8,8 @@ use crate::watch::UnitRun;
 /// Whether the task was restarted, and always on the same worker.
 pub(crate) fn restarted_in_place(runs: &[UnitRun], task: &str) -> bool {
     let runs: Vec<&UnitRun> = runs.iter().filter(|run| run.unit == task).collect();
-    let places: BTreeSet<_> = runs.iter().map(|run| run.place).collect();
-    runs.len() > 1 && places.len() == 1
+    let machines: BTreeSet<_> = runs.iter().map(|run| run.machine).collect();
+    runs.len() > 1 && machines.len() == 1
 }
 
 /// Reports duplicates of `source`, given the output of every sink. A duplicate in the topic reaches all sinks, whereas a sink
@@ -31,7 +31,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::plan::Place;
+    use crate::plan::Machine;
 
     #[test]
     fn duplicate_is_a_violation_only_if_every_sink_has_it() {
@@ -52,7 +52,7 @@ mod tests {
             let run = |worker: &usize| UnitRun {
                 unit: "s-0".to_owned(),
                 epoch: "1".to_owned(),
-                place: Place::Worker(*worker),
+                machine: Machine::Worker(*worker),
                 from: Duration::ZERO,
                 to: None,
             };

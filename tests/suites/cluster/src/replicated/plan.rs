@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng, SeedableRng as _};
 
-use crate::plan::{Delivery, Fault, NODES, Place, Plan, Timed, WORKERS};
+use crate::plan::{Delivery, Fault, Machine, NODES, Plan, Timed, WORKERS};
 
 pub(super) const SOURCES: usize = 3;
 /// Faults of workers are planned for this long, so that they last as long as those of Kafka on a slow machine.
@@ -66,10 +66,10 @@ fn worker_faults(rng: &mut StdRng, faulty: Duration) -> Vec<Timed> {
     while at < faulty {
         let worker = rng.random_range(0..WORKERS);
         let fault = match rng.random_range(0..10) {
-            0..2 => Fault::Kill(Place::Worker(worker)),
-            2..5 => Fault::Stop(Place::Worker(worker)),
-            5..8 => Fault::Isolate(Place::Worker(worker)),
-            8 => Fault::Cut(Place::Worker(worker), Place::Broker),
+            0..2 => Fault::Kill(Machine::Worker(worker)),
+            2..5 => Fault::Stop(Machine::Worker(worker)),
+            5..8 => Fault::Isolate(Machine::Worker(worker)),
+            8 => Fault::Cut(Machine::Worker(worker), Machine::Broker),
             _ => Fault::Split {
                 node: rng.random_range(0..NODES),
                 worker,

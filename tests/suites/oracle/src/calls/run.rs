@@ -41,15 +41,15 @@ pub(super) struct Run<'s> {
 
 impl<'s> Run<'s> {
     pub(super) fn new(systems: &'s Systems, scenario: &'s Scenario, side: Side) -> Self {
-        let place = &systems.place;
-        let name = format!("calls-{}-{}{}", place.run, side.letter(), scenario.seed);
-        let journal = place.folder.join(format!("{name}.journal"));
+        let environment = &systems.environment;
+        let name = format!("calls-{}-{}{}", environment.run, side.letter(), scenario.seed);
+        let journal = environment.folder.join(format!("{name}.journal"));
         let mut config = scenario.config(&name);
         config["oracle.journal"] = json!(journal);
         Self {
             scenario,
             rest: systems.rest(side),
-            kafka: &place.kafka,
+            kafka: &environment.kafka,
             name,
             config,
             tasks: 1,

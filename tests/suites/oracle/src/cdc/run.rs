@@ -47,14 +47,14 @@ impl<'s> Runner<'s> {
         Self {
             registry,
             systems,
-            topics: Topics::new(&systems.place.kafka),
+            topics: Topics::new(&systems.environment.kafka),
             runs: AtomicUsize::new(0),
         }
     }
 
     pub(super) async fn run(&self, group: &Group) -> Outcome<Run> {
         let number = self.runs.fetch_add(1, Ordering::Relaxed);
-        let name = format!("oracle_{}_{number}", self.systems.place.run);
+        let name = format!("oracle_{}_{number}", self.systems.environment.run);
         let database: Box<dyn Database> = match group.dialect {
             Dialect::Postgres => Box::new(Postgres::create(&name).await?),
             Dialect::MySql | Dialect::MariaDb => Box::new(MySql::start(group).await?),
@@ -133,7 +133,7 @@ impl<'s> Runner<'s> {
 
         if group.dialect != Dialect::Postgres {
             config["schema.history.internal.kafka.bootstrap.servers"] =
-                self.systems.place.kafka.as_str().into();
+                self.systems.environment.kafka.as_str().into();
             config[HISTORY_TOPIC] = format!("{name}_history").into();
         }
         if side == Side::Towpath {

@@ -49,10 +49,10 @@ struct Batch<'c> {
 
 impl<'s> Runner<'s> {
     pub(crate) fn new(systems: &'s Systems) -> Outcome<Self> {
-        let folder = systems.place.folder.join("records");
+        let folder = systems.environment.folder.join("records");
         std::fs::create_dir_all(&folder)?;
         Ok(Self {
-            topics: Topics::new(&systems.place.kafka),
+            topics: Topics::new(&systems.environment.kafka),
             systems,
             folder,
             next: 0,
@@ -86,7 +86,7 @@ impl<'s> Runner<'s> {
     /// A connector's name, which is also the prefix of its topics. It has the same length in both systems and occurs in
     /// no other text.
     fn name(&self, letter: char, number: usize) -> String {
-        format!("{letter}{:05}{number:05}", self.systems.place.run)
+        format!("{letter}{:05}{number:05}", self.systems.environment.run)
     }
 
     async fn write_inputs(&self, batch: &Batch<'_>) -> Outcome<()> {

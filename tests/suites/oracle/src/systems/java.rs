@@ -6,7 +6,7 @@ use std::process::Command;
 
 use towpath_testkit::{Process, free_port, repository_root};
 
-use super::{Place, Started, log_of};
+use super::{Environment, Started, log_of};
 use crate::Outcome;
 
 /// The JVM of Kafka's tools and its options, which the Java worker reuses.
@@ -101,26 +101,26 @@ fn install_avro(jvm: &Jvm, plugins: &Path) -> Outcome<()> {
     jvm.compile(&sources, &folder, &folder.join("resolver.jar"))
 }
 
-pub(super) fn start(place: &Place) -> Outcome<Started> {
-    let jvm = Jvm::of_tools(&place.services)?;
-    let plugins = place.own_plugins();
-    let properties = place.folder.join("java.properties");
+pub(super) fn start(environment: &Environment) -> Outcome<Started> {
+    let jvm = Jvm::of_tools(&environment.services)?;
+    let plugins = environment.own_plugins();
+    let properties = environment.folder.join("java.properties");
     let folder = plugins.join("oracle");
     std::fs::create_dir_all(&folder)?;
     let sources = repository_root().join("tests/suites/oracle/java");
     jvm.compile(&sources, &folder, &folder.join("connectors.jar"))?;
 
-    if place.scripted.is_some() {
+    if environment.scripted.is_some() {
         let sources = repository_root().join("tests/suites/oracle/scripted");
         jvm.compile(&sources, &folder, &folder.join("scripted.jar"))?;
     }
-    if place.registry.is_some() || place.debezium.is_some() {
+    if environment.registry.is_some() || environment.debezium.is_some() {
         install_avro(&jvm, &plugins)?;
     }
 
     let port = free_port()?;
-    std::fs::write(&properties, settings(place, port))?;
-    let log = log_of(&place.folder, "java");
+    std::fs::write(&properties, settings(environment, port))?;
+    let log = log_of(&environment.folder, "java");
     let mut command = Command::new(&jvm.java);
     command
         // The worker runs for about a minute, which is too short for the optimizing JIT compiler to pay off.
@@ -143,10 +143,10 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
     })
 }
 
-fn settings(place: &Place, port: u16) -> String {
-    let kafka = &place.kafka;
-    let run = place.run;
-    let plugins = place.plugin_path();
+fn settings(environment: &Environment, port: u16) -> String {
+    let kafka = &environment.kafka;
+    let run = environment.run;
+    let plugins = environment.plugin_path();
     let topics = ["config", "offset", "status"].map(|kind| {
         format!("{kind}.storage.topic=oracle-{run}-{kind}\n{kind}.storage.replication.factor=1\n")
     });
@@ -162,6 +162,6 @@ fn settings(place: &Place, port: u16) -> String {
          plugin.discovery=hybrid_warn\n\
          {}{}",
         topics.concat(),
-        place.worker_lines()
+        environment.worker_lines()
     )
 }

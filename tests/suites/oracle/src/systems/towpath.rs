@@ -4,13 +4,13 @@ use std::process::Command;
 
 use towpath_testkit::{LONG_LEASE, Process, binary, free_port};
 
-use super::{Place, Started, log_of};
+use super::{Environment, Started, log_of};
 use crate::Outcome;
 
-pub(super) fn start(place: &Place) -> Outcome<Started> {
+pub(super) fn start(environment: &Environment) -> Outcome<Started> {
     let rest = free_port()?;
     let grpc = free_port()?;
-    let folder = &place.folder;
+    let folder = &environment.folder;
     let mut control_plane = Command::new(binary("towpath-control-plane")?);
     control_plane
         .envs([LONG_LEASE])
@@ -21,9 +21,9 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
         .arg(folder.join("control-plane"));
 
     let properties = folder.join("towpath.properties");
-    std::fs::write(&properties, settings(place, grpc))?;
+    std::fs::write(&properties, settings(environment, grpc))?;
     // The scripted plugins need no native twins, so they also run on the worker of an earlier release.
-    let worker = if place.scripted.is_some() {
+    let worker = if environment.scripted.is_some() {
         "towpath-worker"
     } else {
         "towpath-oracle-worker"
@@ -41,12 +41,12 @@ pub(super) fn start(place: &Place) -> Outcome<Started> {
     })
 }
 
-fn settings(place: &Place, grpc: u16) -> String {
-    let kafka = &place.kafka;
-    let plugins = place.jars.as_ref().map_or_else(String::new, |jars| {
+fn settings(environment: &Environment, grpc: u16) -> String {
+    let kafka = &environment.kafka;
+    let plugins = environment.jars.as_ref().map_or_else(String::new, |jars| {
         format!(
             "plugin.path={}\njava.host.path={}\njava.home={}\njava.options=-XX:TieredStopAtLevel=1\n",
-            place.plugin_path(),
+            environment.plugin_path(),
             jars.host,
             jars.java_home
         )
@@ -65,6 +65,6 @@ fn settings(place: &Place, grpc: u16) -> String {
          config.storage.topic=oracle-configs\n\
          status.storage.topic=oracle-status\n\
          {plugins}{}",
-        place.worker_lines()
+        environment.worker_lines()
     )
 }

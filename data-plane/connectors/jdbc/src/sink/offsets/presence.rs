@@ -9,7 +9,7 @@ use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 
 use super::table::{OffsetsTable, Row, Rows};
-use super::{Offsets, Survey, partition_of};
+use super::{Offsets, StoredOffsets, partition_of};
 use crate::sink::settings::SinkSettings;
 use crate::sink::store::Store;
 use crate::sink::{plan, tables};
@@ -68,7 +68,7 @@ impl Offsets {
     }
 
     /// Counts the changes, and watches the tables again that have returned.
-    pub(super) fn note_presence(&mut self, survey: &Survey) {
+    pub(super) fn note_presence(&mut self, survey: &StoredOffsets) {
         for (partition, row) in &survey.rows {
             let Some(position) = self.positions.get_mut(partition) else {
                 continue;
@@ -98,7 +98,7 @@ pub(super) fn describe_drop(table: &TableId) -> String {
 /// changes with a write or the table's return.
 pub(super) fn occurrence(
     context: &SinkTaskContext,
-    survey: &Survey,
+    survey: &StoredOffsets,
     partition: &TopicPartition,
     table: &TableId,
 ) -> String {

@@ -8,7 +8,7 @@ use towpath_postgres_wire::{Connection, Tuple, quote_identifier, quote_literal};
 
 use super::{Definition, field, grouped, oid_of};
 use crate::auto_backfill::fingerprint::EXCLUDED;
-use crate::auto_backfill::survey::{Attribute, Relation, Survey, Surveyed};
+use crate::auto_backfill::survey::{Attribute, Relation, CatalogSnapshot, Surveyed};
 use crate::database::{is_true, quoted};
 use crate::publication::{LACKS_IDENTITY, partly_published_tables, publish_generated_sql};
 use crate::settings::{Creation, Settings};
@@ -54,7 +54,7 @@ impl Flaw {
 }
 
 pub(super) struct Inspector<'a> {
-    survey: &'a Survey,
+    survey: &'a CatalogSnapshot,
     settings: &'a Settings,
     /// The tables whose updates the server would reject with `REPLICA IDENTITY FULL`.
     restricted: BTreeSet<u32>,
@@ -85,7 +85,7 @@ fn references_query() -> String {
 impl<'a> Inspector<'a> {
     pub(super) async fn read(
         connection: &mut Connection,
-        survey: &'a Survey,
+        survey: &'a CatalogSnapshot,
         settings: &'a Settings,
     ) -> Result<Self> {
         let sql = format!(
