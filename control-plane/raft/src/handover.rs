@@ -47,7 +47,7 @@ pub(crate) async fn hand_over(
     timing: &Timing,
 ) {
     let node = peer_disks.node();
-    let Some(heir) = heir(raft, timing.election_timeout).await else {
+    let Some(heir) = choose_successor(raft, timing.election_timeout).await else {
         return;
     };
     let metrics = raft.metrics().borrow().clone();
@@ -103,7 +103,7 @@ pub(crate) async fn hand_over(
 
 /// Chooses the successor: a follower with the complete log or, if none catches up in time, the most up-to-date one.
 /// Returns `None` if there is no candidate or this node is not the leader.
-async fn heir(raft: &Raft, timeout: Duration) -> Option<u64> {
+async fn choose_successor(raft: &Raft, timeout: Duration) -> Option<u64> {
     let is_settled = |metrics: &Metrics| {
         metrics.state != ServerState::Leader
             || furthest(metrics).is_none_or(|(matched, _)| matched >= metrics.last_log_index)

@@ -365,7 +365,7 @@ impl RaftStore {
         self.enqueue(Proposal { work, origin, reply })?;
         match tokio::time::timeout(errors.timeout, answer).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(self.stopped()),
+            Ok(Err(_)) => Err(self.stopped_error()),
             Err(_) => Err(errors.no_quorum()),
         }
     }
@@ -383,12 +383,12 @@ impl RaftStore {
         }
         self.proposals.try_send(proposal).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => StoreError::Overloaded,
-            mpsc::error::TrySendError::Closed(_) => self.stopped(),
+            mpsc::error::TrySendError::Closed(_) => self.stopped_error(),
         })
     }
 
     /// The error for every call after the node has stopped.
-    fn stopped(&self) -> StoreError {
+    fn stopped_error(&self) -> StoreError {
         match &self.metrics.borrow().failure {
             Some(reason) => StoreError::Stopped {
                 node: self.node,

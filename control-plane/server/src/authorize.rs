@@ -44,7 +44,7 @@ pub(crate) fn server(guard: &Arc<Guard>, port: Port, routes: Router, protection:
 
 async fn handle(State((guard, port)): State<(Arc<Guard>, Port)>, request: Request, next: Next) -> Response {
     let (mut head, mut body) = request.into_parts();
-    let (asked, name_in_body) = requested(port, &head);
+    let (asked, name_in_body) = requested_action(port, &head);
     let mut permit = guard.permit(port, asked, &mut head);
     let _slot = match guard.admit(&mut permit, &head).await {
         Ok(slot) => slot,
@@ -84,7 +84,7 @@ async fn handle(State((guard, port)): State<(Arc<Guard>, Port)>, request: Reques
 }
 
 /// Finds the rule of a request. For a REST route whose target is in the body, also returns the function that finds it.
-fn requested(port: Port, head: &Parts) -> (RequestedAction, Option<NameInBody>) {
+fn requested_action(port: Port, head: &Parts) -> (RequestedAction, Option<NameInBody>) {
     let path = head.uri.path();
     let rest_path = match (port, path.strip_prefix(REST_PREFIX)) {
         (Port::Rest, _) => Some(path),

@@ -90,7 +90,7 @@ impl Forward {
         body: &Bytes,
         here: impl Fn() -> F,
     ) -> Result<Response, ApiError> {
-        let path = nested(&head.uri);
+        let path = forwarding_path(&head.uri);
         self.relay(head, &path, body, here).await
     }
 
@@ -234,7 +234,7 @@ impl Forward {
 }
 
 /// Prefixes a REST path for forwarding. The root path has no trailing slash under the prefix.
-fn nested(uri: &Uri) -> String {
+fn forwarding_path(uri: &Uri) -> String {
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let path = if uri.path() == "/" {
         path.trim_start_matches('/')

@@ -40,7 +40,7 @@ pub(crate) async fn propose(
     store: &dyn ClusterStore,
     changes: &TracedChanges,
 ) -> Result<Outcome, StoreError> {
-    let (name, connector) = described(&command);
+    let (name, connector) = span_name_and_connector(&command);
     let operation = Operation::begin(&format!("propose {name}"));
     if let Some(connector) = connector {
         operation.set("towpath.connector", connector.as_str().to_owned());
@@ -69,7 +69,7 @@ pub(crate) async fn propose(
 }
 
 /// Returns the span name of a user command, and the connector whose units it may start.
-fn described(command: &Command) -> (&'static str, Option<&ConnectorName>) {
+fn span_name_and_connector(command: &Command) -> (&'static str, Option<&ConnectorName>) {
     match command {
         Command::PutConnector { name, .. } => ("PutConnector", Some(name)),
         Command::DeleteConnector { name } => ("DeleteConnector", Some(name)),

@@ -72,7 +72,7 @@ pub fn parse(path: &str, content: &[u8]) -> Result<ConnectorFile, ConnectorFileE
     })?;
     match texts(&object) {
         Some(config) => flat(path, config),
-        None => wrapped(path, &object),
+        None => parse_create_request(path, &object),
     }
 }
 
@@ -100,7 +100,7 @@ fn flat(path: &str, config: ConnectorConfig) -> Result<ConnectorFile, ConnectorF
 }
 
 /// Parses the body of a create request. Unknown fields are ignored.
-fn wrapped(path: &str, object: &Object) -> Result<ConnectorFile, ConnectorFileError> {
+fn parse_create_request(path: &str, object: &Object) -> Result<ConnectorFile, ConnectorFileError> {
     let config = object
         .get("config")
         .and_then(|config| serde_json::from_str::<Object>(config.get()).ok())

@@ -262,7 +262,7 @@ fn short_names<P: NamedPlugin>(plugins: &[P]) -> HashMap<&'static str, &'static 
     let mut classes: HashMap<&'static str, BTreeSet<&'static str>> = HashMap::new();
     for plugin in plugins {
         let simple = simple_name(plugin.class());
-        for name in [simple, pruned(simple, plugin.kind())] {
+        for name in [simple, strip_kind_suffix(simple, plugin.kind())] {
             classes.entry(name).or_default().insert(plugin.class());
         }
     }
@@ -296,7 +296,7 @@ fn simple_name(class: &'static str) -> &'static str {
 }
 
 /// Removes the kind suffix (such as `Connector`) and anything after it from a simple name, unless nothing would remain.
-fn pruned(simple: &'static str, kind: PluginKind) -> &'static str {
+fn strip_kind_suffix(simple: &'static str, kind: PluginKind) -> &'static str {
     let word = match kind {
         PluginKind::Sink | PluginKind::Source => "Connector",
         PluginKind::Transformation

@@ -113,11 +113,11 @@ impl Outbox {
 
     pub(crate) fn report(&self, record: &RecordReference, error: ConnectorError) -> Result<()> {
         if error.kind().breaks_pipeline() {
-            return Err(self.fail(record, || located(record, &error)));
+            return Err(self.fail(record, || with_record_position(record, &error)));
         }
         let refused = (!self.tolerates_errors).then(|| {
             ConnectorError::new(error.kind(), "Tolerance exceeded in error handler")
-                .with_source(located(record, &error))
+                .with_source(with_record_position(record, &error))
         });
         self.push(record, error, false);
         refused.map_or(Ok(()), Err)
@@ -132,7 +132,7 @@ impl Outbox {
         self.fail(record, || {
             let advice = "`errors.tolerance=all` skips a record that this sink cannot write only if \
                           `errors.deadletterqueue.topic.name` or `errors.log.enable` is set";
-            ConnectorError::new(error.kind(), advice).with_source(located(record, error))
+            ConnectorError::new(error.kind(), advice).with_source(with_record_position(record, error))
         })
     }
 
@@ -174,7 +174,7 @@ impl Outbox {
 
 /// Adds the record's topic, partition and offset to the error, because the task status does not otherwise identify the
 /// record.
-fn located(record: &RecordReference, error: &ConnectorError) -> ConnectorError {
+fn with_record_position(record: &RecordReference, error: &ConnectorError) -> ConnectorError {
     let SinkPlace {
         topic,
         partition,

@@ -148,14 +148,16 @@ impl Pipeline {
         let made = match self {
             Self::Source(pipeline) => match pipeline.process(side.read(record)?) {
                 Ok(sent) => sent.as_ref().map(record::show_sent),
-                Err(failure) if pipeline.lookup(&failure).is_some() => return Err(needs_registry(&failure)),
+                Err(failure) if pipeline.lookup(&failure).is_some() => {
+                    return Err(registry_required_error(&failure));
+                }
                 Err(failure) => return Ok(failed(&failure)),
             },
             Self::Sink(pipeline) => {
                 let mut put = Vec::new();
                 if let Err(failure) = pipeline.process(&record.consumed()?, &mut put) {
                     return match pipeline.lookup(&failure, std::iter::empty()) {
-                        Some(_) => Err(needs_registry(&failure)),
+                        Some(_) => Err(registry_required_error(&failure)),
                         None => Ok(failed(&failure)),
                     };
                 }
@@ -175,7 +177,7 @@ fn failed(
 }
 
 /// Returns the error for a converter that needs a schema registry. A test must not register schemas in a real one.
-fn needs_registry(failure: &Failure) -> ConnectorError {
+fn registry_required_error(failure: &Failure) -> ConnectorError {
     ConnectorError::config(format!(
         "{} needs a schema registry, and a test contacts none; replace it with JsonConverter under `config`",
         failure.class

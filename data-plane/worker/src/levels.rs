@@ -150,7 +150,11 @@ impl LogControl {
         now: i64,
     ) -> Result<BTreeMap<String, Logger>, ParseError> {
         let mut loggers = self.loggers.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut names: BTreeSet<String> = meant(name).into_iter().chain([name]).map(str::to_owned).collect();
+        let mut names: BTreeSet<String> = selected_modules(name)
+            .into_iter()
+            .chain([name])
+            .map(str::to_owned)
+            .collect();
         // As in Kafka Connect, include any logger under this prefix whose level was set before.
         let is_selected = |known: &&String| name == ROOT || (*known != ROOT && known.starts_with(name));
         names.extend(loggers.keys().filter(is_selected).cloned());
@@ -212,10 +216,10 @@ fn java_levels(loggers: &BTreeMap<String, Logger>) -> BTreeMap<String, String> {
 
 /// Whether a logger name selects a module, or may select the loggers of a Java plugin.
 pub(crate) fn has_effect(name: &str) -> bool {
-    !meant(name).is_empty() || (name.contains('.') && has_java_loggers())
+    !selected_modules(name).is_empty() || (name.contains('.') && has_java_loggers())
 }
 
-fn meant(name: &str) -> Vec<&'static str> {
+fn selected_modules(name: &str) -> Vec<&'static str> {
     if name == ROOT {
         return std::iter::once(ROOT).chain(MODULES.iter().copied()).collect();
     }
@@ -341,7 +345,10 @@ mod tests {
             of("org.apache.kafka.connect"),
             "org.apache.kafka.connect towpath_builtins towpath_file towpath_runtime towpath_worker"
         );
-        assert!(meant("org.apache.kaf").is_empty());
-        assert_eq!(meant("io.confluent.connect.s3"), ["towpath_object_storage"]);
+        assert!(selected_modules("org.apache.kaf").is_empty());
+        assert_eq!(
+            selected_modules("io.confluent.connect.s3"),
+            ["towpath_object_storage"]
+        );
     }
 }

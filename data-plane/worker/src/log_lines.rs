@@ -225,7 +225,7 @@ impl Kept {
     }
 
     fn read(&self, wanted: &Wanted) -> v1::LogRead {
-        let mut chosen = self.chosen(wanted);
+        let mut chosen = self.matching_lines(wanted);
         let has_gap = match wanted.begin {
             Begin::After(after) => {
                 self.dropped > after || self.units_of(wanted).any(|unit| unit.dropped > after)
@@ -261,7 +261,7 @@ impl Kept {
     }
 
     /// Returns the matching lines in sequence order.
-    fn chosen(&self, wanted: &Wanted) -> Vec<(u64, &Line)> {
+    fn matching_lines(&self, wanted: &Wanted) -> Vec<(u64, &Line)> {
         let after = match wanted.begin {
             Begin::After(after) => after,
             Begin::Newest { .. } => 0,

@@ -130,7 +130,7 @@ async fn forward(
     request: Request,
 ) -> Response {
     let (head, body) = request.into_parts();
-    let refused = |status, message| refused(&head, status, message);
+    let refused = |status, message| error_response(&head, status, message);
     let busy = || refused(StatusCode::SERVICE_UNAVAILABLE, "Too many requests; try again");
 
     let body = match timeout(BODY_DEADLINE, receive(body)).await {
@@ -159,7 +159,7 @@ async fn forward(
         let sent = tokio::select! {
             sent = channel.oneshot(request) => sent,
             // The previous leader may be frozen or cut off.
-            Ok(()) = reconnected(proxy.control_plane.clone()), if head.method.is_safe() => continue,
+            Ok(()) = await_new_session(proxy.control_plane.clone()), if head.method.is_safe() => continue,
         };
         let error = match sent {
             Ok(response) => return response.map(Body::new),
@@ -200,14 +200,14 @@ async fn connected(control_plane: &mut ControlPlane, deadline: Instant) -> Optio
 }
 
 /// Waits until the worker has a new session.
-async fn reconnected(mut control_plane: ControlPlane) -> Result<(), watch::error::RecvError> {
+async fn await_new_session(mut control_plane: ControlPlane) -> Result<(), watch::error::RecvError> {
     control_plane.mark_unchanged();
     control_plane.changed().await?;
     control_plane.wait_for(Option::is_some).await.map(drop)
 }
 
 /// Builds an error response in the protocol of the request.
-fn refused(head: &Parts, status: StatusCode, message: &str) -> Response {
+fn error_response(head: &Parts, status: StatusCode, message: &str) -> Response {
     let content_type = head.headers.get(CONTENT_TYPE);
     if content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc")) {
         let code = if status.is_server_error() {

@@ -167,7 +167,11 @@ async fn measure_java(
     Ok(())
 }
 
-async fn begin_flow(services: &Services, folder: &ScratchDirectory, rest: &crate::rest::Rest) -> Outcome<Flow> {
+async fn begin_flow(
+    services: &Services,
+    folder: &ScratchDirectory,
+    rest: &crate::rest::Rest,
+) -> Outcome<Flow> {
     let flow = Flow::start(services.kafka_bootstrap(), &folder.path().join("flow"), PAIRS).await?;
     flow.create_connectors(rest).await?;
     Ok(flow)

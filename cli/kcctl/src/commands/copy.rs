@@ -133,7 +133,7 @@ fn progress(status: &CopyStatus) -> String {
 }
 
 /// The line for a table that has become live. `place` names the target if there are several.
-fn copied(table: &CopyTable, place: &str) -> String {
+fn table_copied_line(table: &CopyTable, place: &str) -> String {
     let name = sanitize_line(&table.name);
     match table.loaded_rows {
         // A sink that has restarted no longer knows the number.

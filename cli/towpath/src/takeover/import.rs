@@ -107,7 +107,7 @@ impl<'a> Importer<'a> {
     }
 
     async fn report(&self, topic: &str) -> Result<usize, CheckError> {
-        let found = self.unfinished(topic).await?;
+        let found = self.unfinished_imports(topic).await?;
         let here = self.local.list().await?;
         let names: Vec<_> = found.keys().filter(|name| !here.contains_key(*name)).collect();
         if !names.is_empty() {
@@ -122,7 +122,7 @@ impl<'a> Importer<'a> {
     }
 
     /// Returns the connectors whose import this cluster has not finished.
-    async fn unfinished(&self, topic: &str) -> Result<BTreeMap<String, Connector>, ClientError> {
+    async fn unfinished_imports(&self, topic: &str) -> Result<BTreeMap<String, Connector>, ClientError> {
         let mut found = self.kafka.connectors(topic).await?;
         let is_finished = |marker: &Marker| marker.is_done && marker.cluster == self.cluster;
         found.retain(|_, connector| !connector.marker.as_ref().is_some_and(is_finished));
@@ -131,7 +131,7 @@ impl<'a> Importer<'a> {
 
     /// Tries each unfinished connector once, and returns how many are left.
     async fn round(&mut self, topic: &str) -> Result<usize, CheckError> {
-        if self.unfinished(topic).await?.is_empty() {
+        if self.unfinished_imports(topic).await?.is_empty() {
             info!(topic, "no connectors are left to import");
             return Ok(0);
         }
@@ -145,7 +145,7 @@ impl<'a> Importer<'a> {
             offset_owners: HashMap::new(),
         };
 
-        let found = self.unfinished(topic).await?;
+        let found = self.unfinished_imports(topic).await?;
         let here = self.local.list().await?;
         let mut left = 0;
         for (name, connector) in found {

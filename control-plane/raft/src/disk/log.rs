@@ -49,7 +49,7 @@ impl Disk {
             if index >= end || bytes >= limit {
                 break;
             }
-            let record = self.assembled(&key, &first, WHAT)?;
+            let record = self.reassemble_record(&key, &first, WHAT)?;
             let entry: Entry = self.decode(&record, WHAT)?;
             let expected = entries.last().map_or(index, |last| last.log_id.index + 1);
             if index != expected || entry.log_id.index != index {

@@ -236,8 +236,11 @@ impl Disk {
         let Some(bytes) = found.map_err(|source| self.failed("read", head.what(), source))? else {
             return Ok(None);
         };
-        self.decode(&self.assembled(&head.key(), &bytes, head.what())?, head.what())
-            .map(Some)
+        self.decode(
+            &self.reassemble_record(&head.key(), &bytes, head.what())?,
+            head.what(),
+        )
+        .map(Some)
     }
 
     fn write(&self, batch: sled::Batch, what: &'static str) -> Result<(), DiskError> {
@@ -264,7 +267,7 @@ impl Disk {
     }
 
     /// Reassembles a record, given its first chunk.
-    fn assembled(&self, key: &[u8], first: &[u8], what: &'static str) -> Result<Vec<u8>, DiskError> {
+    fn reassemble_record(&self, key: &[u8], first: &[u8], what: &'static str) -> Result<Vec<u8>, DiskError> {
         let damaged = |why: &str| self.damaged(what, why);
         let (header, body) = first
             .split_at_checked(RECORD_HEADER_BYTES)

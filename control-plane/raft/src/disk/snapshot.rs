@@ -90,7 +90,7 @@ impl Disk {
             .get(&key)
             .map_err(|source| self.failed("read", WHAT, source))?;
         let missing = || self.damaged(WHAT, "it is missing");
-        let bytes = self.assembled(&key, &first.ok_or_else(missing)?, WHAT)?;
+        let bytes = self.reassemble_record(&key, &first.ok_or_else(missing)?, WHAT)?;
         self.log_size.set_snapshot(bytes.len());
         Ok(Some(StoredSnapshot {
             meta: current.meta,

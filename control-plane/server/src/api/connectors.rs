@@ -107,7 +107,7 @@ async fn list(call: Call) -> Answer {
         .iter()
         .filter(|one| !expansion.status || one.status.is_some());
     let entries: IndexMap<&str, IndexMap<&str, Expanded<'_>>> = shown
-        .map(|one| (one.name.as_str(), expanded(one, &verdicts, &wanted)))
+        .map(|one| (one.name.as_str(), expanded_fields(one, &verdicts, &wanted)))
         .collect();
     Ok(reply::ok(&entries))
 }
@@ -122,7 +122,7 @@ enum Expanded<'a> {
 }
 
 /// Builds a connector's expanded fields, in the order of the `expand` parameters.
-fn expanded<'a>(
+fn expanded_fields<'a>(
     listed: &'a ListedConnector,
     verdicts: &'a HashMap<String, ConnectorHealth>,
     wanted: &[&str],

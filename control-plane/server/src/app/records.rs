@@ -70,7 +70,7 @@ impl App {
 
     /// Replays dead letters through one worker. Never retries, because a second attempt could write duplicates.
     pub(crate) async fn replay(&self, request: v1::ReplayRequest) -> Result<v1::Replayed, ApiError> {
-        let noted = audited(&request);
+        let noted = replay_audit_difference(&request);
         let (question, owner) = self.records_question(Wanted::Replay(request)).await?;
         self.permit.note_difference(|| noted);
         let workers = self.owner_first(owner.as_ref()).await?;
@@ -157,7 +157,7 @@ fn audited_read(wanted: &Wanted) -> Difference {
 }
 
 /// Describes a replay for the audit log: the dead letter IDs and which parts were edited, but never the contents.
-fn audited(request: &v1::ReplayRequest) -> Difference {
+fn replay_audit_difference(request: &v1::ReplayRequest) -> Difference {
     // The length limit, large enough for the IDs of as many dead letters as a worker accepts in one replay.
     const MAX_CHARS: usize = 32_000;
     let change = |key: &str, after| KeyChange {

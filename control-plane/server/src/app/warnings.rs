@@ -78,7 +78,7 @@ impl App {
         }
         match failure {
             Some(error) if found.is_empty() => Err(error),
-            _ => Ok([merged(&found), self.unenforced_limits(name, &workers)].concat()),
+            _ => Ok([merge_warnings(&found), self.unenforced_limits(name, &workers)].concat()),
         }
     }
 
@@ -170,7 +170,7 @@ async fn check(
 }
 
 /// Merges and deduplicates the warnings. A warning that only some workers report is prefixed with their names.
-fn merged(by_worker: &[(String, Vec<ConfigWarning>)]) -> Vec<ConfigWarning> {
+fn merge_warnings(by_worker: &[(String, Vec<ConfigWarning>)]) -> Vec<ConfigWarning> {
     let mut distinct: Vec<&ConfigWarning> = Vec::new();
     for warning in by_worker.iter().flat_map(|(_, warnings)| warnings) {
         if warning.kind() != ConfigWarningKind::Worker && !distinct.contains(&warning) {
@@ -227,7 +227,7 @@ mod tests {
         let typo = warning("typo", ConfigWarningKind::Unknown);
         let unresolved = warning("no provider", ConfigWarningKind::Unresolved);
         let inherited = warning("inherited", ConfigWarningKind::Worker);
-        let found = merged(&[
+        let found = merge_warnings(&[
             ("a:1".to_owned(), vec![typo.clone(), inherited]),
             ("b:1".to_owned(), vec![typo, unresolved]),
         ]);

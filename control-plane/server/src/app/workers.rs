@@ -19,7 +19,7 @@ impl App {
         self.read(|state| {
             let workers = state.workers().iter();
             let registered = workers.map(|(id, worker)| worker_view(state, id, worker, &live));
-            let mut views: Vec<v1::Worker> = registered.chain(lost(state)).collect();
+            let mut views: Vec<v1::Worker> = registered.chain(lost_workers(state)).collect();
             views.sort_by(|one, other| one.name.cmp(&other.name));
             views
         })
@@ -30,7 +30,7 @@ impl App {
         let live = self.known_live()?;
         let found = self.read(|state| {
             let Some((id, worker)) = state.workers().get_key_value(&WorkerId::new(name)) else {
-                return lost(state).find(|lost| lost.name == name);
+                return lost_workers(state).find(|lost| lost.name == name);
             };
             Some(v1::Worker {
                 units: units(state, (id, worker), &self.node.directory.without_kafka()),
@@ -86,7 +86,7 @@ fn worker_view(state: &ClusterState, id: &WorkerId, worker: &Worker, live: &Live
 }
 
 /// Returns the workers that were recently lost, according to the events, and have not registered again.
-fn lost(state: &ClusterState) -> impl Iterator<Item = v1::Worker> {
+fn lost_workers(state: &ClusterState) -> impl Iterator<Item = v1::Worker> {
     let since = now_ms().saturating_sub(SHOWN_LOST_MS);
     let mut last = BTreeMap::new();
     for event in state.events() {

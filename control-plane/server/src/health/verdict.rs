@@ -84,7 +84,7 @@ pub(super) fn verdict(evidence: Evidence<'_>) -> ConnectorHealth {
     reasons.extend(evidence.conflicts);
     reasons.extend(evidence.stored);
     promote_unresolved_references(&mut reasons);
-    let reasons = sorted(merged(reasons));
+    let reasons = sorted(merge_reasons(reasons));
 
     let verdict = match reasons.first().map(HealthReason::severity) {
         Some(Severity::Failing) => Verdict::Failing,
@@ -319,7 +319,7 @@ fn promote_unresolved_references(reasons: &mut [HealthReason]) {
 }
 
 /// Merges reasons that differ only in their tasks and start time. The reasons must be in the order of their tasks.
-fn merged(reasons: Vec<HealthReason>) -> Vec<HealthReason> {
+fn merge_reasons(reasons: Vec<HealthReason>) -> Vec<HealthReason> {
     let mut distinct: IndexMap<_, HealthReason> = IndexMap::new();
     for reason in reasons {
         let texts = [&reason.code, &reason.message, &reason.fix].map(Clone::clone);

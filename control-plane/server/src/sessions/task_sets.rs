@@ -53,7 +53,7 @@ pub(super) async fn write(log: SessionLog<'_>, mut parts: mpsc::Receiver<v1::Tas
                 if let Err(ending) = written {
                     return ending;
                 }
-                sets.written(connector)
+                sets.finish_write(connector)
             }
             part = parts.recv(), if may_come => match part.map(|part| sets.take_up(part)) {
                 Some(Ok(next)) => next,
@@ -104,7 +104,7 @@ impl TaskSets {
     }
 
     /// Marks a write as finished. Returns the connector's next set, if one has arrived in the meantime.
-    fn written(&mut self, connector: ConnectorName) -> Option<(ConnectorName, TaskSet)> {
+    fn finish_write(&mut self, connector: ConnectorName) -> Option<(ConnectorName, TaskSet)> {
         let next = self.writing.remove(&connector)??;
         self.writing.insert(connector.clone(), None);
         Some((connector, next))

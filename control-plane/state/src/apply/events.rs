@@ -45,7 +45,7 @@ impl ClusterState {
         }
         for happened in &effect.happened {
             if let Happened::Reported { unit, before, after } = happened
-                && let Some(event) = self.reported(unit, before.as_ref(), after, origin.at_ms)
+                && let Some(event) = self.status_event(unit, before.as_ref(), after, origin.at_ms)
             {
                 self.tables.events.add(event);
             }
@@ -73,7 +73,7 @@ impl ClusterState {
 
     /// Returns the event for a status report: the unit failed, started or moved. Resuming a paused unit is not such an
     /// event.
-    fn reported(
+    fn status_event(
         &self,
         unit: &UnitId,
         before: Option<&UnitStatus>,

@@ -80,7 +80,9 @@ impl Slot {
         let own = config.with_prefix(&format!("{}.", self.key));
         plugin = plugin.map(|found| debezium::preferred_converter(plugins, found, config, &own));
         class.errors.extend(problem);
-        class.errors.extend(plugin.and(untrimmed(config.get(self.key))));
+        class
+            .errors
+            .extend(plugin.and(whitespace_error(config.get(self.key))));
 
         if default.is_some() {
             version_key = match (plugin, default_plugin) {
@@ -156,7 +158,7 @@ impl Converter<'_> {
 }
 
 /// Returns an error if a class name has surrounding whitespace, which passes parsing but prevents class loading.
-fn untrimmed(name: Option<&str>) -> Option<String> {
+fn whitespace_error(name: Option<&str>) -> Option<String> {
     name.filter(|name| name.trim() != *name)
         .map(|name| format!("Failed to load class {name}: {name}"))
 }

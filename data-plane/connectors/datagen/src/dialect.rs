@@ -11,11 +11,11 @@ pub(crate) fn translate(pattern: &str) -> String {
     let mut out = String::new();
     while !rest.is_empty() {
         rest = if let Some((text, after)) =
-            enclosed(rest, "\"", "\"").or_else(|| enclosed(rest, r"\Q", r"\E"))
+            split_enclosed(rest, "\"", "\"").or_else(|| split_enclosed(rest, r"\Q", r"\E"))
         {
             out.push_str(&format!("(?:{})", escape(text)));
             after
-        } else if let Some((numbers, after)) = enclosed(rest, "<", ">")
+        } else if let Some((numbers, after)) = split_enclosed(rest, "<", ">")
             && let Some(alternatives) = interval(numbers)
         {
             out.push_str(&alternatives);
@@ -30,7 +30,7 @@ pub(crate) fn translate(pattern: &str) -> String {
 }
 
 /// Splits off the text between `open` and `close` at the start of `text`. Returns that text and the remainder.
-fn enclosed<'a>(text: &'a str, open: &str, close: &str) -> Option<(&'a str, &'a str)> {
+fn split_enclosed<'a>(text: &'a str, open: &str, close: &str) -> Option<(&'a str, &'a str)> {
     text.strip_prefix(open)?.split_once(close)
 }
 

@@ -132,7 +132,7 @@ fn load(source: &str, value: &str) -> Result<Json, String> {
             .remove(&value.to_lowercase())
             .ok_or_else(|| format!("`{value}` is not one of {}", quickstart_names().join(", "))),
         SCHEMA_STRING => schema_text::parse(value),
-        _ => match bundled(value) {
+        _ => match bundled_quickstart(value) {
             Some(avro) if !Path::new(value).exists() => Ok(avro),
             _ => schema_text::parse(&schema_text::read_file(value)?),
         },
@@ -140,7 +140,7 @@ fn load(source: &str, value: &str) -> Result<Json, String> {
 }
 
 /// Returns the quickstart that `schema.filename` names, if any. The Java connector finds these files in its jar.
-fn bundled(file: &str) -> Option<Json> {
+fn bundled_quickstart(file: &str) -> Option<Json> {
     quickstarts().remove(match file.strip_suffix(".avro")?.trim_end_matches("_schema") {
         "users_array_map" => "users_",
         "purchase" => "purchases",

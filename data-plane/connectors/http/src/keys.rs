@@ -54,14 +54,15 @@ impl ConnectorClass for Flavour {
 }
 
 /// A [`choice`] whose values a UI suggests.
-fn offered(name: impl Into<String>, words: &'static [&'static str]) -> ConfigKey {
+fn choice_with_suggestions(name: impl Into<String>, words: &'static [&'static str]) -> ConfigKey {
     choice(name, words).recommended(words.iter().map(|word| (*word).to_owned()).collect())
 }
 
 fn delivery(flavour: Flavour) -> Vec<ConfigKey> {
     vec![
         list("headers.from.record", "").doc("Record headers to send as HTTP headers."),
-        offered("decimal.format", &["BASE64", "NUMERIC"]).doc("How decimals are written in JSON."),
+        choice_with_suggestions("decimal.format", &["BASE64", "NUMERIC"])
+            .doc("How decimals are written in JSON."),
         int("batch.max.size", flavour.pick(1, 500))
             .valid(Validator::AtLeast(1))
             .doc("The maximum number of records per request."),
@@ -100,22 +101,22 @@ fn connection(flavour: Flavour) -> Vec<ConfigKey> {
         secret(tls("keystore.key")).doc("The client's private key, in PEM format."),
         secret(tls("keystore.certificate.chain")).doc("The client's certificate chain, in PEM format."),
         secret(tls("key.password")).doc("The password of the client's private key."),
-        offered(tls("endpoint.identification.algorithm"), &["https", ""])
+        choice_with_suggestions(tls("endpoint.identification.algorithm"), &["https", ""])
             .doc("Set to an empty string to disable verification of the server's host name."),
     ]
 }
 
 fn confluent_requests() -> Vec<ConfigKey> {
     vec![
-        offered("request.method", &["POST", "PUT", "PATCH"]).doc("The HTTP method."),
+        choice_with_suggestions("request.method", &["POST", "PUT", "PATCH"]).doc("The HTTP method."),
         text("headers", "").doc("The HTTP headers to add to every request, each as `Name: value`."),
         secret("sensitive.headers").doc("Like `headers`, but the value is masked like a password."),
         text("header.separator", "|").doc("The separator between HTTP headers."),
-        offered("request.body.format", &["string", "json"])
+        choice_with_suggestions("request.body.format", &["string", "json"])
             .doc("The format of record values in the request body."),
-        offered("behavior.on.null.values", &["ignore", "delete", "log", "fail"])
+        choice_with_suggestions("behavior.on.null.values", &["ignore", "delete", "log", "fail"])
             .doc("How to handle a tombstone (a record with a null value). `delete` sends a DELETE request."),
-        offered("behavior.on.error", &["fail", "ignore", "log"])
+        choice_with_suggestions("behavior.on.error", &["fail", "ignore", "log"])
             .doc("Whether a record that cannot be delivered fails the task."),
         text("batch.key.pattern", "someKey").doc(
             "The pattern for a record's batch key, such as `${key}-${topic}`. Consecutive records are \
@@ -123,7 +124,7 @@ fn confluent_requests() -> Vec<ConfigKey> {
         ),
         flag("batch.json.as.array", true)
             .doc("Whether a batch with only one JSON record is also sent as an array."),
-        offered(
+        choice_with_suggestions(
             "retry.backoff.policy",
             &["exponential_with_jitter", "constant_value"],
         )
@@ -148,7 +149,7 @@ fn confluent_requests() -> Vec<ConfigKey> {
 
 fn confluent_aliases() -> Vec<ConfigKey> {
     vec![
-        offered("json.decimal.format", &["BASE64", "NUMERIC"])
+        choice_with_suggestions("json.decimal.format", &["BASE64", "NUMERIC"])
             .doc("How decimals are written in JSON; the same as `decimal.format`."),
         text("batch.seperator", ",")
             .low()
@@ -181,19 +182,20 @@ fn confluent_addresses() -> Vec<ConfigKey> {
 
 fn confluent_login() -> Vec<ConfigKey> {
     vec![
-        offered("auth.type", &["NONE", "BASIC", "BEARER", "OAUTH2"]).doc("The authentication type."),
+        choice_with_suggestions("auth.type", &["NONE", "BASIC", "BEARER", "OAUTH2"])
+            .doc("The authentication type."),
         text("connection.user", "").doc("The username for `BASIC` authentication."),
         secret("connection.password").doc("The password for `BASIC` authentication."),
         secret("bearer.token").doc("The token for `BEARER` authentication."),
         text("oauth2.token.url", "").doc("The token endpoint URL for `OAUTH2` authentication."),
-        offered("oauth2.client.auth.mode", &["header", "url"])
+        choice_with_suggestions("oauth2.client.auth.mode", &["header", "url"])
             .doc("Whether the client credentials are sent in a header or as form parameters."),
         text("oauth2.token.property", "access_token")
             .doc("The field of the token response that contains the access token."),
         text("oauth2.client.headers", "").doc("The HTTP headers to add to token requests."),
         text("oauth2.client.header.separator", "|")
             .doc("The separator between the entries of `oauth2.client.headers`."),
-        offered("oauth2.jwt.enabled", &["false"]).doc("JWT assertions are not supported."),
+        choice_with_suggestions("oauth2.jwt.enabled", &["false"]).doc("JWT assertions are not supported."),
     ]
 }
 
@@ -207,7 +209,7 @@ fn confluent_reports() -> Vec<ConfigKey> {
             .doc("The topic to which responses are reported. An empty value disables it."),
         text("reporter.error.topic.name", "${connector}-error")
             .doc("The topic to which errors are reported. An empty value disables it."),
-        offered("report.errors.as", &["error_string", "http_response"]).doc(
+        choice_with_suggestions("report.errors.as", &["error_string", "http_response"]).doc(
             "The format of error reports. `http_response` adds the request and the response as headers.",
         ),
     ];
@@ -218,7 +220,7 @@ fn confluent_reports() -> Vec<ConfigKey> {
         "error.topic.value",
     ] {
         keys.push(
-            offered(format!("reporter.{part}.format"), &["json", "string"])
+            choice_with_suggestions(format!("reporter.{part}.format"), &["json", "string"])
                 .doc("Whether this part of a report is serialized as a JSON string or as plain text."),
         );
     }
@@ -241,10 +243,11 @@ fn aiven_requests() -> Vec<ConfigKey> {
 
 fn aiven_login() -> Vec<ConfigKey> {
     vec![
-        offered("http.authorization.type", &["none", "static", "oauth2"]).doc("The authentication type."),
+        choice_with_suggestions("http.authorization.type", &["none", "static", "oauth2"])
+            .doc("The authentication type."),
         secret("http.headers.authorization").doc("The Authorization header for `static` authentication."),
         text("oauth2.access.token.url", "").doc("The token endpoint URL for `oauth2` authentication."),
-        offered("oauth2.client.authorization.mode", &["HEADER", "URL"])
+        choice_with_suggestions("oauth2.client.authorization.mode", &["HEADER", "URL"])
             .doc("Whether the client credentials are sent in a header or as form parameters."),
         text("oauth2.response.token.property", "access_token")
             .doc("The field of the token response that contains the access token."),

@@ -24,7 +24,7 @@ use self::published::{Shape, field_type};
 use crate::captured::Captured;
 use crate::records::Records;
 use crate::settings::Settings;
-use crate::snapshot::keys::select_all;
+use crate::snapshot::keys::select_all_sql;
 use crate::validation::is_denied;
 
 const RECURRING_ROLLBACK: &str = "a logged rollback has restarted its backfill, and its copy stays incomplete while that \
@@ -155,7 +155,7 @@ impl<'a> Planner<'a> {
         let overrides = &self.settings.common.snapshot.overrides;
         let statement = |id: &TableId| {
             let table = self.describe(definition(self.catalog, id)?).ok()?;
-            let sql = format!("{} LIMIT 0", select_all(&table, None));
+            let sql = format!("{} LIMIT 0", select_all_sql(&table, None));
             (!overrides.contains_key(&*table.layout.name)).then(|| (id.to_string(), sql))
         };
         let (names, statements): (Vec<_>, Vec<_>) = self.tables().into_iter().filter_map(statement).unzip();

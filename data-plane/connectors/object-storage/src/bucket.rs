@@ -316,7 +316,7 @@ fn allowed(values: &Values<'_>, url: &str) -> Result<String, SettingError> {
 
 /// The error for a configuration that could send the worker's own credentials to a third party. Google and Azure use
 /// bearer tokens, so those credentials must go only to the cloud provider.
-fn needs_own_credentials(key: &str) -> SettingError {
+fn credentials_required_error(key: &str) -> SettingError {
     SettingError::new(
         key,
         "must be set with `store.url`, or a proxy and a trust store: the worker's own credentials go only to the cloud",

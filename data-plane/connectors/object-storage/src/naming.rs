@@ -135,7 +135,7 @@ pub(crate) fn usable(key: &str, text: &str) -> Result<String, SettingError> {
 }
 
 /// Percent-encodes record data so that it forms a single path segment. Hive, Spark and DuckDB decode this escaping.
-fn escaped(text: &str) -> Cow<'_, str> {
+fn escape_path_segment(text: &str) -> Cow<'_, str> {
     let is_special = |c: char| matches!(c, '/' | '\\' | '%') || c.is_ascii_control();
     if !text.contains(is_special) {
         return text.into();

@@ -89,7 +89,7 @@ impl OnDemand {
                 check.finish(&stream.database.settings, records);
                 self.checked_at = Some(Instant::now());
             } else if self.window.is_some() {
-                if !self.is_window_due(stream, records, batch, deadline).await?
+                if !self.stream_to_window(stream, records, batch, deadline).await?
                     || !self.emit(records, batch)?
                 {
                     return Ok(false);
@@ -224,7 +224,7 @@ impl OnDemand {
     /// Returns whether queries see everything that was streamed. If not, schedules another attempt.
     async fn await_visibility(&mut self, stream: &mut Stream) -> Result<bool> {
         let gate = stream.gate.get_or_insert_default();
-        if gate.is_all_visible(&mut stream.database).await? {
+        if gate.check_all_visible(&mut stream.database).await? {
             self.waiting_since = None;
             return Ok(true);
         }
@@ -326,7 +326,7 @@ impl OnDemand {
     }
 
     /// Streams up to the chunk's place, and returns whether that is reached.
-    async fn is_window_due(
+    async fn stream_to_window(
         &mut self,
         stream: &mut Stream,
         records: &mut Records,

@@ -245,7 +245,7 @@ pub(crate) async fn await_visibility(database: &mut Database, oids: &[u32]) -> R
             VISIBILITY_TIMEOUT
         };
     while Instant::now() < deadline {
-        if gate.is_all_visible(database).await? {
+        if gate.check_all_visible(database).await? {
             return Ok(HashMap::new());
         }
         sleep(VISIBILITY_PAUSE).await;

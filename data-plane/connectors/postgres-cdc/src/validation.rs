@@ -324,7 +324,7 @@ fn names(tables: &[&Table]) -> String {
 }
 
 /// One `ALTER TABLE` statement for each of the first tables.
-fn alter_each(tables: &[&Table], action: &str) -> String {
+fn alter_each_sql(tables: &[&Table], action: &str) -> String {
     let statements = tables
         .iter()
         .take(MAX_LISTED)

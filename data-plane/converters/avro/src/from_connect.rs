@@ -31,7 +31,7 @@ pub(crate) fn avro_schema(schema: &Schema, settings: &Settings) -> Result<AvroSc
     };
     let is_record = schema.kind() == Type::Struct && !connect_names::is_union(schema);
     let root = match is_record && settings.dialect == Dialect::Apicurio2 {
-        true => builder.required(schema)?,
+        true => builder.non_optional_type(schema)?,
         false => builder.node(schema)?,
     };
     Ok(AvroSchema {
@@ -51,7 +51,7 @@ struct Builder<'s> {
 
 impl<'s> Builder<'s> {
     fn node(&mut self, schema: &'s Schema) -> Result<Node> {
-        let mut node = self.required(schema)?;
+        let mut node = self.non_optional_type(schema)?;
         if !schema.is_optional() {
             return Ok(node);
         }
@@ -69,7 +69,7 @@ impl<'s> Builder<'s> {
     }
 
     /// Returns the Avro type of `schema`, ignoring whether it is optional.
-    fn required(&mut self, schema: &'s Schema) -> Result<Node> {
+    fn non_optional_type(&mut self, schema: &'s Schema) -> Result<Node> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
             return Err(ConnectorError::data(format!(
@@ -291,7 +291,7 @@ impl<'s> Builder<'s> {
     fn union(&mut self, schema: &'s Schema) -> Result<Node> {
         let mut types: Vec<Node> = Vec::with_capacity(schema.fields().len() + 1);
         for field in schema.fields() {
-            let node = self.required(&field.schema)?;
+            let node = self.non_optional_type(&field.schema)?;
             if matches!(node.kind, Kind::Union(_)) {
                 return Err(ConnectorError::data(format!("Nested union: {}", field.name)));
             }

@@ -118,7 +118,7 @@ impl<'a> Input<'a> {
             && first < 0x80
         {
             self.at += 1;
-            return Ok(signed(u64::from(first)));
+            return Ok(decode_zigzag(u64::from(first)));
         }
         self.long_of_many_bytes(rest)
     }
@@ -136,7 +136,7 @@ impl<'a> Input<'a> {
             number |= shifted;
             if byte < 0x80 {
                 self.at += index + 1;
-                return Ok(signed(number));
+                return Ok(decode_zigzag(number));
             }
         }
         Err(if rest.len() < 10 {
@@ -190,12 +190,12 @@ impl<'a> Input<'a> {
     pub(crate) fn text(&mut self) -> Read<ByteString> {
         let length = self.length()?;
         let bytes = self.fixed(length)?;
-        ByteString::try_from(bytes).or_else(|_| self.replaced(length))
+        ByteString::try_from(bytes).or_else(|_| self.decode_lossy(length))
     }
 
     /// Decodes the string just read again, replacing invalid UTF-8.
     #[cold]
-    fn replaced(&self, length: usize) -> Read<ByteString> {
+    fn decode_lossy(&self, length: usize) -> Read<ByteString> {
         let bytes = self.whole.get(self.at - length..self.at).unwrap_or_default();
         Ok(String::from_utf8_lossy(bytes).into_owned().into())
     }
@@ -228,6 +228,6 @@ impl<'a> Input<'a> {
 
 /// Decodes a zigzag-encoded integer.
 #[inline]
-fn signed(number: u64) -> i64 {
+fn decode_zigzag(number: u64) -> i64 {
     (number >> 1).cast_signed() ^ -(number & 1).cast_signed()
 }

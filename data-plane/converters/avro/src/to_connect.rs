@@ -360,7 +360,12 @@ impl<'a> Builder<'a> {
         builder.with_optional(inherited.optional || with_null).build()
     }
 
-    fn complete(&self, partial: PartialSchema, node: &Node, inherited: &InheritedAttributes<'_>) -> Result<SchemaRef> {
+    fn complete(
+        &self,
+        partial: PartialSchema,
+        node: &Node,
+        inherited: &InheritedAttributes<'_>,
+    ) -> Result<SchemaRef> {
         let properties = self.avro.properties(node);
         let named = match node.kind {
             Kind::Named(index) => Some(&self.avro.types[index]),

@@ -17,7 +17,7 @@ use crate::files::{Files, Symbol, Symbols};
 use crate::limits::{MAX_FIELDS, MAX_NESTING, MAX_RECURSION};
 use crate::names::unqualified;
 use crate::parameters::{CONNECT_UNION, UNION};
-use crate::read::{FieldReader, MessageReader, Destination, ScalarReader, ValueReader};
+use crate::read::{Destination, FieldReader, MessageReader, ScalarReader, ValueReader};
 use crate::scalar::Scalar;
 use crate::settings::Settings;
 

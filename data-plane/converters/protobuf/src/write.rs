@@ -32,7 +32,10 @@ impl Writer<'_> {
         let ignore_defaults = self.ignore_defaults;
         let mut unions: SmallVec<[Option<(usize, &Value)>; 2]> = SmallVec::new();
         for &index in &plan.unions {
-            unions.push(chosen(get(value, index, ignore_defaults), ignore_defaults)?);
+            unions.push(chosen_union_member(
+                get(value, index, ignore_defaults),
+                ignore_defaults,
+            )?);
         }
 
         for field in &plan.fields {
@@ -260,7 +263,7 @@ fn in_oneof<'v>(
 }
 
 /// Returns the index and value of the union member that is set.
-fn chosen(union: &Value, ignore_defaults: bool) -> Result<Option<(usize, &Value)>> {
+fn chosen_union_member(union: &Value, ignore_defaults: bool) -> Result<Option<(usize, &Value)>> {
     match union {
         Value::Null => Ok(None),
         Value::Struct(union) => (0..union.values().len())

@@ -197,10 +197,13 @@ impl Registry {
             WriteWith::Latest { .. } => format!("Error retrieving latest version of {language} schema"),
             WriteWith::LatestWith(_) => "Error retrieving latest with metadata".to_owned(),
         };
-        let schema = self.chosen(&subject, schema).await.map_err(|error| LookupError {
-            attempt: Some(format!("{doing} under subject \"{subject}\"")),
-            error: error.into_write_error(),
-        })?;
+        let schema = self
+            .select_schema(&subject, schema)
+            .await
+            .map_err(|error| LookupError {
+                attempt: Some(format!("{doing} under subject \"{subject}\"")),
+                error: error.into_write_error(),
+            })?;
         Ok(LookupResult {
             schema,
             reader: None,
@@ -212,7 +215,11 @@ impl Registry {
     }
 
     /// Returns the registered schema that the settings select for values of `own`.
-    async fn chosen(&self, subject: &str, own: &Arc<SchemaText>) -> Result<Arc<KnownSchema>, RegistryError> {
+    async fn select_schema(
+        &self,
+        subject: &str,
+        own: &Arc<SchemaText>,
+    ) -> Result<Arc<KnownSchema>, RegistryError> {
         let normalize = self.settings.normalize;
         let (described, text, strict) = match &self.settings.write_with {
             WriteWith::Registered => {

@@ -146,7 +146,7 @@ fn settings(parsed: &ParsedConfig, role: ConverterRole) -> Result<Settings> {
 
 fn latest(parsed: &ParsedConfig) -> Result<Option<WriteWith>> {
     const KEY: &str = "use.latest.with.metadata";
-    if let Some(text) = filled(parsed, KEY) {
+    if let Some(text) = non_empty_value(parsed, KEY) {
         let pair = |pair: &str| {
             let (name, value) = pair.split_once('=')?;
             Some((name.trim().to_owned(), value.trim().to_owned()))
@@ -169,18 +169,18 @@ fn write_with(parsed: &ParsedConfig, latest: Option<&WriteWith>) -> Result<Write
         return Ok(WriteWith::Registered);
     }
     let strict = parsed.boolean("id.compatibility.strict");
-    if let Some(id) = fixed(parsed)? {
+    if let Some(id) = fixed_schema_id(parsed)? {
         return Ok(WriteWith::Fixed { id, strict });
     }
     Ok(latest.cloned().unwrap_or(WriteWith::Known))
 }
 
 /// Returns the ID from `use.schema.id` or `use.schema.guid`.
-fn fixed(parsed: &ParsedConfig) -> Result<Option<SchemaId>> {
+fn fixed_schema_id(parsed: &ParsedConfig) -> Result<Option<SchemaId>> {
     if let Ok(id @ 0..) = i32::try_from(parsed.long("use.schema.id")) {
         return Ok(Some(SchemaId::Id(id)));
     }
-    let Some(guid) = filled(parsed, "use.schema.guid") else {
+    let Some(guid) = non_empty_value(parsed, "use.schema.guid") else {
         return Ok(None);
     };
     let guid = Uuid::parse_str(guid).map_err(|cause| {
@@ -195,12 +195,12 @@ fn id_from(parsed: &ParsedConfig, key: &str) -> Result<IdFrom> {
         "DualSchemaIdDeserializer" => Ok(IdFrom::HeaderOrPrefix),
         "PrefixSchemaIdDeserializer" => Ok(IdFrom::Prefix),
         "ConfigSchemaIdDeserializer" => {
-            let id = fixed(parsed)?.ok_or_else(|| {
+            let id = fixed_schema_id(parsed)?.ok_or_else(|| {
                 ConnectorError::config(format!(
                     "`{key}` is ConfigSchemaIdDeserializer, so `use.schema.id` or `use.schema.guid` must be set"
                 ))
             })?;
-            let indexes = filled(parsed, "use.message.indexes").unwrap_or("0");
+            let indexes = non_empty_value(parsed, "use.message.indexes").unwrap_or("0");
             let indexes: Result<Vec<i32>, _> = indexes.split(',').map(|index| index.trim().parse()).collect();
             let indexes = indexes.map_err(|cause| {
                 ConnectorError::config("`use.message.indexes` must be numbers, separated by commas")
@@ -228,7 +228,7 @@ fn unknown_class(key: &str, known: &str) -> ConnectorError {
 }
 
 /// Returns a key's value if it is set and not empty.
-fn filled<'a>(parsed: &'a ParsedConfig, key: &str) -> Option<&'a str> {
+fn non_empty_value<'a>(parsed: &'a ParsedConfig, key: &str) -> Option<&'a str> {
     parsed.optional_string(key).filter(|text| !text.is_empty())
 }
 
@@ -241,9 +241,12 @@ fn connection(config: &ConfigMap, parsed: &ParsedConfig) -> Result<Connection> {
     let headers = headers.iter().filter_map(|(name, value)| Some((name, value?)));
 
     let login = Login::read(config, parsed, users)?;
-    let pool = filled(parsed, "bearer.auth.identity.pool.id").or(login.identity_pool());
+    let pool = non_empty_value(parsed, "bearer.auth.identity.pool.id").or(login.identity_pool());
     let of_bearers = [
-        ("target-sr-cluster", filled(parsed, "bearer.auth.logical.cluster")),
+        (
+            "target-sr-cluster",
+            non_empty_value(parsed, "bearer.auth.logical.cluster"),
+        ),
         ("Confluent-Identity-Pool-Id", pool),
     ];
     let of_bearers = of_bearers

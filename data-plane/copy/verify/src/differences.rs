@@ -159,12 +159,20 @@ pub(crate) fn report(differences: &[Difference], plan: &Plan) -> Vec<(usize, v1:
             View::Target => "UNKNOWN",
         };
         let key = match difference.key() {
-            _ if destination.tables.iter().any(|table| plan.tables[table].has_masked_key) => "[masked]".to_owned(),
+            _ if destination
+                .tables
+                .iter()
+                .any(|table| plan.tables[table].has_masked_key) =>
+            {
+                "[masked]".to_owned()
+            }
             Some(key) => key.text(),
             None => "[no longer in the topic]".to_owned(),
         };
 
-        let names = columns.iter().filter_map(|column| destination.columns.get(column));
+        let names = columns
+            .iter()
+            .filter_map(|column| destination.columns.get(column));
         let difference = v1::RowDifference {
             table: table.name.clone(),
             key,
@@ -202,7 +210,8 @@ fn drop_keys_of_other_tables(session: &mut Session<'_>, suspects: [&mut Suspects
                         .into_iter()
                         .zip(&mut shared)
                     {
-                        let destination = destination.filter(|destination| !is_named_after(destination, &table.name, &name));
+                        let destination = destination
+                            .filter(|destination| !is_named_after(destination, &table.name, &name));
                         shared.extend(destination.map(|destination| (Arc::clone(destination), name.clone())));
                     }
                 }

@@ -239,17 +239,21 @@ pub(crate) fn unknown_table(name: &str, example: Option<&String>) -> Stop {
 
 /// Returns the name of the destination.
 fn add_route(destinations: &mut BTreeMap<Arc<str>, Destination>, table: usize, route: Route) -> Arc<str> {
-    let destination = destinations.entry(Arc::clone(&route.destination)).or_insert_with(|| Destination {
-        name: Arc::clone(&route.destination),
-        tables: Vec::new(),
-        columns: HashMap::default(),
-        unstable: HashSet::default(),
-        applies_deletes: true,
-    });
+    let destination = destinations
+        .entry(Arc::clone(&route.destination))
+        .or_insert_with(|| Destination {
+            name: Arc::clone(&route.destination),
+            tables: Vec::new(),
+            columns: HashMap::default(),
+            unstable: HashSet::default(),
+            applies_deletes: true,
+        });
     destination.tables.push(table);
     destination.applies_deletes &= route.applies_deletes;
     destination.unstable.extend(route.unstable.into_keys());
     destination.columns.extend(route.columns);
-    destination.columns.retain(|column, _| !destination.unstable.contains(column));
+    destination
+        .columns
+        .retain(|column, _| !destination.unstable.contains(column));
     route.destination
 }

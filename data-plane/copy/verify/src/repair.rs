@@ -316,7 +316,9 @@ fn choose<'d>(
 /// Guesses the source key of a copied row. A guess is accepted only if its delete event would remove exactly that row.
 fn find_source_key(session: &mut Session<'_>, difference: &Difference) -> Outcome<Option<(usize, RowKey)>> {
     let readings = difference.key().map(|key| key.readings()).unwrap_or_default();
-    let destination = session.plan.destination(difference.view, difference.suspect.table);
+    let destination = session
+        .plan
+        .destination(difference.view, difference.suspect.table);
     let guesses = destination
         .tables
         .iter()

@@ -46,9 +46,9 @@ pub(crate) fn run(session: &mut Session<'_>, start: &TopicPartitionOffsets) -> O
     let plan = &session.plan;
     let source = SourceScan::new(context, plan, &mut session.predictor, session.target.as_mut())?;
     let (expected, history, targets) = std::thread::scope(|threads| {
-        let history = threads.spawn(|| guarded(context, || read_topics(context, plan, start)));
-        let targets = threads.spawn(|| guarded(context, || read_targets(context, plan)));
-        let expected = guarded(context, || source.run(&mut session.source));
+        let history = threads.spawn(|| stop_others_on_failure(context, || read_topics(context, plan, start)));
+        let targets = threads.spawn(|| stop_others_on_failure(context, || read_targets(context, plan)));
+        let expected = stop_others_on_failure(context, || source.run(&mut session.source));
         (expected, joined(history), joined(targets))
     });
 
@@ -70,7 +70,7 @@ pub(crate) fn run(session: &mut Session<'_>, start: &TopicPartitionOffsets) -> O
 }
 
 /// Stops the other scans if this one fails or panics.
-fn guarded<T>(context: &Context<'_>, scan: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
+fn stop_others_on_failure<T>(context: &Context<'_>, scan: impl FnOnce() -> Outcome<T>) -> Outcome<T> {
     let _runtime = context.host.runtime().enter();
     let guard = context.stopping.clone().drop_guard();
     let scanned = scan()?;
@@ -96,9 +96,10 @@ fn read_topics(context: &Context<'_>, plan: &Plan, ends: &TopicPartitionOffsets)
         for record in batch {
             let effect = view.effect(record)?;
             let tables = match &effect {
-                Effect::Update(Update { destination, .. }) | Effect::Truncate(destination) => {
-                    plan.topics.get(destination).map(|destination| &destination.tables)
-                }
+                Effect::Update(Update { destination, .. }) | Effect::Truncate(destination) => plan
+                    .topics
+                    .get(destination)
+                    .map(|destination| &destination.tables),
                 Effect::Nothing | Effect::Invalid(_) => plan.tables_by_topic.get(&record.topic),
             };
             // The record may belong to a table that is not compared.

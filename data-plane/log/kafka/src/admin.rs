@@ -222,7 +222,7 @@ impl Admin {
         let timeout = self.timeout.min(DESCRIBE_TIMEOUT);
         let found = describe_topics_with(client, |admin: &KafkaAdmin| admin.inner(), names, timeout);
         let found = async { found.await.ok_or_else(crate::topic_ids::unanswered) };
-        answered(client, "the topics could not be described", found).await
+        await_response(client, "the topics could not be described", found).await
     }
 
     /// Returns the missing topics that the brokers would not create, each with the reason. Creates none.
@@ -274,7 +274,7 @@ impl Admin {
 
         let mut deleted = Vec::new();
         let mut remaining = Vec::new();
-        for result in answered(&client, WHAT, results).await? {
+        for result in await_response(&client, WHAT, results).await? {
             match result {
                 Ok(topic) | Err((topic, ErrorCode::UnknownTopicOrPartition)) => deleted.push(topic),
                 // Without DESCRIBE, a topic can exist although it is not listed.
@@ -326,7 +326,7 @@ impl Admin {
                 Found::NoController
             })
         });
-        answered(client, &what, found).await
+        await_response(client, &what, found).await
     }
 
     /// Returns the `cleanup.policy` of a topic, or `None` if it cannot be read.
@@ -360,7 +360,7 @@ impl Admin {
         let options = self.options();
         let deleted = client.delete_groups(&groups, &options);
         let deleted = deleted.map_err(|error| kafka_error(&what, &error));
-        match answered(&client, &what, deleted).await?.into_iter().next() {
+        match await_response(&client, &what, deleted).await?.into_iter().next() {
             Some(Err((_, ErrorCode::GroupIdNotFound))) => Ok(false),
             Some(Err((_, code @ ErrorCode::UnsupportedFeature))) => {
                 self.clients
@@ -477,7 +477,7 @@ impl Admin {
     ) -> Result<T, ClientError> {
         let client = self.client().map_err(|error| kafka_error(what, &error))?;
         let asked = Arc::clone(&client);
-        answered(&client, what, blocking(what, move || question(&asked))).await
+        await_response(&client, what, blocking(what, move || question(&asked))).await
     }
 }
 
@@ -491,7 +491,7 @@ impl fmt::Debug for Admin {
 
 /// Waits for a response, but fails early on a permanent connection error such as a rejected login. If the request fails
 /// with a retriable error, the last connection error is added to the message.
-async fn answered<T>(
+async fn await_response<T>(
     client: &KafkaAdmin,
     what: &str,
     answer: impl Future<Output = Result<T, ClientError>>,
@@ -534,7 +534,7 @@ async fn send_creation(
         let rejected = create_topics(client, |admin: &KafkaAdmin| admin.inner(), request).await;
         rejected.map_err(|error| creation_error(what, &error))
     };
-    answered(client, what, rejected).await
+    await_response(client, what, rejected).await
 }
 
 fn creation_reason(error: &TopicCreationError) -> String {

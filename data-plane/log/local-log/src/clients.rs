@@ -20,7 +20,7 @@ use crate::state::partition_of;
 
 type Result<T> = std::result::Result<T, ClientError>;
 
-pub(crate) fn needs_kafka(feature: &str) -> ClientError {
+pub(crate) fn kafka_required_error(feature: &str) -> ClientError {
     ClientError::Fatal(format!(
         "{feature} needs Kafka; the local log supports only ordered copies"
     ))
@@ -35,7 +35,7 @@ impl LocalLog {
                 topic: topics[0].as_str().into(),
             }),
             Subscription::Topics(_) | Subscription::Pattern(_) => {
-                Err(needs_kafka("a sink of several topics"))
+                Err(kafka_required_error("a sink of several topics"))
             }
         }
     }
@@ -75,11 +75,14 @@ impl KafkaClients for LocalLog {
         _: &ClientOwner,
         _: &str,
     ) -> Result<Box<dyn TransactionalProducer>> {
-        Err(needs_kafka("a transactional producer"))
+        Err(kafka_required_error("a transactional producer"))
     }
 
     async fn ensure_topic(&self, _: &ClientOwner, topic: &NewTopic) -> Result<()> {
-        Err(needs_kafka(&format!("compacted topic \"{}\"", topic.name)))
+        Err(kafka_required_error(&format!(
+            "compacted topic \"{}\"",
+            topic.name
+        )))
     }
 
     async fn topic_exists(&self, _: &ClientOwner, topic: &str) -> Result<bool> {
@@ -127,7 +130,7 @@ impl KafkaClients for LocalLog {
         topic: &str,
         _: &(dyn for<'k> Fn(&'k [u8]) -> bool + Send + Sync),
     ) -> Result<CompactedTopic> {
-        Err(needs_kafka(&format!("compacted topic \"{topic}\"")))
+        Err(kafka_required_error(&format!("compacted topic \"{topic}\"")))
     }
 
     async fn consumer(&self, owner: &ClientOwner, topics: &Subscription) -> Result<Box<dyn GroupConsumer>> {

@@ -10,7 +10,7 @@ use towpath_kafka_api::{
     TopicReader,
 };
 
-use crate::clients::needs_kafka;
+use crate::clients::kafka_required_error;
 use crate::state::{Read, Shared, Topic, partition_of};
 
 /// The same batch limits as an ordered sink has on Kafka. A batch is one transaction in the target.
@@ -48,7 +48,7 @@ impl Reader {
 impl TopicReader for Reader {
     fn partitions(&self, topics: &Subscription) -> Result<Vec<TopicPartition>, ClientError> {
         let Subscription::Topics(names) = topics else {
-            return Err(needs_kafka("a topic pattern"));
+            return Err(kafka_required_error("a topic pattern"));
         };
         let state = self.shared.lock();
         let existing = names
@@ -69,7 +69,7 @@ impl TopicReader for Reader {
         let offset: fn(&Topic) -> i64 = match mark {
             Mark::Start => |topic| topic.start.offset,
             Mark::End => |topic| topic.end.offset,
-            Mark::Time(_) => return Err(needs_kafka("finding a record by its time")),
+            Mark::Time(_) => return Err(kafka_required_error("finding a record by its time")),
         };
         let topics = &self.shared.lock().topics;
         let find = |one: &TopicPartition| Some((one.clone(), offset(topics.get(&one.topic)?)));

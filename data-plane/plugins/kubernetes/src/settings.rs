@@ -66,14 +66,20 @@ impl ApiSettings {
 
     pub(crate) fn namespace(&self) -> Option<String> {
         self.namespace.clone().or_else(|| {
-            let file = self.namespace_file.clone().or_else(|| mounted("namespace"))?;
+            let file = self
+                .namespace_file
+                .clone()
+                .or_else(|| service_account_file("namespace"))?;
             Some(std::fs::read_to_string(file).ok()?.trim().to_owned())
         })
     }
 
     /// The value of the `Authorization` header, or `None` for a request without credentials.
     pub(crate) fn authorization(&self) -> Result<Option<HeaderValue>> {
-        let token = match (&self.token, self.token_file.clone().or_else(|| mounted("token"))) {
+        let token = match (
+            &self.token,
+            self.token_file.clone().or_else(|| service_account_file("token")),
+        ) {
             (Some(token), _) => token.clone(),
             (None, Some(file)) => read("token", &file)?,
             (None, None) if self.is_in_cluster => {
@@ -92,7 +98,7 @@ impl ApiSettings {
 
     /// The cluster's CA certificates in PEM, or `None` to trust the default CAs.
     pub(crate) fn ca(&self) -> Result<Option<String>> {
-        let file = self.ca_file.clone().or_else(|| mounted("ca.crt"));
+        let file = self.ca_file.clone().or_else(|| service_account_file("ca.crt"));
         file.map(|file| read("CA", &file)).transpose()
     }
 }
@@ -114,7 +120,7 @@ pub(crate) fn tls(ca: Option<&str>) -> Result<Tls> {
 }
 
 /// Returns the path of one of the service account's files, if it exists.
-fn mounted(name: &str) -> Option<String> {
+fn service_account_file(name: &str) -> Option<String> {
     Some(format!("{SERVICE_ACCOUNT}/{name}")).filter(|file| Path::new(file).exists())
 }
 

@@ -43,7 +43,7 @@ impl Plugins {
     /// # Errors
     /// When a converter, transform or predicate cannot be found or configured.
     pub fn source_pipeline(&self, config: &ConfigMap) -> Result<SourcePipeline, PipelineError> {
-        self.source_pipeline_for(unnamed(config))
+        self.source_pipeline_for(unnamed_owner(config))
     }
 
     pub(crate) fn source_pipeline_for(
@@ -68,7 +68,7 @@ impl Plugins {
     /// # Errors
     /// When a converter, transform or predicate cannot be found or configured.
     pub fn sink_pipeline(&self, config: &ConfigMap) -> Result<SinkPipeline, PipelineError> {
-        self.sink_pipeline_for(unnamed(config))
+        self.sink_pipeline_for(unnamed_owner(config))
     }
 
     pub(crate) fn sink_pipeline_for(&self, owner: PipelineOwner<'_>) -> Result<SinkPipeline, PipelineError> {
@@ -329,7 +329,7 @@ impl Plugins {
 }
 
 /// Returns an owner without a connector name, for a pipeline that runs outside a task, as in `kcctl test`.
-fn unnamed(config: &ConfigMap) -> PipelineOwner<'_> {
+fn unnamed_owner(config: &ConfigMap) -> PipelineOwner<'_> {
     PipelineOwner {
         connector: "",
         task: 0,

@@ -128,7 +128,7 @@ impl SourcePipeline {
             let value = content(&mut record.value);
             let key_schema = record.key_schema.clone();
             let value_schema = record.value_schema.clone();
-            unplaced(ConnectRecord {
+            to_jvm_record(ConnectRecord {
                 topic: Arc::clone(&record.topic),
                 key_schema,
                 key,
@@ -159,7 +159,7 @@ impl SourcePipeline {
             None
         };
         let outcome =
-            announced.unwrap_or_else(|| staged.run_one(unplaced(record), resumed.unwrap_or(0), self));
+            announced.unwrap_or_else(|| staged.run_one(to_jvm_record(record), resumed.unwrap_or(0), self));
         self.staged = Some(staged);
 
         let Some(SinkRecord { record, .. }) = outcome? else {
@@ -381,6 +381,6 @@ impl WorkerStages for SourcePipeline {
 }
 
 /// Wraps a source record for the JVM, with -1 as its Kafka partition and offset.
-fn unplaced(record: ConnectRecord) -> SinkRecord {
+fn to_jvm_record(record: ConnectRecord) -> SinkRecord {
     SinkRecord::new(record, -1, -1, TimestampType::CreateTime)
 }

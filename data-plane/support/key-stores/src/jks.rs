@@ -47,7 +47,7 @@ pub(crate) fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identit
         return Err(KeyStoreError::Encryption("JCEKS".to_owned()));
     }
     let password = passwords.key.or(passwords.store);
-    let key = decrypted(key, password.ok_or(KeyStoreError::NoPassword)?)?;
+    let key = decrypt_private_key(key, password.ok_or(KeyStoreError::NoPassword)?)?;
     let key = PrivateKeyDer::Pkcs8(key.into());
     Ok(Identity { key, chain })
 }
@@ -121,7 +121,7 @@ impl<'a> Reader<'a> {
 
 /// Decrypts a JKS private key. The data is a salt, then the key XORed with a SHA-1 keystream, then a hash of the
 /// password and the plaintext key.
-fn decrypted(key: &[u8], password: &str) -> Result<Vec<u8>, KeyStoreError> {
+fn decrypt_private_key(key: &[u8], password: &str) -> Result<Vec<u8>, KeyStoreError> {
     use der::Decode as _;
     use pkcs12::pbe_params::EncryptedPrivateKeyInfo;
 

@@ -94,7 +94,7 @@ impl Msk {
     ) -> Result<aws::Credential, LoginError> {
         let mut rejected = None;
         if *identity != Identity::DefaultChain {
-            match self.configured(lookup).await {
+            match self.configured_credentials(lookup).await {
                 Some(Ok(credential)) => {
                     *identity = Identity::Configured;
                     return Ok(credential);
@@ -117,7 +117,7 @@ impl Msk {
     }
 
     /// Returns the credentials of the profile or the role, or `None` if neither is configured.
-    async fn configured(&self, lookup: &Lookup) -> Option<Result<aws::Credential, LoginError>> {
+    async fn configured_credentials(&self, lookup: &Lookup) -> Option<Result<aws::Credential, LoginError>> {
         if let Some(name) = &self.profile {
             let chain = aws::DefaultCredentialProvider::builder().with_profile(name);
             let provider = chain.no_env().no_web_identity().no_ecs().no_imds().build();

@@ -84,7 +84,7 @@ impl ExtractNewRecordState {
     }
 
     /// Builds the output record for a delete event, according to the configured mode.
-    fn deleted(
+    fn record_for_delete(
         &self,
         plan: &Plan,
         before: Value,
@@ -133,7 +133,11 @@ impl Transform for ExtractNewRecordState {
         let make = |schema: &_| Plan::new(schema, additions, rewrites).map(Arc::new);
         let plan = Arc::clone(self.plans.get_or_make(&schema, make)?);
         plan.add_headers(&event, &mut record.headers);
-        let added: Vec<Value> = plan.fields.iter().map(|position| position.value(&event)).collect();
+        let added: Vec<Value> = plan
+            .fields
+            .iter()
+            .map(|position| position.value(&event))
+            .collect();
 
         let mut values = event.into_values();
         let after = std::mem::take(&mut values[plan.after.index]);
@@ -149,7 +153,7 @@ impl Transform for ExtractNewRecordState {
             added: &added,
         };
         let record = if is_deleted {
-            self.deleted(&plan, before, &event, record)?
+            self.record_for_delete(&plan, before, &event, record)?
         } else {
             Some(self.row(&plan.after, after, &event, record)?)
         };

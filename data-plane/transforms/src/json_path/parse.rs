@@ -139,7 +139,7 @@ impl<'t> Reader<'t> {
             return Ok(Step::Filter(condition));
         }
         if self.rest.starts_with(['\'', '"']) {
-            return self.quoted().map(Step::Name);
+            return self.parse_quoted().map(Step::Name);
         }
         let index = self.until(|c| "],:".contains(c)).trim();
         index.parse().map(Step::Index).map_err(|_| {
@@ -148,7 +148,7 @@ impl<'t> Reader<'t> {
     }
 
     /// Parses a single- or double-quoted string. A backslash escapes the next character.
-    fn quoted(&mut self) -> Result<String> {
+    fn parse_quoted(&mut self) -> Result<String> {
         let mut rest = self.rest.chars();
         let quote = rest.next();
         let mut text = String::new();
@@ -256,7 +256,7 @@ impl<'t> Reader<'t> {
 
     fn literal(&mut self, depth: usize) -> Result<Value> {
         if self.rest.starts_with(['\'', '"']) {
-            return self.quoted().map(Value::string);
+            return self.parse_quoted().map(Value::string);
         }
         if self.eat("[") {
             return self.list(depth);

@@ -50,7 +50,7 @@ pub(super) fn translate(source: &mut Source, out: &mut String, place: Where) -> 
             out.push(c);
         }
         'e' => out.push_str(r"\x1B"),
-        '0' | 'x' | 'u' | 'c' => coded(source, out, c)?,
+        '0' | 'x' | 'u' | 'c' => translate_code_escape(source, out, c)?,
         _ if place == Where::Outside && c.is_ascii_alphanumeric() => outside(source, out, c)?,
         _ if c.is_ascii_alphanumeric() => return Err(unsupported(source)),
         _ => literal(out, c),
@@ -107,7 +107,7 @@ fn coded_literal(out: &mut String, code: u32) {
 }
 
 /// Translates an octal, hexadecimal, Unicode or control-character escape.
-fn coded(source: &mut Source, out: &mut String, kind: char) -> Result<(), SyntaxError> {
+fn translate_code_escape(source: &mut Source, out: &mut String, kind: char) -> Result<(), SyntaxError> {
     let code = match kind {
         'c' => match source.next() {
             Some(c) => u32::from(c) ^ 64,

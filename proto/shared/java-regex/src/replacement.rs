@@ -27,8 +27,8 @@ impl Replacement {
                     rest.next()
                         .ok_or_else(|| problem("character to be escaped is missing"))?,
                 ),
-                '$' if rest.next_if_eq(&'{').is_some() => named(&mut rest, pattern, variables)?,
-                '$' => numbered(&mut rest, pattern.captures_len())?,
+                '$' if rest.next_if_eq(&'{').is_some() => parse_group_name(&mut rest, pattern, variables)?,
+                '$' => parse_group_number(&mut rest, pattern.captures_len())?,
                 other => Piece::Char(other),
             });
         }
@@ -50,7 +50,7 @@ impl Replacement {
 }
 
 /// Parses the group number that follows a `$`.
-fn numbered(rest: &mut Rest<'_>, group_count: usize) -> Result<Piece, PatternError> {
+fn parse_group_number(rest: &mut Rest<'_>, group_count: usize) -> Result<Piece, PatternError> {
     let digit = |c: &char| usize::try_from(c.to_digit(10)?).ok();
     let first = rest
         .next()
@@ -70,7 +70,7 @@ fn numbered(rest: &mut Rest<'_>, group_count: usize) -> Result<Piece, PatternErr
 }
 
 /// Parses the name that follows `${`.
-fn named(rest: &mut Rest<'_>, pattern: &Regex, variables: &[&str]) -> Result<Piece, PatternError> {
+fn parse_group_name(rest: &mut Rest<'_>, pattern: &Regex, variables: &[&str]) -> Result<Piece, PatternError> {
     // The group names of a leniently compiled pattern can have other characters, such as `_`.
     let is_in_name = |c: &char| {
         c.is_ascii_alphanumeric() || pattern.capture_names().flatten().any(|name| name.contains(*c))

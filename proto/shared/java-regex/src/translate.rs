@@ -41,7 +41,7 @@ pub(super) fn translate(pattern: &str) -> Result<Translation, SyntaxError> {
                 out.push(')');
             }
             '#' if source.flags.comments => while source.next().is_some_and(|c| c != '\n') {},
-            '{' => counted(&mut source, &mut out)?,
+            '{' => translate_counted_repetition(&mut source, &mut out)?,
             other => out.push(other),
         }
     }
@@ -223,7 +223,7 @@ fn group_name(source: &mut Source) -> Result<String, SyntaxError> {
 }
 
 /// Translates a counted repetition whose `{` has been consumed. Java allows no other use of an unescaped `{`.
-fn counted(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
+fn translate_counted_repetition(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
     let start = source.at - 1;
     if !source.peek().is_some_and(|c| c.is_ascii_digit()) {
         return Err(source.problem("Illegal repetition"));

@@ -17,7 +17,7 @@ use tokio::process::Command;
 use self::run::Run;
 use self::scenario::Scenario;
 use crate::areas::Summary;
-use crate::systems::{Jars, Environment, Scripted, Side, Systems};
+use crate::systems::{Environment, Jars, Scripted, Side, Systems};
 use crate::{Outcome, say};
 
 /// Seeds that have failed before, and so are part of every run.

@@ -32,7 +32,7 @@ use self::registry::Registry;
 use self::run::Runner;
 use self::settings::Settings;
 use crate::areas::{Summary, table};
-use crate::systems::{Jars, Environment, Side, Systems};
+use crate::systems::{Environment, Jars, Side, Systems};
 use crate::{Outcome, say};
 
 const CASES_PER_GROUP: usize = 20;

@@ -12,7 +12,7 @@ use crate::Outcome;
 use crate::areas::{self, Summary, table};
 use crate::records::{Case, Mismatch, Runner, differences};
 use crate::rest::{self, Difference, Script};
-use crate::systems::{Jars, Environment, Request, Side, Systems};
+use crate::systems::{Environment, Jars, Request, Side, Systems};
 use crate::validations::Validation;
 
 /// The plugin names that `tests/services` uses.

@@ -23,7 +23,7 @@ pub(super) fn obsolete(
     if let Some(skipped) = skipped.find(|skipped| skipped.may_hold == MayHold::Anything) {
         return Err(ApplyError::Incomplete(skipped.origin.clone()));
     }
-    let defined = defined(input, given);
+    let defined = defined_names(input, given);
     let mut obsolete = Vec::new();
     for source in &input.sources {
         obsolete.extend(no_longer_defined(input, source, &defined, stored)?);
@@ -39,7 +39,7 @@ pub(in crate::commands) fn withhold_doubtful_sources(
     stored: &StoredConnectors,
     printer: &Printer,
 ) {
-    let defined = defined(input, given);
+    let defined = defined_names(input, given);
     let mut doubtful = HashSet::new();
     for source in input.source_directories.keys() {
         let reason = match no_longer_defined(input, source, &defined, stored) {
@@ -65,7 +65,7 @@ pub(in crate::commands) fn withhold_doubtful_sources(
 }
 
 /// Returns the names of the input's connectors, including the skipped ones.
-fn defined<'a>(input: &'a Input, given: Option<&'a str>) -> HashSet<&'a str> {
+fn defined_names<'a>(input: &'a Input, given: Option<&'a str>) -> HashSet<&'a str> {
     let skipped = input
         .skipped
         .iter()

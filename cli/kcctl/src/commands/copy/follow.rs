@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use towpath_wire::v1::{CopyStatus, Pipeline, PipelineFinding};
 
-use super::{LIVE, RECEIVING, copied, progress, seconds, warn_of_changes};
+use super::{LIVE, RECEIVING, progress, seconds, table_copied_line, warn_of_changes};
 use crate::api::{ApiError, if_found};
 use crate::commands::diagnosis::without_class;
 use crate::printer::Printer;
@@ -103,7 +103,7 @@ impl Follower<'_> {
                 let is_live = table.state == LIVE;
                 let was_live = known.insert(table.name.clone(), is_live);
                 if is_live && !was_live.unwrap_or(is_from_earlier_run) {
-                    self.printer.note(&copied(table, &place));
+                    self.printer.note(&table_copied_line(table, &place));
                     warn_of_changes(self.printer, table, &place);
                 }
             }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use towpath_rest::health::Severity;
 use towpath_wire::v1::CopyStatus;
 
-use super::{LIVE, LOADING, PARKED, RECEIVING, copied, problem, progress, warn_of_changes};
+use super::{LIVE, LOADING, PARKED, RECEIVING, problem, progress, table_copied_line, warn_of_changes};
 use crate::api::if_found;
 use crate::commands::diagnosis::without_class;
 use crate::commands::health::with_fix;
@@ -144,7 +144,7 @@ impl Waiting<'_> {
         let lag = status.lag_ms.map(Duration::from_millis);
         let backlog = lag.filter(|lag| self.goal.must_catch_up && *lag > self.began_at.elapsed());
         status.has_all_tables &= is_current && backlog.is_none();
-        let outdated = self.outdated(&status);
+        let outdated = self.describe_missing_change(&status);
         let is_known = status.has_all_tables && outdated.is_none();
 
         status
@@ -179,7 +179,7 @@ impl Waiting<'_> {
 
     /// Describes the part of the change that a full report lacks. Counting this as a problem ends the wait for a table
     /// that never appears.
-    fn outdated(&self, status: &CopyStatus) -> Option<String> {
+    fn describe_missing_change(&self, status: &CopyStatus) -> Option<String> {
         let reported: BTreeSet<_> = status.tables.iter().map(|table| &table.name).collect();
         let missing = self.goal.added.iter().filter(|name| !reported.contains(name));
         let remaining = self.goal.removed.iter().filter(|name| reported.contains(name));
@@ -213,7 +213,7 @@ impl Waiting<'_> {
                 let line = if self.goal.is_continued {
                     format!("Table {}{} is live", sanitize_line(name), self.place())
                 } else {
-                    copied(table, &self.place())
+                    table_copied_line(table, &self.place())
                 };
                 outcomes.add(
                     &line,

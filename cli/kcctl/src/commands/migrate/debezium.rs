@@ -19,10 +19,10 @@ pub(super) async fn with_version(
         Some(Unpinned::NativeConnector(class) | Unpinned::OtherConnector(class)) => {
             match sides.connect.cluster.status(name).await?.connector.version {
                 Some(version) => Some(version),
-                None => installed(sides, class).await?,
+                None => newest_installed_version(sides, class).await?,
             }
         }
-        Some(Unpinned::Transform(class)) => installed(sides, class).await?,
+        Some(Unpinned::Transform(class)) => newest_installed_version(sides, class).await?,
         None => None,
     };
 
@@ -39,7 +39,7 @@ pub(super) async fn with_version(
 }
 
 /// Returns the newest version of a class in Kafka Connect.
-async fn installed(sides: &Sides<'_>, class: &str) -> Result<Option<String>, CommandError> {
+async fn newest_installed_version(sides: &Sides<'_>, class: &str) -> Result<Option<String>, CommandError> {
     let plugins = sides.connect.cluster.plugins().await?.into_iter();
     let same = plugins.filter(|plugin| plugin.class == class || plugin.class.ends_with(&format!(".{class}")));
     let versions = same.filter_map(|plugin| plugin.version);

@@ -269,7 +269,7 @@ impl<'a> Pipeline<'a> {
             return scope.unknown(key, self.config);
         }
         if let Some((list, _)) = CHAINS.iter().find(|(list, _)| below(key, list).is_some()) {
-            return unlisted(self.config, list, below(key, list)?);
+            return unlisted_alias_warning(self.config, list, below(key, list)?);
         }
         let (converter, _) = CONVERTERS.iter().find(|(name, _)| below(key, name).is_some())?;
         let is_same_in_worker = self
@@ -306,7 +306,9 @@ pub(super) fn check_connector(
         }
         match key.strip_prefix(TOPIC_CREATION_PREFIX) {
             Some(rest) if is_source && below(rest, "default").is_some() => None,
-            Some(rest) if is_source && rest.contains('.') => unlisted(config, TOPIC_GROUPS, rest),
+            Some(rest) if is_source && rest.contains('.') => {
+                unlisted_alias_warning(config, TOPIC_GROUPS, rest)
+            }
             _ => connector.unknown(key, config),
         }
     });
@@ -370,7 +372,7 @@ fn unknown_keys(config: &ConfigMap, reason: impl Fn(&str) -> Option<String>) -> 
 }
 
 /// Returns a warning message if `rest`, which has the form `ALIAS.KEY`, does not start with an alias in `list`.
-fn unlisted(config: &ConfigMap, list: &str, rest: &str) -> Option<String> {
+fn unlisted_alias_warning(config: &ConfigMap, list: &str, rest: &str) -> Option<String> {
     if aliases(config, list).any(|alias| below(rest, alias).is_some()) {
         return None;
     }

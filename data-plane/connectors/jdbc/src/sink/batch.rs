@@ -10,7 +10,7 @@ use towpath_connector_kit::change_events::{self, Operation};
 use super::cell::{Cell, EncodedKey};
 use super::change;
 use super::ddl::Ddl;
-use super::layout::{Origin, CellSource};
+use super::layout::{CellSource, Origin};
 use super::plan::{Plan, RejectionReason};
 use super::settings::{InsertMode, SinkSettings};
 use super::store::{Action, Step, Target, TargetColumn};
@@ -310,7 +310,11 @@ pub(crate) fn decide<'p>(
 }
 
 /// Returns the columns for which a change event has a placeholder.
-fn unchanged_in_event(target: &Target, source: CellSource<'_>, plan: &Plan) -> Result<Vec<usize>, RejectionReason> {
+fn unchanged_in_event(
+    target: &Target,
+    source: CellSource<'_>,
+    plan: &Plan,
+) -> Result<Vec<usize>, RejectionReason> {
     let has_placeholder = |index: &usize| {
         let value = source.row_field(target.columns[*index].origin);
         value.is_some_and(change_events::is_placeholder)

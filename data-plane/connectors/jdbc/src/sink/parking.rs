@@ -67,7 +67,8 @@ impl Parking {
             }
         });
         parked.table.clone_from(table);
-        parked.retry_at = Some(Instant::now() + aligned(parked.backoff.next_wait(), towpath_clock::now_ms()));
+        parked.retry_at =
+            Some(Instant::now() + aligned_pause(parked.backoff.next_wait(), towpath_clock::now_ms()));
     }
 
     /// Retries the topic that has been due the longest. Only one is tried per batch, because each may wait again.
@@ -155,7 +156,7 @@ impl Parking {
 
 /// Returns the pause until the clock is at a multiple of `period`, but at least a quarter of that. All tasks thus retry
 /// together, instead of blocking the table's readers one after the other.
-fn aligned(period: Duration, now_ms: i64) -> Duration {
+fn aligned_pause(period: Duration, now_ms: i64) -> Duration {
     let period = i64::try_from(period.as_millis()).unwrap_or(i64::MAX);
     let least = period / 4;
     Duration::from_millis((least + (-now_ms - least).rem_euclid(period)).unsigned_abs())
@@ -168,7 +169,7 @@ mod tests {
     #[test]
     fn tasks_that_time_out_at_different_times_retry_together() {
         for (now_ms, pause_ms) in [(81_200, 6_800), (82_500, 5_500), (86_000, 2_000), (87_000, 9_000)] {
-            assert_eq!(aligned(MAX_PAUSE, now_ms), Duration::from_millis(pause_ms));
+            assert_eq!(aligned_pause(MAX_PAUSE, now_ms), Duration::from_millis(pause_ms));
         }
     }
 }

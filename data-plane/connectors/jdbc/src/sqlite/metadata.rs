@@ -55,7 +55,9 @@ pub(super) fn columns(first: &Row<'_>) -> Vec<Column> {
         .map(|(index, column)| {
             let value = first.get_ref(index).map_or(Type::Null, |value| value.data_type());
             let sql_type = match column.decl_type() {
-                Some(declaration) => declared(declaration).unwrap_or_else(|| preferred(declaration, value)),
+                Some(declaration) => {
+                    type_from_declaration(declaration).unwrap_or_else(|| infer_type(declaration, value))
+                }
                 None => stored(value),
             };
             let origin = statement.column_metadata(index).ok().flatten();
@@ -72,7 +74,7 @@ pub(super) fn columns(first: &Row<'_>) -> Vec<Column> {
 
 /// Maps a declared SQL type. Small integer types other than INTEGER map to the next wider Connect type, because the
 /// Java driver reports them as unsigned.
-fn declared(declaration: &str) -> Option<SqlType> {
+fn type_from_declaration(declaration: &str) -> Option<SqlType> {
     let (name, size) = declaration.split_once('(').unwrap_or((declaration, ""));
     Some(match name.trim().to_ascii_uppercase().as_str() {
         "BOOLEAN" => SqlType::Boolean,
@@ -97,7 +99,7 @@ fn declared(declaration: &str) -> Option<SqlType> {
 
 /// Infers the type of a column with an unknown declaration, such as JSON, from its first value. If that value is null,
 /// uses the declaration's SQLite type affinity, or else text, which can hold any later value.
-fn preferred(declaration: &str, first: Type) -> SqlType {
+fn infer_type(declaration: &str, first: Type) -> SqlType {
     let name = declaration.to_ascii_uppercase();
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     match first {
@@ -155,10 +157,14 @@ mod tests {
             ("NUMERIC", SqlType::Numeric(fixed(0, 0))),
             ("datetime", SqlType::Timestamp),
         ] {
-            assert_eq!(declared(declaration), Some(expected), "{declaration}");
+            assert_eq!(
+                type_from_declaration(declaration),
+                Some(expected),
+                "{declaration}"
+            );
         }
 
-        assert_eq!(declared("TIME"), None);
+        assert_eq!(type_from_declaration("TIME"), None);
         assert_eq!(stored(Type::Real), SqlType::Double);
         for (declaration, first, expected) in [
             ("JSON", Type::Null, SqlType::Text),
@@ -166,7 +172,7 @@ mod tests {
             ("INT UNSIGNED", Type::Null, SqlType::BigInt),
             ("LONGBLOB", Type::Null, SqlType::Binary),
         ] {
-            assert_eq!(preferred(declaration, first), expected, "{declaration}");
+            assert_eq!(infer_type(declaration, first), expected, "{declaration}");
         }
     }
 }

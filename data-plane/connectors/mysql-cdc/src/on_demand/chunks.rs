@@ -20,7 +20,7 @@ use crate::captured::Captured;
 use crate::database::Database;
 use crate::settings::Settings;
 use crate::snapshot::REPEATABLE_READ;
-use crate::snapshot::keys::{RangeKey, select_all};
+use crate::snapshot::keys::{RangeKey, select_all_sql};
 use crate::snapshot::lock::{
     FROZEN_TIMEOUT, LOCK_WAIT_TIMEOUT, MAX_TIMEOUT, limit_lock_waits, limit_silence, limit_statements,
 };
@@ -240,7 +240,7 @@ impl Reader {
     pub(super) async fn probe(&self, connection: &mut Connection) -> Result<()> {
         let sql = format!(
             "{} WHERE {} LIMIT 0",
-            select_all(&self.captured, Some(&self.key)),
+            select_all_sql(&self.captured, Some(&self.key)),
             self.filter
         );
         begin(connection).await?;
@@ -365,7 +365,7 @@ impl Reader {
             Ok::<_, ConnectorError>(format!("WHERE {filter} AND {range} ORDER BY {key}"))
         };
 
-        let select = select_all(&self.captured, Some(&self.key));
+        let select = select_all_sql(&self.captured, Some(&self.key));
         let (sql, bound) = if self.is_unique {
             (format!("{select} {} LIMIT {size}", rest(maximum)?), None)
         } else {

@@ -43,7 +43,7 @@ impl Barrier {
 
     /// Returns whether queries see every transaction before `end`. Checks at least once, and then until `deadline`.
     pub(crate) async fn wait(&mut self, connection: &mut Connection, deadline: Instant) -> Result<bool> {
-        while !self.is_passed(connection).await? {
+        while !self.try_pass(connection).await? {
             if Instant::now() >= deadline {
                 return Ok(false);
             }
@@ -58,7 +58,7 @@ impl Barrier {
         self.prepared.is_some()
     }
 
-    async fn is_passed(&mut self, connection: &mut Connection) -> Result<bool> {
+    async fn try_pass(&mut self, connection: &mut Connection) -> Result<bool> {
         if self.prepared.is_none() && !self.are_commits_visible(connection).await? {
             return Ok(false);
         }

@@ -129,7 +129,7 @@ pub(crate) fn range_condition<T>(
 }
 
 /// The start of a statement that reads a table. Naming the columns includes the invisible ones.
-pub(crate) fn select_all(captured: &Captured, key: Option<&RangeKey>) -> String {
+pub(crate) fn select_all_sql(captured: &Captured, key: Option<&RangeKey>) -> String {
     let table = &captured.table;
     let used = captured.layout.used_columns();
     // The user may have no right to read an excluded column.

@@ -10,7 +10,7 @@ use towpath_mysql_history::Renames;
 use towpath_mysql_wire::{Flavor, TextRow};
 
 use super::changed;
-use super::keys::{RangeKey, select_all};
+use super::keys::{RangeKey, select_all_sql};
 use super::lock::limit_statements;
 use super::tables::{Declared, captured_tables, describe, list_tables, quoted};
 use crate::captured::Captured;
@@ -77,7 +77,7 @@ impl TableRead {
         if let Some(statement) = &self.custom_statement {
             return Ok(statement.clone());
         }
-        let select = select_all(&self.captured, self.key.as_ref());
+        let select = select_all_sql(&self.captured, self.key.as_ref());
         let Some(key) = &self.key else { return Ok(select) };
         let condition = key.between(&self.captured, range.after.as_deref(), range.through.as_deref())?;
         // Reading the index avoids a sort of the whole table before the first row.

@@ -6,7 +6,7 @@ use towpath_connect::ConfigKey;
 use towpath_connector_kit::SettingError;
 use towpath_connector_kit::key::secret;
 
-use super::{Connection, allowed, label, needs_own_credentials};
+use super::{Connection, allowed, credentials_required_error, label};
 use crate::settings::Values;
 
 const ACCOUNT: &str = "azblob.account.name";
@@ -45,7 +45,7 @@ pub(super) fn store(
             SettingError::new(SAS, "must be a query such as `sv=…&sig=…`"),
         )
     } else if connection.endpoint.is_some() || super::transport::proxy_can_intercept_tls(values) {
-        return Err(needs_own_credentials(KEY));
+        return Err(credentials_required_error(KEY));
     } else {
         (
             MicrosoftAzureBuilder::from_env(),

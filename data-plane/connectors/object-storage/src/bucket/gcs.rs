@@ -10,7 +10,7 @@ use towpath_connector_kit::SettingError;
 use towpath_connector_kit::key::{secret, text};
 use towpath_token_logins::TokenLogin;
 
-use super::{Connection, allowed, needs_own_credentials};
+use super::{Connection, allowed, credentials_required_error};
 use crate::settings::Values;
 
 const PATH: &str = "gcs.credentials.path";
@@ -50,7 +50,7 @@ pub(super) fn store(
             ),
         )
     } else if connection.endpoint.is_some() || super::transport::proxy_can_intercept_tls(values) {
-        return Err(needs_own_credentials(JSON));
+        return Err(credentials_required_error(JSON));
     } else if let Some(path) = values.optional(PATH) {
         (
             GoogleCloudStorageBuilder::new().with_application_credentials(path),

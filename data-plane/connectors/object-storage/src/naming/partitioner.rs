@@ -9,7 +9,7 @@ use towpath_connector_kit::key::{choice, list, long, text};
 use towpath_java_time::zone::{UTC, Zone};
 
 use super::path_format::PathFormat;
-use super::{Name, Timestamps, escaped, field, field_error, usable};
+use super::{Name, Timestamps, escape_path_segment, field, field_error, usable};
 use crate::settings::{Values, class_name};
 use crate::zone::read_zone;
 
@@ -123,7 +123,7 @@ impl Partitioner {
         };
 
         let schema = || {
-            escaped(
+            escape_path_segment(
                 record
                     .value_schema
                     .as_ref()
@@ -229,5 +229,8 @@ fn field_directory(record: &ConnectRecord, name: &str) -> Result<String> {
             ) && !matches!(schema.name(), Some(logical::DATE | logical::TIME | logical::TIMESTAMP))
         })
     })?;
-    Ok(format!("{name}={}", escaped(&java_text::to_string(value))))
+    Ok(format!(
+        "{name}={}",
+        escape_path_segment(&java_text::to_string(value))
+    ))
 }

@@ -268,7 +268,11 @@ pub(crate) async fn take_if_missing(database: &mut Database, records: &mut Recor
 }
 
 /// `auto.backfill` prefers the replica identity's index, so enabling it can change the key of a table that has records.
-async fn first_baseline(database: &mut Database, survey: &CatalogSnapshot, is_resumed: bool) -> Result<Baseline> {
+async fn first_baseline(
+    database: &mut Database,
+    survey: &CatalogSnapshot,
+    is_resumed: bool,
+) -> Result<Baseline> {
     let mut baseline = Baseline::from_survey(survey);
     if is_resumed {
         let indexed = survey.tables.iter().filter(|table| table.own.key != 0);

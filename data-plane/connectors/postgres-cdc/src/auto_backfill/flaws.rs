@@ -2,7 +2,7 @@
 
 use towpath_postgres_wire::quote_identifier;
 
-use super::survey::{Attribute, Relation, CatalogSnapshot, Surveyed};
+use super::survey::{Attribute, CatalogSnapshot, Relation, Surveyed};
 use crate::database::quoted;
 use crate::settings::Settings;
 use crate::writes::rejection;

@@ -14,7 +14,10 @@ const CHILDREN: &str = "SELECT h.inhparent, n.nspname, c.relname FROM pg_catalog
     JOIN pg_catalog.pg_class c ON c.oid = h.inhrelid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
     WHERE NOT c.relispartition AND c.relkind = 'r' AND c.relpersistence <> 't'";
 
-pub(crate) async fn inheritance_finding(database: &mut Database, survey: &CatalogSnapshot) -> Result<Option<Finding>> {
+pub(crate) async fn inheritance_finding(
+    database: &mut Database,
+    survey: &CatalogSnapshot,
+) -> Result<Option<Finding>> {
     let copied = survey.tables.iter().map(|table| (table.listed.oid, &table.name));
     let copied: BTreeMap<u32, &String> = copied.collect();
     let mut parents = BTreeSet::new();

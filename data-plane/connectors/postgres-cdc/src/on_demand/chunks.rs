@@ -147,7 +147,7 @@ impl Reader {
 
     /// Fails if the role may not read the table or the condition is invalid.
     pub(crate) async fn probe(&self, database: &mut Database) -> Result<()> {
-        let sql = format!("{} LIMIT 0", self.select(&Cursor::default()));
+        let sql = format!("{} LIMIT 0", self.select_sql(&Cursor::default()));
         match query(database, &sql).await {
             // The server has rejected the request's condition, or the role's access.
             Err(error) if error.code().is_some() && !error.is_transient() => {
@@ -225,7 +225,7 @@ impl Reader {
             && database.connection.server_version() >= 130_000;
         let ties = if has_ties { "WITH TIES" } else { "ONLY" };
         let preamble = self.preamble;
-        let select = self.select(cursor);
+        let select = self.select_sql(cursor);
         let sql = format!("{preamble}{select} FETCH FIRST {size} ROWS {ties}");
 
         let (received, horizon) = match self.query_rows(database, &sql).await? {
@@ -277,7 +277,7 @@ impl Reader {
     }
 
     /// Builds the query for all rows. It ends with a condition, to which others can be added.
-    fn select_all(&self) -> String {
+    fn select_all_sql(&self) -> String {
         let table = &self.captured.table;
         let used = self.captured.layout.used_columns();
         // The role may have no right to read an excluded column.
@@ -291,8 +291,8 @@ impl Reader {
         format!("SELECT {columns} FROM {} WHERE {}", self.rows, self.filter)
     }
 
-    fn select(&self, cursor: &Cursor) -> String {
-        let mut sql = self.select_all();
+    fn select_sql(&self, cursor: &Cursor) -> String {
+        let mut sql = self.select_all_sql();
         let key = self.key_list("");
         if self.is_sample {
             return format!("{sql} AND ({key}) IS NOT NULL");

@@ -132,7 +132,7 @@ impl Gate {
     }
 
     /// Waits briefly until queries see every transaction that may have been streamed, and returns whether they do.
-    pub(crate) async fn is_all_visible(&mut self, database: &mut Database) -> Result<bool> {
+    pub(crate) async fn check_all_visible(&mut self, database: &mut Database) -> Result<bool> {
         let oldest = self
             .unseen
             .first()

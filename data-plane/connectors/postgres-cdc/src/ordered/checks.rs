@@ -150,8 +150,8 @@ impl Checks {
 
     /// Whether a new snapshot sees all streamed transactions. A commit is streamed before a synchronous standby has
     /// confirmed it, and is visible only afterwards.
-    pub(super) async fn is_all_visible(&mut self) -> Result<bool> {
-        self.gate.is_all_visible(&mut self.database).await
+    pub(super) async fn check_all_visible(&mut self) -> Result<bool> {
+        self.gate.check_all_visible(&mut self.database).await
     }
 
     /// Makes sure that the last check sees this streamed transaction.
@@ -160,7 +160,7 @@ impl Checks {
             return Ok(());
         }
         let deadline = Instant::now() + VISIBILITY_TIMEOUT;
-        while !self.is_all_visible().await? && self.gate.unseen.contains(&xid) {
+        while !self.check_all_visible().await? && self.gate.unseen.contains(&xid) {
             if Instant::now() >= deadline {
                 return Err(ConnectorError::retriable(format!(
                     "transaction {xid} is in the log, but queries do not see it, so its tables cannot be described; check \

@@ -25,7 +25,7 @@ use self::types::Member;
 pub(super) use self::types::Types;
 use super::rows::{RowEncoder, Treatment};
 use crate::auto_backfill::fingerprint::{EXCLUDED, Fingerprint, digest, hash};
-use crate::auto_backfill::survey::{Attribute, Relation, CatalogSnapshot, Surveyed};
+use crate::auto_backfill::survey::{Attribute, CatalogSnapshot, Relation, Surveyed};
 use crate::database::{joined, parsed, quoted};
 use crate::settings::Settings;
 
@@ -346,7 +346,9 @@ impl Definition {
 
     fn set_texts(&mut self, text_owner: TextOwner, texts: Option<&Vec<String>>) {
         match (text_owner, texts.and_then(|texts| texts.split_first())) {
-            (TextOwner::Column(index), Some((text, _))) => self.table.columns[index].expression.clone_from(text),
+            (TextOwner::Column(index), Some((text, _))) => {
+                self.table.columns[index].expression.clone_from(text)
+            }
             (TextOwner::Column(_), None) => self.flaws.push(Flaw::with_advice(
                 FlawKind::Unsupported,
                 "it is locked, so the expression of a generated column cannot be read",
@@ -443,11 +445,11 @@ impl Definition {
 
     /// Selects the columns of [`Table::layout`]. The query ends in a condition.
     pub(crate) fn select(&self) -> String {
-        format!("{} WHERE {}", self.select_all(), self.condition())
+        format!("{} WHERE {}", self.select_all_sql(), self.condition())
     }
 
     /// Like [`Self::select`], but without the row condition, which could prune partitions and leave them unlocked.
-    pub(super) fn select_all(&self) -> String {
+    pub(super) fn select_all_sql(&self) -> String {
         let listed = &self.surveyed.listed;
         let only = if listed.is_partitioned { "" } else { "ONLY " };
         format!("SELECT {} FROM {only}{}", self.select_list(), quoted(&listed.id))

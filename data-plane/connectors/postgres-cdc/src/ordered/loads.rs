@@ -56,7 +56,7 @@ impl Loads {
             return Ok(());
         }
 
-        let opened = if checks.is_all_visible().await? {
+        let opened = if checks.check_all_visible().await? {
             let fix = "make sure that the connector's role can open more connections";
             self.open(&mut group, &checks.database.settings)
                 .await
@@ -255,7 +255,7 @@ fn begin_work(
 async fn lock(connection: &mut Connection, group: &[&Definition]) -> Result<Option<Error>> {
     let queries: String = group
         .iter()
-        .map(|definition| definition.select_all() + " LIMIT 0;")
+        .map(|definition| definition.select_all_sql() + " LIMIT 0;")
         .collect();
     let error = connection
         .query(&format!("SAVEPOINT s; SET LOCAL search_path TO DEFAULT; {queries} SET LOCAL search_path = pg_catalog; RELEASE s"))

@@ -104,7 +104,7 @@ impl Bounds {
         let predicates: Vec<_> = known.filter(|predicate| !predicate.is_empty()).collect();
         if predicates.len() < lost.len()
             || !verbatim_columns(definition).starts_with(&bounds.columns)
-            || !checks.is_all_visible().await?
+            || !checks.check_all_visible().await?
         {
             return Ok(None);
         }

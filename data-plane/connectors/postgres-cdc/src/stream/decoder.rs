@@ -99,7 +99,7 @@ impl Decoder {
     }
 
     /// With `auto.backfill`, returns whether a change is dropped because its table is withheld or will be reloaded.
-    fn is_dropped(&mut self, kind: Kind, relation: u32, records: &mut Records) -> bool {
+    fn drop_or_observe(&mut self, kind: Kind, relation: u32, records: &mut Records) -> bool {
         if !self.relations.admits(relation, None, records) {
             return true;
         }
@@ -280,7 +280,7 @@ impl Decoder {
             return Ok(false);
         };
 
-        let is_dropped = self.is_dropped(kind, relation, records);
+        let is_dropped = self.drop_or_observe(kind, relation, records);
         let Some(table) = self.relations.get(relation)?.filter(|_| !is_dropped) else {
             // With `auto.backfill`, such a partition is withheld.
             if kind != Kind::Truncate && records.baseline.is_none() {

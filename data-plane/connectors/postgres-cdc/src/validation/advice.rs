@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use towpath_cdc::validation::MAX_LISTED;
 
 use super::tables::{Table, Tables};
-use super::{alter_each, names};
+use super::{alter_each_sql, names};
 use crate::database::joined;
 
 const FULL: &str = "REPLICA IDENTITY FULL";
@@ -53,7 +53,7 @@ pub(super) fn full_identity(tables: &[&Table], all: &Tables) -> String {
     let mut restricted = tables.to_vec();
     restricted.retain(|table| all.with_ancestors(table).any(|table| table.has_column_list));
     if restricted.is_empty() {
-        format!("run `{}`", alter_each(tables, FULL))
+        format!("run `{}`", alter_each_sql(tables, FULL))
     } else {
         format!(
             "publish {} without a column list and only then set `{FULL}`",

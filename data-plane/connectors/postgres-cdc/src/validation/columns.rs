@@ -87,7 +87,7 @@ impl<'a> Columns<'a> {
     }
 
     /// The tables and partitions whose updates or deletes are captured, each with the table that their records describe.
-    fn changed(&self) -> Vec<(&'a Table, &Described)> {
+    fn tables_with_captured_changes(&self) -> Vec<(&'a Table, &Described)> {
         let tables = self.publication.tables_needing_identity().into_iter();
         let described = |table| self.described.get(&self.publication.sender(table).id);
         tables
@@ -145,7 +145,7 @@ impl<'a> Columns<'a> {
             let mut key = self.key_names(described).into_iter();
             key.any(|column| self.identities.omits(table, column))
         };
-        let affected = self.changed().into_iter().filter(lacks_key);
+        let affected = self.tables_with_captured_changes().into_iter().filter(lacks_key);
         let affected: Vec<_> = affected.map(|(table, _)| table).collect();
         if affected.is_empty() {
             return;
@@ -177,7 +177,7 @@ impl<'a> Columns<'a> {
             .filter(|reselect| reselect.reads_unavailable);
         let mut tables = Vec::new();
         let mut columns = BTreeSet::new();
-        for (table, described) in self.changed() {
+        for (table, described) in self.tables_with_captured_changes() {
             let id = &described.table.id;
             let is_lost = |name: &&String| {
                 self.identities.omits(table, name)

@@ -30,7 +30,7 @@ pub(super) async fn check(
     }
 
     let is_enabled = identity_trigger::is_enabled(connection, settings).await? == Some(true);
-    if let Some(names) = captured(connection, tables, "c.relreplident = 'i'").await? {
+    if let Some(names) = captured_table_names(connection, tables, "c.relreplident = 'i'").await? {
         let fix = "set another replica identity first";
         warn(
             findings,
@@ -46,7 +46,7 @@ pub(super) async fn check(
             "NOT c.relispartition AND c.oid IN (SELECT attrelid FROM pg_catalog.pg_attribute \
              WHERE (attgenerated = 'v' OR attgenerated = 's' AND NOT {has_stored}) AND NOT attisdropped)"
         );
-        if let Some(names) = captured(connection, tables, KEYLESS).await? {
+        if let Some(names) = captured_table_names(connection, tables, KEYLESS).await? {
             warn(
                 findings,
                 &format!("a {kind} column is added to {names}"),
@@ -57,7 +57,7 @@ pub(super) async fn check(
             check_conditions(tables, settings, findings);
         }
         // Without the trigger, every table has this risk.
-        if is_enabled && let Some(names) = captured(connection, tables, &unpublished).await? {
+        if is_enabled && let Some(names) = captured_table_names(connection, tables, &unpublished).await? {
             let fix = format!(
                 "the trigger cannot protect tables with {kind} columns, so replace their keys in one statement"
             );
@@ -80,7 +80,9 @@ pub(super) async fn check(
         return Ok(Some(sql));
     }
 
-    let Some(names) = captured(connection, tables, &format!("c.relkind = 'p' AND {KEYLESS}")).await? else {
+    let Some(names) =
+        captured_table_names(connection, tables, &format!("c.relkind = 'p' AND {KEYLESS}")).await?
+    else {
         return Ok(None);
     };
     let fix = format!(
@@ -116,7 +118,7 @@ fn check_conditions(tables: &Tables, settings: &Settings, findings: &mut Finding
 }
 
 /// The names of the captured tables whose row `c` in `pg_class` meets the condition.
-async fn captured(
+async fn captured_table_names(
     connection: &mut Connection,
     tables: &Tables,
     condition: &str,

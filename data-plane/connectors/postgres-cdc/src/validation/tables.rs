@@ -8,7 +8,7 @@ use towpath_postgres_wire::{Connection, Error, Tuple};
 
 use super::advice::{first_listed, grantable_role, missing_identities};
 use super::server::Server;
-use super::{Findings, USER, alter_each, names, sql_list};
+use super::{Findings, USER, alter_each_sql, names, sql_list};
 use crate::database::{is_true, joined, parsed};
 use crate::publication::LACKS_IDENTITY;
 use crate::settings::Settings;
@@ -148,7 +148,7 @@ impl Tables {
                 "the changes of unlogged tables cannot be captured: {}; run `{}{}`, or exclude the tables",
                 names(&unlogged),
                 missing_identities(first_listed(&unlogged), self),
-                alter_each(&unlogged, "SET LOGGED")
+                alter_each_sql(&unlogged, "SET LOGGED")
             );
             // A pattern may match such a table only because it happens to be in the schema.
             let severity = if unlogged.iter().any(|table| self.is_named(table, settings)) {

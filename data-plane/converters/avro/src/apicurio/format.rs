@@ -217,7 +217,7 @@ pub(super) fn define_json(def: ConfigDef) -> ConfigDef {
         reject(define_artifact_keys(def), &REQUEST_KEYS),
         &[(RESOLVER, JAVA_CLASS, &[DEFAULT_RESOLVER])],
     )
-    .warn_with(|config| unsupported(config, &ARTIFACT_KEYS, ""))
+    .warn_with(|config| unsupported_warnings(config, &ARTIFACT_KEYS, ""))
     .warn_with(|config| match Release::from_config(config) {
         Release::Ambiguous => vec![ConfigWarning::blocking(URL, ambiguous_url())],
         Release::Two | Release::Three | Release::Unknown => Vec::new(),
@@ -268,7 +268,7 @@ fn avro_2(config: &ConfigMap) -> ApicurioFormat {
 /// # Errors
 /// `Config` if a key selects another artifact.
 pub(super) fn of_json(config: &ConfigMap) -> Result<ApicurioFormat> {
-    fail_on_first(&unsupported(config, &ARTIFACT_KEYS, ""))?;
+    fail_on_first(&unsupported_warnings(config, &ARTIFACT_KEYS, ""))?;
     Ok(ApicurioFormat {
         artifact_type: "KCONNECT",
         id_kind: match Release::from_config(config) {
@@ -300,19 +300,19 @@ fn is(config: &ConfigMap, key: &str, expected: &str) -> bool {
 
 fn unsupported_avro(config: &ConfigMap) -> Vec<ConfigWarning> {
     let mut found = match Release::for_avro(config) {
-        Release::Two => unsupported(config, &AVRO_2, " with Apicurio 2"),
-        Release::Ambiguous => unsupported(config, &AVRO_3, " with a URL that has no API path"),
-        Release::Three => unsupported(config, &AVRO_3, " with Apicurio 3"),
+        Release::Two => unsupported_warnings(config, &AVRO_2, " with Apicurio 2"),
+        Release::Ambiguous => unsupported_warnings(config, &AVRO_3, " with a URL that has no API path"),
+        Release::Three => unsupported_warnings(config, &AVRO_3, " with Apicurio 3"),
         // Reject only what neither release supports. The task checks again with the resolved URL.
-        Release::Unknown if unsupported(config, &AVRO_3, "").is_empty() => Vec::new(),
-        Release::Unknown => unsupported(config, &AVRO_2, ""),
+        Release::Unknown if unsupported_warnings(config, &AVRO_3, "").is_empty() => Vec::new(),
+        Release::Unknown => unsupported_warnings(config, &AVRO_2, ""),
     };
-    found.extend(unsupported(config, &ARTIFACT_KEYS, ""));
+    found.extend(unsupported_warnings(config, &ARTIFACT_KEYS, ""));
     found
 }
 
 /// `scope` ends the message.
-fn unsupported(config: &ConfigMap, keys: &[Supported], scope: &str) -> Vec<ConfigWarning> {
+fn unsupported_warnings(config: &ConfigMap, keys: &[Supported], scope: &str) -> Vec<ConfigWarning> {
     let check = |&(key, supported): &Supported| {
         let value = value(config, key)?;
         let is_supported = supported.iter().any(|known| known.eq_ignore_ascii_case(value));
@@ -330,7 +330,7 @@ fn rejected_in_new_connector(config: &ConfigMap) -> Vec<ConfigWarning> {
     if Release::for_avro(config) != Release::Two {
         return Vec::new();
     }
-    let mut found = unsupported(config, &AVRO_2_LOOKUP, " with Apicurio 2");
+    let mut found = unsupported_warnings(config, &AVRO_2_LOOKUP, " with Apicurio 2");
     if avro_2(config).uses_headers {
         found.extend(reject(ConfigDef::new(), &HEADER_KEYS).warnings(config));
     }

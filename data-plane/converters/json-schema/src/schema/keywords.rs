@@ -156,7 +156,11 @@ const STRING: &[&str] = &["minLength", "maxLength", "pattern"];
 ///
 /// # Errors
 /// `Data` if the JSON is not a schema or has an unresolvable reference.
-pub(super) fn load<'d>(documents: &'d Documents, dialect: Dialect, subschema: &Subschema<'d>) -> Result<Loaded<'d>> {
+pub(super) fn load<'d>(
+    documents: &'d Documents,
+    dialect: Dialect,
+    subschema: &Subschema<'d>,
+) -> Result<Loaded<'d>> {
     Loader {
         documents,
         dialect,

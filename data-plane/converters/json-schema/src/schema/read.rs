@@ -270,7 +270,12 @@ impl<'d> SchemaReader<'d> {
         Ok(builder)
     }
 
-    pub(super) fn property(&mut self, name: &str, subschema: &Subschema<'d>, is_required: bool) -> Result<SchemaRef> {
+    pub(super) fn property(
+        &mut self,
+        name: &str,
+        subschema: &Subschema<'d>,
+        is_required: bool,
+    ) -> Result<SchemaRef> {
         // A property with `connect.index` was written by a Kafka Connect converter. Such schemas have no `required`
         // list and mark optional fields as nullable instead, so a separate setting applies.
         let optional = !is_required

@@ -83,7 +83,13 @@ impl SchemaWriter<'_> {
         if !schema.is_optional() {
             return self.never_null(schema, nesting);
         }
-        let inner = self.never_null(schema, Nesting { index: None, ..nesting })?;
+        let inner = self.never_null(
+            schema,
+            Nesting {
+                index: None,
+                ..nesting
+            },
+        )?;
         Ok(one_of(&[NULL.to_owned(), inner], nesting))
     }
 

@@ -88,7 +88,7 @@ impl ValueReader<'_, '_> {
             return self.null(schema);
         }
         if !is_expected(schema.kind(), kind)
-            && let Some(value) = self.unexpected(schema, kind)?
+            && let Some(value) = self.read_mismatched_type(schema, kind)?
         {
             return Ok(value);
         }
@@ -124,7 +124,7 @@ impl ValueReader<'_, '_> {
     /// Handles a value whose JSON type differs from its schema's. Returns `None`, without consuming the value, if it
     /// should be replaced.
     #[cold]
-    fn unexpected(&mut self, schema: &Schema, kind: Kind) -> Read<Option<Value>> {
+    fn read_mismatched_type(&mut self, schema: &Schema, kind: Kind) -> Read<Option<Value>> {
         if recursion::is_placeholder(schema) {
             return Err(data(recursion::TOO_DEEP.to_owned()));
         }

@@ -176,7 +176,7 @@ impl<'a> Writer<'a> {
         }
 
         if names::is_union(schema) {
-            return self.chosen(schema, value);
+            return self.write_union_member(schema, value);
         }
         if variant::is_variant(schema) {
             return variant::append(self.out, value);
@@ -220,7 +220,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes the first field of a union that has a value.
-    fn chosen(&mut self, schema: &Schema, value: &Struct) -> Result<()> {
+    fn write_union_member(&mut self, schema: &Schema, value: &Struct) -> Result<()> {
         let mut fields = schema.fields().iter().zip(value.values());
         let chosen =
             fields.find(|(field, value)| !value.is_null() || default(&field.schema, self.settings).is_some());

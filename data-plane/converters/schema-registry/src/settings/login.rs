@@ -12,7 +12,7 @@ use towpath_key_stores::Login as Jaas;
 use towpath_token_logins::{TokenLogin, Tokens};
 use url::Url;
 
-use super::filled;
+use super::non_empty_value;
 
 const BASIC: &str = "basic.auth.credentials.source";
 const BEARER: &str = "bearer.auth.credentials.source";
@@ -183,9 +183,10 @@ impl OAuth {
         };
 
         let option = |name| kafka.and_then(|login| login.option(name));
-        let endpoint = filled(parsed, ENDPOINT).or(kafka.and(filled(parsed, KAFKA_ENDPOINT)));
+        let endpoint =
+            non_empty_value(parsed, ENDPOINT).or(kafka.and(non_empty_value(parsed, KAFKA_ENDPOINT)));
         let endpoint = endpoint.ok_or_else(|| missing(ENDPOINT, KAFKA_ENDPOINT))?;
-        let client = filled(parsed, CLIENT).or(option("clientId"));
+        let client = non_empty_value(parsed, CLIENT).or(option("clientId"));
         let client = client.ok_or_else(|| missing(CLIENT, "clientId"))?;
         let secret = secret(parsed, SECRET).or(option("clientSecret"));
         let secret = secret.ok_or_else(|| missing(SECRET, "clientSecret"))?;

@@ -142,7 +142,7 @@ impl Storage {
         digests.map(index).collect()
     }
 
-    pub(crate) fn create_table(&self, client: &Client, definition: &Table) -> String {
+    pub(crate) fn create_table_sql(&self, client: &Client, definition: &Table) -> String {
         let mut elements: Vec<_> = self.fields.iter().map(Field::declaration).collect();
         let mut order = list(self.fields_of(&self.key).into_iter().map(Field::quoted));
         if self.key.is_empty() {
@@ -167,7 +167,7 @@ impl Storage {
     }
 
     /// Returns the SQL that creates the view. With `DEFINER`, readers need no privileges on the storage.
-    pub(crate) fn create_view(&self, client: &Client) -> String {
+    pub(crate) fn create_view_sql(&self, client: &Client) -> String {
         let column = |field: &Field| format!("_towpath.{} AS {}", field.quoted(), identifier(&field.alias));
         format!(
             "CREATE OR REPLACE VIEW {} DEFINER = CURRENT_USER SQL SECURITY DEFINER AS (SELECT {} FROM {}) COMMENT {}",

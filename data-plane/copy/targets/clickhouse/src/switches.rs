@@ -69,7 +69,7 @@ impl Session {
         if catalog.is_foreign(client, &storage.view) {
             return Ok(());
         }
-        match client.execute(storage.create_view(client)).await {
+        match client.execute(storage.create_view_sql(client)).await {
             Err(error) if error.is_any(&["UNKNOWN_IDENTIFIER"]) => Ok(()),
             outcome => Ok(outcome?),
         }

@@ -15,7 +15,7 @@ impl Session {
         let serial = self.state.next_version();
         let replaced = self.state.storage(visible(place).mark());
         let mut storage = Storage::new(&place.definition, serial, replaced.map(AsRef::as_ref));
-        let statement = storage.create_table(&self.client, &place.definition);
+        let statement = storage.create_table_sql(&self.client, &place.definition);
         self.client.execute(statement).await.for_table(place)?;
         if place.role == Role::Visible {
             self.choose_destination(place, &mut storage).await?;

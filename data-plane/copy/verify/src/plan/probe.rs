@@ -167,7 +167,11 @@ impl Routes {
             View::Topic => ("source", "topic"),
             View::Target => ("sink", "target"),
         };
-        let refuse = |reason: &str| Err(Stop::Reader(format!("the {destination} cannot be compared: {reason}")));
+        let refuse = |reason: &str| {
+            Err(Stop::Reader(format!(
+                "the {destination} cannot be compared: {reason}"
+            )))
+        };
 
         if let Some(Effect::Invalid(reason)) =
             writes.iter().find(|effect| matches!(effect, Effect::Invalid(_)))
@@ -233,8 +237,9 @@ impl Routes {
 
         if !route.unstable.is_empty() {
             let names = list(route.unstable.values().collect());
-            let note =
-                format!("these fields of the {destination} differ from event to event, and are ignored: {names}");
+            let note = format!(
+                "these fields of the {destination} differ from event to event, and are ignored: {names}"
+            );
             self.notes.push(note);
             // A transform may have renamed an ignored column, so test for absence from the compared columns.
             let is_ignored = |name: &&Arc<str>| !route.columns.contains_key(&column_id(name));
@@ -256,7 +261,8 @@ impl Routes {
         }
 
         if !route.applies_deletes {
-            let note = format!("deletes do not reach the {destination}, so extra rows in it are not differences");
+            let note =
+                format!("deletes do not reach the {destination}, so extra rows in it are not differences");
             self.notes.push(note);
         }
     }

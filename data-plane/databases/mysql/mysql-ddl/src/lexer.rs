@@ -139,7 +139,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// The token whose opening quote is at `rest[open]`.
-    fn quoted(&self, rest: &[u8], open: usize, kind: Kind) -> (Kind, usize) {
+    fn quoted_token(&self, rest: &[u8], open: usize, kind: Kind) -> (Kind, usize) {
         let has_escapes = kind != Kind::QuotedName && self.dialect.has_backslash_escapes();
         let quote = rest.get(open);
         let mut at = open + 1;
@@ -162,12 +162,12 @@ impl<'a> Lexer<'a> {
         Some(match rest {
             [] => return None,
             [b'/', b'*', ..] => (Kind::Unclosed, rest.len()),
-            [b'`', ..] => self.quoted(rest, 0, Kind::QuotedName),
-            [b'"', ..] if self.dialect.has_ansi_quotes() => self.quoted(rest, 0, Kind::QuotedName),
-            [b'"' | b'\'', ..] => self.quoted(rest, 0, Kind::String),
-            [b'n' | b'N', b'\'', ..] => self.quoted(rest, 1, Kind::NationalString),
-            [b'x' | b'X', b'\'', ..] => self.quoted(rest, 1, Kind::Hex),
-            [b'b' | b'B', b'\'', ..] => self.quoted(rest, 1, Kind::Bits),
+            [b'`', ..] => self.quoted_token(rest, 0, Kind::QuotedName),
+            [b'"', ..] if self.dialect.has_ansi_quotes() => self.quoted_token(rest, 0, Kind::QuotedName),
+            [b'"' | b'\'', ..] => self.quoted_token(rest, 0, Kind::String),
+            [b'n' | b'N', b'\'', ..] => self.quoted_token(rest, 1, Kind::NationalString),
+            [b'x' | b'X', b'\'', ..] => self.quoted_token(rest, 1, Kind::Hex),
+            [b'b' | b'B', b'\'', ..] => self.quoted_token(rest, 1, Kind::Bits),
             [b'0'..=b'9', ..] if self.separator_end != Some(self.at) => number(rest).unwrap_or_else(word),
             [b'.', b'0'..=b'9', ..] if self.name_end != Some(self.at) => {
                 number(rest).unwrap_or((Kind::Symbol, 1))

@@ -54,7 +54,13 @@ impl<'a> Position<'a> {
         } else {
             RecordOrder::AtOffset
         };
-        let before_if = |is_before| if is_before { RecordOrder::Before } else { RecordOrder::After };
+        let before_if = |is_before| {
+            if is_before {
+                RecordOrder::Before
+            } else {
+                RecordOrder::After
+            }
+        };
 
         // Sequence numbers cannot order two positions with a setback between them. The files must agree, because a new
         // snapshot or an offset of Debezium starts counting again.

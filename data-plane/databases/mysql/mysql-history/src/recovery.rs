@@ -10,7 +10,7 @@ use tracing::warn;
 
 use crate::Scope;
 use crate::format::{Record, SNAPSHOT_START, TableChange};
-use crate::order::{self, RecordOrder, Position};
+use crate::order::{self, Position, RecordOrder};
 
 pub(crate) struct Recovery<'a> {
     scope: &'a Scope,

@@ -126,7 +126,7 @@ pub(crate) async fn read_all(connection: &mut Connection, policy: Policy<'_>) ->
         {
             all.push(Definition {
                 is_published: false,
-                ..Definition::new(database, create_database(database, &locales))
+                ..Definition::new(database, create_database_sql(database, &locales))
             });
         }
     }
@@ -134,7 +134,7 @@ pub(crate) async fn read_all(connection: &mut Connection, policy: Policy<'_>) ->
         let name = quote_identifier(database);
         let statements = [
             format!("DROP DATABASE IF EXISTS {name}"),
-            create_database(database, &locales),
+            create_database_sql(database, &locales),
             format!("USE {name}"),
         ];
         all.extend(statements.map(|sql| Definition::new(database, sql)));
@@ -149,7 +149,7 @@ pub(crate) async fn read_all(connection: &mut Connection, policy: Policy<'_>) ->
 }
 
 /// `locales` has each database's row with its character set and collation.
-fn create_database(database: &str, locales: &HashMap<&str, &TextRow>) -> String {
+fn create_database_sql(database: &str, locales: &HashMap<&str, &TextRow>) -> String {
     let locale = locales
         .get(database)
         .map(|row| format!(" CHARSET {} COLLATE {}", cell(row, 1), cell(row, 2)));

@@ -120,7 +120,7 @@ fn builder(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> Result<Opt
         if column.type_name.contains(' ') {
             return plain(Type::String);
         }
-        data(plain(Type::String), name).parameter("allowed", allowed(column, options))
+        data(plain(Type::String), name).parameter("allowed", allowed_parameter(column, options))
     };
 
     Ok(Some(match kind {
@@ -162,7 +162,7 @@ fn builder(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> Result<Opt
 }
 
 /// The parameter `allowed`. Of the escapes in the labels' SQL literals, Debezium resolves only those of quotes.
-fn allowed(column: &ColumnDef, options: &TypeOptions) -> String {
+fn allowed_parameter(column: &ColumnDef, options: &TypeOptions) -> String {
     let escaped = |literal: &String| {
         let unquoted = ['\'', '"', '`']
             .into_iter()

@@ -94,7 +94,7 @@ fn split_once(text: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
 
 /// Reads a string in double quotes, from just after the opening quote. Returns its content, in which a backslash
 /// escapes the next byte, and the text after the closing quote.
-fn quoted(text: &[u8]) -> Parsed<(Cow<'_, [u8]>, &[u8])> {
+fn read_quoted(text: &[u8]) -> Parsed<(Cow<'_, [u8]>, &[u8])> {
     let plain = text.iter().position(|&byte| byte == b'"' || byte == b'\\');
     let (start, mut rest) = text.split_at(plain.ok_or(ValueError::Malformed)?);
     let mut content = Cow::Borrowed(start);

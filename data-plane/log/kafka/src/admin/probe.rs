@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use towpath_kafka_api::ClientError;
 use towpath_librdkafka::{ErrorCode, TOKEN_LOGIN, ping};
 
-use super::{Admin, KafkaAdmin, answered, blocking};
+use super::{Admin, KafkaAdmin, await_response, blocking};
 use crate::errors::kafka_error;
 
 /// How long one wait for the cluster id blocks its thread.
@@ -59,7 +59,7 @@ impl Probe {
             Err(KafkaError::MetadataFetch(ErrorCode::OperationTimedOut))
         });
 
-        let id = answered(&client, WHAT, found).await?;
+        let id = await_response(&client, WHAT, found).await?;
         if admin.settings.get(TOKEN_LOGIN).is_some() {
             self.kept.get_or_init(|| client);
         }

@@ -84,7 +84,7 @@ pub(super) fn forward(output: impl Read) -> Option<String> {
                 entry.text.push_str(text);
             }
             (None, Some(_)) => {}
-            (None, None) => last = Some(printed(text)),
+            (None, None) => last = Some(entry_from_plain_line(text)),
         }
 
         // Treat the entry as complete when no further output is buffered.
@@ -107,7 +107,7 @@ fn entry(line: &str) -> Option<Entry> {
 }
 
 /// Makes an entry from an unformatted line, such as one that a plugin printed directly.
-fn printed(line: &str) -> Entry {
+fn entry_from_plain_line(line: &str) -> Entry {
     Entry {
         level: Level::INFO,
         thread: "output".to_owned(),

@@ -51,13 +51,13 @@ impl Expressions<'_> {
         if inputs.is_empty() && self.needs_table {
             self.report_no_table(findings);
         } else {
-            let mut unmatched_tables = unmatched(self.config, TABLE_LIST, captured);
+            let mut unmatched_tables = unmatched_expressions(self.config, TABLE_LIST, captured);
             if !unmatched_tables.is_empty() {
                 findings.validation_only(TABLE_LIST, self.describe_unmatched(&unmatched_tables));
             }
             unmatched_tables.retain(|expression| !matches_any(expression, excluded));
             self.report_missing(unmatched_tables, findings);
-            let unmatched_tables = unmatched(self.config, SNAPSHOT_LIST, captured);
+            let unmatched_tables = unmatched_expressions(self.config, SNAPSHOT_LIST, captured);
             if !unmatched_tables.is_empty() {
                 findings.warning(SNAPSHOT_LIST, self.describe_unmatched(&unmatched_tables));
             }
@@ -142,7 +142,7 @@ impl Expressions<'_> {
             config, namespace, ..
         } = *self;
         for (key, _) in config.iter().filter(|(key, _)| names_columns(key)) {
-            let unmatched = quoted(&unmatched(config, key, columns));
+            let unmatched = quoted(&unmatched_expressions(config, key, columns));
             if !unmatched.is_empty() {
                 let message = format!(
                     "no column of a captured table matches {unmatched}; an expression must match a whole \
@@ -228,7 +228,7 @@ fn names_columns(key: &str) -> bool {
 }
 
 /// The expressions in the value of `key` that match none of the names.
-fn unmatched(config: &ConfigMap, key: &str, names: &[String]) -> Vec<String> {
+fn unmatched_expressions(config: &ConfigMap, key: &str, names: &[String]) -> Vec<String> {
     let mut expressions = expressions(key, config.get(key).unwrap_or_default());
     // One pass over the names settles most entries of a long list.
     if key == TABLE_LIST

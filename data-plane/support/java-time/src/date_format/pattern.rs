@@ -76,7 +76,7 @@ pub(super) fn compile(pattern: &str) -> Result<Vec<Item>, PatternError> {
             if chars.next_if_eq(&'\'').is_some() {
                 push_text(&mut items, '\'');
             } else {
-                quoted(&mut items, &mut chars)?;
+                read_quoted(&mut items, &mut chars)?;
             }
         } else if c.is_ascii_alphabetic() {
             let mut count = 1;
@@ -108,7 +108,7 @@ fn part(letter: char, count: usize) -> Result<Part, PatternError> {
 }
 
 /// Reads literal text up to the closing quote. A doubled quote is a literal quote.
-fn quoted(
+fn read_quoted(
     items: &mut Vec<Item>,
     chars: &mut std::iter::Peekable<std::str::Chars<'_>>,
 ) -> Result<(), PatternError> {

@@ -149,7 +149,7 @@ impl PostgresTarget {
             if error.code() == Some(&SqlState::INTERNAL_ERROR) {
                 return DbError::Row(RowError::new(None, "the column's type cannot read it"));
             }
-            self.failed(error)
+            self.classify_error(error)
         })
     }
 
@@ -159,16 +159,16 @@ impl PostgresTarget {
         let rows = session
             .with_socket_timeout(session.client().query_typed_raw(sql, binds))
             .await?;
-        let mut rows = std::pin::pin!(rows.map_err(|error| self.failed(error))?);
+        let mut rows = std::pin::pin!(rows.map_err(|error| self.classify_error(error))?);
         while let Some(row) = session.with_socket_timeout(rows.next()).await? {
-            let row = row.map_err(|error| self.failed(error))?;
+            let row = row.map_err(|error| self.classify_error(error))?;
             page.push((0..types.len()).map(|index| types[index].value(&row, index)));
         }
         Ok(())
     }
 
     /// Classifies an error as for a write, which hides the keys and values that the server's message may quote.
-    fn failed(&self, error: tokio_postgres::Error) -> DbError {
+    fn classify_error(&self, error: tokio_postgres::Error) -> DbError {
         refused::while_writing(error, None, &self.session.display_url)
     }
 }

@@ -173,8 +173,11 @@ impl OffsetsTable {
     }
 
     pub(super) async fn read_all(&self, store: &mut dyn Store) -> Result<Rows, DbError> {
-        self.fetch(store, &self.select(&format!("connector='{}'", self.connector)))
-            .await
+        self.fetch(
+            store,
+            &self.select_sql(&format!("connector='{}'", self.connector)),
+        )
+        .await
     }
 
     /// `suffix` follows the condition for each row. Each row has its own subquery, so that no query plan can lock the rows
@@ -187,15 +190,15 @@ impl OffsetsTable {
     ) -> Result<Rows, DbError> {
         let mut rows = Rows::new();
         for chunk in partitions.iter().collect::<Vec<_>>().chunks(PARTITIONS_PER_QUERY) {
-            rows.extend(self.fetch(store, &self.select_each(chunk, suffix)).await?);
+            rows.extend(self.fetch(store, &self.select_each_sql(chunk, suffix)).await?);
         }
         Ok(rows)
     }
 
-    fn select_each(&self, partitions: &[&TopicPartition], suffix: &str) -> String {
+    fn select_each_sql(&self, partitions: &[&TopicPartition], suffix: &str) -> String {
         let selects = partitions
             .iter()
-            .map(|partition| self.select(&(self.condition(partition) + suffix)));
+            .map(|partition| self.select_sql(&(self.condition(partition) + suffix)));
         match self.database {
             Database::Sqlite => selects.collect::<Vec<_>>().join(" UNION ALL "),
             Database::MySql => format!("({})", selects.collect::<Vec<_>>().join(") UNION ALL (")),
@@ -208,13 +211,13 @@ impl OffsetsTable {
                     self.connector
                 );
                 let keys = keys.collect::<Vec<_>>().join(",");
-                let select = self.select(&condition);
+                let select = self.select_sql(&condition);
                 format!("SELECT found.* FROM (VALUES {keys}) wanted (t, p), LATERAL ({select}) found")
             }
         }
     }
 
-    fn select(&self, condition: &str) -> String {
+    fn select_sql(&self, condition: &str) -> String {
         let [id, tables] = if self.missing_columns.is_empty() {
             CHECK_COLUMNS
         } else {

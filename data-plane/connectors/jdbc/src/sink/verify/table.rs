@@ -362,19 +362,19 @@ impl<S: TargetSession> ComparedTable<S> {
 
     fn select(&self, clauses: &str) -> String {
         let columns = self.types.iter().enumerate();
-        let columns = columns.map(|(index, column_type)| column_type.select(self.qualified(index)));
+        let columns = columns.map(|(index, column_type)| column_type.select(self.qualified_column(index)));
         let columns: Vec<String> = columns.collect();
         let table = self.id.quoted(S::DATABASE);
         format!("SELECT {} FROM {table} AS t {clauses}", columns.join(","))
     }
 
     /// Without the table's alias, `ORDER BY` would sort by the selected expression of the same name.
-    fn qualified(&self, index: usize) -> String {
+    fn qualified_column(&self, index: usize) -> String {
         format!("t.{}", S::DATABASE.quoted(&self.names[index]))
     }
 
     fn order(&self, direction: &str) -> String {
-        let term = |index: &usize| format!("{} {direction}", self.qualified(*index));
+        let term = |index: &usize| format!("{} {direction}", self.qualified_column(*index));
         self.index_order.iter().map(term).collect::<Vec<_>>().join(",")
     }
 
@@ -382,7 +382,7 @@ impl<S: TargetSession> ComparedTable<S> {
     fn terms(&self, key: &[String]) -> Option<Vec<(String, String)>> {
         let term = |index: &usize| {
             Some((
-                self.qualified(*index),
+                self.qualified_column(*index),
                 self.types[*index].literal(key.get(*index)?)?,
             ))
         };

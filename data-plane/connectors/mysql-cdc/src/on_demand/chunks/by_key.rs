@@ -17,7 +17,7 @@ use super::{ReadError, Reader, begin, query_chunk};
 use crate::captured::Captured;
 use crate::database::Database;
 use crate::settings::Settings;
-use crate::snapshot::keys::{RangeKey, from_text, select_all, to_text};
+use crate::snapshot::keys::{RangeKey, from_text, select_all_sql, to_text};
 use crate::snapshot::lock::LOCK_WAIT_TIMEOUT;
 use crate::snapshot::tables::{Declared, LiveTable, describe, is_table_missing, lock_definition};
 
@@ -127,7 +127,7 @@ impl Reader {
         options: &Options,
         wanted: Wanted<'_>,
     ) -> Result<Chunk<Vec<TextRow>>> {
-        let select = select_all(&self.captured, None);
+        let select = select_all_sql(&self.captured, None);
         let sql = match wanted {
             Wanted::AnyRow => format!("{select} LIMIT 1"),
             Wanted::Keys(keys) => format!("{select} WHERE {}", self.key_condition(keys)?),

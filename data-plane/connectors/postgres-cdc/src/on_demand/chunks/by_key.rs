@@ -113,8 +113,8 @@ impl Reader {
         wanted: Wanted<'_>,
     ) -> Result<Chunk<(Vec<Tuple>, Horizon)>> {
         let sql = match wanted {
-            Wanted::AnyRow => format!("{} LIMIT 1", self.select_all()),
-            Wanted::Keys(keys) => format!("{} AND {}", self.select_all(), self.key_condition(keys)?),
+            Wanted::AnyRow => format!("{} LIMIT 1", self.select_all_sql()),
+            Wanted::Keys(keys) => format!("{} AND {}", self.select_all_sql(), self.key_condition(keys)?),
         };
 
         let began = Instant::now();

@@ -8,7 +8,7 @@ use towpath_postgres_wire::{Connection, Tuple, quote_identifier, quote_literal};
 
 use super::{Definition, field, grouped, oid_of};
 use crate::auto_backfill::fingerprint::EXCLUDED;
-use crate::auto_backfill::survey::{Attribute, Relation, CatalogSnapshot, Surveyed};
+use crate::auto_backfill::survey::{Attribute, CatalogSnapshot, Relation, Surveyed};
 use crate::database::{is_true, quoted};
 use crate::publication::{LACKS_IDENTITY, partly_published_tables, publish_generated_sql};
 use crate::settings::{Creation, Settings};
@@ -134,7 +134,11 @@ impl<'a> Inspector<'a> {
         let may_publish = flaws.iter().all(|flaw| !flaw.statements.is_empty());
 
         let mut unlogged = Vec::from_iter(self.log_referenced_tables(table));
-        unlogged.extend(alter_each(table, |relation| !relation.is_logged, "SET LOGGED"));
+        unlogged.extend(alter_each_sql(
+            table,
+            |relation| !relation.is_logged,
+            "SET LOGGED",
+        ));
         if may_publish && !unlogged.is_empty() {
             flaws.push(Flaw::with_statements(
                 FlawKind::Unlogged,
@@ -235,7 +239,7 @@ impl<'a> Inspector<'a> {
         Some(Flaw::with_statements(
             FlawKind::Identity,
             reason,
-            alter_each(table, is_lacking, "REPLICA IDENTITY FULL"),
+            alter_each_sql(table, is_lacking, "REPLICA IDENTITY FULL"),
         ))
     }
 
@@ -328,7 +332,7 @@ fn copied(table: &Surveyed) -> impl Iterator<Item = &Attribute> {
     attributes.filter(|one| !one.column.is_dropped() && one.column.treatment != EXCLUDED)
 }
 
-fn alter_each(table: &Surveyed, is_affected: impl Fn(&Relation) -> bool, action: &str) -> Vec<String> {
+fn alter_each_sql(table: &Surveyed, is_affected: impl Fn(&Relation) -> bool, action: &str) -> Vec<String> {
     let affected = table.relations().filter(|relation| is_affected(relation));
     affected
         .map(|relation| format!("ALTER TABLE {} {action};", relation.quoted))

@@ -92,7 +92,7 @@ impl Edit {
 
         new.drop_keys(clauses)?;
         new.follow_columns(old, &placed);
-        rewritten.extend(new.recomputed(retyped));
+        rewritten.extend(new.recomputed_columns(retyped));
         self.add_keys(&mut new, old, server);
         new.settle()?;
         Some(Edited {
@@ -219,7 +219,7 @@ impl Shape {
 
     /// The generated columns that may have other values once these columns are retyped. That also recomputes those that use
     /// a `TIMESTAMP`, in the session's time zone.
-    fn recomputed(&self, mut retyped: Vec<String>) -> Vec<u32> {
+    fn recomputed_columns(&self, mut retyped: Vec<String>) -> Vec<u32> {
         if !retyped.is_empty() {
             let instants = self
                 .columns

@@ -52,7 +52,7 @@ fn collations(fields: Cursor<'_>, count: usize) -> Option<Vec<u64>> {
 
 /// The indexes of the columns that have an entry in a field. Servers and releases disagree on whether the `disputed` types
 /// have one, so the entries after such a column are not used.
-fn listed(columns: &[LoggedColumn], kinds: &[u8], disputed: &[u8]) -> Vec<usize> {
+fn listed_columns(columns: &[LoggedColumn], kinds: &[u8], disputed: &[u8]) -> Vec<usize> {
     let certain = columns
         .iter()
         .take_while(|column| !disputed.contains(&column.kind));
@@ -69,7 +69,7 @@ pub(super) fn attributes(fields: Cursor<'_>, columns: &[LoggedColumn]) -> Vec<Co
     };
     let mut attributes = vec![ColumnAttributes::default(); columns.len()];
 
-    let numbers = listed(
+    let numbers = listed_columns(
         columns,
         &[TINY, SHORT, INT24, LONG, LONGLONG, FLOAT, DOUBLE, NEWDECIMAL],
         &[YEAR],
@@ -83,7 +83,7 @@ pub(super) fn attributes(fields: Cursor<'_>, columns: &[LoggedColumn]) -> Vec<Co
     }
 
     let disputed = [GEOMETRY, VECTOR, BLOB_COMPRESSED, VARCHAR_COMPRESSED];
-    let strings = listed(columns, &[STRING, VAR_STRING, VARCHAR, BLOB], &disputed);
+    let strings = listed_columns(columns, &[STRING, VAR_STRING, VARCHAR, BLOB], &disputed);
     let collations = collations(fields, strings.len()).unwrap_or_default();
     for (index, collation) in strings.into_iter().zip(collations) {
         attributes[index].charset = u16::try_from(collation).ok().and_then(charset_of_collation);

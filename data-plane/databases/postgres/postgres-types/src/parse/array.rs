@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use towpath_connect::{SchemaRef, Value};
 
-use super::{Parsed, quoted, split_once, value};
+use super::{Parsed, read_quoted, split_once, value};
 use crate::ValueError;
 use crate::mapping::Kind;
 
@@ -25,7 +25,7 @@ pub(super) fn parse(kind: &Kind, delimiter: u8, schema: &SchemaRef, text: &[u8],
             b'{' | b'}' => rest = after,
             byte if byte == delimiter => rest = after,
             b'"' => {
-                let (element, after) = quoted(after)?;
+                let (element, after) = read_quoted(after)?;
                 elements.push(value(kind, schema, &element, buffer)?);
                 rest = after;
             }

@@ -4,7 +4,7 @@ use towpath_cdc::modes::hex;
 use towpath_connect::{Map, Value};
 use towpath_connector_kit::java_order;
 
-use super::{Parsed, quoted};
+use super::{Parsed, read_quoted};
 use crate::ValueError;
 
 pub(super) fn parse(as_map: bool, mut rest: &[u8]) -> Parsed {
@@ -26,7 +26,7 @@ pub(super) fn parse(as_map: bool, mut rest: &[u8]) -> Parsed {
 }
 
 fn string(rest: &mut &[u8]) -> Parsed<String> {
-    let (content, after) = quoted(rest.strip_prefix(b"\"").ok_or(ValueError::Malformed)?)?;
+    let (content, after) = read_quoted(rest.strip_prefix(b"\"").ok_or(ValueError::Malformed)?)?;
     *rest = after;
     String::from_utf8(content.into_owned()).map_err(|_| ValueError::Malformed)
 }

@@ -96,9 +96,9 @@ impl Parser<'_> {
     }
 
     /// Parses an array element, map key or map value. `None` means that the enclosing text is a plain string.
-    fn embedded(&mut self, depth: usize) -> Option<Typed> {
+    fn parse_element(&mut self, depth: usize) -> Option<Typed> {
         if self.tokens.take("\"") {
-            return Some(self.quoted());
+            return Some(self.parse_quoted());
         }
         for literal in ["null", "true", "false"] {
             if self.tokens.take(literal) {
@@ -155,7 +155,7 @@ impl Parser<'_> {
 
     /// Parses a quoted string whose opening quote has been consumed. Escapes are kept as written. The string may be a
     /// date or time.
-    fn quoted(&mut self) -> Typed {
+    fn parse_quoted(&mut self) -> Typed {
         let mut content = String::new();
         while self.tokens.has_next() && !self.tokens.take_exactly("\"") {
             content.push_str(self.tokens.next());
@@ -184,7 +184,7 @@ impl Parser<'_> {
                 return None;
             }
 
-            let element = self.embedded(depth)?;
+            let element = self.parse_element(depth)?;
             common.merge(element.schema);
             elements.push(element.value);
 
@@ -210,11 +210,11 @@ impl Parser<'_> {
                 return None;
             }
 
-            let key = self.embedded(depth)?;
+            let key = self.parse_element(depth)?;
             if key.value.is_null() || !self.tokens.take(":") {
                 return None;
             }
-            let value = self.embedded(depth)?;
+            let value = self.parse_element(depth)?;
             keys.merge(key.schema);
             values.merge(value.schema);
             entries.insert(key.value, value.value);

@@ -289,7 +289,7 @@ impl Transaction {
     async fn write(&mut self, meter: &TaskMeter) -> Result<(), Ended> {
         self.begin().await?;
         self.send_offsets(meter).await?;
-        self.delivered(meter).await?;
+        self.await_deliveries(meter).await?;
         // At this point every record of the transaction, including its offsets, has been acknowledged.
         self.sending
             .producer
@@ -310,7 +310,7 @@ impl Transaction {
     }
 
     /// Waits for all delivery reports, unless the transaction turns out to be lost.
-    async fn delivered(&mut self, meter: &TaskMeter) -> Result<(), Ended> {
+    async fn await_deliveries(&mut self, meter: &TaskMeter) -> Result<(), Ended> {
         let began = Instant::now();
         loop {
             let recheck = Instant::now() + RECHECK;
