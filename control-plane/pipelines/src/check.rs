@@ -7,6 +7,7 @@ mod selection;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use towpath_types::copy::check::{CopyCheck, OWN_COPY, TargetCheck};
 use towpath_types::debezium::causes::{CANNOT_LOCK, NO_RECORD_KEY, NO_TABLE};
 use towpath_types::debezium::topics::{self, CHECK, CHECK_OVERRIDES, CHECK_REFUSED, UNIQUE};
 use towpath_types::{ConnectorConfig, ErrorCode, copy};
@@ -37,12 +38,6 @@ const BACKFILL: &str = "auto.backfill";
 
 /// The key of a sink's warnings that a target has data, belongs to another connector, or could not be checked.
 const RELOAD: &str = "change.events.reload";
-
-/// Makes a sink accept the tables that it has created.
-const EXISTING: &str = "copy.check.existing";
-
-/// The names that a sink checks in place of its `topics`, which a tenant's allowlist restricts.
-const TARGETS: &str = "copy.check.targets";
 
 const CONTINUE: &str = "To continue a deleted pipeline of this NAME instead, keep its targets, topics and any \
     slot, add `--dry-run`, and pass the output to `kcctl apply` (with `--strimzi`, to `kubectl apply`); if \
@@ -188,7 +183,7 @@ impl<'a> Checker<'a> {
                 .collect();
             config.insert(CHECK, topics.join(","));
             infos = self
-                .validate(&mut pipeline.source, config, BACKFILL)
+                .validate(&mut pipeline.source, config, BACKFILL, None)
                 .await?
                 .unwrap_or(infos);
             self.keep_worker_settings(&mut pipeline.source, &mut infos);
@@ -239,13 +234,19 @@ impl<'a> Checker<'a> {
 
     async fn validate_source(&mut self, pipeline: &mut Pipeline) -> Result<Option<Validation>, ClusterError> {
         let mut config = pipeline.source.config.clone();
-        let needed = if pipeline.is_ordered() {
-            config.insert(CHECK, copy::topic(&pipeline.name));
-            ordered::newest_key(&config)
-        } else {
-            BACKFILL
-        };
-        self.validate(&mut pipeline.source, config, needed).await
+        if !pipeline.is_ordered() {
+            return self.validate(&mut pipeline.source, config, BACKFILL, None).await;
+        }
+
+        config.insert(CHECK, copy::topic(&pipeline.name));
+        let needed = ordered::newest_key(&config);
+        self.validate(
+            &mut pipeline.source,
+            config,
+            needed,
+            Some(CopyCheck::PrepareSource),
+        )
+        .await
     }
 
     /// Removes the default overrides that would replace a setting of the workers, unless the stored source has them.
@@ -347,33 +348,38 @@ impl<'a> Checker<'a> {
                 self.report_occupied(Finding::new(&pipeline.sink().name, message));
             }
         }
+
+        let target = TargetCheck {
+            accepts_own_tables: allowed == Contents::OwnCopy,
+            target_names: targets.into_iter().collect(),
+            ..TargetCheck::default()
+        };
+        let check = Some(CopyCheck::CheckTarget(&target));
         let mut config = pipeline.sink().config.clone();
-        let targets = Vec::from_iter(targets).join(",");
-        if !targets.is_empty() {
-            config.insert(TARGETS, &targets);
+        if !target.target_names.is_empty() {
             config.insert(pipeline.format_key(), "${topic}");
         }
-        if allowed == Contents::OwnCopy {
-            config.insert(EXISTING, "true");
-        }
         let sink = &mut pipeline.sinks[0];
-        let mut answer = self.validate(sink, config.clone(), RELOAD).await?;
+        let mut answer = self.validate(sink, config.clone(), RELOAD, check).await?;
+
         // The workers of earlier releases check only `topics`.
-        if answer.as_ref().is_some_and(|infos| infos.is_unknown(TARGETS)) {
+        if answer
+            .as_ref()
+            .is_some_and(|infos| infos.target.ignored_target_names)
+        {
             config.remove("topics.regex");
-            config.insert("topics", targets);
+            config.insert("topics", target.target_names.join(","));
             for client in SINK_CLIENTS
                 .iter()
                 .filter(|client| !sink.config.contains_key(client.key))
             {
                 config.remove(client.key);
             }
-            answer = self.validate(sink, config, RELOAD).await?;
+            answer = self.validate(sink, config, RELOAD, check).await?;
         }
+
         if let Some(mut infos) = answer {
-            infos
-                .warnings
-                .retain(|warning| ![EXISTING, TARGETS].contains(&warning.key.as_str()));
+            infos.warnings.retain(|warning| warning.key != OWN_COPY);
             self.report_validation(&pipeline.sink().name, &infos);
         }
         Ok(())
@@ -441,12 +447,13 @@ impl<'a> Checker<'a> {
         connector: &mut Connector,
         mut config: ConnectorConfig,
         needed: &str,
+        check: Option<CopyCheck<'_>>,
     ) -> Result<Option<Validation>, ClusterError> {
         let name = connector.name.clone();
         config.insert("name", &name);
         loop {
-            let answer = match self.cluster.validate(&config).await {
-                Ok(answer) => answer.map(Validation::from),
+            let answer = match self.cluster.validate(&config, check).await {
+                Ok(answer) => answer.map(|answer| Validation::from_answer(answer, check)),
                 Err(error) if error.is_transient() => return Err(error),
                 // The other end is still checked.
                 Err(error) => {
@@ -471,9 +478,7 @@ impl<'a> Checker<'a> {
                     .extract_if(.., |client| is_forbidden(client.key)),
             );
             if forbidden.is_empty() {
-                infos
-                    .warnings
-                    .retain(|warning| !self.known.contains(&(name.clone(), warning.message.clone())));
+                infos.remove_warnings(|message| self.known.contains(&(name.clone(), message.to_owned())));
                 return Ok(Some(infos));
             }
             for client in forbidden {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use towpath_types::copy::check::CopyCheck;
 use towpath_types::target::TargetDeclaration;
 use towpath_types::{ConnectorConfig, ErrorCode, TargetState};
 use towpath_wire::v1;
@@ -71,8 +72,13 @@ pub trait Cluster: Sync {
     /// The targets of the connected workers. After a leader change, this waits for a worker.
     async fn declared_targets(&self) -> Result<Vec<DeclaredTarget>, ClusterError>;
 
-    /// Returns `None` if no worker has the connector's class.
-    async fn validate(&self, config: &ConnectorConfig) -> Result<Option<v1::ValidationAnswer>, ClusterError>;
+    /// Returns `None` if no worker has the connector's class. An older worker answers `check` in the encoding of
+    /// [`legacy_check`](towpath_types::copy::legacy_check).
+    async fn validate(
+        &self,
+        config: &ConnectorConfig,
+        check: Option<CopyCheck<'_>>,
+    ) -> Result<Option<v1::ValidationAnswer>, ClusterError>;
 
     /// The topics that a connector has used. Empty if topic tracking is disabled.
     async fn active_topics(&self, connector: &str) -> Result<Vec<String>, ClusterError>;

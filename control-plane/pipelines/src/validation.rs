@@ -1,6 +1,8 @@
 //! A worker's validation result.
 
 use serde::Deserialize;
+use towpath_types::copy::check::{CopyCheck, SourcePreparation};
+use towpath_types::copy::legacy_check;
 use towpath_wire::v1;
 
 use crate::tables::{INCLUDE_LIST, Table};
@@ -9,6 +11,10 @@ pub(crate) struct Validation {
     keys: Vec<KeyInfo>,
     pub(crate) warnings: Vec<v1::ConfigWarning>,
     causes: Vec<v1::ValidationCause>,
+    /// `None` unless a preparation was requested, and the source could be read.
+    pub(crate) preparation: Option<Box<SourcePreparation>>,
+    /// Empty unless a target was checked.
+    pub(crate) target: v1::CheckTargetResult,
 }
 
 #[derive(Default, Deserialize)]
@@ -34,28 +40,56 @@ struct KeyValue {
     errors: Option<Vec<String>>,
 }
 
-/// An unreadable result defines no key, so it fails the checks like that of an unsuitable worker.
-impl From<v1::ValidationAnswer> for Validation {
-    fn from(answer: v1::ValidationAnswer) -> Self {
+impl Validation {
+    /// An unreadable result defines no key, so it fails the checks like that of an unsuitable worker.
+    pub(crate) fn from_answer(answer: v1::ValidationAnswer, check: Option<CopyCheck<'_>>) -> Self {
         let infos: ConfigInfos = serde_json::from_str(&answer.config_infos_json).unwrap_or_default();
-        Self {
+        let mut validation = Self {
             keys: infos.configs,
             warnings: answer.warnings,
             causes: answer.causes,
-        }
-    }
-}
+            preparation: None,
+            target: v1::CheckTargetResult::default(),
+        };
 
-impl Validation {
+        // Without a typed result, the answer is from an older worker, or from a connector that wraps a source.
+        match check {
+            Some(CopyCheck::PrepareSource) => {
+                let preparation = match answer.prepared_source {
+                    Some(result) => Some(SourcePreparation::from(*result)),
+                    None => validation.legacy_preparation(),
+                };
+                validation.preparation = preparation.map(Box::new);
+            }
+            Some(CopyCheck::CheckTarget(_)) => {
+                validation.target = match answer.checked_target {
+                    Some(result) => *result,
+                    None => v1::CheckTargetResult::take_from_warnings(&mut validation.warnings),
+                };
+            }
+            None => {}
+        }
+        validation
+    }
+
     pub(crate) fn defines(&self, key: &str) -> bool {
         let mut definitions = self.keys.iter().filter_map(|info| info.definition.as_ref());
         definitions.any(|definition| definition.name == key)
     }
 
-    /// Unlike [`Self::defines`], this also works for an internal key, if the configuration has it.
-    pub(crate) fn is_unknown(&self, key: &str) -> bool {
-        let mut warnings = self.warnings.iter();
-        warnings.any(|warning| warning.key == key && warning.kind() == v1::ConfigWarningKind::Unknown)
+    /// The messages of the warnings, and of the target's check.
+    pub(crate) fn warning_messages(&self) -> impl Iterator<Item = &String> {
+        let warnings = self.warnings.iter().map(|warning| &warning.message);
+        warnings
+            .chain(&self.target.adoptions)
+            .chain(&self.target.taken_names)
+    }
+
+    /// Removes those of [`Self::warning_messages`] that are known.
+    pub(crate) fn remove_warnings(&mut self, is_known: impl Fn(&str) -> bool) {
+        self.warnings.retain(|warning| !is_known(&warning.message));
+        self.target.adoptions.retain(|message| !is_known(message));
+        self.target.taken_names.retain(|message| !is_known(message));
     }
 
     pub(crate) fn recommended(&self, key: &str) -> &[String] {
@@ -87,6 +121,10 @@ impl Validation {
 
     pub(crate) fn has_cause(&self, code: &str) -> bool {
         self.causes.iter().any(|cause| cause.code == code)
+    }
+
+    fn legacy_preparation(&self) -> Option<SourcePreparation> {
+        legacy_check::decode_preparation(self.recommended(legacy_check::PREPARATION).first()?)
     }
 
     fn values(&self) -> impl Iterator<Item = &KeyValue> {

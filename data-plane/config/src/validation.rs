@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::copy::check::SourcePreparation;
 use towpath_connect::{ConfigKey, ConfigMap, ConverterRole, LookupError, PluginKind};
 use towpath_plugin_catalog::versions::{self, VersionError};
 use towpath_plugin_catalog::{
@@ -137,6 +138,8 @@ pub struct Validation {
     pub warnings: Vec<Warning>,
     /// Codes for some of the errors and warnings, each with its message.
     pub causes: Vec<(&'static str, String)>,
+    /// What the source of an ordered copy has found in its database.
+    pub preparation: Option<Box<SourcePreparation>>,
 }
 
 /// An error that prevents validation from producing a result. `Display` gives the user-facing message.
@@ -262,6 +265,7 @@ impl Context<'_> {
             implementation: self.plugin.implementation,
             warnings: Vec::new(),
             causes: Vec::new(),
+            preparation: None,
         }
     }
 
@@ -324,6 +328,7 @@ impl Context<'_> {
             let redact = |(code, cause)| (code, check.advisory(cause).message);
             let causes = source.copy().validation_causes();
             validation.causes.extend(causes.into_iter().map(redact));
+            validation.preparation = source.copy().source_preparation().map(Box::new);
         }
         warnings::refuse_blocking(
             &mut validation.infos,

@@ -10,12 +10,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
+#[doc(hidden)]
+pub use towpath_types::copy::{check, legacy_check};
 /// The names of the default format's topics, by which a sink with [`REPLACES`] recognizes its predecessor's tables.
 pub use towpath_types::debezium::topics;
 
 pub(crate) use self::extension::NoExtension;
 #[doc(hidden)]
-pub use self::extension::{CopyExtension, CopyReader};
+pub use self::extension::{CopyExtension, CopyReader, target_check};
 
 /// The state of a sink. Cheap to clone. Its texts must not contain a secret, or a row's value other than its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
+use towpath_connect::copy::target_check;
 use towpath_connect::{ConfigMap, ConfigWarning};
 
 use crate::keys::{CHECK_FINGERPRINT, CHECK_TABLES};
@@ -22,7 +23,7 @@ pub fn fingerprint(identity: &dyn Display, address: &dyn Display) -> u32 {
 
 /// The source's fingerprint, if the validation is for a new sink.
 pub fn requested(config: &ConfigMap) -> Option<u32> {
-    config.get(CHECK_FINGERPRINT)?.parse().ok()
+    target_check(config).adoptable_source
 }
 
 /// Returns the source names of the `tables` that `stored` lists as copies from this source, and adds a warning for

@@ -2,14 +2,13 @@
 
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
+pub use towpath_connect::copy::legacy_check::{
+    DEFINITIONS as CHECK_DEFINITIONS, EXISTING as CHECK_EXISTING, FINGERPRINT as CHECK_FINGERPRINT,
+    TABLES as CHECK_TABLES, TARGETS as CHECK_TARGETS,
+};
 pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
 use towpath_connector_kit::key::{int, long, optional};
 
-pub const CHECK_DEFINITIONS: &str = "copy.check.definitions";
-pub const CHECK_EXISTING: &str = "copy.check.existing";
-pub const CHECK_FINGERPRINT: &str = "copy.check.fingerprint";
-pub const CHECK_TABLES: &str = "copy.check.tables";
-pub const CHECK_TARGETS: &str = "copy.check.targets";
 pub const JOB_MIN_ROWS: &str = "copy.job.min.rows";
 pub const KEEP_DROPPED: &str = "copy.keep.dropped";
 pub const SKIP_OFFSETS: &str = "copy.skip.offsets";

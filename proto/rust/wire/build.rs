@@ -32,6 +32,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // In the REST API the connector name is in the path, not the body.
     let mut builder = tonic_prost_build::configure()
         .btree_map(".towpath.v1.CreatePipelineRequest")
+        // Unboxed, these rare fields would enlarge every message of a session.
+        .boxed(".towpath.v1.ValidateConfig.check_target")
+        .boxed(".towpath.v1.ValidationAnswer.prepared_source")
+        .boxed(".towpath.v1.ValidationAnswer.checked_target")
         .field_attribute(".towpath.v1.ReplayRequest.connector", "#[serde(skip)]")
         .field_attribute(".towpath.v1.ResyncRequest.connector", "#[serde(skip)]")
         .field_attribute(

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use towpath_types::copy::EMBED;
+use towpath_types::copy::check::{OWN_COPY, SourcePreparation};
 
-use super::ordered::Preparation;
-use super::{BACKFILL, Checker, Contents, EXISTING, Stage};
+use super::{BACKFILL, Checker, Contents, Stage};
 use crate::cluster::ClusterError;
 use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Code, Finding, listed};
@@ -16,7 +16,7 @@ use crate::validation::Validation;
 #[derive(Default)]
 pub(crate) struct Baseline {
     pub(crate) tables: Vec<Table>,
-    preparation: Preparation,
+    preparation: SourcePreparation,
 }
 
 impl Checker<'_> {
@@ -27,7 +27,7 @@ impl Checker<'_> {
         self.accept_warnings(&pipeline.source.name, &infos);
         Ok(Baseline {
             tables: infos.tables(),
-            preparation: Preparation::from_validation(&infos).unwrap_or_default(),
+            preparation: *infos.preparation.unwrap_or_default(),
         })
     }
 
@@ -44,7 +44,7 @@ impl Checker<'_> {
     pub(crate) async fn check_ordered_loads(
         &mut self,
         pipeline: &mut Pipeline,
-    ) -> Result<Preparation, ClusterError> {
+    ) -> Result<SourcePreparation, ClusterError> {
         self.stage = Stage::Loading;
         self.check_ordered_source(pipeline).await
     }
@@ -90,7 +90,7 @@ impl Checker<'_> {
         &mut self,
         sink: &mut Connector,
         baseline: &Baseline,
-        preparation: &Preparation,
+        preparation: &SourcePreparation,
     ) -> Result<(), ClusterError> {
         let mut before = sink.clone();
         before.config.clone_from(&self.stored[&sink.name].config);
@@ -108,7 +108,7 @@ impl Checker<'_> {
     /// may be all that is left of another source.
     pub(crate) fn refuse_earlier_copies(&mut self) {
         let fix = "add `--adopt` to overwrite that copy, or drop it first";
-        self.report.escalate(EXISTING, Code::TakenName, fix);
+        self.report.escalate(OWN_COPY, Code::TakenName, fix);
     }
 
     async fn check_default_addition(
@@ -146,8 +146,8 @@ impl Checker<'_> {
     }
 
     fn accept_warnings(&mut self, connector: &str, infos: &Validation) {
-        let warnings = infos.warnings.iter();
+        let messages = infos.warning_messages();
         self.known
-            .extend(warnings.map(|warning| (connector.to_owned(), warning.message.clone())));
+            .extend(messages.map(|message| (connector.to_owned(), message.clone())));
     }
 }

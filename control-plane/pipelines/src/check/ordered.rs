@@ -1,14 +1,13 @@
 //! The checks of `--ordered`. The source's validation describes its tables, and each sink's checks its target against that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use serde::Deserialize;
+use towpath_types::copy::check::{CopyCheck, SourcePreparation, TargetCheck};
 use towpath_types::copy::{EMBED, ORDERED, REPLACES, WHERE};
 use towpath_types::debezium::topics::CHECK_OVERRIDES;
 use towpath_types::{ConnectorConfig, references};
-use towpath_wire::v1::ConfigWarningKind;
 
-use super::{Checker, EXISTING, SLOT, Severity, Stage};
+use super::{Checker, SLOT, Severity, Stage};
 use crate::cluster::ClusterError;
 use crate::compare;
 use crate::pipeline::{Connector, Pipeline};
@@ -16,32 +15,7 @@ use crate::report::{Code, Finding, listed};
 use crate::shaping::RuleKind;
 use crate::validation::Validation;
 
-/// The key of the sink's warnings about names that are taken in the target.
-const TAKEN: &str = "copy.check.tables";
-/// Identifies the source to a new sink, which answers with a warning for this key if it can adopt an earlier copy.
-const FINGERPRINT: &str = "copy.check.fingerprint";
 const ADOPTION_LOSS: &str = "The reload deletes rows that were written to the copy since, as after a cutover";
-/// Stands for `database.user` in a script, because a response must not reveal a config provider's value.
-const ROLE_PLACEHOLDER: char = '\0';
-
-/// The value that the source's validation recommends for `copy.ordered`.
-#[derive(Default, Deserialize)]
-pub(crate) struct Preparation {
-    /// The SQL that the source needs. Empty if it needs none.
-    script: String,
-    /// Additional settings for each sink's validation.
-    target: BTreeMap<String, String>,
-    fingerprint: Option<u32>,
-    /// Whether the slot exists, and has no reader.
-    #[serde(default)]
-    is_slot_idle: bool,
-}
-
-impl Preparation {
-    pub(super) fn from_validation(infos: &Validation) -> Option<Self> {
-        serde_json::from_str(infos.recommended(ORDERED).first()?).ok()
-    }
-}
 
 impl Checker<'_> {
     pub(super) async fn check_ordered(
@@ -75,9 +49,9 @@ impl Checker<'_> {
     pub(super) async fn check_ordered_source(
         &mut self,
         pipeline: &mut Pipeline,
-    ) -> Result<Preparation, ClusterError> {
+    ) -> Result<SourcePreparation, ClusterError> {
         let Some(mut infos) = self.detect_source(pipeline).await? else {
-            return Ok(Preparation::default());
+            return Ok(SourcePreparation::default());
         };
         let name = pipeline.source.name.clone();
         self.report.tables = infos.tables();
@@ -87,47 +61,39 @@ impl Checker<'_> {
         }
         self.report_ordered(&name, &mut infos);
         self.check_slot(&name, &infos);
-        let preparation = Preparation::from_validation(&infos);
-        if preparation.is_none() && self.report.is_valid() {
+        if infos.preparation.is_none() && self.report.is_valid() {
             let message = "the tables could not be checked; see the warnings, and try again";
             self.report.error(Finding::new(&name, message));
         }
         self.check_selection(pipeline, &infos);
 
-        let preparation = preparation.unwrap_or_default();
+        let preparation = *infos.preparation.unwrap_or_default();
         let user = pipeline.source.config.get("database.user").unwrap_or_default();
-        if preparation.script.contains(ROLE_PLACEHOLDER) && !references::ranges(user).is_empty() {
+        if preparation.script.names_user() && !references::ranges(user).is_empty() {
             let message = format!("before you run the script, replace `{user}` in it with the user's name");
             self.report.warning(Finding::general(message));
         }
         let role = format!("\"{}\"", user.replace('"', "\"\""));
-        self.report.script = preparation.script.replace(ROLE_PLACEHOLDER, &role);
+        self.report.script = preparation.script.render(&role);
         Ok(preparation)
     }
 
     pub(crate) async fn check_ordered_sink(
         &mut self,
         sink: &mut Connector,
-        preparation: &Preparation,
+        preparation: &SourcePreparation,
     ) -> Result<(), ClusterError> {
         self.check_target_schemas(sink);
         let Some(mut infos) = self.validate_ordered_sink(sink, preparation).await? else {
             return Ok(());
         };
-        // Some of these settings are only for a target of the source's engine.
-        infos.warnings.retain(|warning| {
-            warning.kind() != ConfigWarningKind::Unknown || !preparation.target.contains_key(&warning.key)
-        });
-        for warning in infos
-            .warnings
-            .extract_if(.., |warning| warning.key == FINGERPRINT)
-        {
-            if warning.kind() != ConfigWarningKind::Unknown {
-                let message = format!("{}. {ADOPTION_LOSS}", warning.message);
-                self.report
-                    .warning(Finding::new(&sink.name, message).with_code(Code::Adopted));
-            }
+
+        for adoption in &infos.target.adoptions {
+            let message = format!("{adoption}. {ADOPTION_LOSS}");
+            self.report
+                .warning(Finding::new(&sink.name, message).with_code(Code::Adopted));
         }
+
         let fix = match self.stage {
             Stage::New => {
                 "you can also choose another database or index prefix in `--to`, or add `--target-schema`. A pipeline \
@@ -135,13 +101,14 @@ impl Checker<'_> {
             }
             Stage::Loading | Stage::Existing => "",
         };
-        for warning in infos.warnings.extract_if(.., |warning| warning.key == TAKEN) {
+        for message in std::mem::take(&mut infos.target.taken_names) {
             self.report_leftover(
-                Finding::new(&sink.name, warning.message)
+                Finding::new(&sink.name, message)
                     .with_code(Code::TakenName)
                     .with_fix(fix),
             );
         }
+
         self.report_ordered(&sink.name, &mut infos);
         Ok(())
     }
@@ -176,20 +143,18 @@ impl Checker<'_> {
     pub(super) async fn validate_ordered_sink(
         &mut self,
         sink: &mut Connector,
-        preparation: &Preparation,
+        preparation: &SourcePreparation,
     ) -> Result<Option<Validation>, ClusterError> {
-        let mut config = sink.config.clone();
-        for (key, value) in &preparation.target {
-            config.insert(key, value);
-        }
-        if self.stage == Stage::Loading {
-            config.insert(EXISTING, "true");
-        }
-        if let Some(fingerprint) = preparation.fingerprint.filter(|_| self.stage == Stage::New) {
-            config.insert(FINGERPRINT, fingerprint.to_string());
-        }
+        let target = TargetCheck {
+            schema: preparation.schema.clone(),
+            adoptable_source: preparation.fingerprint.filter(|_| self.stage == Stage::New),
+            accepts_own_tables: self.stage == Stage::Loading,
+            target_names: Vec::new(),
+        };
+        let config = sink.config.clone();
         let needed = newest_key(&config);
-        self.validate(sink, config, needed).await
+        self.validate(sink, config, needed, Some(CopyCheck::CheckTarget(&target)))
+            .await
     }
 
     fn report_ordered(&mut self, name: &str, infos: &mut Validation) {

@@ -10,6 +10,8 @@ use towpath_java_regex::Pattern;
 use towpath_pipelines::{
     Cluster, ClusterError, DeclaredTarget, PartitionEnd, Step, StoredConnector, StoredConnectors, members,
 };
+use towpath_types::copy::check::CopyCheck;
+use towpath_types::copy::legacy_check;
 use towpath_types::{ConnectorConfig, ErrorCode, TargetState};
 use towpath_wire::v1::{self, PipelinePlan};
 
@@ -33,6 +35,8 @@ pub(crate) struct Memory {
     pub(crate) forbidden: &'static str,
     pub(crate) connector_quota: Option<usize>,
     pub(crate) targets: Vec<DeclaredTarget>,
+    /// Whether the workers answer without the results of `PrepareSource` and `CheckTarget`.
+    pub(crate) has_old_workers: bool,
     tables: Vec<String>,
     rules: Vec<(&'static str, Rule)>,
     stored: Mutex<StoredConnectors>,
@@ -100,15 +104,38 @@ impl Answer {
     }
 
     pub(crate) fn prepare(&mut self, script: &str) {
+        let tables: Vec<_> = self.keys[TABLES]
+            .iter()
+            .map(|name| name.split_once('.'))
+            .collect();
         let preparation =
-            json!({"script": script, "target": {"copy.check.tables": self.keys[TABLES].join(",")}});
+            json!({"script": script, "target": {"copy.check.tables": json!(tables).to_string()}});
         self.recommend("copy.ordered", &[&preparation.to_string()]);
+    }
+
+    /// Replaces what the connector has answered with the result of `check`, as a worker does.
+    fn move_to_result(&mut self, check: CopyCheck<'_>) {
+        match check {
+            CopyCheck::PrepareSource => {
+                let text = self.keys.get_mut("copy.ordered").and_then(Vec::pop);
+                let preparation = text.and_then(|text| legacy_check::decode_preparation(&text));
+                self.wire.prepared_source = preparation.map(|preparation| Box::new(preparation.into()));
+            }
+            CopyCheck::CheckTarget(_) => {
+                let result = v1::CheckTargetResult::take_from_warnings(&mut self.wire.warnings);
+                self.wire.checked_target = Some(Box::new(result));
+            }
+        }
     }
 
     /// Whether a source captures this table, or a sink is asked to check it.
     pub(crate) fn has(&self, table: &str) -> bool {
-        let lists = [TARGETS, "copy.check.tables"].map(|key| self.config[key].as_str().unwrap_or_default());
-        lists.join(",").split(',').any(|name| name == table)
+        let check = legacy_check::decode_check(|key| self.config[key].as_str());
+        let tables = check.schema.postgres.unwrap_or_default().tables;
+        tables
+            .iter()
+            .any(|(schema, name)| format!("{schema}.{name}") == table)
+            || check.target_names.iter().any(|name| name == table)
             || self.keys[TABLES].iter().any(|name| name == table)
     }
 }
@@ -237,7 +264,19 @@ impl Cluster for Memory {
         Ok(self.targets.clone())
     }
 
-    async fn validate(&self, config: &ConnectorConfig) -> Result<Option<v1::ValidationAnswer>, ClusterError> {
+    async fn validate(
+        &self,
+        config: &ConnectorConfig,
+        check: Option<CopyCheck<'_>>,
+    ) -> Result<Option<v1::ValidationAnswer>, ClusterError> {
+        let question = v1::ValidateConfig {
+            config: Some(config.into()),
+            ..v1::ValidateConfig::default()
+        };
+        let mut question = question.with_copy_check(check);
+        question.move_check_to_settings();
+        let config = &ConnectorConfig::from(question.config.unwrap());
+
         self.validated.lock().unwrap().push(json!(config));
         let keys = ["auto.backfill", "change.events.reload", "copy.replaces"].map(|key| (key, Vec::new()));
         let mut answer = Answer {
@@ -261,6 +300,10 @@ impl Cluster for Memory {
         }
         if let Some(refusal) = answer.refusal {
             return Err(refusal);
+        }
+
+        if let Some(check) = check.filter(|_| !self.has_old_workers) {
+            answer.move_to_result(check);
         }
         let info = |(key, values)| json!({"definition": {"name": key}, "value": {"name": key, "recommended_values": values}});
         let configs = Vec::from_iter(answer.keys.into_iter().map(info).chain(answer.errors));

@@ -20,7 +20,7 @@ fn ordered_sink_is_checked_against_the_source_and_stores_few_settings() {
     );
     assert_eq!(
         cluster.validated(SINK)["copy.check.tables"],
-        "public.empty,public.orders"
+        r#"[["public","empty"],["public","orders"]]"#
     );
     let mut sink = cluster.config(SINK);
     sink.as_object_mut()
@@ -112,6 +112,33 @@ fn script_names_the_role_even_if_it_equals_the_password() {
     assert_eq!(plan.script, "GRANT SELECT ON t TO \"same\";");
     assert_eq!(plan.tables, ["public.empty", "public.orders"]);
     assert!(cluster.take_steps().is_empty());
+}
+
+#[test]
+fn old_and_new_workers_lead_to_the_same_plan() {
+    let [old, new] = [true, false].map(|has_old_workers| {
+        let mut cluster = Memory::new()
+            .on(SOURCE, |answer| answer.prepare("GRANT SELECT ON t TO \0;"))
+            .on(SINK, |answer| {
+                answer.warn_of_unknown("copy.check.extensions");
+                answer.warn("copy.check.collation", "sorts differently");
+                answer.warn("copy.check.fingerprint", "adopts");
+                if answer.has("public.orders") {
+                    answer.warn("copy.check.tables", "orders exists");
+                }
+            });
+        cluster.has_old_workers = has_old_workers;
+        cluster.check(json!({"ordered": true, "allow_existing": true}))
+    });
+
+    assert_eq!(old, new);
+    assert_eq!(new.script, "GRANT SELECT ON t TO \"cdc\";");
+    let codes: Vec<_> = new.findings.iter().map(|finding| finding.code.as_str()).collect();
+    assert_eq!(codes.len(), 3, "{new:?}");
+    assert!(
+        codes.contains(&"adopted") && codes.contains(&"taken-name"),
+        "{new:?}"
+    );
 }
 
 #[test]

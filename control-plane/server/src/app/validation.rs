@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use towpath_raft::Reads as _;
 use towpath_state::ClusterState;
+use towpath_types::copy::check::CopyCheck;
 use towpath_types::{
     BEHAVIOR_VERSION, ConnectorConfig, ConnectorKind, ConnectorName, ErrorCode, Implementation,
     LATEST_BEHAVIOR_VERSION,
@@ -55,7 +56,7 @@ impl App {
                 )],
             });
         }
-        let answer = self.ask_for_validation(name, &config).await?;
+        let answer = self.ask_for_validation(name, &config, None).await?;
         if answer.error_count > 0 {
             // A missing secret looks like a wrong password, and Strimzi's operator shows only this message.
             let unresolved = answer
@@ -92,6 +93,16 @@ impl App {
         plugin: &str,
         config: &ConnectorConfig,
     ) -> Result<ValidationAnswer, ApiError> {
+        self.validate_with(plugin, config, None).await
+    }
+
+    /// Like [`Self::validate`], and also runs a check of one end of a pipeline.
+    pub(super) async fn validate_with(
+        &self,
+        plugin: &str,
+        config: &ConnectorConfig,
+        check: Option<CopyCheck<'_>>,
+    ) -> Result<ValidationAnswer, ApiError> {
         if let Some(included) = config.get(CLASS)
             && !without_suffix(included).ends_with(without_suffix(plugin))
         {
@@ -101,7 +112,7 @@ impl App {
             });
         }
         let name = config.get("name").unwrap_or_default();
-        let mut answer = self.ask_for_validation(name, config).await?;
+        let mut answer = self.ask_for_validation(name, config, check).await?;
         self.validate_quota(name, config, &mut answer);
         self.validate_claims(name, config, &mut answer).await?;
         Ok(answer)
@@ -113,8 +124,9 @@ impl App {
         &self,
         name: &str,
         config: &ConnectorConfig,
+        check: Option<CopyCheck<'_>>,
     ) -> Result<ValidationAnswer, ApiError> {
-        let mut answer = self.validate_accepting(name, config, &[]).await?;
+        let mut answer = self.validate_accepting(name, config, check, &[]).await?;
         self.validate_copy(name, config, &mut answer);
         if !answer.warnings.iter().any(is_blocking) {
             return Ok(answer);
@@ -128,7 +140,7 @@ impl App {
             blocking.map(|warning| warning.key.clone()).collect()
         };
         if !accepted.is_empty() {
-            answer = self.validate_accepting(name, config, &accepted).await?;
+            answer = self.validate_accepting(name, config, check, &accepted).await?;
         }
         answer
             .warnings
@@ -149,6 +161,7 @@ impl App {
         &self,
         name: &str,
         config: &ConnectorConfig,
+        check: Option<CopyCheck<'_>>,
         accepted_keys: &[String],
     ) -> Result<ValidationAnswer, ApiError> {
         let class = config
@@ -166,11 +179,14 @@ impl App {
         {
             versioned.insert(BEHAVIOR_VERSION, version.to_string());
         }
-        let request = Request::Validate(ValidateConfig {
+        let question = ValidateConfig {
             config: Some((&versioned).into()),
             implementation: kept.map(|kept| kept.to_string()).unwrap_or_default(),
             accepted_keys: accepted_keys.to_vec(),
-        });
+            ..ValidateConfig::default()
+        };
+        let request = Request::Validate(question.with_copy_check(check));
+
         let selector = config.get(SELECTOR).unwrap_or_default();
         let workers = || async {
             let workers = self.workers_with(class).await?;

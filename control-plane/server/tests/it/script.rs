@@ -105,6 +105,8 @@ pub(crate) fn validate(config: &ConnectorConfig) -> v1::ValidationAnswer {
         warnings: Vec::new(),
         claims: None,
         causes: Vec::new(),
+        prepared_source: None,
+        checked_target: None,
     }
 }
 

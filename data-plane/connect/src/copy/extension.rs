@@ -3,6 +3,8 @@
 use std::any::Any;
 
 use async_trait::async_trait;
+use towpath_types::copy::check::{SourcePreparation, TargetCheck};
+use towpath_types::copy::legacy_check;
 
 use crate::config::ConfigMap;
 use crate::config_def::ConfigWarning;
@@ -22,6 +24,11 @@ pub trait CopyExtension: Send + Sync {
     /// Returns codes for some of the errors and warnings of the preceding validation, each with its key and message.
     fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
         Vec::new()
+    }
+
+    /// Returns what the preceding validation has found for an ordered copy, if it could read the source.
+    fn source_preparation(&self) -> Option<SourcePreparation> {
+        None
     }
 
     /// Connects the reader with which `kcctl verify` checks an ordered copy. Returns `None` for any other configuration.
@@ -47,6 +54,14 @@ pub trait CopyExtension: Send + Sync {
     async fn drop_resource(&self, _config: &ConfigMap, _resource: &CreatedResource) -> Result<bool> {
         Err(ConnectorError::config("the connector cannot drop its resources"))
     }
+}
+
+/// Returns what the validation of a sink is asked to check. It is empty unless the validation is for a pipeline.
+///
+/// This is no hook of [`CopyExtension`], because only the configuration reaches a third party's target, or a sink that
+/// another connector wraps.
+pub fn target_check(config: &ConfigMap) -> TargetCheck {
+    legacy_check::decode_check(|key| config.get(key))
 }
 
 /// The extension of every connector that takes no part in copies.

@@ -187,10 +187,15 @@ pub(crate) fn validate(flavour: Flavour, def: &ConfigDef, config: &ConfigMap) ->
     results
 }
 
-/// Returns the topics listed in `topics`. The list is empty if topics are subscribed by pattern.
+/// Returns the names that a pipeline's check asks for, or else the topics listed in `topics`. The list is empty if topics
+/// are subscribed by pattern.
 pub(crate) fn topics(config: &ConfigMap) -> Vec<String> {
-    let targets = config.get(towpath_copy::keys::CHECK_TARGETS);
-    let topics = targets.or(config.get("topics")).unwrap_or_default().split(',');
+    let names = towpath_connect::copy::target_check(config).target_names;
+    if !names.is_empty() {
+        return names;
+    }
+
+    let topics = config.get("topics").unwrap_or_default().split(',');
     topics
         .map(str::trim)
         .filter(|topic| !topic.is_empty())

@@ -3,11 +3,10 @@
 
 use async_trait::async_trait;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
-use towpath_connect::copy::{CopyExtension, CopyReader};
+use towpath_connect::copy::{CopyExtension, CopyReader, target_check};
 use towpath_connect::verify::TargetReader;
 use towpath_connect::{ConfigMap, ConnectorContext, Result, SinkConnector, SinkTask, TopicPartition};
 use towpath_connector_kit::SettingError;
-use towpath_copy::keys::CHECK_EXISTING;
 use towpath_copy::sink::{CopyConnector, FormatTask};
 use towpath_search_client::flavour::Flavour;
 use towpath_search_target::SearchTarget;
@@ -94,7 +93,7 @@ impl SinkConnector for ElasticsearchSinkConnector {
                 ..
             }) if is_valid => {
                 let name = config.get("name").unwrap_or_default();
-                let accepts_copies = config.get(CHECK_EXISTING) == Some("true");
+                let accepts_copies = target_check(config).accepts_own_tables;
                 targets::warnings(
                     &events,
                     &connection,

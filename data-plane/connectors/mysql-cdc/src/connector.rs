@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use towpath_cdc::validation::Recommended;
 use towpath_cdc::{CaptureTask, Polls};
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::copy::check::SourcePreparation;
 use towpath_connect::copy::{CopyExtension, CopyReader};
 use towpath_connect::verify::RowReader;
 use towpath_connect::{
@@ -119,6 +120,10 @@ impl SourceConnector for BinlogConnector {
 impl CopyExtension for BinlogConnector {
     fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
         self.recommended.causes()
+    }
+
+    fn source_preparation(&self) -> Option<SourcePreparation> {
+        self.recommended.preparation()
     }
 
     async fn reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn CopyReader>>> {

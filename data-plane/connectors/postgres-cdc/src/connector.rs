@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use towpath_cdc::validation::Recommended;
 use towpath_cdc::{CaptureTask, Polls};
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::copy::check::SourcePreparation;
 use towpath_connect::copy::{CopyExtension, CopyReader};
 use towpath_connect::resource::CreatedResource;
 use towpath_connect::verify::RowReader;
@@ -98,6 +99,10 @@ impl SourceConnector for PostgresConnector {
 impl CopyExtension for PostgresConnector {
     fn validation_causes(&self) -> Vec<(&'static str, ConfigWarning)> {
         self.recommended.causes()
+    }
+
+    fn source_preparation(&self) -> Option<SourcePreparation> {
+        self.recommended.preparation()
     }
 
     async fn reader(&self, config: &ConfigMap) -> Result<Option<Box<dyn CopyReader>>> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use prost::Message as _;
 use serde_json::json;
+use towpath_connect::copy::target_check;
 use towpath_connect::{ConfigMap, ConfigWarning};
 
 use super::values::{from_hex, to_hex};
@@ -39,7 +40,7 @@ pub struct Checked {
     pub definitions: Vec<Table>,
 }
 
-/// Returns the value of [`CHECK_DEFINITIONS`].
+/// Returns the `definitions` of a `SourceSchema`.
 /// Equal column properties are stored once, so that thousands of tables fit a request.
 pub fn encode_definitions<'a>(engine: &str, tables: impl IntoIterator<Item = &'a Table>) -> String {
     let mut shared = BTreeMap::new();
@@ -104,13 +105,13 @@ fn decode_definitions(text: &str) -> Option<(String, Vec<Table>)> {
 }
 
 impl Translator {
-    /// Translates the definitions in [`CHECK_DEFINITIONS`], if the configuration has any.
+    /// Translates the source's definitions, if this validation is asked to check any.
     pub fn check(&self, config: &ConfigMap) -> Checked {
         let mut checked = Checked::default();
-        let Some(text) = config.get(CHECK_DEFINITIONS) else {
+        let Some(text) = target_check(config).schema.definitions else {
             return checked;
         };
-        let Some((engine, sources)) = decode_definitions(text) else {
+        let Some((engine, sources)) = decode_definitions(&text) else {
             let message = "the tables were not checked, because the value is not from a source's validation";
             checked
                 .warnings

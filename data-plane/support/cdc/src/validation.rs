@@ -9,6 +9,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use towpath_connect::config_def::{ConfigValue, ConfigWarning, KeyResult};
+use towpath_connect::copy::check::SourcePreparation;
+use towpath_connect::copy::legacy_check;
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_connector_kit::SettingError;
 pub use towpath_types::debezium::causes;
@@ -33,6 +35,7 @@ pub struct Findings {
     /// The values to suggest, by key.
     recommended: Vec<(String, Vec<String>)>,
     causes: Vec<(&'static str, ConfigWarning)>,
+    preparation: Option<Box<SourcePreparation>>,
     /// What a running task reports. Errors are not included, because they fail the task.
     running: Vec<Finding>,
     /// The qualified names of the captured tables, if they were listed.
@@ -41,16 +44,29 @@ pub struct Findings {
     available: Option<Vec<Available>>,
 }
 
-/// The values that a connector's last validation has found for keys, and the codes of its messages.
+/// What a connector's last validation has found: values for keys, the codes of its messages, and a copy's preparation.
 #[derive(Debug, Default)]
 pub struct Recommended {
     values: Mutex<Vec<(String, Vec<String>)>>,
     causes: Mutex<Vec<(&'static str, ConfigWarning)>>,
+    preparation: Mutex<Option<SourcePreparation>>,
 }
 
 impl Recommended {
     pub fn values(&self) -> Vec<(String, Vec<String>)> {
-        self.values.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        let mut values = self.values.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(preparation) = self.preparation() {
+            let encoded = legacy_check::encode_preparation(&preparation);
+            values.push((legacy_check::PREPARATION.to_owned(), vec![encoded]));
+        }
+        values
+    }
+
+    pub fn preparation(&self) -> Option<SourcePreparation> {
+        self.preparation
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     pub fn causes(&self) -> Vec<(&'static str, ConfigWarning)> {
@@ -113,6 +129,10 @@ impl Findings {
         self.available = Some(tables);
     }
 
+    pub fn set_preparation(&mut self, preparation: SourcePreparation) {
+        self.preparation = Some(Box::new(preparation));
+    }
+
     pub fn recommend(&mut self, key: &str, values: Vec<String>) {
         self.recommended.push((key.to_owned(), values));
     }
@@ -155,6 +175,11 @@ impl Findings {
     pub fn report(self, results: &mut Vec<KeyResult>, recommended: &Recommended) -> Vec<ConfigWarning> {
         *recommended.values.lock().unwrap_or_else(PoisonError::into_inner) = self.recommended;
         *recommended.causes.lock().unwrap_or_else(PoisonError::into_inner) = self.causes;
+        *recommended
+            .preparation
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = self.preparation.map(|boxed| *boxed);
+
         for SettingError { key, .. } in &self.errors {
             // The keys of masks and driver properties are not in the definition.
             if !results.iter().any(|result| result.name == *key) {

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_config::validation::{
-    Options, Request, SettingsCheck, ValidationError, Warning, WarningKind, WorkerContext, validate_with,
+    Options, Request, SettingsCheck, Validation, ValidationError, Warning, WarningKind, WorkerContext,
+    validate_with,
 };
 use towpath_connect::error::Chain;
 use towpath_connect::{LookupError, PluginKind};
+use towpath_types::copy::check::SourcePreparation;
+use towpath_types::copy::legacy_check;
 use towpath_types::debezium::topics::CHECK;
 use towpath_types::{ErrorCode, Implementation};
 use towpath_wire::v1;
@@ -23,8 +26,12 @@ use crate::session::config_map;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Answering {
-    pub(super) async fn validate(&self, question: v1::ValidateConfig, timeout: Duration) -> Answer {
+    pub(super) async fn validate(&self, mut question: v1::ValidateConfig, timeout: Duration) -> Answer {
         let began = Instant::now();
+        let checks_target = question.check_target.is_some();
+        // A plugin's validation takes only a configuration.
+        question.move_check_to_settings();
+
         let mut raw = config_map(question.config.unwrap_or_default());
         let sample_topics = raw.remove(SAMPLE_TOPICS);
         let new_topics = raw.remove(CHECK);
@@ -35,6 +42,7 @@ impl Answering {
             Ok(resolved) => resolved,
             Err(cause) => return error(400, Chain(&cause).to_string()),
         };
+
         let request = Request {
             raw: &raw,
             resolved: &resolved.config,
@@ -54,6 +62,7 @@ impl Answering {
             }
             Err(refused) => return error(u32::from(refused.status()), refused.to_string()),
         };
+
         if let Some(topics) = sample_topics.filter(|_| validation.infos.error_count == 0) {
             let request = SampleRequest {
                 raw: raw.clone(),
@@ -73,27 +82,21 @@ impl Answering {
                 .warnings
                 .extend(topics::check(&self.environment, &resolved.config, &list, remaining).await);
         }
+
         // A sink's server is identified only when a repair needs that.
         let may_connect = validation.infos.error_count == 0 && validation.kind == PluginKind::Source;
         let claims = self.claims(&resolved.config, may_connect).await;
-        Answer::Validated(v1::ValidationAnswer {
-            config_infos_json: serde_json::to_string(&validation.infos).expect("the answer has a JSON form"),
-            error_count: i32::try_from(validation.infos.error_count).unwrap_or(i32::MAX),
-            errors: validation.infos.errors().map(str::to_owned).collect(),
-            kind: match validation.kind {
-                PluginKind::Source => v1::ConnectorKind::Source,
-                _ => v1::ConnectorKind::Sink,
-            }
-            .into(),
-            class: validation.class.to_owned(),
-            implementation: validation
-                .implementation
-                .map_or("", Implementation::as_str)
-                .to_owned(),
-            warnings: validation.warnings.into_iter().map(encode).collect(),
-            claims: Some(claims),
-            causes: validation.causes.into_iter().map(encode_cause).collect(),
-        })
+
+        let preparation = question
+            .prepare_source
+            .and_then(|_| take_preparation(&mut validation));
+        let mut answer = encode_validation(validation, claims);
+        answer.prepared_source = preparation.map(|preparation| Box::new(preparation.into()));
+        if checks_target {
+            let result = v1::CheckTargetResult::take_from_warnings(&mut answer.warnings);
+            answer.checked_target = Some(Box::new(result));
+        }
+        Answer::Validated(answer)
     }
 
     pub(super) fn check_settings(&self, question: v1::CheckSettings) -> Answer {
@@ -116,6 +119,44 @@ impl Answering {
             clients: Some(&*self.environment.clients),
             is_exactly_once: self.defaults.exactly_once_source,
         }
+    }
+}
+
+/// Also removes the preparation from the recommended values, where it would double the size of a large answer.
+fn take_preparation(validation: &mut Validation) -> Option<SourcePreparation> {
+    let preparation = validation.preparation.take()?;
+
+    let mut values = validation
+        .infos
+        .configs
+        .iter_mut()
+        .filter_map(|info| info.value.as_mut());
+    if let Some(value) = values.find(|value| value.name == legacy_check::PREPARATION) {
+        value.recommended_values.clear();
+    }
+    Some(*preparation)
+}
+
+fn encode_validation(validation: Validation, claims: v1::ResourceClaims) -> v1::ValidationAnswer {
+    v1::ValidationAnswer {
+        config_infos_json: serde_json::to_string(&validation.infos).expect("the answer has a JSON form"),
+        error_count: i32::try_from(validation.infos.error_count).unwrap_or(i32::MAX),
+        errors: validation.infos.errors().map(str::to_owned).collect(),
+        kind: match validation.kind {
+            PluginKind::Source => v1::ConnectorKind::Source,
+            _ => v1::ConnectorKind::Sink,
+        }
+        .into(),
+        class: validation.class.to_owned(),
+        implementation: validation
+            .implementation
+            .map_or("", Implementation::as_str)
+            .to_owned(),
+        warnings: validation.warnings.into_iter().map(encode).collect(),
+        claims: Some(claims),
+        causes: validation.causes.into_iter().map(encode_cause).collect(),
+        prepared_source: None,
+        checked_target: None,
     }
 }
 

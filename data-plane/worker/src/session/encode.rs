@@ -28,6 +28,7 @@ pub(super) const FRAME_BYTES: usize = 200;
 const FEATURES: &[&str] = &[
     towpath_wire::features::CHECK_OFFSETS,
     towpath_wire::features::CLEAN_UP,
+    towpath_wire::features::COPY_CHECKS,
     towpath_wire::features::HEALTH,
     towpath_wire::features::ORDERED_COPIES,
     towpath_wire::features::PIPELINE_STATUS,

@@ -23,3 +23,5 @@ pub const PIPELINE_STATUS: &str = "pipeline-status";
 pub const READ_OFFSETS: &str = "read-offsets";
 /// The worker reports whether its tasks have begun to move data.
 pub const READINESS: &str = "readiness";
+/// The worker reads `CheckTarget` in a validation.
+pub const COPY_CHECKS: &str = "copy-checks";

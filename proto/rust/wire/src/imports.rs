@@ -3,7 +3,8 @@
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 
-const INTERNAL: [&str; 6] = [
+const INTERNAL: [&str; 7] = [
+    "towpath/v1/copy_checks.proto",
     "towpath/v1/copy_reports.proto",
     "towpath/v1/gaps.proto",
     "towpath/v1/limits.proto",

@@ -7,6 +7,7 @@ pub mod v1 {
 }
 
 pub mod convert;
+mod copy_checks;
 pub mod diagnostics;
 pub mod features;
 #[cfg(test)]

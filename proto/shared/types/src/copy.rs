@@ -1,5 +1,8 @@
 //! The settings of an ordered copy that the control plane, the worker and the connectors all read.
 
+pub mod check;
+pub mod legacy_check;
+
 /// Makes a source write, or a sink read, the stream of an ordered copy.
 pub const ORDERED: &str = "copy.ordered";
 /// The source connector to which a sink reports.

@@ -297,6 +297,8 @@ fn answer(request: &v1::WorkerRequest) -> Outbound {
         warnings: Vec::new(),
         claims: None,
         causes: Vec::new(),
+        prepared_source: None,
+        checked_target: None,
     };
     Outbound::Answer(v1::WorkerAnswer {
         request_id: request.request_id,

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use towpath_pipelines::{
     Cluster, ClusterError, DeclaredTarget, PartitionEnd, Step, StoredConnector, StoredConnectors,
 };
+use towpath_types::copy::check::CopyCheck;
 use towpath_types::{Chain, ConnectorConfig, TargetState};
 use towpath_wire::v1;
 
@@ -131,11 +132,15 @@ impl Cluster for AppCluster<'_> {
         Ok(self.app.declared_targets().await?)
     }
 
-    async fn validate(&self, config: &ConnectorConfig) -> Result<Option<v1::ValidationAnswer>, ClusterError> {
+    async fn validate(
+        &self,
+        config: &ConnectorConfig,
+        check: Option<CopyCheck<'_>>,
+    ) -> Result<Option<v1::ValidationAnswer>, ClusterError> {
         let class = config.get("connector.class").unwrap_or_default();
         match timeout_at(
             self.check_deadline,
-            with_worker(|| self.app.validate(class, config)),
+            with_worker(|| self.app.validate_with(class, config, check)),
         )
         .await
         {

@@ -5,7 +5,7 @@ mod targets;
 use tokio::time::timeout;
 use towpath_connect::ConfigMap;
 use towpath_connect::config_def::{ConfigWarning, KeyResult};
-use towpath_copy::keys::{CHECK_EXISTING, CHECK_TARGETS};
+use towpath_connect::copy::target_check;
 use towpath_sql_client::connection::{Connection, connection};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
@@ -29,9 +29,13 @@ pub(crate) async fn validate(
         return Vec::new();
     };
 
-    let topics = config.get(CHECK_TARGETS).or(config.get("topics"));
-    let topics = topics.unwrap_or_default().split(',').map(str::trim);
-    let topics: Vec<&str> = topics.filter(|topic| !topic.is_empty()).collect();
+    let check = target_check(config);
+    let topics: Vec<&str> = if check.target_names.is_empty() {
+        let topics = config.get("topics").unwrap_or_default().split(',');
+        topics.map(str::trim).filter(|topic| !topic.is_empty()).collect()
+    } else {
+        check.target_names.iter().map(String::as_str).collect()
+    };
     // Only the records tell the table's name if it depends on their source, or if a transform can rename the topic.
     let has_transforms = config
         .get("transforms")
@@ -46,8 +50,7 @@ pub(crate) async fn validate(
             return Ok(Findings::default());
         };
         let mut store = store::open(settings).await?;
-        let accepts_copies = config.get(CHECK_EXISTING) == Some("true");
-        let findings = targets::check(store.as_mut(), settings, &topics, accepts_copies).await;
+        let findings = targets::check(store.as_mut(), settings, &topics, check.accepts_own_tables).await;
         store.close().await;
         findings
     });

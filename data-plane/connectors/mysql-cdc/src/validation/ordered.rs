@@ -1,17 +1,15 @@
 //! The checks of an ordered copy's tables. They report what the task would withhold, and what no copy has.
-//!
-//! The recommended value of `copy.ordered` is a JSON object for `kcctl replicate`: `script` has the SQL that the source
-//! needs, and `target` the settings with which a sink checks its target.
+//! They also prepare the copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde_json::json;
 use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::validation::listed;
 use towpath_cdc::{TableId, TextMask};
+use towpath_connect::copy::check::{SetupScript, SourcePreparation, SourceSchema};
 use towpath_copy::adoption;
-use towpath_copy::keys::{CHECK_DEFINITIONS, ORDERED, WHERE};
+use towpath_copy::keys::{ORDERED, WHERE};
 use towpath_copy::messages::{Type, TypeKind};
 use towpath_copy::translation::encode_definitions;
 use towpath_mysql_wire::{Error, Flavor, quote_identifier};
@@ -29,8 +27,6 @@ const TABLES: &str = "table.include.list";
 const FIX: &str = "run the SQL script that `kcctl replicate --ordered` prints";
 const HEADER: &str = "-- Prepares the source of an ordered copy. Run it in the source as an administrator.";
 const FOOTER: &str = "-- End of script";
-/// kcctl replaces this with `database.user`, which a response must not reveal if it comes from a config provider.
-const USER_PLACEHOLDER: &str = "\0";
 /// Words of `SHOW CREATE TABLE` for attributes that the stream does not carry, and what a copy lacks as a result.
 const LOST_ATTRIBUTES: [(&str, &str); 3] = [
     (
@@ -121,7 +117,7 @@ impl Checker<'_> {
         );
         let account = account.quoted.strip_prefix(&user).map_or_else(
             || account.quoted.clone(),
-            |host| format!("{USER_PLACEHOLDER}@{host}"),
+            |host| format!("{}@{host}", SetupScript::USER),
         );
         let engine = if self.connection.flavor() == Flavor::MariaDb {
             "mariadb"
@@ -136,12 +132,16 @@ impl Checker<'_> {
                 .filter(|table| table.withheld.is_none()),
         );
         let server = identity(self.connection).await?;
-        let preparation = json!({
-            "script": self.script.text(&account),
-            "target": {CHECK_DEFINITIONS: definitions},
-            "fingerprint": adoption::fingerprint(&server, &self.settings.connection),
+        self.findings.set_preparation(SourcePreparation {
+            script: SetupScript::from_template(&self.script.text(&account)),
+            schema: SourceSchema {
+                definitions: Some(definitions),
+                postgres: None,
+            },
+            fingerprint: Some(adoption::fingerprint(&server, &self.settings.connection)),
+            is_slot_idle: false,
         });
-        self.findings.recommend(ORDERED, vec![preparation.to_string()]);
+
         self.findings.recommend(
             TABLES,
             schema.copied().map(|(_, name)| name.to_string()).collect(),

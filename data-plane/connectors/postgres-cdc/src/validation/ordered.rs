@@ -1,22 +1,20 @@
 //! The checks of an ordered copy's tables. They report what the task would withhold, and what no copy has.
 //!
-//! The recommended value of `copy.ordered` is a JSON object for `kcctl replicate`: `script` has the SQL that the source
-//! needs, and `target` the settings with which the sink checks its database. A message could not carry the script, because
-//! names that contain a password are masked there.
+//! They also prepare the copy. A message could not carry the preparation's script, because names that contain a password
+//! are masked there.
 
 mod dependencies;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
 use towpath_cdc::TextMask;
 use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::validation::listed;
 use towpath_connect::Result;
 use towpath_connect::copy::ORDERED;
-use towpath_copy::keys::{CHECK_DEFINITIONS, WHERE};
-use towpath_copy::messages::user_type::Kind;
-use towpath_copy::messages::{Column, Type, TypeKind, UserType};
+use towpath_connect::copy::check::{PostgresSchema, SetupScript, SourcePreparation, SourceSchema};
+use towpath_copy::keys::WHERE;
+use towpath_copy::messages::{Type, TypeKind};
 use towpath_copy::translation::encode_definitions;
 use towpath_postgres_wire::Connection;
 
@@ -123,16 +121,17 @@ pub(super) async fn check(
     check_policies(publication.tables, findings);
     report_omitted(connection, &definitions, findings).await?;
     publication.tables.check_copied_parents(findings);
-    let target = target_settings(connection, &definitions).await?;
+
+    let schema = read_schema(connection, &definitions).await?;
     // A refused replication login has been reported.
     let fingerprint = Box::pin(read_fingerprint(publication.settings)).await.ok();
-    let preparation = json!({
-        "script": script.text(),
-        "target": target,
-        "fingerprint": fingerprint,
-        "is_slot_idle": server.slot.as_ref().is_some_and(|slot| !slot.is_active),
+    findings.set_preparation(SourcePreparation {
+        script: SetupScript::from_template(&script.text()),
+        schema,
+        fingerprint,
+        is_slot_idle: server.slot.as_ref().is_some_and(|slot| !slot.is_active),
     });
-    findings.recommend(ORDERED, vec![preparation.to_string()]);
+
     let names = tables.iter().map(|(_, table)| table.surveyed.name.clone());
     findings.recommend(TABLES, names.collect());
     Ok(())
@@ -214,34 +213,24 @@ async fn report_omitted(
     Ok(())
 }
 
-async fn target_settings(connection: &mut Connection, definitions: &Definitions) -> Result<Value> {
-    let tables = definitions.tables.values().map(|definition| &definition.table);
-    let names = tables.clone().filter_map(|table| table.name.as_ref());
-    let names: Vec<_> = names.map(|name| [&name.schema, &name.name]).collect();
-    let encoded = encode_definitions("postgresql", tables.clone());
-    let columns = tables.flat_map(|table| table.columns.iter().chain(table.types.iter().flat_map(fields)));
-    let mut extensions: BTreeSet<_> = columns
-        .filter_map(|column| Some(column.r#type.as_ref()?.extension.as_str()))
-        .collect();
-    extensions.remove("");
+async fn read_schema(connection: &mut Connection, definitions: &Definitions) -> Result<SourceSchema> {
     let rows = connection
         .query("SELECT datcollate FROM pg_database WHERE datname = current_database()")
         .await?;
-    let dependencies = dependencies::read(connection, definitions).await?;
-    Ok(json!({
-        // With the escape, no name can be taken for a config provider reference.
-        "copy.check.tables": json!(names).to_string().replace('$', r"\u0024"),
-        CHECK_DEFINITIONS: encoded,
-        "copy.check.extensions": Vec::from_iter(extensions).join(","),
-        "copy.check.dependencies": dependencies,
-        "copy.check.collation": rows.first().and_then(|row| row.text(0)).unwrap_or_default(),
-    }))
-}
+    let index_extensions = dependencies::read_index_extensions(connection, definitions).await?;
+    let default_collation = rows.first().and_then(|row| row.text(0)).unwrap_or_default();
 
-fn fields(user_type: &UserType) -> &[Column] {
-    match &user_type.kind {
-        Some(Kind::Domain(base) | Kind::Range(base)) => std::slice::from_ref(base),
-        Some(Kind::Composite(composite)) => &composite.fields,
-        Some(Kind::Enumeration(_)) | None => &[],
-    }
+    let tables = definitions.tables.values().map(|definition| &definition.table);
+    let names = tables.clone().filter_map(|table| table.name.clone());
+    let postgres = PostgresSchema {
+        tables: names.map(|name| (name.schema, name.name)).collect(),
+        type_extensions: dependencies::type_extensions(definitions),
+        index_extensions,
+        collations: dependencies::collations(definitions),
+        default_collation: default_collation.to_owned(),
+    };
+    Ok(SourceSchema {
+        definitions: Some(encode_definitions("postgresql", tables)),
+        postgres: Some(postgres),
+    })
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use towpath_connect::copy::check::SetupScript;
 use towpath_postgres_wire::quote_identifier;
 
 use crate::ordered::{Flaw, FlawKind};
@@ -17,8 +18,7 @@ const HEADER: &str = "\
 -- If a table is busy, its line fails instead of blocking the application; repeat the command for the remaining lines.
 SET lock_timeout = '2s';";
 const FOOTER: &str = "-- End of script";
-/// kcctl replaces this with `database.user`, which a response must not reveal if it comes from a config provider.
-const ROLE_PLACEHOLDER: char = '\0';
+const ROLE_PLACEHOLDER: char = SetupScript::USER;
 
 #[derive(Default)]
 pub(super) struct Script {

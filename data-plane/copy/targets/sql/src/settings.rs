@@ -1,5 +1,8 @@
 //! The sink's configuration with `copy.ordered=true`.
 
+pub use towpath_connect::copy::legacy_check::{
+    COLLATION as CHECK_COLLATION, DEPENDENCIES as CHECK_DEPENDENCIES, EXTENSIONS as CHECK_EXTENSIONS,
+};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ParsedConfig, Result};
 use towpath_connector_kit::key::{DefineAll, flag, list, optional, text};
 use towpath_copy::keys::{CHECK_TABLES, ORDERED, REPLACES};
@@ -11,10 +14,6 @@ use towpath_sql_client::validation::{KeyError, check_connection};
 
 use crate::names::{MAX_NAME_BYTES, PREFIX, digest, suffixed};
 use crate::predecessor::Predecessor;
-
-pub const CHECK_EXTENSIONS: &str = "copy.check.extensions";
-pub const CHECK_COLLATION: &str = "copy.check.collation";
-pub const CHECK_DEPENDENCIES: &str = "copy.check.dependencies";
 
 #[derive(Clone, Debug)]
 pub struct OrderedSettings {

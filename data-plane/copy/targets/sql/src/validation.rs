@@ -1,12 +1,14 @@
-//! Checks that the target can take an ordered copy. The `copy.check.*` keys describe the source.
+//! Checks that the target can take an ordered copy.
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tokio::time::timeout;
 use towpath_connect::config_def::KeyResult;
+use towpath_connect::copy::check::SourceSchema;
+use towpath_connect::copy::{legacy_check, target_check};
 use towpath_connect::{ConfigMap, ConfigWarning, ParsedConfig};
-use towpath_copy::keys::{CHECK_DEFINITIONS, CHECK_TABLES, ORDERED, REPLACES};
+use towpath_copy::keys::{CHECK_TABLES, ORDERED, REPLACES};
 use towpath_copy::messages::{Name, Problem, Table};
 use towpath_copy::sink::Settings;
 use towpath_copy::translation::{Dialect, Translator};
@@ -22,6 +24,7 @@ use crate::settings::{self, OrderedSettings};
 pub struct Checks {
     pub config: ConfigMap,
     pub parsed: ParsedConfig,
+    pub source: SourceSchema,
     /// Whether the connector already exists. If so, the tables that it created are not name conflicts.
     pub is_existing: bool,
     pub errors: Vec<String>,
@@ -42,8 +45,11 @@ pub async fn validate(
     let (Some(parsed), Ok(settings)) = (parsed, OrderedSettings::parse(&config)) else {
         return Vec::new();
     };
+
+    let request = target_check(&config);
     let mut checks = Checks {
-        is_existing: Settings::from_config(&config).is_ok_and(|shared| shared.is_existing),
+        source: request.schema,
+        is_existing: request.accepts_own_tables,
         config,
         parsed,
         errors: Vec::new(),
@@ -64,7 +70,7 @@ pub async fn validate(
 impl Checks {
     /// Checks the source's definitions, and returns each table's name in the source and its definition in the target.
     pub fn translate(&mut self, dialect: Arc<dyn Dialect>) -> Vec<(Name, Table)> {
-        let tables = if self.config.get(CHECK_DEFINITIONS).is_some() {
+        let tables = if self.source.definitions.is_some() {
             let translator = Translator::from_config(dialect, &self.config);
             translator.map_err(|error| error.to_string()).map(|translator| {
                 let checked = translator.check(&self.config);
@@ -72,7 +78,6 @@ impl Checks {
                 Vec::from_iter(checked.sources.into_iter().zip(checked.tables))
             })
         } else {
-            let tables = self.parsed.optional_string(CHECK_TABLES).unwrap_or("[]");
             let table = |(schema, name)| {
                 let name = Name { schema, name };
                 (
@@ -83,9 +88,8 @@ impl Checks {
                     },
                 )
             };
-            serde_json::from_str::<Vec<(String, String)>>(tables)
+            legacy_check::decode_tables(self.config.get(CHECK_TABLES))
                 .map(|tables| tables.into_iter().map(table).collect())
-                .map_err(|_| format!("`{CHECK_TABLES}` must be a JSON array of `[schema, name]`"))
         };
         tables
             .map_err(|error| self.errors.push(error))
