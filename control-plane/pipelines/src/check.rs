@@ -31,7 +31,7 @@ const TRIGGER: &str = "publication.identity.trigger";
 /// A source reports a missing or rejected password at this key. A sink reports it at its URL, with a code.
 const SOURCE_PASSWORD: &str = "database.password";
 
-/// Keeps the request small.
+/// The most topics that a source is asked to check, which keeps the request small.
 const MAX_CHECKED_TOPICS: usize = 1_000;
 
 const BACKFILL: &str = "auto.backfill";
@@ -114,6 +114,7 @@ impl<'a> Checker<'a> {
         } else {
             if_occupied
         };
+
         if pipeline.is_ordered() {
             self.check_ordered(pipeline, if_occupied).await?;
         } else {
@@ -123,10 +124,15 @@ impl<'a> Checker<'a> {
             self.check_sink(pipeline, &tables, Contents::Nothing).await?;
             self.check_other_sinks(pipeline, &tables).await?;
         }
+
         for conflict in conflicts(pipeline, self.stored) {
             self.report.error(Finding::general(conflict).with_key("name"));
         }
-        let connectors = Vec::from_iter(pipeline.connectors().map(|one| (one.name.as_str(), &one.config)));
+
+        let connectors: Vec<_> = pipeline
+            .connectors()
+            .map(|one| (one.name.as_str(), &one.config))
+            .collect();
         if self.report.is_valid()
             && let Some(reason) = self.cluster.exceeded_quota(&connectors)
         {
@@ -167,6 +173,7 @@ impl<'a> Checker<'a> {
         if self.stage == Stage::New {
             pipeline.adapt(&infos, &tables);
         }
+
         // A worker without this key cannot check topics either.
         if infos.defines(UNIQUE) && !tables.is_empty() {
             let mut config = pipeline.source.config.clone();
@@ -187,6 +194,7 @@ impl<'a> Checker<'a> {
                 .await?
                 .unwrap_or(infos);
             self.keep_worker_settings(&mut pipeline.source, &mut infos);
+
             // The broker can run only ordered copies. The output of a dry run may be for another cluster.
             for warning in infos
                 .warnings
@@ -197,9 +205,11 @@ impl<'a> Checker<'a> {
                 );
             }
         }
+
         self.report_validation(&pipeline.source.name, &infos);
         self.check_slot(&pipeline.source.name, &infos);
         self.check_selection(pipeline, &infos);
+
         let types = infos.recommended("datatype.propagate.source.type");
         if let Some(warning) = pipeline
             .to
@@ -337,6 +347,7 @@ impl<'a> Checker<'a> {
                  `kcctl apply`"
             }
         };
+
         let mut targets = BTreeSet::new();
         for table in tables {
             if let Some(target) = pipeline.target_of(table).filter(|target| is_listable(target)) {
@@ -393,10 +404,12 @@ impl<'a> Checker<'a> {
         if format.contains("${topic}") || format.contains("${source.db}") {
             return Ok(());
         }
+
         let own: BTreeSet<_> = tables
             .iter()
             .filter_map(|table| pipeline.target_of(table))
             .collect();
+
         for (other, connector) in self.stored {
             if *other == sink.name || !pipeline.shares_target_with(&connector.config) {
                 continue;
@@ -461,6 +474,7 @@ impl<'a> Checker<'a> {
                     return Ok(None);
                 }
             };
+
             // A tenant's refusal has only the common keys.
             let is_usable = |infos: &Validation| infos.defines(needed) || infos.errors().next().is_some();
             let Some(mut infos) = answer.filter(is_usable) else {
@@ -471,16 +485,17 @@ impl<'a> Checker<'a> {
                 self.report.error(Finding::new(&name, message));
                 return Ok(None);
             };
+
             let is_forbidden = |key: &str| infos.errors().any(|(invalid, _)| invalid == key);
-            let forbidden = Vec::from_iter(
-                connector
-                    .optional
-                    .extract_if(.., |client| is_forbidden(client.key)),
-            );
+            let forbidden: Vec<_> = connector
+                .optional
+                .extract_if(.., |client| is_forbidden(client.key))
+                .collect();
             if forbidden.is_empty() {
                 infos.remove_warnings(|message| self.known.contains(&(name.clone(), message.to_owned())));
                 return Ok(Some(infos));
             }
+
             for client in forbidden {
                 config.remove(client.key);
                 connector.config.remove(client.key);
@@ -511,6 +526,7 @@ impl<'a> Checker<'a> {
                 Stage::Existing => "",
             })
         };
+
         for (key, message) in infos.errors().filter(|(_, message)| is_shown(message)) {
             let needs_password =
                 key == SOURCE_PASSWORD || infos.cause_of(message) == Some(ErrorCode::NeedsPassword.as_str());
@@ -521,6 +537,7 @@ impl<'a> Checker<'a> {
                 finding
             });
         }
+
         for warning in infos.warnings.iter().filter(|warning| is_shown(&warning.message)) {
             let (key, message) = (warning.key.as_str(), warning.message.as_str());
             // A warning about the slot means that it is in use or invalidated.
@@ -546,7 +563,8 @@ fn is_listable(name: &str) -> bool {
 
 /// Finds the connectors that already use the pipeline's topics. Validation reports the other conflicts.
 fn conflicts(pipeline: &Pipeline, stored: &StoredConnectors) -> Vec<String> {
-    let (source, mut errors) = (&pipeline.source, Vec::new());
+    let source = &pipeline.source;
+    let mut errors = Vec::new();
     for (other, connector) in stored.iter().filter(|(name, _)| **name != source.name) {
         let value = |key| connector.config.get(key).map(str::trim);
         let root = value("topic.prefix").and_then(|prefix| prefix.split('.').next());

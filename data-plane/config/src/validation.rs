@@ -399,6 +399,7 @@ impl Context<'_> {
             }
             return Ok(Vec::new());
         }
+
         let mut results = def.validate(self.config);
         let warnings = self.run_connector_checks(instance, &mut results).await?;
         results.retain(|result| !internal(&result.name));
@@ -415,6 +416,7 @@ impl Context<'_> {
                 None => report.put_undefined(result),
             }
         }
+
         for (name, values) in instance.recommended_values() {
             report.recommend(&name, values);
         }

@@ -41,6 +41,7 @@ pub async fn find_own<E>(
     let Ok(state) = stored.decode() else {
         return Ok(BTreeSet::new());
     };
+
     let mut copies = BTreeSet::new();
     // A table without an ID is left from an earlier source.
     for table in state.tables.iter().filter(|table| table.progress.id.is_some()) {
@@ -50,12 +51,14 @@ pub async fn find_own<E>(
             .and_then(|it| it.source.as_ref()?.name.as_ref());
         copies.insert((source.unwrap_or(table.name()), Some(table.name())));
     }
+
     let mut own = BTreeSet::new();
     for (source, table) in tables {
         if state.stream.fingerprint == fingerprint && copies.contains(&(source, table.name.as_ref())) {
             own.insert(source.clone());
         }
     }
+
     // Removing a pipeline clears `origin`. If it is still set, the earlier sink may be running.
     if !state.stream.origin.is_empty() {
         tokio::time::sleep(OBSERVATION_TIME).await;
@@ -65,6 +68,7 @@ pub async fn find_own<E>(
             return Ok(own);
         }
     }
+
     if !own.is_empty() {
         copies.retain(|(source, _)| !own.contains(*source));
         let leftovers = Vec::from_iter(

@@ -122,13 +122,16 @@ impl Checker<'_> {
         let before = BTreeSet::from_iter(before);
         added.retain(|table| !before.contains(table));
         self.check_other_sinks(pipeline, &added).await?;
-        let (source, sink) = (&pipeline.source.name, &pipeline.sink().name);
+
+        let source = &pipeline.source.name;
+        let sink = &pipeline.sink().name;
         if !pipeline.loads_added_tables() {
             let message = format!(
                 "without `{BACKFILL}`, copy the existing rows with `kcctl backfill {source} TABLE...`"
             );
             self.report.warning(Finding::new(source, message));
         }
+
         // The sink has read the topic of a table that was removed. Its target may still be the pipeline's own copy.
         let topics = BTreeSet::from_iter(self.cluster.active_topics(sink).await?);
         let returning =
@@ -139,6 +142,7 @@ impl Checker<'_> {
             self.report.warning(Finding::new(sink, message));
             self.check_sink(pipeline, &returning, Contents::OwnCopy).await?;
         }
+
         if !added.is_empty() {
             self.check_sink(pipeline, &added, Contents::Nothing).await?;
         }

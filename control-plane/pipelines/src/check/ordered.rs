@@ -1,4 +1,4 @@
-//! The checks of `--ordered`. The source's validation describes its tables, and each sink's checks its target against that.
+//! The checks of `--ordered`. The source describes its tables, and each sink checks its target against that description.
 
 use std::collections::BTreeSet;
 
@@ -35,6 +35,7 @@ impl Checker<'_> {
             };
             self.check_ordered_sink(sink, &preparation).await?;
         }
+
         // A generated slot name is derived from NAME and both ends, so that slot has fed the adopted copy.
         let is_reusable = preparation.is_slot_idle && !pipeline.source.custom.contains(SLOT);
         if is_reusable && self.report.has_warning(Code::Adopted) {
@@ -125,8 +126,14 @@ impl Checker<'_> {
     /// With a misspelled source schema, the tables would be copied to the place that the user wants to avoid.
     fn check_target_schemas(&mut self, sink: &Connector) {
         let kind = RuleKind::TargetSchema;
-        let schemas = BTreeSet::from_iter(self.report.tables.iter().map(|table| table.schema.clone()));
+        let schemas: BTreeSet<_> = self
+            .report
+            .tables
+            .iter()
+            .map(|table| table.schema.clone())
+            .collect();
         let schemas = Vec::from_iter(schemas);
+
         for rule in self.new_target_schemas(sink) {
             let schema = kind.subject(rule, &[]).join(".");
             if !schemas.is_empty() && !schemas.contains(&schema) {

@@ -1,4 +1,4 @@
-//! Names what a request's globs omit, or fail to omit.
+//! Reports the schemas that a request's globs omit, and the globs that match no table.
 
 use std::collections::BTreeSet;
 
@@ -11,20 +11,20 @@ use crate::validation::Validation;
 
 /// A source lists at most this many omitted tables.
 const MAX_OMITTED: usize = 20_000;
-/// Starts the schemas in which ordered sinks keep their state.
+/// The prefix of the schemas in which ordered sinks keep their state.
 const SINK_SCHEMAS: &str = "_towpath_";
 
 impl Checker<'_> {
     pub(super) fn check_selection(&mut self, pipeline: &Pipeline, infos: &Validation) {
         let name = &pipeline.source.name;
-        let omitted = Vec::from_iter(
-            infos
-                .recommended(EXCLUDE_LIST)
-                .iter()
-                .map(|name| Table::parse(name)),
-        );
-        let omitted_globs = Vec::from_iter(omitted.iter().map(Glob::from_table));
+        let omitted: Vec<_> = infos
+            .recommended(EXCLUDE_LIST)
+            .iter()
+            .map(|name| Table::parse(name))
+            .collect();
+        let omitted_globs: Vec<_> = omitted.iter().map(Glob::from_table).collect();
         let excluded = &pipeline.excluded;
+
         if self.stage == Stage::New && pipeline.has_default_tables && !pipeline.from.is_mysql() {
             let mut schemas = BTreeSet::from_iter(omitted.into_iter().map(|table| table.schema));
             schemas.retain(|schema| {
@@ -47,6 +47,7 @@ impl Checker<'_> {
                 );
             }
         }
+
         if infos.recommended(INCLUDE_LIST).is_empty() {
             if self.report.is_valid() {
                 let globs = pipeline
@@ -65,8 +66,13 @@ impl Checker<'_> {
             }
             return;
         }
+
         let is_unmatched = |glob: &&Glob| !omitted_globs.iter().any(|table| glob.covers(table));
-        let unmatched = Vec::from_iter(excluded.iter().filter(is_unmatched).map(Glob::to_string));
+        let unmatched: Vec<_> = excluded
+            .iter()
+            .filter(is_unmatched)
+            .map(Glob::to_string)
+            .collect();
         if !unmatched.is_empty() && omitted_globs.len() < MAX_OMITTED {
             let message = format!(
                 "`--exclude-tables`: no table matches {}; check the spelling, the case and the schema",

@@ -56,6 +56,7 @@ impl App {
                 )],
             });
         }
+
         let answer = self.ask_for_validation(name, &config, None).await?;
         if answer.error_count > 0 {
             // A missing secret looks like a wrong password, and Strimzi's operator shows only this message.
@@ -70,6 +71,7 @@ impl App {
                 lines: answer.errors.into_iter().chain(causes).collect(),
             });
         }
+
         super::runs::check_settings(&config)?;
         self.check_verify_settings(&config)?;
         let name = ConnectorName::new(name).map_err(|error| ApiError::InvalidConfig {
@@ -131,6 +133,7 @@ impl App {
         if !answer.warnings.iter().any(is_blocking) {
             return Ok(answer);
         }
+
         let accepted = if self.node.embedding.is_started() {
             self.accepted_keys(name, config).await?
         } else {
@@ -142,6 +145,7 @@ impl App {
         if !accepted.is_empty() {
             answer = self.validate_accepting(name, config, check, &accepted).await?;
         }
+
         answer
             .warnings
             .retain(|warning| !is_blocking(warning) || accepted.contains(&warning.key));

@@ -134,6 +134,7 @@ impl Settings {
         if !errors.is_empty() {
             return Err(ConnectorError::config(errors.join("\n")));
         }
+
         let parsed = def.parse(config)?;
         let documents = read::documents(flavour, &parsed);
         let events = events::read(config, &parsed);

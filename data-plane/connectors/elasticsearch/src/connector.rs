@@ -86,6 +86,7 @@ impl SinkConnector for ElasticsearchSinkConnector {
         if is_valid && let Some(copy) = copy_connector(config) {
             return copy.validate_with_warnings(config, results).await;
         }
+
         match Settings::read(self.flavour, config) {
             Ok(Settings {
                 events: Some(events),

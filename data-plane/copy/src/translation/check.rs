@@ -61,6 +61,7 @@ pub fn encode_definitions<'a>(engine: &str, tables: impl IntoIterator<Item = &'a
         let Name { schema, name } = table.name.clone().unwrap_or_default();
         outlines.push((schema, name, table.key.clone(), columns.collect()));
     }
+
     // Escape `$`, or a config provider would try to resolve `${…}` in a name.
     json!([engine, shared, outlines])
         .to_string()
@@ -81,6 +82,7 @@ fn decode_definitions(text: &str) -> Option<(String, Vec<Table>)> {
             ColumnKeys::decode(properties.as_slice()).ok()?.foreign_keys,
         );
     }
+
     for (id, (schema, name, key, columns)) in (1..).zip(outlines) {
         let column = |(id, name, number)| {
             Some(Column {
@@ -118,6 +120,7 @@ impl Translator {
                 .push(ConfigWarning::new(CHECK_DEFINITIONS, message));
             return checked;
         };
+
         let mut holders = BTreeMap::new();
         let mut notes = Vec::new();
         for source in &sources {
@@ -134,6 +137,7 @@ impl Translator {
             notes.extend(translation.map(|translation| (name, translation.notes)));
             checked.tables.push(table);
         }
+
         let notes = notes.iter().map(|(name, notes)| (name, notes.as_slice()));
         let remarks = self.remarks(&Vec::from_iter(&sources), notes);
         checked.warnings.extend(
@@ -141,6 +145,7 @@ impl Translator {
                 .into_iter()
                 .map(|remark| ConfigWarning::new(CASTS, remark)),
         );
+
         checked.engine = engine;
         checked.definitions = sources;
         checked

@@ -1,4 +1,4 @@
-//! What the checks of a configuration against a database have in common.
+//! The parts of validation that the CDC sources share.
 
 mod expressions;
 mod known_tables;
@@ -226,7 +226,7 @@ pub async fn limit_start_checks(checks: impl Future<Output = ()>) {
     }
 }
 
-/// The first names, and how many others there are.
+/// Joins the first [`MAX_LISTED`] names, and says how many others there are.
 pub fn listed(names: &[String]) -> String {
     match names.split_at_checked(MAX_LISTED) {
         Some((first, others)) if !others.is_empty() => {

@@ -164,6 +164,7 @@ pub(super) fn commits(
                 offset_json: offset.as_ref().map(json),
             })
             .collect();
+
         if let Some(bytes) = offsets.iter().map(bytes_of_offset).find(|bytes| *bytes > MAX_OFFSET_BYTES) {
             // If the task has stopped waiting, it will commit again.
             let _gone = answer.send(Err(ConnectorError::external(format!(
@@ -172,6 +173,7 @@ pub(super) fn commits(
             ))));
             return None;
         }
+
         let unit = v1::UnitOffsets {
             unit: Some((&commit.unit).into()),
             epoch: commit.epoch.get(),
@@ -181,6 +183,7 @@ pub(super) fn commits(
         };
         Some((unit, (commit.unit, answer)))
     });
+
     let bytes_of = |(unit, _): &(v1::UnitOffsets, _)| {
         FRAME_BYTES + unit.offsets.iter().map(bytes_of_offset).sum::<usize>()
     };
@@ -223,6 +226,7 @@ pub(crate) fn kept_offsets(
             kept.offsets.push((partition, offset));
         }
     }
+
     let Some(in_kafka) = in_kafka else { return Ok(kept) };
     let mut newer_here = Vec::new();
     for newer in in_kafka.newer_here {

@@ -1,5 +1,5 @@
-//! The checks of an ordered copy's tables. They report what the task would withhold, and what no copy has.
-//! They also prepare the copy.
+//! Checks the tables of an ordered copy, and prepares the copy. The checks report the tables that the task would
+//! withhold, and the features that every copy lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -65,6 +65,7 @@ impl Script {
                     .map(|assignment| format!("SET GLOBAL {assignment};")),
             );
         }
+
         if lines.is_empty() {
             String::new()
         } else {
@@ -90,10 +91,12 @@ impl Checker<'_> {
             expressions(self.settings, self.config).check_columns(&columns, self.findings);
         }
         self.check_visibility(tables, account);
+
         // The task reads the definitions itself.
         if purpose != Purpose::Validation {
             return Ok(());
         }
+
         let settings = Arc::new(self.settings.clone());
         let schema = Box::pin(Schema::current(self.connection, &settings, self.config)).await;
         let mut schema = schema.map_err(|error| Error::transient(error.message().to_owned()))?;
@@ -164,6 +167,7 @@ impl Checker<'_> {
             }
             _ => self.settings.captures(name),
         });
+
         let copied = schema
             .definitions()
             .filter(|definition| definition.table.withheld.is_none());
@@ -174,12 +178,14 @@ impl Checker<'_> {
                 .iter()
                 .map(|name| (name, format!("SELECT * FROM {}", quoted(name)))),
         );
+
         let statements = Vec::from_iter(probes.values().map(|query| format!("{query} LIMIT 0")));
         let outcomes = probes.keys().zip(self.connection.query_all(&statements).await?);
         let denied = outcomes
             .filter(|(_, outcome)| outcome.as_ref().is_err_and(is_denied))
             .map(|(name, _)| *name);
         let denied = BTreeSet::from_iter(denied.chain(schema.denied_tables()).cloned());
+
         for name in &denied {
             let object = if name.name == ANY_TABLE {
                 format!("{}.*", quote_identifier(&name.namespace))
@@ -219,6 +225,7 @@ impl Checker<'_> {
             }
             return Ok(());
         }
+
         let locks_all =
             self.connection.flavor() == Flavor::MySql && self.settings.locking == Locking::Extended;
         let mut databases = BTreeSet::from_iter(
@@ -239,6 +246,7 @@ impl Checker<'_> {
                     .map(|name| name.namespace),
             );
         }
+
         for database in databases {
             if self.may_lock_tables(&database).await? {
                 continue;
@@ -258,6 +266,7 @@ impl Checker<'_> {
         let show = |(_, name)| format!("SHOW CREATE TABLE {}", quoted(name));
         let statements = Vec::from_iter(schema.copied().map(show));
         let outcomes = self.connection.query_all(&statements).await?;
+
         for (words, loss) in LOST_ATTRIBUTES {
             let mut tables = BTreeSet::new();
             for ((_, name), outcome) in schema.copied().zip(&outcomes) {
@@ -286,7 +295,7 @@ impl Checker<'_> {
     }
 
     fn check_definitions(&mut self, schema: &Schema) {
-        // By the key and by the rest of the message, its subjects.
+        // The names that each warning is about, by the warning's key and the rest of its message.
         let mut warnings: BTreeMap<(String, String), BTreeSet<String>> = BTreeMap::new();
         let mut warn = |key: &str, subject: String, rest: String| {
             warnings
@@ -294,6 +303,7 @@ impl Checker<'_> {
                 .or_default()
                 .insert(subject)
         };
+
         let denied = BTreeSet::from_iter(schema.denied_tables());
         for definition in schema
             .definitions()
@@ -323,6 +333,7 @@ impl Checker<'_> {
                 }
             }
         }
+
         for (name, reason) in schema.unfollowed_cascades() {
             warn(
                 TABLES,
@@ -334,10 +345,12 @@ impl Checker<'_> {
             let rest = "will not be copied, because pt-online-schema-change and gh-ost use such names; to copy one, name it without a pattern";
             warn(TABLES, name.to_string(), rest.to_owned());
         }
+
         for ((key, rest), subjects) in warnings {
             self.findings
                 .validation_only(&key, format!("{} {rest}", names(&subjects)));
         }
+
         if schema.definitions().next().is_some() {
             let message = "a copy is for reading, and has no column defaults, foreign keys, checks, triggers, views or routines";
             self.findings.validation_only(TABLES, message.to_owned());

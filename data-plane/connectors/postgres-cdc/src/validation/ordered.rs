@@ -1,7 +1,7 @@
-//! The checks of an ordered copy's tables. They report what the task would withhold, and what no copy has.
+//! Checks the tables of an ordered copy, and prepares the copy. The checks report the tables that the task would
+//! withhold, and the features that every copy lacks.
 //!
-//! They also prepare the copy. A message could not carry the preparation's script, because names that contain a password
-//! are masked there.
+//! The setup script is not sent as a warning, because names that contain a password are masked in messages.
 
 mod dependencies;
 
@@ -95,6 +95,7 @@ pub(super) async fn check(
         );
         script.grant(&grant);
     }
+
     let mut problems: BTreeMap<(String, &str), BTreeSet<String>> = BTreeMap::new();
     for &(oid, definition) in &tables {
         let mut flaws = Vec::from_iter(&definition.flaws);
@@ -116,6 +117,7 @@ pub(super) async fn check(
         let names = listed(&Vec::from_iter(names));
         findings.validation_only(ORDERED, format!("{names} cannot be copied: {reason}; {fix}"));
     }
+
     check_conditions(&definitions, publication.settings, findings);
     check_truncations(&definitions, publication.settings, findings);
     check_policies(publication.tables, findings);
@@ -137,7 +139,7 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// What many tables usually need at once, in words that name none of them.
+/// Describes a common flaw without naming a table, so that one warning can list all tables that have it.
 fn need(kind: FlawKind) -> Option<&'static str> {
     match kind {
         FlawKind::Identity => Some("a full replica identity"),
@@ -175,6 +177,7 @@ fn check_truncations(definitions: &Definitions, settings: &Settings, findings: &
             }
         }
     }
+
     for (length, names) in exposed {
         let message = format!(
             "the values of {} are not truncated, because this setting does not apply to their type; mask or exclude \
@@ -199,6 +202,7 @@ async fn report_omitted(
                 .map(|(_, rows)| format!("(SELECT count(*) FROM {rows})"))
         )
     );
+
     let rows = connection.query(&sql).await?;
     let omitted = joined(OMITTED.iter().enumerate().filter_map(|(index, (what, _))| {
         let count = rows.first()?.text(index).filter(|count| *count != "0")?;
