@@ -11,7 +11,7 @@ use towpath_sql_client::error::DbError;
 use towpath_sql_client::keys::URL;
 use towpath_sql_target::names::present;
 use towpath_sql_target::predecessor::Topics;
-use towpath_sql_target::settings::{CHECK_COLLATION, CHECK_DEPENDENCIES, CHECK_EXTENSIONS};
+use towpath_sql_target::settings::CHECK_COLLATION;
 use towpath_sql_target::validation::Checks;
 
 use crate::link::Link;
@@ -104,7 +104,8 @@ impl Checker<'_> {
             self.checks.warnings.push(ConfigWarning::new(URL, message));
         }
 
-        let source = self.checks.parsed.string(CHECK_COLLATION);
+        let source = self.checks.source.postgres.as_ref();
+        let source = source.map_or("", |source| source.default_collation.as_str());
         if !source.is_empty() && normalized(source) != normalized(&collation) {
             let message = format!(
                 "the target's default collation is \"{collation}\", but the source's is \"{source}\", so text can sort \
@@ -267,23 +268,24 @@ impl Checker<'_> {
 
     /// Warns about missing extensions and collations. They are not errors, because the rest of the copy still works.
     async fn check_dependencies(&mut self) -> Result<(), DbError> {
-        let Some(wanted) = self.checks.parsed.optional_string(CHECK_DEPENDENCIES) else {
+        let Some(source) = &self.checks.source.postgres else {
             return Ok(());
         };
 
         let missing = format!(
-            "SELECT 'extension', json_array_elements_text({0}::json -> 'extensions') \
-             UNION SELECT 'collation', json_array_elements_text({0}::json -> 'collations') \
+            "SELECT 'extension', unnest({}) \
+             UNION SELECT 'collation', unnest({}) \
              EXCEPT SELECT 'extension', extname::text FROM pg_extension \
              EXCEPT SELECT 'collation', nspname || '.' || collname FROM pg_collation \
              JOIN pg_namespace n ON n.oid = collnamespace ORDER BY 1, 2",
-            literal(wanted)
+            text_array(source.index_extensions.iter().map(String::as_str)),
+            text_array(source.collations.iter().map(String::as_str))
         );
 
         for [kind, name] in self.read(&missing).await? {
             let fix = match kind.as_str() {
                 "collation" => "define it as in the source, with `CREATE COLLATION`".to_owned(),
-                _ if self.checks.parsed.list(CHECK_EXTENSIONS).contains(&name) => continue,
+                _ if source.type_extensions.contains(&name) => continue,
                 _ => format!("run `CREATE EXTENSION IF NOT EXISTS {} CASCADE`", quoted(&name)),
             };
             let message = format!(
@@ -296,15 +298,13 @@ impl Checker<'_> {
     }
 
     async fn check_extensions(&mut self) -> Result<(), DbError> {
+        let Some(source) = &self.checks.source.postgres else {
+            return Ok(());
+        };
+
         let missing = format!(
             "SELECT DISTINCT e FROM unnest({}) e WHERE e <> '' AND e NOT IN (SELECT extname FROM pg_extension) ORDER BY 1",
-            text_array(
-                self.checks
-                    .parsed
-                    .list(CHECK_EXTENSIONS)
-                    .iter()
-                    .map(String::as_str)
-            )
+            text_array(source.type_extensions.iter().map(String::as_str))
         );
         for [name] in self.read(&missing).await? {
             self.checks.errors.push(format!(
