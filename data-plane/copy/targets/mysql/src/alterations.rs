@@ -91,15 +91,13 @@ fn additions(old: &Table, new: &Table) -> Result<Vec<Change>> {
     Ok(changes)
 }
 
-impl Link {
-    pub(super) async fn alter(&mut self, name: &str, (clause, algorithm): &Change) -> Result<(), DbError> {
-        let sql = format!("ALTER TABLE {} {clause}", quoted(name));
-        match (
-            self.run(&algorithm.statement(&sql)).await,
-            algorithm.fallback(&sql),
-        ) {
-            (Err(DbError::Statement(_)), Some(fallback)) => self.run(&fallback).await.map(drop),
-            (outcome, _) => outcome.map(drop),
-        }
+pub(super) async fn alter(link: &mut Link, name: &str, (clause, algorithm): &Change) -> Result<(), DbError> {
+    let sql = format!("ALTER TABLE {} {clause}", quoted(name));
+    match (
+        link.run(&algorithm.statement(&sql)).await,
+        algorithm.fallback(&sql),
+    ) {
+        (Err(DbError::Statement(_)), Some(fallback)) => link.run(&fallback).await.map(drop),
+        (outcome, _) => outcome.map(drop),
     }
 }

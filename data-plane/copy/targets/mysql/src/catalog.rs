@@ -1,13 +1,15 @@
 //! Reads the target's catalog, and distinguishes the sink's tables, columns and indexes from those that users added.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
-use towpath_copy::sink::{Place, Role};
+use towpath_copy::sink::Place;
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::stored::KEY_COMMENT;
-use towpath_sql_target::names::{PREFIX, digest, joined, present};
+use towpath_sql_target::names::joined;
 use towpath_sql_target::predecessor::{Predecessor, Topics};
 
+use crate::dialect::MySqlDialect;
 use crate::errors::{NO_SUCH_TABLE, code, is_refusal};
 use crate::link::Link;
 use crate::sql::{TAG_START, literal, quoted, tokens};
@@ -66,137 +68,117 @@ pub(super) fn find_owned(listing: &Listing, number: u64) -> Option<String> {
     owned.map(|(name, _)| name).min().cloned()
 }
 
-impl Link {
-    /// The name prefix of this sink's staging tables and replaced tables.
-    pub(super) fn scratch_prefix(&self) -> String {
-        format!("{PREFIX}{}_", digest(&self.own))
-    }
+pub(super) async fn listing(link: &mut Link) -> Result<Listing, DbError> {
+    list(link, "TRUE").await
+}
 
-    pub(super) fn name_of(&self, place: &Place) -> String {
-        match place.role {
-            Role::Visible => present(&place.definition.name).name.clone(),
-            Role::Staging => format!("{}{}", self.scratch_prefix(), place.number),
-        }
-    }
+pub(super) async fn entry(link: &mut Link, name: &str) -> Result<Option<Entry>, DbError> {
+    Ok(entries(link, &[name.to_owned()]).await?.remove(name))
+}
 
-    pub(super) fn names_of(&self, places: &[&Place]) -> Vec<String> {
-        places.iter().map(|place| self.name_of(place)).collect()
-    }
+/// Lists the named tables. `names` must not be empty.
+pub(super) async fn entries(link: &mut Link, names: &[String]) -> Result<Listing, DbError> {
+    let names = joined(names.iter().map(|name| literal(name)), ", ");
+    list(link, &format!("table_name IN ({names})")).await
+}
 
-    pub(super) fn table(&self, place: &Place) -> String {
-        quoted(&self.name_of(place))
-    }
+pub(super) async fn list(link: &mut Link, condition: &str) -> Result<Listing, DbError> {
+    let sql = format!(
+        "SELECT table_name, table_comment, create_time, create_time < NOW() - INTERVAL 1 SECOND \
+         FROM information_schema.tables WHERE table_schema = DATABASE() AND {condition}"
+    );
+    let entries = link
+        .rows(&sql)
+        .await?
+        .into_iter()
+        .map(|[name, comment, created, is_time_reliable]| {
+            let number = comment.strip_prefix(&link.names().comment_start(&name));
+            let owner = number.and_then(|number| number.parse().ok());
+            let is_time_reliable = is_time_reliable == "1";
+            (
+                name,
+                Entry {
+                    owner,
+                    comment,
+                    created,
+                    is_time_reliable,
+                },
+            )
+        });
+    Ok(entries.collect())
+}
 
-    /// Qualifies a name with the database, for SQL that error messages suggest to the user.
-    pub(super) fn qualified(&self, name: &str) -> String {
-        format!("{}.{}", quoted(&self.database), quoted(name))
+/// Returns a visible table's actual name. After an interrupted rename, it can differ from the name in `place`.
+pub(super) async fn locate(link: &mut Link, place: &Place) -> Result<Option<String>, DbError> {
+    let name = link.names().name_of(place);
+    match entry(link, &name).await? {
+        Some(entry) if entry.owner == Some(place.number) => Ok(Some(name)),
+        Some(_) | None => Ok(find_owned(&listing(link).await?, place.number)),
     }
+}
 
-    /// The start of the ownership comment. It includes a digest of the table's name, so that a user's `CREATE TABLE …
-    /// LIKE`, which copies the comment, does not produce a table that the sink would claim.
-    fn comment_start(&self, name: &str) -> String {
-        format!(
-            "Copied by Towpath, whose state is in table {}: {} ",
-            self.own,
-            digest(name)
+pub(super) async fn topics_of(link: &mut Link, predecessor: Option<&Predecessor>) -> Result<Topics, DbError> {
+    let Some(predecessor) = predecessor else {
+        return Ok(Topics::default());
+    };
+    match link.rows(&predecessor.topics_query()).await {
+        Err(error) if code(&error) == NO_SUCH_TABLE => Ok(Topics::default()),
+        rows => rows.map(Topics::from_rows),
+    }
+}
+
+pub(super) async fn elements(link: &mut Link, name: &str) -> Definition {
+    link.rows(&show_create(name)).await.map(parse_elements)
+}
+
+/// Reads the tables' definitions in batches. After an error for one table, a new batch starts with the next table.
+pub(super) async fn definitions(link: &mut Link, names: &[String]) -> Result<Vec<Definition>, DbError> {
+    let mut definitions = Vec::new();
+    while let rest @ [_, ..] = &names[definitions.len()..] {
+        match read_definitions(
+            link,
+            &rest[..rest.len().min(DEFINITIONS_PER_REQUEST)],
+            &mut definitions,
         )
-    }
-
-    pub(super) fn comment(&self, number: u64, name: &str) -> String {
-        format!("{}{number}", self.comment_start(name))
-    }
-
-    /// Returns the `COMMENT` option that identifies the table `name` as owned by the sink.
-    pub(super) fn ownership(&self, number: u64, name: &str) -> String {
-        format!("COMMENT = {}", literal(&self.comment(number, name)))
-    }
-
-    pub(super) async fn listing(&mut self) -> Result<Listing, DbError> {
-        self.list("TRUE").await
-    }
-
-    pub(super) async fn entry(&mut self, name: &str) -> Result<Option<Entry>, DbError> {
-        Ok(self.entries(&[name.to_owned()]).await?.remove(name))
-    }
-
-    /// Lists the named tables. `names` must not be empty.
-    pub(super) async fn entries(&mut self, names: &[String]) -> Result<Listing, DbError> {
-        let names = joined(names.iter().map(|name| literal(name)), ", ");
-        self.list(&format!("table_name IN ({names})")).await
-    }
-
-    async fn list(&mut self, condition: &str) -> Result<Listing, DbError> {
-        let sql = format!(
-            "SELECT table_name, table_comment, create_time, create_time < NOW() - INTERVAL 1 SECOND \
-             FROM information_schema.tables WHERE table_schema = DATABASE() AND {condition}"
-        );
-        let entries = self
-            .rows(&sql)
-            .await?
-            .into_iter()
-            .map(|[name, comment, created, is_time_reliable]| {
-                let number = comment.strip_prefix(&self.comment_start(&name));
-                let owner = number.and_then(|number| number.parse().ok());
-                let is_time_reliable = is_time_reliable == "1";
-                (
-                    name,
-                    Entry {
-                        owner,
-                        comment,
-                        created,
-                        is_time_reliable,
-                    },
-                )
-            });
-        Ok(entries.collect())
-    }
-
-    /// Returns a visible table's actual name. After an interrupted rename, it can differ from the name in `place`.
-    pub(super) async fn locate(&mut self, place: &Place) -> Result<Option<String>, DbError> {
-        let name = self.name_of(place);
-        match self.entry(&name).await? {
-            Some(entry) if entry.owner == Some(place.number) => Ok(Some(name)),
-            Some(_) | None => Ok(find_owned(&self.listing().await?, place.number)),
+        .await
+        {
+            Err(error) if is_refusal(&error) => definitions.push(Err(error)),
+            read => read?,
         }
     }
+    Ok(definitions)
+}
 
-    pub(super) async fn topics_of(&mut self, predecessor: Option<&Predecessor>) -> Result<Topics, DbError> {
-        let Some(predecessor) = predecessor else {
-            return Ok(Topics::default());
-        };
-        match self.rows(&predecessor.topics_query()).await {
-            Err(error) if code(&error) == NO_SUCH_TABLE => Ok(Topics::default()),
-            rows => rows.map(Topics::from_rows),
+async fn read_definitions(
+    link: &mut Link,
+    names: &[String],
+    out: &mut Vec<Definition>,
+) -> Result<(), DbError> {
+    let sql = joined(names.iter().map(|name| show_create(name)), ";");
+    link.send(sql.as_bytes()).await?;
+    for _ in names {
+        out.push(Ok(parse_elements(link.next_result().await?)));
+    }
+    Ok(())
+}
+
+pub(super) async fn read_dialect(link: &mut Link) -> Result<Arc<MySqlDialect>, DbError> {
+    let sql = "SELECT collation_name, character_set_name FROM information_schema.collation_character_set_applicability";
+    // MariaDB lists its `uca` collations without the character set prefix.
+    let full_name = |[name, set]: [String; 2]| {
+        if name.starts_with("uca") {
+            format!("{set}_{name}")
+        } else {
+            name.replace("utf8_", "utf8mb3_")
         }
-    }
-
-    pub(super) async fn elements(&mut self, name: &str) -> Definition {
-        self.rows(&show_create(name)).await.map(parse_elements)
-    }
-
-    /// Reads the tables' definitions in batches. After an error for one table, a new batch starts with the next table.
-    pub(super) async fn definitions(&mut self, names: &[String]) -> Result<Vec<Definition>, DbError> {
-        let mut definitions = Vec::new();
-        while let rest @ [_, ..] = &names[definitions.len()..] {
-            match self
-                .read_definitions(&rest[..rest.len().min(DEFINITIONS_PER_REQUEST)], &mut definitions)
-                .await
-            {
-                Err(error) if is_refusal(&error) => definitions.push(Err(error)),
-                read => read?,
-            }
-        }
-        Ok(definitions)
-    }
-
-    async fn read_definitions(&mut self, names: &[String], out: &mut Vec<Definition>) -> Result<(), DbError> {
-        let sql = joined(names.iter().map(|name| show_create(name)), ";");
-        self.send(sql.as_bytes()).await?;
-        for _ in names {
-            out.push(Ok(parse_elements(self.next_result().await?)));
-        }
-        Ok(())
-    }
+    };
+    let collations = link.rows(sql).await?.into_iter().map(full_name).collect();
+    let case = link.value("SELECT @@lower_case_table_names").await?;
+    Ok(Arc::new(MySqlDialect {
+        is_mariadb: link.is_mariadb(),
+        folds_table_names: case != "0",
+        collations,
+    }))
 }
 
 fn show_create(name: &str) -> String {

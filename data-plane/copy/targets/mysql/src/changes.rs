@@ -10,10 +10,12 @@ use towpath_copy::sink::{Place, RowSet};
 use towpath_sql_target::faults::{ActionError, During, Step, TableError};
 use towpath_sql_target::names::joined;
 
-use crate::Session;
 use crate::link::Link;
-use crate::requests::{Expected, Owner, Statement};
+use crate::link::requests::{Expected, Owner, Statement};
+use crate::lookup;
 use crate::sql::{Form, ROW_ID, has_primary_key};
+use crate::staging::StagingTables;
+use crate::transaction::Transaction;
 use crate::values::{Field, Sql, same_key};
 
 /// The maximum rows per statement. With far more conditions, the optimizer stops using indexes.
@@ -64,15 +66,15 @@ impl<'a> Plan<'a> {
         let table = &place.definition;
         let position = |id: &u32| table.streamed_columns().position(|column| column.id == *id);
         Self {
-            table: link.table(place),
+            table: link.names().table(place),
             fields: Field::all(table),
             key: Field::with_ids(table, &table.key),
             positions: table.key.iter().filter_map(position).collect(),
             is_primary: has_primary_key(table),
             compares_bytes: !has_primary_key(table),
             is_tolerant: false,
-            is_mariadb: link.is_mariadb,
-            counts_before_updates: link.counts_before_updates,
+            is_mariadb: link.is_mariadb(),
+            counts_before_updates: link.counts_before_updates(),
             statements: Vec::new(),
         }
     }
@@ -259,62 +261,74 @@ fn ignore_clause(warnings: usize) -> &'static str {
     if warnings > 0 { "IGNORE" } else { "" }
 }
 
-impl Session {
-    pub(super) async fn load(&mut self, place: &Place, loads: &[LoadRows]) -> Result<(), ActionError> {
-        let plan = Plan::new(&self.link, place);
-        for load in loads {
-            // Every row takes at least one byte, unless the table has no columns.
-            if !plan.fields.is_empty() && load.count as usize > load.rows.len() {
-                return Err(TableError::diverged("a load has fewer rows than it declares"))
-                    .during(Step::Write, place);
-            }
-            self.written.insert(place.mark(), load.count > 0);
-            self.loaded_bytes
-                .entry(place.number)
-                .and_modify(|bytes| *bytes += load.rows.len());
-            for statement in plan.load(load) {
-                self.link.queue(writer(place), statement).await?;
-            }
+pub(super) async fn load(
+    link: &mut Link,
+    transaction: &mut Transaction,
+    staged: &mut StagingTables,
+    place: &Place,
+    loads: &[LoadRows],
+) -> Result<(), ActionError> {
+    let plan = Plan::new(link, place);
+    for load in loads {
+        // Every row takes at least one byte, unless the table has no columns.
+        if !plan.fields.is_empty() && load.count as usize > load.rows.len() {
+            return Err(TableError::diverged("a load has fewer rows than it declares"))
+                .during(Step::Write, place);
         }
-        Ok(())
+        transaction.note_write(place.mark(), load.count > 0);
+        staged.add_loaded_bytes(place.number, load.rows.len());
+        for statement in plan.load(load) {
+            link.queue(writer(place), statement).await?;
+        }
     }
+    Ok(())
+}
 
-    /// Keeps one row per key. A primary key has already done that during the load.
-    pub(super) async fn delete_repeated_keys(&mut self, staging: &Place) -> Result<(), ActionError> {
-        let Plan {
-            table,
-            key,
-            is_primary,
-            ..
-        } = Plan::new(&self.link, staging);
-        if is_primary || key.is_empty() {
-            return Ok(());
-        }
-        self.written.entry(staging.mark()).or_default();
-        let on = same_key(&key);
-        let sql = format!("DELETE t FROM {table} t JOIN {table} s ON {on} AND t.{ROW_ID} < s.{ROW_ID}");
-        self.link.queue_text(writer(staging), sql).await
+/// Keeps one row per key. A primary key has already done that during the load.
+pub(super) async fn delete_repeated_keys(
+    link: &mut Link,
+    transaction: &mut Transaction,
+    staging: &Place,
+) -> Result<(), ActionError> {
+    let Plan {
+        table,
+        key,
+        is_primary,
+        ..
+    } = Plan::new(link, staging);
+    if is_primary || key.is_empty() {
+        return Ok(());
     }
+    transaction.note_repeats_deleted(staging.mark());
+    let on = same_key(&key);
+    let sql = format!("DELETE t FROM {table} t JOIN {table} s ON {on} AND t.{ROW_ID} < s.{ROW_ID}");
+    link.queue_text(writer(staging), sql).await
+}
 
-    pub(super) async fn write(&mut self, set: &RowSet) -> Result<(), ActionError> {
-        let plan = Plan::new(&self.link, &set.place);
-        let place = &set.place;
-        let has_rows = !set.inserts.is_empty() || (!set.is_tolerant && !set.updates.is_empty());
-        self.written.insert(place.mark(), has_rows);
-        if set.truncates {
-            // `TRUNCATE` would commit.
-            let sql = format!("DELETE FROM {}", plan.table);
-            self.link.queue_text(writer(place), sql).await?;
-        }
-        if plan.key.is_empty() && !set.deletes.is_empty() {
-            self.link.flush().await?;
-            self.link.delete_matches(set).await.during(Step::Write, place)?;
-        }
-        for statement in plan.change(set) {
-            self.link.queue(writer(place), statement).await?;
-        }
-        Ok(())
+pub(super) async fn write(
+    link: &mut Link,
+    transaction: &mut Transaction,
+    set: &RowSet,
+) -> Result<(), ActionError> {
+    let plan = Plan::new(link, &set.place);
+    let place = &set.place;
+    let has_rows = !set.inserts.is_empty() || (!set.is_tolerant && !set.updates.is_empty());
+    transaction.note_write(place.mark(), has_rows);
+    if set.truncates {
+        // `TRUNCATE` would commit.
+        let sql = format!("DELETE FROM {}", plan.table);
+        link.queue_text(writer(place), sql).await?;
     }
+    if plan.key.is_empty() && !set.deletes.is_empty() {
+        link.flush().await?;
+        lookup::delete_matches(link, set)
+            .await
+            .during(Step::Write, place)?;
+    }
+    for statement in plan.change(set) {
+        link.queue(writer(place), statement).await?;
+    }
+    Ok(())
 }
 
 fn writer(place: &Place) -> Owner {

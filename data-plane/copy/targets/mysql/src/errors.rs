@@ -5,12 +5,13 @@ use towpath_connect::ConnectorError;
 use towpath_connect::copy::CASTS;
 use towpath_copy::cells::{self, Cells};
 use towpath_copy::messages::Problem;
-use towpath_copy::sink::{FaultKind, Place, TargetError};
+use towpath_copy::sink::{FaultKind, Place};
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::mysql::codes::{is_denied, is_row_too_large};
-use towpath_sql_target::faults::{ActionError, Step, TableError, divergence};
+use towpath_sql_target::faults::{Step, TableError, divergence};
 
-use crate::Session;
+use crate::link::Link;
+use crate::validation;
 
 pub(super) const NO_SUCH_TABLE: u16 = 1146;
 pub(super) const NO_SUCH_INDEXED_COLUMN: u16 = 1072;
@@ -155,54 +156,36 @@ fn cast_fix(action: &str) -> String {
     format!("add the rule `TABLE.COLUMN={action}` for that column to the sink's `{CASTS}`")
 }
 
-impl Session {
-    /// Passes a success through. After an error, rolls back and explains it.
-    pub(super) async fn conclude<T>(&mut self, outcome: Result<T, ActionError>) -> Result<T, TargetError> {
-        match outcome {
-            Ok(value) => Ok(value),
-            Err(error) => Err(self.recover(error).await),
+/// Classifies a table's error and suggests a fix. Returns `Err` if the error concerns the whole target.
+pub(super) async fn explain(
+    link: &mut Link,
+    error: TableError,
+    step: Step,
+) -> Result<(FaultKind, Problem), DbError> {
+    let row = link.take_rejected_row();
+    let error = match error {
+        TableError::Explained(kind, problem) => return Ok((kind, problem)),
+        TableError::Database(error) if is_refusal(&error) => error,
+        TableError::Database(error) => return Err(error),
+    };
+    let reason = format!("{}: {}", step.failure(), describe(&error));
+    let fix = match (code(&error), step) {
+        _ if is_conflict(&error) => return Ok((FaultKind::Locked, Problem::new(reason, LOCK_FIX))),
+        _ if is_denied(&error) => &validation::grant_advice(link).await?,
+        _ if matches!(error, DbError::Row(_)) => PACKET_FIX,
+        _ if is_row_too_large(&error) => "exclude some of its columns",
+        (NO_SUCH_TABLE | NO_SUCH_COLUMN | DUPLICATE_KEY, Step::Write) | (_, Step::Alter) => {
+            return Ok((FaultKind::Diverged, divergence(reason)));
         }
-    }
-
-    async fn recover(&mut self, error: ActionError) -> TargetError {
-        let explained = match (error, self.rollback().await) {
-            (ActionError::Target(error), _) => return error,
-            (ActionError::Database(error), _) | (ActionError::Table(..), Err(error)) => Err(error),
-            (ActionError::Table(step, place, error), Ok(())) => {
-                let explained = self.explain(*error, step).await;
-                explained.map(|(kind, problem)| place.fault(kind, problem))
-            }
-        };
-        explained.map_or_else(|error| target_error(error).into(), TargetError::Table)
-    }
-
-    /// Classifies a table's error and suggests a fix. Returns `Err` if the error concerns the whole target.
-    async fn explain(&mut self, error: TableError, step: Step) -> Result<(FaultKind, Problem), DbError> {
-        let row = self.link.rejected_row.take();
-        let error = match error {
-            TableError::Explained(kind, problem) => return Ok((kind, problem)),
-            TableError::Database(error) if is_refusal(&error) => error,
-            TableError::Database(error) => return Err(error),
-        };
-        let reason = format!("{}: {}", step.failure(), describe(&error));
-        let fix = match (code(&error), step) {
-            _ if is_conflict(&error) => return Ok((FaultKind::Locked, Problem::new(reason, LOCK_FIX))),
-            _ if is_denied(&error) => &self.link.grant_advice().await?,
-            _ if matches!(error, DbError::Row(_)) => PACKET_FIX,
-            _ if is_row_too_large(&error) => "exclude some of its columns",
-            (NO_SUCH_TABLE | NO_SUCH_COLUMN | DUPLICATE_KEY, Step::Write) | (_, Step::Alter) => {
-                return Ok((FaultKind::Diverged, divergence(reason)));
-            }
-            (SCALE_TOO_LARGE, _) => &cast_fix("text"),
-            (INVALID_GEOMETRY, _) => &cast_fix("binary"),
-            _ => {
-                "remove the cause in the target, such as an added constraint, trigger or column, or exclude the table"
-            }
-        };
-        let reason = match row {
-            Some(row) if !is_denied(&error) => format!("{reason}, in {row}"),
-            Some(_) | None => reason,
-        };
-        Ok((FaultKind::Rejected, Problem::new(reason, fix)))
-    }
+        (SCALE_TOO_LARGE, _) => &cast_fix("text"),
+        (INVALID_GEOMETRY, _) => &cast_fix("binary"),
+        _ => {
+            "remove the cause in the target, such as an added constraint, trigger or column, or exclude the table"
+        }
+    };
+    let reason = match row {
+        Some(row) if !is_denied(&error) => format!("{reason}, in {row}"),
+        Some(_) | None => reason,
+    };
+    Ok((FaultKind::Rejected, Problem::new(reason, fix)))
 }

@@ -1,36 +1,32 @@
 //! Detects outside changes to the sink's tables, retries missing indexes, and drops leftover tables.
-//!
-//! After its own DDL, the sink *registers* a table: it stores the table's creation time and structure. A later mismatch
-//! reveals a restore or an outside change. The creation time is used because ordinary users cannot read a table's ID.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use tokio::time::Instant;
 use towpath_connect::{ConnectorError, Finding, FindingKind, Severity};
-use towpath_copy::sink::{FaultKind, Inspection, Mark, Place, Role};
+use towpath_copy::sink::{FaultKind, Inspection, Mark, Place};
 use towpath_sql_client::error::DbError;
-use towpath_sql_target::faults::{ActionError, Result, TableError, VANISHED, divergence};
-use towpath_sql_target::names::{digest, joined, present};
+use towpath_sql_target::faults::{ActionError, Result, TableError, divergence};
+use towpath_sql_target::names::{joined, present};
 use towpath_sql_target::retries::{RETRY_COST_FACTOR, RetrySchedule, limit_findings};
 
-use crate::Session;
-use crate::catalog::{Definition, Element, Entry, Listing};
+use crate::catalog::{self, Element, Entry, Listing};
 use crate::errors::{describe, is_conflict, refusal};
-use crate::requests::Owner;
-use crate::sql::{literal, quoted};
-use crate::state::{row_condition, row_key, to_mark};
-use crate::tables::has_indexes;
+use crate::link::Link;
+use crate::link::requests::Owner;
+use crate::registry::{self, Fingerprint, Registry};
+use crate::sql::quoted;
+use crate::state::to_mark;
+use crate::tables::{self, has_indexes};
+use crate::transaction::Transaction;
+use crate::{locks, validation};
 
 /// An inspection blocks the stream, so it runs the expensive checks on only this many tables, in rotation.
 const TABLES_PER_TURN: usize = 200;
 
-/// The state that is kept between inspections.
+/// The state that is kept between inspections. `findings` are repeated until the next check of the tables is `due`.
 #[derive(Debug, Default)]
-pub(super) struct InspectionState {
-    /// Whether each table is known to be non-empty. This detects truncation, which the catalog does not show.
-    pub(super) has_rows: HashMap<Mark, bool>,
-    /// The tables whose definitions need no further check until their creation time changes.
-    pub(super) verified: HashSet<Mark>,
+pub(super) struct Inspector {
     retry_schedules: HashMap<Mark, RetrySchedule>,
     findings: Vec<Finding>,
     due: Option<Instant>,
@@ -38,158 +34,32 @@ pub(super) struct InspectionState {
     turn: usize,
 }
 
-/// What is stored about a table: its creation time, a digest of the sink's columns and key, and the number of columns
-/// and indexes that users added.
-type Fingerprint = (String, String, usize);
-
-fn summary(created: String, elements: &[Element]) -> Fingerprint {
-    let essential = elements.iter().filter(|element| element.is_essential());
-    let structure = digest(&joined(essential.map(|element| element.0.as_str()), ","));
-    (
-        created,
-        structure,
-        elements.iter().filter(|element| !element.is_own()).count(),
-    )
-}
-
-impl Session {
-    /// Stores the table's current creation time and structure for later inspections, and commits.
-    pub(super) async fn register(&mut self, mark: Mark, name: &str) -> Result<(), DbError> {
-        self.register_all(&[mark], &[name.to_owned()])
-            .await?
-            .swap_remove(0)
-            .map(drop)
-    }
-
-    pub(super) async fn register_places(&mut self, places: &[&Place]) -> Result<Vec<Definition>, DbError> {
-        let marks = Vec::from_iter(places.iter().map(|place| place.mark()));
-        self.register_all(&marks, &self.link.names_of(places)).await
-    }
-
-    /// Like [`Self::register`], for several tables. Skips a table whose definition cannot be read.
-    async fn register_all(&mut self, marks: &[Mark], names: &[String]) -> Result<Vec<Definition>, DbError> {
-        let mut listing = self.link.entries(names).await?;
-        let mut rows = Vec::new();
-        let definitions = self.link.definitions(names).await?;
-        for ((mark, name), definition) in marks.iter().zip(names).zip(&definitions) {
-            let Ok(elements) = definition else { continue };
-            let created = listing.remove(name).map(|entry| entry.created);
-            let seen = serde_json::json!(summary(created.unwrap_or_default(), elements));
-            rows.push(format!(
-                "({}, {})",
-                row_key("seen", *mark),
-                literal(&seen.to_string())
-            ));
-            self.inspected.verified.remove(mark);
-        }
-        if !rows.is_empty() {
-            let own = quoted(&self.link.own);
-            let rows = rows.join(", ");
-            let sql = format!("REPLACE INTO {own} (kind, number, is_staging, state) VALUES {rows}");
-            self.link.run_and_commit(&sql).await?;
-        }
-        Ok(definitions)
-    }
-
-    /// Call this before DDL that keeps the rows and columns. If the task is killed before [`Self::register`], the new
-    /// creation time is then accepted, instead of being mistaken for a restore.
-    pub(super) async fn forget_creation_time(&mut self, mark: Mark) -> Result<(), DbError> {
-        let sql = format!(
-            "UPDATE {} SET state = JSON_REPLACE(CONVERT(state USING utf8mb4), '$[0]', '') \
-             WHERE kind = 'seen' AND {}",
-            quoted(&self.link.own),
-            row_condition(mark)
-        );
-        self.link.run_and_commit(&sql).await
-    }
-
-    async fn registered(&mut self, condition: &str) -> Result<HashMap<Mark, Fingerprint>, DbError> {
-        let own = quoted(&self.link.own);
-        let sql = format!("SELECT number, is_staging, state FROM {own} WHERE kind = 'seen' AND {condition}");
-        let rows = self
-            .link
-            .rows(&sql)
-            .await?
-            .into_iter()
-            .filter_map(|[number, is_staging, seen]| {
-                Some((
-                    to_mark(number.parse().ok()?, is_staging == "1"),
-                    serde_json::from_str(&seen).ok()?,
-                ))
-            });
-        Ok(rows.collect())
-    }
-
-    /// Fails if someone else changed the table. Call this before [`Self::register`], which would hide such a change.
-    pub(super) async fn require_intact(&mut self, place: &Place) -> Result<Vec<Element>> {
-        self.require_no_rows()?;
-        let listing = self.link.entries(&[self.link.name_of(place)]).await?;
-        self.compare_all(&[place], &listing).await?.swap_remove(0)
-    }
-
-    /// Returns each table's elements, or an error if the table has changed since [`Self::register`].
-    pub(super) async fn compare_all(
+impl Inspector {
+    pub(super) async fn inspect(
         &mut self,
-        places: &[&Place],
-        listing: &Listing,
-    ) -> Result<Vec<Result<Vec<Element>>>, DbError> {
-        let numbers = joined(places.iter().map(|place| place.number.to_string()), ", ");
-        let registered = self.registered(&format!("number IN ({numbers})")).await?;
-        let names = self.link.names_of(places);
-        let mut results = Vec::new();
-        let definitions = self.link.definitions(&names).await?;
-        for (at, definition) in definitions.into_iter().enumerate() {
-            let entry = listing.get(&names[at]);
-            let seen = registered.get(&places[at].mark());
-            results.push(self.compare(places[at], entry, seen, definition).await);
-        }
-        Ok(results)
-    }
-
-    async fn compare(
-        &mut self,
-        place: &Place,
-        entry: Option<&Entry>,
-        seen: Option<&Fingerprint>,
-        definition: Definition,
-    ) -> Result<Vec<Element>> {
-        let entry = entry.filter(|entry| place.role == Role::Staging || entry.owner == Some(place.number));
-        let (entry, seen) = entry.zip(seen).ok_or_else(|| TableError::diverged(VANISHED))?;
-        let name = self.link.name_of(place);
-        let elements = definition?;
-        let (created, structure, additions) = summary(entry.created.clone(), &elements);
-        if structure != seen.1 {
-            return Err(TableError::diverged("its columns were changed in the target"));
-        }
-        if additions > seen.2 || seen.0.is_empty() {
-            self.register(place.mark(), &name).await?;
-        } else if created != seen.0 {
-            return Err(TableError::diverged(
-                "it was restored, rebuilt or altered in the target",
-            ));
-        }
-        Ok(elements)
-    }
-
-    pub(super) async fn inspect(&mut self, places: &[Place]) -> Result<Inspection, ActionError> {
-        self.begin(self.committed_token, self.committed_token).await?;
+        link: &mut Link,
+        transaction: &mut Transaction,
+        registry: &mut Registry,
+        places: &[Place],
+    ) -> Result<Inspection, ActionError> {
+        transaction.queue_unchanged_token_check(link).await?;
         // Release the locks first. While this session holds any, MariaDB's catalog omits tables that are being altered.
-        self.link.queue_text(Owner::Target, "COMMIT").await?;
+        link.queue_text(Owner::Target, "COMMIT").await?;
         // A session sees new privileges only after `USE`, and a new `max_allowed_packet` only after reconnecting.
-        let sql = format!("USE {}", quoted(&self.link.database));
-        self.link.queue_text(Owner::Target, sql).await?;
-        self.link.flush().await?;
-        let packet = self.link.value("SELECT @@global.max_allowed_packet").await?;
-        if packet != self.link.max_packet.to_string() {
+        let sql = format!("USE {}", quoted(link.names().database()));
+        link.queue_text(Owner::Target, sql).await?;
+        link.flush().await?;
+        let packet = link.value("SELECT @@global.max_allowed_packet").await?;
+        if packet != link.max_packet().to_string() {
             let message = "reconnecting, because the target's `max_allowed_packet` has changed";
             return Err(ActionError::Target(ConnectorError::retriable(message).into()));
         }
         let mut inspection = Inspection::default();
-        if self.inspected.due.is_none_or(|due| due <= Instant::now()) {
-            match refusal(self.check_tables(places, &mut inspection).await)? {
+        if self.due.is_none_or(|due| due <= Instant::now()) {
+            match refusal(self.check_tables(link, registry, places, &mut inspection).await)? {
                 Some(error) if !is_conflict(&error) => {
                     let message = format!("the target's tables could not be checked: {}", describe(&error));
-                    let fix = self.link.grant_advice().await?;
+                    let fix = validation::grant_advice(link).await?;
                     inspection.findings.insert(
                         0,
                         Finding::new(FindingKind::CheckFailed, Severity::Degraded, message, fix),
@@ -198,25 +68,31 @@ impl Session {
                 Some(_) | None => {}
             }
             limit_findings(&mut inspection.findings);
-            self.inspected.findings = std::mem::take(&mut inspection.findings);
+            self.findings = std::mem::take(&mut inspection.findings);
         }
-        self.link.run("COMMIT").await?;
-        inspection.findings.clone_from(&self.inspected.findings);
+        link.run("COMMIT").await?;
+        inspection.findings.clone_from(&self.findings);
         Ok(inspection)
     }
 
-    async fn check_tables(&mut self, places: &[Place], inspection: &mut Inspection) -> Result<(), DbError> {
+    async fn check_tables(
+        &mut self,
+        link: &mut Link,
+        registry: &mut Registry,
+        places: &[Place],
+        inspection: &mut Inspection,
+    ) -> Result<(), DbError> {
         let start = Instant::now();
-        let listing = self.link.listing().await?;
-        let registered = self.registered("TRUE").await?;
+        let listing = catalog::listing(link).await?;
+        let registered = registry::registered(link, "TRUE").await?;
         // Listing thousands of tables is slow, so delay the next check in proportion to the time taken.
-        self.inspected.due = Some(start + start.elapsed() * RETRY_COST_FACTOR);
-        self.inspected.turn += 1;
-        let turn = self.inspected.turn % places.len().div_ceil(TABLES_PER_TURN).max(1);
+        self.due = Some(start + start.elapsed() * RETRY_COST_FACTOR);
+        self.turn += 1;
+        let turn = self.turn % places.len().div_ceil(TABLES_PER_TURN).max(1);
         // The first check records for every table whether it has rows, so that later checks can detect a truncation.
-        let is_first = self.inspected.turn == 1;
-        let locked = self.link.locked_tables(&Vec::from_iter(places)).await?;
-        self.link.run("COMMIT").await?;
+        let is_first = self.turn == 1;
+        let locked = locks::locked_tables(link, &Vec::from_iter(places)).await?;
+        link.run("COMMIT").await?;
         let mut intact = Vec::new();
         let mut suspects = Vec::new();
         for (at, place) in places.iter().enumerate() {
@@ -225,10 +101,12 @@ impl Session {
                 continue;
             }
             let has_turn = at / TABLES_PER_TURN == turn;
-            let known = listing.get(&self.link.name_of(place)).zip(registered.get(&mark));
+            let known = listing
+                .get(&link.names().name_of(place))
+                .zip(registered.get(&mark));
             if known.is_none_or(|(entry, seen)| entry.created != seen.0)
-                || self.inspected.retry_schedules.contains_key(&mark)
-                || (has_turn && !self.inspected.verified.contains(&mark))
+                || self.retry_schedules.contains_key(&mark)
+                || (has_turn && !registry.is_verified(mark))
             {
                 suspects.push(place);
             } else if has_turn || is_first {
@@ -236,10 +114,18 @@ impl Session {
             }
         }
         for places in suspects.chunks(TABLES_PER_TURN) {
-            for (at, compared) in self.compare_all(places, &listing).await?.into_iter().enumerate() {
+            for (at, compared) in registry
+                .compare_all(link, places, &listing)
+                .await?
+                .into_iter()
+                .enumerate()
+            {
                 let place = places[at];
-                let entry = listing.get(&self.link.name_of(place));
-                match self.check(place, entry, compared, inspection).await {
+                let entry = listing.get(&link.names().name_of(place));
+                match self
+                    .check(link, registry, place, entry, compared, inspection)
+                    .await
+                {
                     Ok(()) => intact.push(place),
                     Err(TableError::Explained(kind, problem)) => {
                         inspection.faults.push(place.fault(kind, problem));
@@ -250,18 +136,19 @@ impl Session {
                 }
             }
         }
-        self.drop_leftovers(&listing, &registered).await?;
+        drop_leftovers(link, &listing, &registered).await?;
         for places in intact.chunks(TABLES_PER_TURN) {
             let tests = joined(
                 places
                     .iter()
-                    .map(|place| format!("EXISTS (SELECT 1 FROM {})", self.link.table(place))),
+                    .map(|place| format!("EXISTS (SELECT 1 FROM {})", link.names().table(place))),
                 ", ",
             );
-            let answers = self.link.value(&format!("SELECT CONCAT({tests})")).await?;
+            let answers = link.value(&format!("SELECT CONCAT({tests})")).await?;
             for (place, answer) in places.iter().zip(answers.chars()) {
-                if self.inspected.has_rows.insert(place.mark(), answer == '1') == Some(true) && answer == '0'
-                {
+                let had_rows = registry.has_rows(place.mark());
+                registry.set_has_rows(place.mark(), answer == '1');
+                if had_rows && answer == '0' {
                     let problem = divergence("it was emptied in the target");
                     inspection.faults.push(place.fault(FaultKind::Diverged, problem));
                 }
@@ -273,6 +160,8 @@ impl Session {
     /// Returns the error in `compared`, if any. Otherwise, retries the table's missing indexes when a retry is due.
     async fn check(
         &mut self,
+        link: &mut Link,
+        registry: &mut Registry,
         place: &Place,
         entry: Option<&Entry>,
         compared: Result<Vec<Element>>,
@@ -282,7 +171,6 @@ impl Session {
         let start = Instant::now();
         let elements = compared?;
         let mut schedule = self
-            .inspected
             .retry_schedules
             .remove(&mark)
             .unwrap_or_else(|| RetrySchedule::new(start));
@@ -290,12 +178,12 @@ impl Session {
             let problems = if has_indexes(&place.definition, place.role, &elements) {
                 Vec::new()
             } else {
-                self.sync_indexes(place, place.role).await?
+                tables::sync_indexes(link, registry, place, place.role).await?
             };
             if problems.is_empty() {
-                self.inspected
-                    .verified
-                    .extend(entry.filter(|entry| entry.is_time_reliable).map(|_| mark));
+                if entry.is_some_and(|entry| entry.is_time_reliable) {
+                    registry.note_verified(mark);
+                }
                 return Ok(());
             }
             schedule.record(start, problems);
@@ -303,33 +191,29 @@ impl Session {
         inspection
             .findings
             .extend(schedule.findings(present(&place.definition.name)));
-        self.inspected.retry_schedules.insert(mark, schedule);
+        self.retry_schedules.insert(mark, schedule);
         Ok(())
     }
+}
 
-    /// Drops the staging and replaced tables left over from publishing. Dropping them earlier would have forced a
-    /// commit.
-    async fn drop_leftovers(
-        &mut self,
-        listing: &Listing,
-        registered: &HashMap<Mark, Fingerprint>,
-    ) -> Result<(), DbError> {
-        let prefix = self.link.scratch_prefix();
-        for name in listing.keys() {
-            let Some(rest) = name.strip_prefix(&prefix) else {
-                continue;
-            };
-            if !rest
-                .parse()
-                .is_ok_and(|number| registered.contains_key(&to_mark(number, true)))
-            {
-                refusal(
-                    self.link
-                        .run(&format!("DROP TABLE IF EXISTS {}", quoted(name)))
-                        .await,
-                )?;
-            }
+/// Drops the staging and replaced tables left over from publishing. Dropping them earlier would have forced a
+/// commit.
+async fn drop_leftovers(
+    link: &mut Link,
+    listing: &Listing,
+    registered: &HashMap<Mark, Fingerprint>,
+) -> Result<(), DbError> {
+    let prefix = link.names().scratch_prefix();
+    for name in listing.keys() {
+        let Some(rest) = name.strip_prefix(&prefix) else {
+            continue;
+        };
+        if !rest
+            .parse()
+            .is_ok_and(|number| registered.contains_key(&to_mark(number, true)))
+        {
+            refusal(link.run(&format!("DROP TABLE IF EXISTS {}", quoted(name))).await)?;
         }
-        Ok(())
     }
+    Ok(())
 }

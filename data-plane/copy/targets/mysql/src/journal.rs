@@ -1,16 +1,15 @@
 //! Stores the pages of journals. They have a table of their own, because older releases read the whole state table.
 
-use std::mem::take;
-
 use towpath_copy::sink::{Page, Pages};
 use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::ActionError;
-use towpath_sql_target::names::{PREFIX, digest};
 
-use crate::Session;
+use crate::catalog;
 use crate::errors::refusal;
+use crate::link::requests::Owner;
 use crate::link::{Link, number};
-use crate::requests::Owner;
+use crate::names::Names;
+use crate::transaction::Transaction;
 use crate::values::Sql;
 
 const COLUMNS: &str = "(journal bigint unsigned NOT NULL, byte_offset bigint unsigned NOT NULL, \
@@ -23,71 +22,67 @@ fn condition(Pages { journal, offsets }: &Pages) -> String {
     )
 }
 
-impl Link {
-    fn journal_table(&self) -> String {
-        format!("{PREFIX}journal_{}", digest(&self.own))
+/// Creates the table if it is missing. A refusal is ignored, because the copy needs no journal until a table is held.
+pub(super) async fn create_table(link: &mut Link) -> Result<(), DbError> {
+    let table = link.names().journal_table();
+    if catalog::entry(link, &table).await?.is_none() {
+        refusal(link.run(&format!("CREATE TABLE {table} {COLUMNS}")).await)?;
     }
-
-    /// Creates the table if it is missing. A refusal is ignored, because the copy needs no journal until a table is held.
-    pub(super) async fn create_journal_table(&mut self) -> Result<(), DbError> {
-        let table = self.journal_table();
-        if self.entry(&table).await?.is_none() {
-            refusal(self.run(&format!("CREATE TABLE {table} {COLUMNS}")).await)?;
-        }
-        Ok(())
-    }
-
-    /// Discards all journals, once the state that refers to them is gone.
-    pub(super) async fn drop_journal_table(&mut self) -> Result<(), DbError> {
-        let sql = format!("DROP TABLE IF EXISTS {}", self.journal_table());
-        refusal(self.run(&sql).await).map(drop)
-    }
+    Ok(())
 }
 
-impl Session {
-    pub(super) async fn append(&mut self, pages: &[Page]) -> Result<(), ActionError> {
-        // A pending trim of all journals must not delete the new pages.
-        if self.trims.contains(&None) {
-            self.queue_trims().await?;
-        }
-        let table = self.link.journal_table();
-        for page in pages {
-            let mut sql =
-                Sql(format!("REPLACE INTO {table} VALUES ({}, {}", page.journal, page.offset).into());
-            sql.push(", _binary").string(&page.bytes).push(")");
-            self.link.queue_text(Owner::Target, sql.0).await?;
-        }
-        Ok(())
-    }
+/// Discards all journals, once the state that refers to them is gone.
+pub(super) async fn drop_table(link: &mut Link) -> Result<(), DbError> {
+    let sql = format!("DROP TABLE IF EXISTS {}", link.names().journal_table());
+    refusal(link.run(&sql).await).map(drop)
+}
 
-    pub(super) async fn queue_trims(&mut self) -> Result<(), ActionError> {
-        for pages in take(&mut self.trims) {
-            let filter = pages.as_ref().map_or_else(|| "TRUE".to_owned(), condition);
-            let sql = format!("DELETE FROM {} WHERE {filter}", self.link.journal_table());
-            self.link.queue_text(Owner::Target, sql).await?;
-        }
-        Ok(())
+pub(super) async fn append(
+    link: &mut Link,
+    transaction: &mut Transaction,
+    pages: &[Page],
+) -> Result<(), ActionError> {
+    // A pending trim of all journals must not delete the new pages.
+    if transaction.trims_all_journals() {
+        transaction.queue_trims(link).await?;
     }
+    let table = link.names().journal_table();
+    for page in pages {
+        let mut sql = Sql(format!("REPLACE INTO {table} VALUES ({}, {}", page.journal, page.offset).into());
+        sql.push(", _binary").string(&page.bytes).push(")");
+        link.queue_text(Owner::Target, sql.0).await?;
+    }
+    Ok(())
+}
 
-    pub(super) async fn read_journal(&mut self, pages: &Pages) -> Result<Vec<Page>, DbError> {
-        let table = self.link.journal_table();
-        let sql = format!(
-            "SELECT byte_offset, bytes FROM {table} WHERE {}",
-            condition(pages)
-        );
-        self.link.send(sql.as_bytes()).await?;
-        let mut found = Vec::new();
-        while let Some(mut row) = self.link.session.next_row().await? {
-            found.push(Page {
-                journal: pages.journal,
-                offset: number(&row[0]).unwrap_or_default(),
-                bytes: row[1].take().unwrap_or_default().into(),
-            });
-        }
-        // The query's snapshot would hide a job's later commits from the next transaction.
-        if !self.is_in_transaction {
-            self.link.run("COMMIT").await?;
-        }
-        Ok(found)
+pub(super) async fn read(
+    link: &mut Link,
+    transaction: &Transaction,
+    pages: &Pages,
+) -> Result<Vec<Page>, DbError> {
+    let table = link.names().journal_table();
+    let sql = format!(
+        "SELECT byte_offset, bytes FROM {table} WHERE {}",
+        condition(pages)
+    );
+    link.send(sql.as_bytes()).await?;
+    let mut found = Vec::new();
+    while let Some(mut row) = link.next_row().await? {
+        found.push(Page {
+            journal: pages.journal,
+            offset: number(&row[0]).unwrap_or_default(),
+            bytes: row[1].take().unwrap_or_default().into(),
+        });
     }
+    // The query's snapshot would hide a job's later commits from the next transaction.
+    if !transaction.is_open() {
+        link.run("COMMIT").await?;
+    }
+    Ok(found)
+}
+
+/// Returns the statement that deletes `pages`, or all pages.
+pub(super) fn trim_sql(names: &Names, pages: Option<&Pages>) -> String {
+    let filter = pages.map_or_else(|| "TRUE".to_owned(), condition);
+    format!("DELETE FROM {} WHERE {filter}", names.journal_table())
 }

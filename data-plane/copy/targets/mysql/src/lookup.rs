@@ -86,48 +86,46 @@ fn matches_query(table: &str, fields: &[Field<'_>], rows: &[(Vec<Cell<'_>>, u64)
     sql
 }
 
-impl Link {
-    pub(super) async fn find(&mut self, lookup: &Lookup, found: &mut Found) -> Result<()> {
-        let selected = Field::with_ids(&lookup.place.definition, &lookup.columns);
-        let forms = Vec::from_iter(selected.iter().map(|field| field.form));
-        let sql = references_query(&self.table(&lookup.place), lookup, &selected);
-        self.send(&sql.0).await?;
-        while let Some(mut row) = self.session.next_row().await? {
-            respell(&mut row, &forms);
-            found.push(&cells::encode(row.iter().map(|cell| cell.as_deref().into())));
-        }
-        Ok(())
+pub(super) async fn find(link: &mut Link, lookup: &Lookup, found: &mut Found) -> Result<()> {
+    let selected = Field::with_ids(&lookup.place.definition, &lookup.columns);
+    let forms = Vec::from_iter(selected.iter().map(|field| field.form));
+    let sql = references_query(&link.names().table(&lookup.place), lookup, &selected);
+    link.send(&sql.0).await?;
+    while let Some(mut row) = link.next_row().await? {
+        respell(&mut row, &forms);
+        found.push(&cells::encode(row.iter().map(|cell| cell.as_deref().into())));
     }
+    Ok(())
+}
 
-    pub(super) async fn delete_matches(&mut self, set: &RowSet) -> Result<()> {
-        let table = self.table(&set.place);
-        let fields = Field::all(&set.place.definition);
-        let mut rest = &set.deletes[..];
-        while !rest.is_empty() {
-            let chunk = chunks(rest.iter().map(|deletion| &*deletion.key))
-                .next()
-                .unwrap_or_default();
-            let mut rows = Vec::from_iter(chunk.into_iter().zip(rest.iter().map(|deletion| deletion.count)));
-            rest = &rest[rows.len()..];
-            // If two entries of `rows` are equal to the server, a query matches only the first. Repeat until all match.
-            while let Some(&(_, wanted)) = rows.first() {
-                self.send(&matches_query(&table, &fields, &rows).0).await?;
-                let mut ids = Vec::<u64>::new();
-                while let Some(row) = self.session.next_row().await? {
-                    if let Some((_, count @ 1..)) = number(&row[1]).and_then(|at: usize| rows.get_mut(at)) {
-                        *count -= 1;
-                        ids.extend(number::<u64>(&row[0]));
-                    }
-                }
-                check_count(wanted, wanted - rows[0].1)?;
-                rows.retain(|(_, count)| *count > 0);
-                for ids in ids.chunks(IDS_PER_STATEMENT) {
-                    let list = joined(ids.iter().map(u64::to_string), ",");
-                    let sql = format!("DELETE FROM {table} WHERE {ROW_ID} IN ({list})");
-                    check_count(ids.len() as u64, self.run(&sql).await?)?;
+pub(super) async fn delete_matches(link: &mut Link, set: &RowSet) -> Result<()> {
+    let table = link.names().table(&set.place);
+    let fields = Field::all(&set.place.definition);
+    let mut rest = &set.deletes[..];
+    while !rest.is_empty() {
+        let chunk = chunks(rest.iter().map(|deletion| &*deletion.key))
+            .next()
+            .unwrap_or_default();
+        let mut rows = Vec::from_iter(chunk.into_iter().zip(rest.iter().map(|deletion| deletion.count)));
+        rest = &rest[rows.len()..];
+        // If two entries of `rows` are equal to the server, a query matches only the first. Repeat until all match.
+        while let Some(&(_, wanted)) = rows.first() {
+            link.send(&matches_query(&table, &fields, &rows).0).await?;
+            let mut ids = Vec::<u64>::new();
+            while let Some(row) = link.next_row().await? {
+                if let Some((_, count @ 1..)) = number(&row[1]).and_then(|at: usize| rows.get_mut(at)) {
+                    *count -= 1;
+                    ids.extend(number::<u64>(&row[0]));
                 }
             }
+            check_count(wanted, wanted - rows[0].1)?;
+            rows.retain(|(_, count)| *count > 0);
+            for ids in ids.chunks(IDS_PER_STATEMENT) {
+                let list = joined(ids.iter().map(u64::to_string), ",");
+                let sql = format!("DELETE FROM {table} WHERE {ROW_ID} IN ({list})");
+                check_count(ids.len() as u64, link.run(&sql).await?)?;
+            }
         }
-        Ok(())
     }
+    Ok(())
 }

@@ -12,16 +12,21 @@ use towpath_sql_client::error::DbError;
 use towpath_sql_client::mysql::algorithm::Algorithm;
 use towpath_sql_target::faults::{ActionError, During, Result, Step, TableError};
 use towpath_sql_target::names::joined;
+use towpath_sql_target::predecessor::Predecessor;
 
-use crate::Session;
-use crate::alterations::Change;
-use crate::catalog::{Element, Listing, find_owned};
+use crate::alterations::{self, Change};
+use crate::catalog::{self, Element, Listing, find_owned};
 use crate::errors::{NO_SUCH_INDEXED_COLUMN, code, describe, is_conflict, is_refusal, refusal};
 use crate::link::Link;
-use crate::requests::Owner;
+use crate::link::requests::Owner;
+use crate::names::Names;
+use crate::registry::{self, Registry};
 use crate::sql::{column_tag, literal, quoted, tokens};
-use crate::tables::{has_indexes, index_additions, missing_indexes};
+use crate::staging::StagingTables;
+use crate::tables::{self, has_indexes, index_additions, missing_indexes};
+use crate::transaction::Transaction;
 use crate::values::{Field, same_key, same_values};
+use crate::{locks, state};
 
 /// Tables below this size are indexed in one shared request. A crash during the request forces all of them to be
 /// reloaded.
@@ -94,9 +99,9 @@ impl Member<'_> {
         tokens.collect()
     }
 
-    fn merge_statements(&self, link: &Link) -> Vec<String> {
-        let from = link.table(&self.publication.staging);
-        let to = link.table(&self.visible);
+    fn merge_statements(&self, names: &Names) -> Vec<String> {
+        let from = names.table(&self.publication.staging);
+        let to = names.table(&self.visible);
         let table = &self.visible.definition;
         let fields = Field::all(table);
         let key = Field::with_ids(table, &table.key);
@@ -121,373 +126,405 @@ impl Member<'_> {
     }
 }
 
-impl Session {
-    /// Publishes the loads. A job stops before the swap, and takes no lock in the state table during a merge.
-    pub(super) async fn publish(&mut self, actions: &[Action]) -> Result<(), ActionError> {
-        let mut members = Vec::new();
-        for action in actions {
-            let Action::Publish(publication) = action else {
-                continue;
-            };
-            members.push(Member {
-                publication,
-                visible: Place {
-                    role: Role::Visible,
-                    ..publication.staging.clone()
-                },
-                old_name: None,
-                is_takeover: false,
-                old_columns: BTreeMap::new(),
-                additions: Vec::new(),
-                user_columns: Vec::new(),
-                withdrawn: Vec::new(),
-                can_merge: false,
-                plain: None,
-            });
-        }
-        self.examine_all(&mut members).await?;
-        self.index_small_tables(&mut members).await?;
-        let can_merge = members.iter().all(|member| member.can_merge);
-        for member in &members {
-            let prepared = if can_merge {
-                self.prepare_merge(&member.visible).await
-            } else {
-                self.prepare_swap(member).await
-            };
-            prepared.during(Step::Publish, &member.visible)?;
-        }
-        if !can_merge && !self.is_job() {
-            self.swap(&members).await?;
-        }
-        for member in &members {
-            let staging = member.publication.staging.mark();
-            let has_rows = self.inspected.has_rows.get(&staging) == Some(&true);
-            let known = if can_merge {
-                &mut self.written
-            } else {
-                &mut self.inspected.has_rows
-            };
-            known.insert(member.visible.mark(), has_rows);
-            if can_merge {
-                for statement in member.merge_statements(&self.link) {
-                    self.link
-                        .run(&statement)
-                        .await
-                        .during(Step::Publish, &member.visible)?;
-                }
-            }
-        }
-        if self.is_job() {
-            return Ok(());
-        }
-        let marks = Vec::from_iter(members.iter().map(|member| member.publication.staging.mark()));
-        Ok(self.link.forget("seen", &marks).await?)
-    }
-
-    async fn examine_all(&mut self, members: &mut [Member<'_>]) -> Result<(), ActionError> {
-        let places = Vec::from_iter(members.iter().map(|member| &member.publication.staging));
-        self.require_no_rows().during(Step::Publish, places[0])?;
-        let mut names = self.link.names_of(&places);
-        names.extend(members.iter().map(|member| self.link.name_of(&member.visible)));
-        let mut listing = self.link.entries(&names).await?;
-        // After an interrupted rename, a table can have any name.
-        if members.iter().any(|member| {
-            member.publication.visible.is_some() && !listing.contains_key(&self.link.name_of(&member.visible))
-        }) {
-            listing = self.link.listing().await?;
-        }
-        for (at, model) in self.compare_all(&places, &listing).await?.into_iter().enumerate() {
-            let member = &mut members[at];
-            let model = model.during(Step::Publish, places[at])?;
-            self.examine(member, &model, &mut listing)
-                .await
-                .during(Step::Publish, &member.visible)?;
-            let comment = self
-                .link
-                .comment(member.visible.number, &self.link.name_of(&member.visible));
-            let has_comment = listing
-                .get(&names[at])
-                .is_some_and(|entry| entry.comment == comment);
-            member.plain = (has_comment && member.old_name.is_none()).then_some(model);
-        }
-        Ok(())
-    }
-
-    /// Indexes small new tables in one request, to save round trips. [`Session::prepare_swap`] retries failed indexes.
-    async fn index_small_tables(&mut self, members: &mut [Member<'_>]) -> Result<(), ActionError> {
-        let mut places = Vec::new();
-        let mut models = Vec::new();
-        let mut outcome = Ok(());
-        for member in members {
-            let staging = &member.publication.staging;
-            let (Some(..SMALL_LOAD_BYTES), Some(model)) =
-                (self.loaded_bytes.remove(&staging.number), &mut member.plain)
-            else {
-                continue;
-            };
-            let missing = missing_indexes(&staging.definition, Role::Visible, model);
-            if !missing.is_empty() && outcome.is_ok() {
-                let (clauses, algorithm) = index_additions(&staging.definition, &missing);
-                let sql = format!("ALTER TABLE {} {clauses}", self.link.table(staging));
-                outcome = self
-                    .link
-                    .queue_text(Owner::Target, algorithm.statement(&sql))
-                    .await;
-                places.push(staging);
-                models.push(model);
-            }
-        }
-        match outcome.and(self.link.flush().await) {
-            Err(ActionError::Database(error)) if is_refusal(&error) => {}
-            other => other?,
-        }
-        if !places.is_empty() {
-            for (at, definition) in self.register_places(&places).await?.into_iter().enumerate() {
-                *models[at] = definition.during(Step::Publish, places[at])?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Finds the table to replace, removes it from `listing`, and records in `member` how it differs from the staging
-    /// table.
-    async fn examine(
-        &mut self,
-        member: &mut Member<'_>,
-        model: &[Element],
-        listing: &mut Listing,
-    ) -> Result<()> {
-        let name = self.link.name_of(&member.visible);
-        let number = member.visible.number;
-        let holder = listing.get(&name).map(|entry| entry.owner);
-        member.is_takeover = holder == Some(None)
-            && self
-                .link
-                .topics_of(self.predecessor.as_ref())
-                .await?
-                .include(&member.publication.source)
-            && self
-                .link
-                .elements(&name)
-                .await?
-                .iter()
-                .any(Element::is_marked_key);
-        // Accept the sink's table whatever its number, which can differ after an interrupted rename or a loss of state.
-        member.old_name = match holder {
-            Some(Some(_)) => Some(name),
-            Some(None) if member.is_takeover => Some(name),
-            Some(None) => return self.free_name(&name).await,
-            None => find_owned(listing, number).filter(|_| member.publication.visible.is_some()),
+/// Publishes the loads. A job stops before the swap, and takes no lock in the state table during a merge.
+pub(super) async fn publish(
+    link: &mut Link,
+    transaction: &mut Transaction,
+    registry: &mut Registry,
+    staged: &mut StagingTables,
+    predecessor: Option<&Predecessor>,
+    actions: &[Action],
+) -> Result<(), ActionError> {
+    let mut members = Vec::new();
+    for action in actions {
+        let Action::Publish(publication) = action else {
+            continue;
         };
-        let Some(old_name) = &member.old_name else {
-            return Ok(());
-        };
-        listing.remove(old_name);
-        let mut elements = self.link.elements(old_name).await?;
-        member.old_columns = member.find_old_columns(&elements);
-        let [old, new] = [&elements[..], model]
-            .map(|all| Vec::from_iter(all.iter().filter(|element| element.is_essential())));
-        member.can_merge =
-            holder == Some(Some(number)) && old == new && !member.visible.definition.columns.is_empty();
-        let identity = |element: &Element| (element.is_column(), element.name().to_lowercase());
-        elements.retain(|element| {
-            !element.is_own()
-                && !model
-                    .iter()
-                    .any(|new| new.is_own() && identity(new) == identity(element))
+        members.push(Member {
+            publication,
+            visible: Place {
+                role: Role::Visible,
+                ..publication.staging.clone()
+            },
+            old_name: None,
+            is_takeover: false,
+            old_columns: BTreeMap::new(),
+            additions: Vec::new(),
+            user_columns: Vec::new(),
+            withdrawn: Vec::new(),
+            can_merge: false,
+            plain: None,
         });
-        let stored = elements
-            .iter()
-            .filter(|element| element.is_column() && !element.0.contains(" GENERATED ALWAYS "));
-        member.user_columns = stored.map(|element| element.name().to_owned()).collect();
-        let carried = model.iter().filter(|new| new.is_column() && !new.is_own());
-        let withdrawn =
-            carried.filter(|new| !elements.iter().any(|element| identity(new) == identity(element)));
-        member.withdrawn = withdrawn.map(|new| new.name().to_owned()).collect();
-        elements.retain(|element| !model.iter().any(|new| identity(new) == identity(element)));
-        // The replaced sink kept columns that the source had dropped. They get no values, so they must be nullable.
-        for Element(text) in elements.iter_mut().filter(|_| member.is_takeover) {
-            text.truncate(text.trim_end_matches(" NOT NULL").len());
+    }
+    examine_all(link, transaction, registry, predecessor, &mut members).await?;
+    index_small_tables(link, registry, staged, &mut members).await?;
+    let can_merge = members.iter().all(|member| member.can_merge);
+    for member in &members {
+        let prepared = if can_merge {
+            prepare_merge(link, registry, &member.visible).await
+        } else {
+            prepare_swap(link, registry, staged, member).await
+        };
+        prepared.during(Step::Publish, &member.visible)?;
+    }
+    if !can_merge && !link.is_job() {
+        swap(link, transaction, registry, predecessor, &members).await?;
+    }
+    for member in &members {
+        let staging = member.publication.staging.mark();
+        let has_rows = registry.has_rows(staging);
+        if can_merge {
+            transaction.note_write(member.visible.mark(), has_rows);
+            for statement in member.merge_statements(link.names()) {
+                link.run(&statement)
+                    .await
+                    .during(Step::Publish, &member.visible)?;
+            }
+        } else {
+            registry.set_has_rows(member.visible.mark(), has_rows);
         }
-        member.additions = elements;
-        Ok(())
     }
-
-    async fn prepare_merge(&mut self, visible: &Place) -> Result<()> {
-        self.sync_indexes(visible, Role::Visible).await?;
-        Ok(self.register(visible.mark(), &self.link.name_of(visible)).await?)
+    if link.is_job() {
+        return Ok(());
     }
+    let marks = Vec::from_iter(members.iter().map(|member| member.publication.staging.mark()));
+    Ok(state::forget(link, "seen", &marks).await?)
+}
 
-    /// Gives the staging table its comment, its indexes and the users' additions. Every step is idempotent.
-    async fn prepare_swap(&mut self, member: &Member<'_>) -> Result<()> {
+async fn examine_all(
+    link: &mut Link,
+    transaction: &mut Transaction,
+    registry: &mut Registry,
+    predecessor: Option<&Predecessor>,
+    members: &mut [Member<'_>],
+) -> Result<(), ActionError> {
+    let places = Vec::from_iter(members.iter().map(|member| &member.publication.staging));
+    transaction.require_no_rows().during(Step::Publish, places[0])?;
+    let mut names = link.names().names_of(&places);
+    names.extend(members.iter().map(|member| link.names().name_of(&member.visible)));
+    let mut listing = catalog::entries(link, &names).await?;
+    // After an interrupted rename, a table can have any name.
+    if members.iter().any(|member| {
+        member.publication.visible.is_some() && !listing.contains_key(&link.names().name_of(&member.visible))
+    }) {
+        listing = catalog::listing(link).await?;
+    }
+    for (at, model) in registry
+        .compare_all(link, &places, &listing)
+        .await?
+        .into_iter()
+        .enumerate()
+    {
+        let member = &mut members[at];
+        let model = model.during(Step::Publish, places[at])?;
+        examine(link, transaction, predecessor, member, &model, &mut listing)
+            .await
+            .during(Step::Publish, &member.visible)?;
+        let comment = link
+            .names()
+            .comment(member.visible.number, &link.names().name_of(&member.visible));
+        let has_comment = listing
+            .get(&names[at])
+            .is_some_and(|entry| entry.comment == comment);
+        member.plain = (has_comment && member.old_name.is_none()).then_some(model);
+    }
+    Ok(())
+}
+
+/// Indexes small new tables in one request, to save round trips. [`prepare_swap`] retries failed indexes.
+async fn index_small_tables(
+    link: &mut Link,
+    registry: &mut Registry,
+    staged: &mut StagingTables,
+    members: &mut [Member<'_>],
+) -> Result<(), ActionError> {
+    let mut places = Vec::new();
+    let mut models = Vec::new();
+    let mut outcome = Ok(());
+    for member in members {
         let staging = &member.publication.staging;
-        if member
-            .plain
-            .as_ref()
-            .is_some_and(|model| has_indexes(&staging.definition, Role::Visible, model))
-        {
-            return Ok(());
+        let (Some(..SMALL_LOAD_BYTES), Some(model)) =
+            (staged.take_loaded_bytes(staging.number), &mut member.plain)
+        else {
+            continue;
+        };
+        let missing = missing_indexes(&staging.definition, Role::Visible, model);
+        if !missing.is_empty() && outcome.is_ok() {
+            let (clauses, algorithm) = index_additions(&staging.definition, &missing);
+            let sql = format!("ALTER TABLE {} {clauses}", link.names().table(staging));
+            outcome = link.queue_text(Owner::Target, algorithm.statement(&sql)).await;
+            places.push(staging);
+            models.push(model);
         }
-        let mut clauses = self
-            .link
-            .ownership(staging.number, &self.link.name_of(&member.visible));
-        let mut algorithm = Algorithm::Default;
-        for name in &member.withdrawn {
-            clauses += &format!(", DROP {name}");
+    }
+    match outcome.and(link.flush().await) {
+        Err(ActionError::Database(error)) if is_refusal(&error) => {}
+        other => other?,
+    }
+    if !places.is_empty() {
+        for (at, definition) in registry
+            .register_places(link, &places)
+            .await?
+            .into_iter()
+            .enumerate()
+        {
+            *models[at] = definition.during(Step::Publish, places[at])?;
+        }
+    }
+    Ok(())
+}
+
+/// Finds the table to replace, removes it from `listing`, and records in `member` how it differs from the staging
+/// table.
+async fn examine(
+    link: &mut Link,
+    transaction: &mut Transaction,
+    predecessor: Option<&Predecessor>,
+    member: &mut Member<'_>,
+    model: &[Element],
+    listing: &mut Listing,
+) -> Result<()> {
+    let name = link.names().name_of(&member.visible);
+    let number = member.visible.number;
+    let holder = listing.get(&name).map(|entry| entry.owner);
+    member.is_takeover = holder == Some(None)
+        && catalog::topics_of(link, predecessor)
+            .await?
+            .include(&member.publication.source)
+        && catalog::elements(link, &name)
+            .await?
+            .iter()
+            .any(Element::is_marked_key);
+    // Accept the sink's table whatever its number, which can differ after an interrupted rename or a loss of state.
+    member.old_name = match holder {
+        Some(Some(_)) => Some(name),
+        Some(None) if member.is_takeover => Some(name),
+        Some(None) => return tables::free_name(link, transaction, &name).await,
+        None => find_owned(listing, number).filter(|_| member.publication.visible.is_some()),
+    };
+    let Some(old_name) = &member.old_name else {
+        return Ok(());
+    };
+    listing.remove(old_name);
+    let mut elements = catalog::elements(link, old_name).await?;
+    member.old_columns = member.find_old_columns(&elements);
+    let [old, new] =
+        [&elements[..], model].map(|all| Vec::from_iter(all.iter().filter(|element| element.is_essential())));
+    member.can_merge =
+        holder == Some(Some(number)) && old == new && !member.visible.definition.columns.is_empty();
+    let identity = |element: &Element| (element.is_column(), element.name().to_lowercase());
+    elements.retain(|element| {
+        !element.is_own()
+            && !model
+                .iter()
+                .any(|new| new.is_own() && identity(new) == identity(element))
+    });
+    let stored = elements
+        .iter()
+        .filter(|element| element.is_column() && !element.0.contains(" GENERATED ALWAYS "));
+    member.user_columns = stored.map(|element| element.name().to_owned()).collect();
+    let carried = model.iter().filter(|new| new.is_column() && !new.is_own());
+    let withdrawn = carried.filter(|new| !elements.iter().any(|element| identity(new) == identity(element)));
+    member.withdrawn = withdrawn.map(|new| new.name().to_owned()).collect();
+    elements.retain(|element| !model.iter().any(|new| identity(new) == identity(element)));
+    // The replaced sink kept columns that the source had dropped. They get no values, so they must be nullable.
+    for Element(text) in elements.iter_mut().filter(|_| member.is_takeover) {
+        text.truncate(text.trim_end_matches(" NOT NULL").len());
+    }
+    member.additions = elements;
+    Ok(())
+}
+
+async fn prepare_merge(link: &mut Link, registry: &mut Registry, visible: &Place) -> Result<()> {
+    tables::sync_indexes(link, registry, visible, Role::Visible).await?;
+    Ok(registry
+        .register(link, visible.mark(), &link.names().name_of(visible))
+        .await?)
+}
+
+/// Gives the staging table its comment, its indexes and the users' additions. Every step is idempotent.
+async fn prepare_swap(
+    link: &mut Link,
+    registry: &mut Registry,
+    staged: &mut StagingTables,
+    member: &Member<'_>,
+) -> Result<()> {
+    let staging = &member.publication.staging;
+    if member
+        .plain
+        .as_ref()
+        .is_some_and(|model| has_indexes(&staging.definition, Role::Visible, model))
+    {
+        return Ok(());
+    }
+    let mut clauses = link
+        .names()
+        .ownership(staging.number, &link.names().name_of(&member.visible));
+    let mut algorithm = Algorithm::Default;
+    for name in &member.withdrawn {
+        clauses += &format!(", DROP {name}");
+        algorithm = Algorithm::Copy;
+    }
+    if let Some(old_name) = &member.old_name {
+        require_no_dependents(link, old_name).await?;
+        // Rebuild the table, so that a reader with an older snapshot gets a retriable error instead of a partial
+        // load.
+        if !staged.is_rebuilt(staging.number) {
+            clauses += ", FORCE";
             algorithm = Algorithm::Copy;
         }
-        if let Some(old_name) = &member.old_name {
-            self.link.require_no_dependents(old_name).await?;
-            // Rebuild the table, so that a reader with an older snapshot gets a retriable error instead of a partial
-            // load.
-            if !self.rebuilt.contains(&staging.number) {
-                clauses += ", FORCE";
-                algorithm = Algorithm::Copy;
-            }
-        }
-        self.alter_staging(staging, &(clauses, algorithm)).await?;
-        self.rebuilt.insert(staging.number);
-        self.sync_indexes(staging, Role::Visible).await?;
-        for element in &member.additions {
-            // A user's index is skipped if the source has dropped one of its columns.
-            let error = refusal(self.alter_staging(staging, &member.addition(element)).await)?;
-            let Some(error) = error.filter(|error| code(error) != NO_SUCH_INDEXED_COLUMN) else {
-                continue;
-            };
-            let kind = match element.0.split(' ').next() {
-                _ if element.is_column() => "COLUMN",
-                Some("CONSTRAINT") => "CONSTRAINT",
-                Some(_) | None => "KEY",
-            };
-            let table = self
-                .link
-                .qualified(member.old_name.as_deref().unwrap_or_default());
-            let name = element.name();
-            let reason = format!("cannot keep {name}: {}", describe(&error));
-            return Err(swap_error(
-                &reason,
-                &format!("ALTER TABLE {table} DROP {kind} {name}"),
-            ));
-        }
-        self.keep_user_values(member).await
     }
-
-    /// Copies the values of user-added columns into the staging table, matching rows by key. Skips keyless tables.
-    async fn keep_user_values(&mut self, member: &Member<'_>) -> Result<()> {
-        let publication = member.publication;
-        let columns = &member.user_columns;
-        let table = &member.visible.definition;
-        let Some(old_name) = member
-            .old_name
-            .as_ref()
-            .filter(|_| !columns.is_empty() && !table.key.is_empty())
-        else {
-            return Ok(());
+    alter_staging(link, registry, staging, &(clauses, algorithm)).await?;
+    staged.note_rebuilt(staging.number);
+    tables::sync_indexes(link, registry, staging, Role::Visible).await?;
+    for element in &member.additions {
+        // A user's index is skipped if the source has dropped one of its columns.
+        let error = refusal(alter_staging(link, registry, staging, &member.addition(element)).await)?;
+        let Some(error) = error.filter(|error| code(error) != NO_SUCH_INDEXED_COLUMN) else {
+            continue;
         };
-        let mut conditions = Vec::new();
-        let old_table = self.link.qualified(old_name);
-        for Field { column, name, .. } in Field::with_ids(table, &table.key) {
-            let before = member.old_columns.get(&column.id).unwrap_or(&name);
-            conditions.push(format!("s.{name} = t.{before}"));
-        }
-        let sql = format!(
-            "UPDATE {} s JOIN {old_table} t ON {} SET {}",
-            self.link.table(&publication.staging),
-            conditions.join(" AND "),
-            joined(columns.iter().map(|name| format!("s.{name} = t.{name}")), ", ")
-        );
-        match refusal(self.link.run(&sql).await)? {
-            None => Ok(self.link.run("COMMIT").await.map(drop)?),
-            Some(error) if is_conflict(&error) => Err(error.into()),
-            Some(error) => Err(swap_error(
-                &format!("cannot keep the values of added columns: {}", describe(&error)),
-                &format!("ALTER TABLE {old_table} DROP {}", columns.join(", DROP ")),
-            )),
-        }
+        let kind = match element.0.split(' ').next() {
+            _ if element.is_column() => "COLUMN",
+            Some("CONSTRAINT") => "CONSTRAINT",
+            Some(_) | None => "KEY",
+        };
+        let table = link
+            .names()
+            .qualified(member.old_name.as_deref().unwrap_or_default());
+        let name = element.name();
+        let reason = format!("cannot keep {name}: {}", describe(&error));
+        return Err(swap_error(
+            &reason,
+            &format!("ALTER TABLE {table} DROP {kind} {name}"),
+        ));
     }
+    keep_user_values(link, member).await
+}
 
-    async fn alter_staging(&mut self, staging: &Place, change: &Change) -> Result<(), DbError> {
-        let name = self.link.name_of(staging);
-        self.forget_creation_time(staging.mark()).await?;
-        self.link.alter(&name, change).await?;
-        self.register(staging.mark(), &name).await
+/// Copies the values of user-added columns into the staging table, matching rows by key. Skips keyless tables.
+async fn keep_user_values(link: &mut Link, member: &Member<'_>) -> Result<()> {
+    let publication = member.publication;
+    let columns = &member.user_columns;
+    let table = &member.visible.definition;
+    let Some(old_name) = member
+        .old_name
+        .as_ref()
+        .filter(|_| !columns.is_empty() && !table.key.is_empty())
+    else {
+        return Ok(());
+    };
+    let mut conditions = Vec::new();
+    let old_table = link.names().qualified(old_name);
+    for Field { column, name, .. } in Field::with_ids(table, &table.key) {
+        let before = member.old_columns.get(&column.id).unwrap_or(&name);
+        conditions.push(format!("s.{name} = t.{before}"));
     }
-
-    async fn swap(&mut self, members: &[Member<'_>]) -> Result<(), ActionError> {
-        let mut outgoing = Vec::new();
-        let mut incoming = Vec::new();
-        let mut marks = Vec::new();
-        for Member {
-            publication,
-            visible,
-            old_name,
-            ..
-        } in members
-        {
-            let staging = self.link.name_of(&publication.staging);
-            if let Some(old_name) = old_name {
-                let sql = format!("DROP TABLE IF EXISTS {staging}_old");
-                self.link.run(&sql).await.during(Step::Publish, visible)?;
-                outgoing.push(format!("{} TO {staging}_old", quoted(old_name)));
-            }
-            incoming.push(format!("{staging} TO {}", self.link.table(visible)));
-            marks.extend([visible.mark(), publication.staging.mark()]);
-        }
-        if let Some(predecessor) = &self.predecessor
-            && let Some(member) = members.iter().find(|member| member.is_takeover)
-        {
-            let fenced = self.link.run_and_commit(&predecessor.fence()).await;
-            fenced.during(Step::Publish, &member.visible)?;
-        }
-        let sql = format!("RENAME TABLE {}", [outgoing, incoming].concat().join(", "));
-        if let Err(error) = self.run_marked(&marks, &sql).await {
-            let culprit = self.first_locked(members).await?.unwrap_or(&members[0].visible);
-            return Err(error).during(Step::Publish, culprit);
-        }
-        let places = Vec::from_iter(members.iter().map(|member| &member.visible));
-        for definition in self.register_places(&places).await? {
-            definition?;
-        }
-        Ok(())
-    }
-
-    /// Finds a locked table, because a lock timeout does not name one.
-    async fn first_locked<'a>(&mut self, members: &'a [Member<'_>]) -> Result<Option<&'a Place>, DbError> {
-        for Member { visible, .. } in &members[1..] {
-            if self.link.ddl_conflict(visible).await?.is_some() {
-                return Ok(Some(visible));
-            }
-        }
-        Ok(None)
+    let sql = format!(
+        "UPDATE {} s JOIN {old_table} t ON {} SET {}",
+        link.names().table(&publication.staging),
+        conditions.join(" AND "),
+        joined(columns.iter().map(|name| format!("s.{name} = t.{name}")), ", ")
+    );
+    match refusal(link.run(&sql).await)? {
+        None => Ok(link.run("COMMIT").await.map(drop)?),
+        Some(error) if is_conflict(&error) => Err(error.into()),
+        Some(error) => Err(swap_error(
+            &format!("cannot keep the values of added columns: {}", describe(&error)),
+            &format!("ALTER TABLE {old_table} DROP {}", columns.join(", DROP ")),
+        )),
     }
 }
 
-impl Link {
-    /// Fails if the table has triggers or incoming foreign keys, because a swap would lose them.
-    pub(super) async fn require_no_dependents(&mut self, name: &str) -> Result<()> {
-        let sql = format!(
-            "SELECT CAST(trigger_name AS BINARY), '' FROM information_schema.triggers \
-             WHERE event_object_schema = DATABASE() AND event_object_table = {0} UNION ALL \
-             SELECT CAST(constraint_name AS BINARY), table_name FROM information_schema.referential_constraints \
-             WHERE constraint_schema = DATABASE() AND unique_constraint_schema = DATABASE() AND referenced_table_name = {0}",
-            literal(name)
-        );
-        let drops = self
-            .rows(&sql)
-            .await?
-            .into_iter()
-            .map(|[name, child]| match child.as_str() {
-                "" => format!("DROP TRIGGER {}", self.qualified(&name)),
-                child => format!(
-                    "ALTER TABLE {} DROP FOREIGN KEY {}",
-                    self.qualified(child),
-                    quoted(&name)
-                ),
-            });
-        match joined(drops, "; ").as_str() {
-            "" => Ok(()),
-            drops => Err(swap_error("would lose triggers or foreign keys", drops)),
+async fn alter_staging(
+    link: &mut Link,
+    registry: &mut Registry,
+    staging: &Place,
+    change: &Change,
+) -> Result<(), DbError> {
+    let name = link.names().name_of(staging);
+    registry::forget_creation_time(link, staging.mark()).await?;
+    alterations::alter(link, &name, change).await?;
+    registry.register(link, staging.mark(), &name).await
+}
+
+async fn swap(
+    link: &mut Link,
+    transaction: &mut Transaction,
+    registry: &mut Registry,
+    predecessor: Option<&Predecessor>,
+    members: &[Member<'_>],
+) -> Result<(), ActionError> {
+    let mut outgoing = Vec::new();
+    let mut incoming = Vec::new();
+    let mut marks = Vec::new();
+    for Member {
+        publication,
+        visible,
+        old_name,
+        ..
+    } in members
+    {
+        let staging = link.names().name_of(&publication.staging);
+        if let Some(old_name) = old_name {
+            let sql = format!("DROP TABLE IF EXISTS {staging}_old");
+            link.run(&sql).await.during(Step::Publish, visible)?;
+            outgoing.push(format!("{} TO {staging}_old", quoted(old_name)));
         }
+        incoming.push(format!("{staging} TO {}", link.names().table(visible)));
+        marks.extend([visible.mark(), publication.staging.mark()]);
+    }
+    if let Some(predecessor) = predecessor
+        && let Some(member) = members.iter().find(|member| member.is_takeover)
+    {
+        let fenced = link.run_and_commit(&predecessor.fence()).await;
+        fenced.during(Step::Publish, &member.visible)?;
+    }
+    let sql = format!("RENAME TABLE {}", [outgoing, incoming].concat().join(", "));
+    if let Err(error) = transaction.run_marked(link, &marks, &sql).await {
+        let culprit = first_locked(link, members).await?.unwrap_or(&members[0].visible);
+        return Err(error).during(Step::Publish, culprit);
+    }
+    let places = Vec::from_iter(members.iter().map(|member| &member.visible));
+    for definition in registry.register_places(link, &places).await? {
+        definition?;
+    }
+    Ok(())
+}
+
+/// Finds a locked table, because a lock timeout does not name one.
+async fn first_locked<'a>(link: &mut Link, members: &'a [Member<'_>]) -> Result<Option<&'a Place>, DbError> {
+    for Member { visible, .. } in &members[1..] {
+        if locks::ddl_conflict(link, visible).await?.is_some() {
+            return Ok(Some(visible));
+        }
+    }
+    Ok(None)
+}
+
+/// Fails if the table has triggers or incoming foreign keys, because a swap would lose them.
+pub(super) async fn require_no_dependents(link: &mut Link, name: &str) -> Result<()> {
+    let sql = format!(
+        "SELECT CAST(trigger_name AS BINARY), '' FROM information_schema.triggers \
+         WHERE event_object_schema = DATABASE() AND event_object_table = {0} UNION ALL \
+         SELECT CAST(constraint_name AS BINARY), table_name FROM information_schema.referential_constraints \
+         WHERE constraint_schema = DATABASE() AND unique_constraint_schema = DATABASE() AND referenced_table_name = {0}",
+        literal(name)
+    );
+    let drops = link
+        .rows(&sql)
+        .await?
+        .into_iter()
+        .map(|[name, child]| match child.as_str() {
+            "" => format!("DROP TRIGGER {}", link.names().qualified(&name)),
+            child => format!(
+                "ALTER TABLE {} DROP FOREIGN KEY {}",
+                link.names().qualified(child),
+                quoted(&name)
+            ),
+        });
+    match joined(drops, "; ").as_str() {
+        "" => Ok(()),
+        drops => Err(swap_error("would lose triggers or foreign keys", drops)),
     }
 }
 

@@ -11,10 +11,11 @@ use towpath_sql_target::names::present;
 use towpath_sql_target::settings::OrderedSettings;
 use towpath_sql_target::validation::Checks;
 
-use crate::catalog::Element;
+use crate::catalog::{self, Element};
 use crate::errors::refusal;
 use crate::link::Link;
 use crate::sql::quoted;
+use crate::{publish, state};
 
 /// Statements on a nonexistent table that test the user's privileges, which the server checks first. The catalog cannot
 /// be used, because it omits privileges from roles and wildcard grants.
@@ -32,7 +33,7 @@ const WITH_DEPENDENTS: &str = "SELECT CAST(event_object_table AS BINARY) FROM in
 
 pub(crate) async fn check(settings: &OrderedSettings, checks: &mut Checks) -> Result<(), DbError> {
     let mut link = Link::open(settings).await?;
-    match link.missing_privileges().await {
+    match missing_privileges(&mut link).await {
         Err(error) if error.is_read_only() => checks.note_read_only(),
         problem => checks.errors.extend(problem?),
     }
@@ -46,9 +47,9 @@ async fn check_names(
     settings: &OrderedSettings,
     checks: &mut Checks,
 ) -> Result<(), DbError> {
-    let dialect = link.dialect().await?;
-    let listing = link.listing().await?;
-    let topics = link.topics_of(settings.predecessor.as_ref()).await?;
+    let dialect = catalog::read_dialect(link).await?;
+    let listing = catalog::listing(link).await?;
+    let topics = catalog::topics_of(link, settings.predecessor.as_ref()).await?;
     let mut names = Vec::new();
     let mut candidates = Vec::new();
     let tables = checks.translate(dialect);
@@ -66,7 +67,7 @@ async fn check_names(
             (None, true) => checks.note_new_name(&source, name),
             (Some(entry), _) if entry.owner.is_some() && checks.is_existing => checks.note_own(name),
             (Some(entry), _) if entry.owner.is_some() && adopted.contains(&source) => {}
-            (Some(_), false) => checks.note_taken(name, &link.rename_advice(&name.name)),
+            (Some(_), false) => checks.note_taken(name, &link.names().rename_advice(&name.name)),
             (Some(_), true) => {
                 names.push(name.name.clone());
                 candidates.push(table);
@@ -77,12 +78,12 @@ async fn check_names(
         return Ok(());
     }
     let with_dependents = link.rows::<1>(WITH_DEPENDENTS).await?.concat();
-    let definitions = link.definitions(&names).await?;
+    let definitions = catalog::definitions(link, &names).await?;
     for (table, elements) in candidates.iter().zip(definitions) {
         let name = present(&table.name);
         let elements = elements.unwrap_or_default();
         if !elements.iter().any(Element::is_marked_key) {
-            checks.note_taken(name, &link.rename_advice(&name.name));
+            checks.note_taken(name, &link.names().rename_advice(&name.name));
             continue;
         }
         let wanted = Vec::from_iter(
@@ -99,7 +100,7 @@ async fn check_names(
         );
         checks.note_extra_columns(table, &extra);
         if with_dependents.contains(&name.name) {
-            match link.require_no_dependents(&name.name).await {
+            match publish::require_no_dependents(link, &name.name).await {
                 Ok(()) => {}
                 Err(TableError::Explained(_, problem)) => checks.note_parked(name, &problem),
                 Err(TableError::Database(error)) => return Err(error),
@@ -111,30 +112,28 @@ async fn check_names(
 
 async fn latest_state(link: &mut Link) -> Result<Stored, DbError> {
     link.run("ROLLBACK").await?;
-    Ok(link.read_state().await?.unwrap_or_default().0)
+    Ok(state::read(link).await?.unwrap_or_default().0)
 }
 
-impl Link {
-    pub(super) async fn missing_privileges(&mut self) -> Result<Option<String>, DbError> {
-        for probe in PROBES {
-            if refusal(self.run(probe).await)?.as_ref().is_some_and(is_denied) {
-                let fix = self.grant_advice().await?;
-                return Ok(Some(format!(
-                    "the user may not create and change the copy's tables; {fix}"
-                )));
-            }
+pub(super) async fn missing_privileges(link: &mut Link) -> Result<Option<String>, DbError> {
+    for probe in PROBES {
+        if refusal(link.run(probe).await)?.as_ref().is_some_and(is_denied) {
+            let fix = grant_advice(link).await?;
+            return Ok(Some(format!(
+                "the user may not create and change the copy's tables; {fix}"
+            )));
         }
-        Ok(None)
     }
+    Ok(None)
+}
 
-    /// Returns advice with the `GRANT` that the sink needs. `TRIGGER` lets the sink see triggers that a reload would
-    /// lose.
-    pub(super) async fn grant_advice(&mut self) -> Result<String, DbError> {
-        let account = self.value("SELECT CURRENT_USER()").await?;
-        let (user, host) = account.rsplit_once('@').unwrap_or_default();
-        let [database, user, host] = [self.database.as_str(), user, host].map(quoted);
-        Ok(format!(
-            "in the target, run `GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, TRIGGER ON {database}.* TO {user}@{host}`"
-        ))
-    }
+/// Returns advice with the `GRANT` that the sink needs. `TRIGGER` lets the sink see triggers that a reload would
+/// lose.
+pub(super) async fn grant_advice(link: &mut Link) -> Result<String, DbError> {
+    let account = link.value("SELECT CURRENT_USER()").await?;
+    let (user, host) = account.rsplit_once('@').unwrap_or_default();
+    let [database, user, host] = [link.names().database(), user, host].map(quoted);
+    Ok(format!(
+        "in the target, run `GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, TRIGGER ON {database}.* TO {user}@{host}`"
+    ))
 }

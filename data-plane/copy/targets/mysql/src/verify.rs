@@ -16,6 +16,7 @@ use towpath_sql_target::settings::OrderedSettings;
 use crate::link::Link;
 use crate::sql::{Form, ROW_ID, column_type, quoted};
 use crate::values::{Field, respell, selection};
+use crate::{catalog, state};
 
 /// Lists sessions; without the `PROCESS` privilege, only those of the sink's user. `information_schema.processlist` is
 /// avoided because it fails while any running statement contains a four-byte character.
@@ -38,7 +39,7 @@ struct Reader {
 
 pub(crate) async fn open(settings: OrderedSettings, config: &ConfigMap) -> Result<Box<dyn TargetReader>> {
     let mut link = Link::open(&settings).await.map_err(read_error)?;
-    let dialect = link.dialect().await.map_err(read_error)?;
+    let dialect = catalog::read_dialect(&mut link).await.map_err(read_error)?;
     Ok(Box::new(Reader {
         settings,
         translator: Translator::from_config(dialect, config)?,
@@ -74,7 +75,7 @@ impl SnapshotReader for Reader {
     async fn read(&mut self, limit: usize, consumer: &mut dyn RowConsumer) -> Result<usize> {
         let link = connected(&mut self.link, &self.settings).await?;
         for count in 0..limit {
-            let Some(mut row) = link.session.next_row().await.map_err(read_error)? else {
+            let Some(mut row) = link.next_row().await.map_err(read_error)? else {
                 return Ok(count);
             };
             respell(&mut row, &self.forms);
@@ -87,7 +88,7 @@ impl SnapshotReader for Reader {
         let observer = connected(&mut self.observer, &self.settings).await?;
         let sessions = observer.rows(SESSIONS).await.map_err(read_error)?;
         Ok(sessions.iter().any(|[_, _, _, used, _, _, state]| {
-            *used == observer.database && state == "Waiting for table metadata lock"
+            used == observer.names().database() && state == "Waiting for table metadata lock"
         }))
     }
 
@@ -119,7 +120,7 @@ impl TargetReader for Reader {
         ] {
             link.run(sql).await.map_err(read_error)?;
         }
-        match link.read_state().await.map_err(read_error)? {
+        match state::read(link).await.map_err(read_error)? {
             // A mark means that DDL is in progress, so the stored state may not match the tables.
             Some((stored, marks)) if marks.is_empty() => SinkState::from_stored(&stored),
             Some(_) | None => Ok(None),
@@ -128,7 +129,7 @@ impl TargetReader for Reader {
 
     async fn inspect(&mut self, tables: &[&Table]) -> Result<BTreeMap<u64, TargetTable>> {
         let link = connected(&mut self.link, &self.settings).await?;
-        let listing = link.listing().await.map_err(read_error)?;
+        let listing = catalog::listing(link).await.map_err(read_error)?;
         let mut columns = HashMap::<_, BTreeMap<_, _>>::new();
         for [table, name, facts @ ..] in link.rows::<5>(COLUMNS).await.map_err(read_error)? {
             columns.entry(table).or_default().insert(name, facts);
@@ -145,7 +146,11 @@ impl TargetReader for Reader {
             }));
             actual.remove(ROW_ID);
             for (column, [_, _, expression]) in actual {
-                let drop = format!("ALTER TABLE {} DROP {}", link.qualified(name), quoted(&column));
+                let drop = format!(
+                    "ALTER TABLE {} DROP {}",
+                    link.names().qualified(name),
+                    quoted(&column)
+                );
                 let mismatch = if expression.is_empty() {
                     ColumnMismatch::Extra(drop)
                 } else {

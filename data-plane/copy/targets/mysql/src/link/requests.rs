@@ -8,8 +8,8 @@ use bytes::Bytes;
 use towpath_copy::sink::{FaultKind, Place, TargetError};
 use towpath_sql_target::faults::{ActionError, Result, Step, TableError, check_count, divergence};
 
+use super::{Link, PACKET_MARGIN, number};
 use crate::errors::{NO_SUCH_TABLE, code, rejected_row};
-use crate::link::{Link, PACKET_MARGIN, number};
 use crate::values::Sql;
 
 /// The maximum size of a request. It is large enough to make the round-trip time negligible.
@@ -20,7 +20,7 @@ const COPIED_BYTES: usize = 256 << 20;
 
 /// What a statement's result must be.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Expected {
+pub(crate) enum Expected {
     Success,
     /// The statement must count or change exactly this many rows.
     Rows(usize),
@@ -32,18 +32,18 @@ pub(super) enum Expected {
 }
 
 #[derive(Debug)]
-pub(super) struct Statement {
-    pub(super) sql: Sql,
-    pub(super) expected: Expected,
+pub(crate) struct Statement {
+    pub(crate) sql: Sql,
+    pub(crate) expected: Expected,
     /// The number of harmless warnings to expect. More than this means that the server altered a value.
-    pub(super) warnings: usize,
+    pub(crate) warnings: usize,
     /// The encoded keys of the statement's rows, to name a rejected row. Empty if their order is unknown.
-    pub(super) keys: Bytes,
+    pub(crate) keys: Bytes,
 }
 
 /// What a statement's failure is attributed to.
 #[derive(Debug)]
-pub(super) enum Owner {
+pub(crate) enum Owner {
     Target,
     /// The statement checks the fencing token. If it matches no row, this task has been fenced.
     Fence,
@@ -52,14 +52,24 @@ pub(super) enum Owner {
 
 /// The statements that have not been sent.
 #[derive(Debug, Default)]
-pub(super) struct Request {
+struct Request {
     sql: Sql,
     checks: Vec<(Owner, Expected, usize, Bytes)>,
 }
 
-impl Request {
+/// A link's next request, and what the results of earlier requests have shown.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    request: Request,
+    /// Set for good once an update has returned an ambiguous row count.
+    counts_before_updates: bool,
+    /// Names the row that caused the latest error, until that error is explained.
+    rejected_row: Option<String>,
+}
+
+impl Queue {
     pub(super) fn is_empty(&self) -> bool {
-        self.checks.is_empty()
+        self.request.checks.is_empty()
     }
 }
 
@@ -76,7 +86,7 @@ impl Owner {
 
 impl Link {
     /// Queues a statement that contains no row values, so its warnings can be ignored.
-    pub(super) async fn queue_text(
+    pub(crate) async fn queue_text(
         &mut self,
         owner: Owner,
         sql: impl Into<Vec<u8>>,
@@ -100,14 +110,14 @@ impl Link {
     }
 
     /// Queues a statement, first flushing the queue if it is full. An error therefore belongs to an earlier statement.
-    pub(super) async fn queue(&mut self, owner: Owner, statement: Statement) -> Result<(), ActionError> {
+    pub(crate) async fn queue(&mut self, owner: Owner, statement: Statement) -> Result<(), ActionError> {
         let limit = REQUEST_BYTES
-            .min(self.max_packet)
-            .min(COPIED_BYTES / (self.request.checks.len() + 1));
-        if self.request.sql.0.len() + statement.sql.0.len() + PACKET_MARGIN >= limit {
+            .min(self.server.max_packet)
+            .min(COPIED_BYTES / (self.queue.request.checks.len() + 1));
+        if self.queue.request.sql.0.len() + statement.sql.0.len() + PACKET_MARGIN >= limit {
             self.flush().await?;
         }
-        let Request { sql, checks } = &mut self.request;
+        let Request { sql, checks } = &mut self.queue.request;
         if checks.is_empty() {
             *sql = statement.sql;
         } else {
@@ -118,8 +128,8 @@ impl Link {
     }
 
     /// Sends the queued statements, and returns the first failure. Call this before running a statement directly.
-    pub(super) async fn flush(&mut self) -> Result<(), ActionError> {
-        let Request { sql, mut checks } = take(&mut self.request);
+    pub(crate) async fn flush(&mut self) -> Result<(), ActionError> {
+        let Request { sql, mut checks } = take(&mut self.queue.request);
         if !checks.is_empty()
             && let Err(error) = self.send(&sql.0).await
         {
@@ -142,15 +152,15 @@ impl Link {
     /// Attributes an error to its statement's owner, and records the row that caused it.
     fn attribute(&mut self, error: TableError, owner: Owner, keys: &[u8]) -> ActionError {
         if let (Owner::Table(_, place), TableError::Database(error)) = (&owner, &error) {
-            self.rejected_row = rejected_row(error, place, keys);
+            self.queue.rejected_row = rejected_row(error, place, keys);
         }
         owner.error(error)
     }
 
     async fn check_result(&mut self, expected: Expected, expected_warnings: usize) -> Result<()> {
-        let (mut count, mut warnings) = self.session.counts()?;
-        let duplicates = self.session.duplicates()?;
-        while let Some(row) = self.session.next_row().await? {
+        let (mut count, mut warnings) = self.client.counts()?;
+        let duplicates = self.client.duplicates()?;
+        while let Some(row) = self.client.next_row().await? {
             count = number(&row[0]).unwrap_or_default();
             warnings = 0;
         }
@@ -166,16 +176,31 @@ impl Link {
                 // also count, so a mismatch is ambiguous: replay the transaction with explicit existence checks.
                 let changed = if rows == 1 { Some(count / 2) } else { duplicates };
                 if changed.is_none_or(|changed| count != 2 * changed) {
-                    self.counts_before_updates = true;
+                    self.queue.counts_before_updates = true;
                     let problem = divergence("an update may have inserted a row");
                     return Err(TableError::Explained(FaultKind::Replay, problem));
                 }
             }
         }
         // Even strict mode only warns when it rounds a decimal or cuts off spaces.
-        if usize::from(warnings) > expected_warnings && !self.logs_statements {
+        if usize::from(warnings) > expected_warnings && !self.server.logs_statements {
             return Err(TableError::diverged("the target would round or shorten a value"));
         }
         Ok(())
+    }
+
+    /// Drops the statements that have not been sent.
+    pub(crate) fn discard_queue(&mut self) {
+        self.queue.request = Request::default();
+    }
+
+    /// Whether the caller must check that rows exist before it updates them.
+    pub(crate) fn counts_before_updates(&self) -> bool {
+        self.queue.counts_before_updates
+    }
+
+    /// Names the row that caused the latest error, only once.
+    pub(crate) fn take_rejected_row(&mut self) -> Option<String> {
+        self.queue.rejected_row.take()
     }
 }

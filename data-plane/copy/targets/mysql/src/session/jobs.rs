@@ -9,40 +9,41 @@ use std::mem::replace;
 use async_trait::async_trait;
 use towpath_connect::ConnectorError;
 use towpath_copy::sink::{Action, Jobs, Publication, Role, Target, TargetError};
-use towpath_sql_client::error::DbError;
 use towpath_sql_target::background::Background;
 use towpath_sql_target::faults::{ActionError, During, Result, Step};
-use towpath_sql_target::names::{PREFIX, digest};
 
+use super::Session;
 use crate::link::Link;
-use crate::sql::literal;
-use crate::state::TAKEOVER_SECONDS;
-use crate::{MySqlTarget, Session};
+use crate::transaction::Transaction;
+use crate::{MySqlTarget, locks, publish, state, tables};
 
 /// Yields the job's session and the result of its slow work, or `None` if no second connection could be opened.
-pub(super) type Job = Background<Option<(Session, Result<(), TargetError>)>>;
+pub(crate) type Job = Background<Option<(Session, Result<(), TargetError>)>>;
 
 #[async_trait]
 impl Jobs for MySqlTarget {
     fn start(&mut self, actions: &[Action]) {
         let Some(first) = &self.session else { return };
-        let lock_holder = first.lock_holder.clone();
-        let rebuilt = first.rebuilt.clone();
-        let has_rows = first.inspected.has_rows.clone();
+        let lock_holder = first.link.lock_holder().to_owned();
+        let staged = first.staged.for_job();
+        let registry = first.registry.for_job();
         let settings = self.settings.clone();
         let actions = actions.to_vec();
         self.job = Some(Background::spawn(Box::pin(async move {
-            let link = match Link::open(&settings).await {
+            let mut link = match Link::open(&settings).await {
                 Ok(link) => link,
                 Err(error) => {
                     tracing::warn!(%error, "no second connection, so all tables wait for an index build or merge");
                     return None;
                 }
             };
-            let mut session = Session::new(link, &settings);
-            session.lock_holder = lock_holder;
-            session.rebuilt = rebuilt;
-            session.inspected.has_rows = has_rows;
+            link.work_for(lock_holder);
+
+            let mut session = Session {
+                registry,
+                staged,
+                ..Session::new(link, Transaction::default(), &settings)
+            };
             let outcome = session.run_job(&actions).await;
             let outcome = session.conclude(outcome).await;
             Some((session, outcome))
@@ -64,10 +65,10 @@ impl Jobs for MySqlTarget {
         let first = self.session()?;
         for action in actions {
             if let Action::Publish(Publication { staging, .. }) = action {
-                first.rebuilt.extend(job.rebuilt.get(&staging.number));
+                first.staged.learn_from(&job.staged, staging.number);
             }
         }
-        if outcome.is_ok() && !job.written.is_empty() {
+        if outcome.is_ok() && job.transaction.has_writes() {
             return first.commit_merge(job, actions).await;
         }
         job.link.close().await;
@@ -84,53 +85,39 @@ impl Jobs for MySqlTarget {
         job.abort().await;
         // If the first connection was interrupted or is lost, the next `open` ends the job.
         if let Some(Session { link, .. }) = &mut self.session
-            && !link.session.is_reading
-            && link.request.is_empty()
+            && link.is_idle()
         {
-            drop(link.end_job().await);
+            drop(locks::end_job(link).await);
         }
-    }
-}
-
-impl Link {
-    fn job_lock_name(&self) -> String {
-        literal(&format!(
-            "{PREFIX}job_{}_{}",
-            digest(&self.own),
-            digest(&self.database)
-        ))
-    }
-
-    /// Kills the job's session, if any. Waits only briefly for it to end, because a merge can take long to roll back.
-    pub(super) async fn end_job(&mut self) -> Result<(), DbError> {
-        let name = self.job_lock_name();
-        self.kill_holder(&name).await?;
-        let sql = format!("DO GET_LOCK({name}, {TAKEOVER_SECONDS}) AND RELEASE_LOCK({name})");
-        self.run(&sql).await.map(drop)
     }
 }
 
 impl Session {
-    pub(super) fn is_job(&self) -> bool {
-        self.lock_holder != self.link.id
-    }
-
     async fn run_job(&mut self, actions: &[Action]) -> Result<(), ActionError> {
         // An earlier job holds the lock until it has rolled back.
-        let lock = format!("SELECT GET_LOCK({}, 1)", self.link.job_lock_name());
+        let lock = format!("SELECT GET_LOCK({}, 1)", self.link.names().job_lock_name());
         while self.link.value(&lock).await? != "1" {}
         // A successor that has started by now did not find this job.
-        if self.link.holder(&self.link.lock_name()).await? != self.lock_holder {
+        let sinks_lock = self.link.names().lock_name();
+        if locks::holder(&mut self.link, &sinks_lock).await? != self.link.lock_holder() {
             return Err(ActionError::Target(TargetError::Fenced));
         }
         if actions.iter().any(|action| matches!(action, Action::Publish(_))) {
-            return self.publish(actions).await;
+            return publish::publish(
+                &mut self.link,
+                &mut self.transaction,
+                &mut self.registry,
+                &mut self.staged,
+                self.predecessor.as_ref(),
+                actions,
+            )
+            .await;
         }
         for action in actions {
             if let Action::Index { .. } | Action::Alter(_) = action {
                 self.perform_all(std::slice::from_ref(action)).await?;
                 self.link.run("COMMIT").await?;
-                self.written.clear();
+                self.transaction.forget_writes();
             }
             if let Action::Index {
                 staging,
@@ -138,8 +125,11 @@ impl Session {
                 ..
             } = action
             {
-                self.require_intact(staging).await.during(Step::Index, staging)?;
-                self.sync_indexes(staging, Role::Visible)
+                self.registry
+                    .require_intact(&mut self.link, &self.transaction, staging)
+                    .await
+                    .during(Step::Index, staging)?;
+                tables::sync_indexes(&mut self.link, &mut self.registry, staging, Role::Visible)
                     .await
                     .during(Step::Index, staging)?;
             }
@@ -150,11 +140,12 @@ impl Session {
     /// Takes the token and stores the checkpoint in the job's open transaction.
     async fn commit_merge(&mut self, job: Self, actions: &[Action]) -> Result<(), TargetError> {
         let first_link = replace(&mut self.link, job.link);
-        self.written = job.written;
+        self.transaction.adopt_writes(job.transaction);
         // The next inspection reports any index that the job could not build.
-        self.inspected
-            .verified
-            .retain(|mark| !self.written.contains_key(mark));
+        for table in self.transaction.written_tables() {
+            self.registry.unverify(table);
+        }
+
         let outcome = self.complete_merge(actions).await;
         let outcome = self.conclude(outcome).await;
         replace(&mut self.link, first_link).close().await;
@@ -164,7 +155,7 @@ impl Session {
     async fn complete_merge(&mut self, actions: &[Action]) -> Result<(), ActionError> {
         for action in actions {
             if let Action::Publish(publication) = action {
-                self.link.forget("seen", &[publication.staging.mark()]).await?;
+                state::forget(&mut self.link, "seen", &[publication.staging.mark()]).await?;
             } else {
                 self.perform_all(std::slice::from_ref(action)).await?;
             }
