@@ -1,5 +1,5 @@
-//! Divides a migration into statements with one change each. MySQL accepts combined changes that corrupt the table, such as
-//! a dropped index together with a reused column name.
+//! Divides a migration into statements with one change each. MySQL accepts combined changes that corrupt the table,
+//! such as a dropped index together with a reused column name.
 
 use towpath_copy::messages::{Column, Table};
 use towpath_copy::sink::Difference;
@@ -71,6 +71,7 @@ fn additions(old: &Table, new: &Table) -> Result<Vec<Change>> {
     } else {
         format!("AFTER {ROW_ID}")
     };
+
     for column in &new.columns {
         if old.column(column.id).is_none() {
             let declared = declaration(column)?;

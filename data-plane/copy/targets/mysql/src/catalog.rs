@@ -82,11 +82,12 @@ pub(super) async fn entries(link: &mut Link, names: &[String]) -> Result<Listing
     list(link, &format!("table_name IN ({names})")).await
 }
 
-pub(super) async fn list(link: &mut Link, condition: &str) -> Result<Listing, DbError> {
+async fn list(link: &mut Link, condition: &str) -> Result<Listing, DbError> {
     let sql = format!(
         "SELECT table_name, table_comment, create_time, create_time < NOW() - INTERVAL 1 SECOND \
          FROM information_schema.tables WHERE table_schema = DATABASE() AND {condition}"
     );
+
     let entries = link
         .rows(&sql)
         .await?
@@ -188,7 +189,7 @@ fn show_create(name: &str) -> String {
 fn parse_elements(mut rows: Vec<[String; 2]>) -> Vec<Element> {
     let [_, statement] = rows.pop().unwrap_or_default();
     // Split tokens instead of text, because a quoted name can contain a line break.
-    let tokens = Vec::from_iter(tokens(&statement));
+    let tokens: Vec<_> = tokens(&statement).collect();
     let lines = tokens.split(|token| *token == "\n").skip(1).map(<[_]>::concat);
     let element = |line: String| Some(Element(line.strip_prefix("  ")?.trim_end_matches(',').to_owned()));
     lines.map_while(element).collect()

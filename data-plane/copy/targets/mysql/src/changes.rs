@@ -55,7 +55,7 @@ pub(super) fn chunks<'a>(rows: impl IntoIterator<Item = &'a [u8]>) -> impl Itera
             && let Some(row) = rows.next_if(|row| chunk.is_empty() || bytes + row.len() <= STATEMENT_BYTES)
         {
             bytes += row.len();
-            chunk.push(Vec::from_iter(Cells::new(row)));
+            chunk.push(Cells::new(row).collect());
         }
         (!chunk.is_empty()).then_some(chunk)
     })
@@ -125,6 +125,7 @@ impl<'a> Plan<'a> {
     fn insertion(&self, rows: &[Row<'_>]) -> Statement {
         let warnings = rows.iter().map(|row| self.invalid_labels(row)).sum();
         let names = joined(self.fields.iter().map(|field| field.name.as_str()), ",");
+
         let mut sql = Sql(format!(
             "INSERT {} INTO {} ({names}) VALUES (",
             ignore_clause(warnings),
@@ -137,6 +138,7 @@ impl<'a> Plan<'a> {
             })
         });
         sql.push(")");
+
         let keys = rows
             .iter()
             .flat_map(|row| self.positions.iter().filter_map(|at| row.get(*at)));
@@ -171,6 +173,7 @@ impl<'a> Plan<'a> {
         let (complete, mut others): (Vec<_>, Vec<_>) = rows
             .into_iter()
             .partition(|row| can_upsert && !row.contains(&Cell::Unchanged) && self.invalid_labels(row) == 0);
+
         if !complete.is_empty() {
             let mut expected = Expected::Updates(complete.len());
             if self.counts_before_updates {
@@ -180,10 +183,12 @@ impl<'a> Plan<'a> {
             self.statements
                 .push(self.upsert(&complete, &self.fields, expected));
         }
+
         let keys = self.keys(&others);
         if !self.is_tolerant {
             self.expect("SELECT COUNT(*)", &keys, 1);
         }
+
         // Rows with the same new values, as after a cascade, share one statement.
         let mut keys = keys.into_iter();
         for row in &mut others {
@@ -216,6 +221,7 @@ impl<'a> Plan<'a> {
         self.is_tolerant = set.is_tolerant;
         self.compares_bytes |= set.is_tolerant && self.key.iter().any(|field| field.form == Form::Text);
         let has_key = !self.key.is_empty();
+
         for keys in chunks(
             set.deletes
                 .iter()
@@ -225,14 +231,16 @@ impl<'a> Plan<'a> {
             self.expect("DELETE", &keys, 1);
         }
         chunks(set.updates.iter().map(Deref::deref)).for_each(|rows| self.update(rows));
+
         for rows in chunks(set.inserts.iter().map(Deref::deref)) {
             if has_key && !self.is_primary && !self.is_tolerant {
                 self.expect("SELECT COUNT(*)", &self.keys(&rows), 0);
             }
             self.statements.push(self.insertion(&rows));
         }
+
         for change in &set.moves {
-            let keys = [Vec::from_iter(Cells::new(&change.key))];
+            let keys = [Cells::new(&change.key).collect::<Vec<_>>()];
             self.expect("SELECT COUNT(*)", &keys, 1);
             self.assign(&Vec::from_iter(Cells::new(&change.row)), &keys);
         }
@@ -314,6 +322,7 @@ pub(super) async fn write(
     let place = &set.place;
     let has_rows = !set.inserts.is_empty() || (!set.is_tolerant && !set.updates.is_empty());
     transaction.note_write(place.mark(), has_rows);
+
     if set.truncates {
         // `TRUNCATE` would commit.
         let sql = format!("DELETE FROM {}", plan.table);
@@ -325,6 +334,7 @@ pub(super) async fn write(
             .await
             .during(Step::Write, place)?;
     }
+
     for statement in plan.change(set) {
         link.queue(writer(place), statement).await?;
     }

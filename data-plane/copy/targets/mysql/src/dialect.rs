@@ -69,11 +69,13 @@ impl Dialect for MySqlDialect {
             // A PostgreSQL source can send `NOT NULL` ahead of older rows with nulls, and MySQL cannot drop the
             // constraint within a transaction. So non-key columns from other engines are always nullable.
             column.is_nullable = !is_in_key && (column.is_nullable || !self.is_native(engine));
+
             if base_type(column).is_empty() {
                 self.choose_type(column, is_in_key);
             } else {
                 notes.extend(self.replace_type(column, engine));
             }
+
             if let Some(collation) = column
                 .collation
                 .as_mut()
@@ -90,7 +92,9 @@ impl Dialect for MySqlDialect {
                 collation.name = other;
             }
         }
+
         table.indexes = self.indexes(table, is_key_distinct);
+
         let slow = table
             .references
             .iter()
@@ -101,6 +105,7 @@ impl Dialect for MySqlDialect {
                 reference.name
             )
         }));
+
         let has_row_id = !has_primary_key(table);
         if has_row_id
             && table
@@ -115,6 +120,7 @@ impl Dialect for MySqlDialect {
             let reason = format!("it needs more than InnoDB's limit of {MAX_COLUMNS} columns");
             return Err(Problem::new(reason, "exclude some of its columns"));
         }
+
         Ok(notes)
     }
 }
@@ -209,6 +215,7 @@ impl MySqlDialect {
             .iter()
             .filter(|index| is_unique_on(index, &table.key));
         let own = candidates.min_by_key(|index| !index.is_primary);
+
         if !table.key.is_empty() {
             let whole = own.cloned().unwrap_or_else(|| index_on("", &table.key));
             let mut key = fitted(table, &whole);
@@ -221,6 +228,7 @@ impl MySqlDialect {
             };
             indexes.push(key);
         }
+
         let mut names = HashSet::from(["primary", "gen_clust_index", "_towpath_key"].map(str::to_owned));
         for index in table
             .indexes
@@ -236,6 +244,7 @@ impl MySqlDialect {
             }
             indexes.push(index);
         }
+
         for reference in &table.references {
             if !indexes.iter().any(|index| starts_with(index, &reference.columns)) {
                 let name = format!("{PREFIX}cascade{}", reference.id);
@@ -296,18 +305,24 @@ fn fitted(table: &Table, index: &Index) -> Index {
     if index.method != BTREE {
         return index;
     }
+
     index.parts.truncate(MAX_INDEX_PARTS);
-    let mut parts = Vec::from_iter(index.parts.iter_mut().filter_map(|part| {
-        let column = table.column(part.column)?;
-        let (bytes, unit) = part_size(column, part);
-        let most = if base_type(column).starts_with("tiny") {
-            255
-        } else {
-            u32::MAX
-        };
-        Some((bytes.unwrap_or(u32::MAX), unit, most, part))
-    }));
+    let mut parts: Vec<_> = index
+        .parts
+        .iter_mut()
+        .filter_map(|part| {
+            let column = table.column(part.column)?;
+            let (bytes, unit) = part_size(column, part);
+            let most = if base_type(column).starts_with("tiny") {
+                255
+            } else {
+                u32::MAX
+            };
+            Some((bytes.unwrap_or(u32::MAX), unit, most, part))
+        })
+        .collect();
     parts.sort_by_key(|(bytes, ..)| *bytes);
+
     let mut space = MAX_INDEX_BYTES;
     let count = u32::try_from(parts.len()).unwrap_or_default();
     for ((bytes, unit, most, part), remaining) in parts.into_iter().zip((1..=count).rev()) {

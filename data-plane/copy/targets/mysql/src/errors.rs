@@ -1,4 +1,4 @@
-//! Decides whether an error concerns the whole target or one table, and explains it. Of a row, only the key is revealed.
+//! Decides whether an error concerns the whole target or one table, and explains it. Messages reveal only a row's key.
 
 use mysql_async::ServerError;
 use towpath_connect::ConnectorError;
@@ -132,7 +132,7 @@ pub(super) fn describe(error: &DbError) -> String {
 /// Names the row that a statement with these `keys` failed on, if there is only one or the server gives its position.
 pub(super) fn rejected_row(error: &DbError, place: &Place, keys: &[u8]) -> Option<String> {
     let ids = &place.definition.key;
-    let keys = Vec::from_iter(Cells::new(keys));
+    let keys: Vec<_> = Cells::new(keys).collect();
     let position: usize = if keys.len() == ids.len() {
         1
     } else {
@@ -143,6 +143,7 @@ pub(super) fn rejected_row(error: &DbError, place: &Place, keys: &[u8]) -> Optio
             .parse()
             .ok()?
     };
+
     let key = keys.chunks(ids.len().max(1)).nth(position.checked_sub(1)?)?;
     place.describe_cells(ids.iter().copied(), &cells::encode(key.iter().copied()))
 }
@@ -168,6 +169,7 @@ pub(super) async fn explain(
         TableError::Database(error) if is_refusal(&error) => error,
         TableError::Database(error) => return Err(error),
     };
+
     let reason = format!("{}: {}", step.failure(), describe(&error));
     let fix = match (code(&error), step) {
         _ if is_conflict(&error) => return Ok((FaultKind::Locked, Problem::new(reason, LOCK_FIX))),
@@ -183,6 +185,7 @@ pub(super) async fn explain(
             "remove the cause in the target, such as an added constraint, trigger or column, or exclude the table"
         }
     };
+
     let reason = match row {
         Some(row) if !is_denied(&error) => format!("{reason}, in {row}"),
         Some(_) | None => reason,

@@ -45,15 +45,18 @@ impl Inspector {
         transaction.queue_unchanged_token_check(link).await?;
         // Release the locks first. While this session holds any, MariaDB's catalog omits tables that are being altered.
         link.queue_text(Owner::Target, "COMMIT").await?;
+
         // A session sees new privileges only after `USE`, and a new `max_allowed_packet` only after reconnecting.
         let sql = format!("USE {}", quoted(link.names().database()));
         link.queue_text(Owner::Target, sql).await?;
         link.flush().await?;
+
         let packet = link.value("SELECT @@global.max_allowed_packet").await?;
         if packet != link.max_packet().to_string() {
             let message = "reconnecting, because the target's `max_allowed_packet` has changed";
             return Err(ActionError::Target(ConnectorError::retriable(message).into()));
         }
+
         let mut inspection = Inspection::default();
         if self.due.is_none_or(|due| due <= Instant::now()) {
             match refusal(self.check_tables(link, registry, places, &mut inspection).await)? {
@@ -70,6 +73,7 @@ impl Inspector {
             limit_findings(&mut inspection.findings);
             self.findings = std::mem::take(&mut inspection.findings);
         }
+
         link.run("COMMIT").await?;
         inspection.findings.clone_from(&self.findings);
         Ok(inspection)
@@ -85,14 +89,17 @@ impl Inspector {
         let start = Instant::now();
         let listing = catalog::listing(link).await?;
         let registered = registry::registered(link, "TRUE").await?;
+
         // Listing thousands of tables is slow, so delay the next check in proportion to the time taken.
         self.due = Some(start + start.elapsed() * RETRY_COST_FACTOR);
         self.turn += 1;
         let turn = self.turn % places.len().div_ceil(TABLES_PER_TURN).max(1);
         // The first check records for every table whether it has rows, so that later checks can detect a truncation.
         let is_first = self.turn == 1;
+
         let locked = locks::locked_tables(link, &Vec::from_iter(places)).await?;
         link.run("COMMIT").await?;
+
         let mut intact = Vec::new();
         let mut suspects = Vec::new();
         for (at, place) in places.iter().enumerate() {
@@ -113,13 +120,10 @@ impl Inspector {
                 intact.push(place);
             }
         }
+
         for places in suspects.chunks(TABLES_PER_TURN) {
-            for (at, compared) in registry
-                .compare_all(link, places, &listing)
-                .await?
-                .into_iter()
-                .enumerate()
-            {
+            let comparisons = registry.compare_all(link, places, &listing).await?;
+            for (at, compared) in comparisons.into_iter().enumerate() {
                 let place = places[at];
                 let entry = listing.get(&link.names().name_of(place));
                 match self
@@ -136,6 +140,7 @@ impl Inspector {
                 }
             }
         }
+
         drop_leftovers(link, &listing, &registered).await?;
         for places in intact.chunks(TABLES_PER_TURN) {
             let tests = joined(
@@ -174,6 +179,7 @@ impl Inspector {
             .retry_schedules
             .remove(&mark)
             .unwrap_or_else(|| RetrySchedule::new(start));
+
         if schedule.is_due(start) {
             let problems = if has_indexes(&place.definition, place.role, &elements) {
                 Vec::new()
@@ -188,6 +194,7 @@ impl Inspector {
             }
             schedule.record(start, problems);
         }
+
         inspection
             .findings
             .extend(schedule.findings(present(&place.definition.name)));

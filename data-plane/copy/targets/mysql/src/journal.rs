@@ -66,6 +66,7 @@ pub(super) async fn read(
         condition(pages)
     );
     link.send(sql.as_bytes()).await?;
+
     let mut found = Vec::new();
     while let Some(mut row) = link.next_row().await? {
         found.push(Page {
@@ -74,6 +75,7 @@ pub(super) async fn read(
             bytes: row[1].take().unwrap_or_default().into(),
         });
     }
+
     // The query's snapshot would hide a job's later commits from the next transaction.
     if !transaction.is_open() {
         link.run("COMMIT").await?;

@@ -77,6 +77,7 @@ impl Target for MySqlTarget {
         self.dialect = catalog::read_dialect(&mut link).await.map_err(target_error)?;
         locks::take_lock(&mut link).await.map_err(target_error)?;
         locks::end_job(&mut link).await.map_err(target_error)?;
+
         let (stored, marks) = match state::read(&mut link).await.map_err(target_error)? {
             Some(state) => state,
             None if self.has_had_state => {
@@ -92,8 +93,10 @@ impl Target for MySqlTarget {
                 Default::default()
             }
         };
+
         journal::create_table(&mut link).await.map_err(target_error)?;
         link.run("COMMIT").await.map_err(target_error)?;
+
         self.has_had_state = true;
         let transaction = Transaction::resume(stored.token, marks);
         self.session = Some(Session::new(link, transaction, &self.settings));

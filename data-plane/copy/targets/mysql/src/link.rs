@@ -24,8 +24,8 @@ const PACKET_MARGIN: usize = 1024;
 
 /// One connection, with the statements that are queued for it.
 ///
-/// Queued statements are flushed before any other statement is sent, so the server sees all of them in order. A link
-/// knows nothing about tables or transactions: a function that takes only `&mut Link` changes no other state.
+/// The caller must flush queued statements before it sends any other, so that the server sees all of them in order. A
+/// link knows nothing about tables or transactions: a function that takes only `&mut Link` changes no other state.
 pub(super) struct Link {
     client: MySqlClient,
     server: Server,
@@ -79,11 +79,10 @@ impl Link {
             logs_statements: format == "STATEMENT",
         };
 
-        let numbers = Vec::from_iter(
-            version
-                .split(['.', '-'])
-                .map_while(|part| part.parse::<u32>().ok()),
-        );
+        let numbers: Vec<_> = version
+            .split(['.', '-'])
+            .map_while(|part| part.parse::<u32>().ok())
+            .collect();
         let oldest = if link.is_mariadb() { [10, 6, 9] } else { [8, 0, 23] };
         if numbers[..] < oldest[..] {
             return Err(DbError::Setting(format!(

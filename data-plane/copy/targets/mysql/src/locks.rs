@@ -1,4 +1,4 @@
-//! Takes the named locks that fence earlier tasks, and probes other sessions' locks, because every wait delays all tables.
+//! Takes the named locks that fence earlier tasks. Also probes other sessions' locks, because a wait delays all tables.
 
 use towpath_copy::sink::{Action, Place, Role, RowSet};
 use towpath_sql_client::error::DbError;
@@ -86,7 +86,7 @@ pub(super) async fn ddl_conflict(link: &mut Link, place: &Place) -> Result<Optio
 /// Fails at once if a table that `sets` change is locked.
 pub(super) async fn require_write_locks(link: &mut Link, sets: &[RowSet]) -> Result<(), ActionError> {
     link.flush().await?;
-    let places = Vec::from_iter(sets.iter().map(|set| &set.place));
+    let places: Vec<_> = sets.iter().map(|set| &set.place).collect();
     let locked = locked_tables(link, &places).await?;
     locked
         .first()
@@ -112,6 +112,8 @@ pub(super) async fn require_ddl_locks(
             steps.push((Step::Drop, place));
         }
     }
+    // The first table needs no probe, because its own DDL fails before anything has changed. The probe is DDL too, so it
+    // must not commit rows.
     // The first table's own DDL fails in time. The probe is DDL too, so it must not commit rows.
     for (step, place) in steps.into_iter().skip(1) {
         if place.role == Role::Visible

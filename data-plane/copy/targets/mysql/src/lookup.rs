@@ -46,6 +46,7 @@ fn references_query(table: &str, lookup: &Lookup, selected: &[Field<'_>]) -> Sql
             field.form = Form::Text;
         }
     }
+
     let mut sql = Sql(format!("SELECT {} FROM {table} WHERE ", selection(selected)).into());
     sql.any_of(
         &fields,
@@ -64,6 +65,7 @@ fn matches_query(table: &str, fields: &[Field<'_>], rows: &[(Vec<Cell<'_>>, u64)
             .push(&format!(" THEN {at}"));
     }
     sql.push(&format!(" END FROM {table} WHERE TRUE"));
+
     for (at, field) in fields.iter().enumerate() {
         let cells = || rows.iter().map(|(row, _)| row[at]);
         let is_long = cells()
@@ -72,8 +74,12 @@ fn matches_query(table: &str, fields: &[Field<'_>], rows: &[(Vec<Cell<'_>>, u64)
         if is_long || matches!(field.form, Form::Json | Form::Opaque | Form::Enum) {
             continue;
         }
+
         // Nulls are tested separately, because an `IN` list with a null fails to match times with fractional seconds.
-        let values = Vec::from_iter(cells().filter(|cell| *cell != Cell::Null).map(|cell| vec![cell]));
+        let values: Vec<_> = cells()
+            .filter(|cell| *cell != Cell::Null)
+            .map(|cell| vec![cell])
+            .collect();
         sql.push(" AND (FALSE");
         if !values.is_empty() {
             sql.push(" OR ").any_of(std::slice::from_ref(field), &values);
@@ -88,7 +94,7 @@ fn matches_query(table: &str, fields: &[Field<'_>], rows: &[(Vec<Cell<'_>>, u64)
 
 pub(super) async fn find(link: &mut Link, lookup: &Lookup, found: &mut Found) -> Result<()> {
     let selected = Field::with_ids(&lookup.place.definition, &lookup.columns);
-    let forms = Vec::from_iter(selected.iter().map(|field| field.form));
+    let forms: Vec<_> = selected.iter().map(|field| field.form).collect();
     let sql = references_query(&link.names().table(&lookup.place), lookup, &selected);
     link.send(&sql.0).await?;
     while let Some(mut row) = link.next_row().await? {
@@ -106,8 +112,12 @@ pub(super) async fn delete_matches(link: &mut Link, set: &RowSet) -> Result<()> 
         let chunk = chunks(rest.iter().map(|deletion| &*deletion.key))
             .next()
             .unwrap_or_default();
-        let mut rows = Vec::from_iter(chunk.into_iter().zip(rest.iter().map(|deletion| deletion.count)));
+        let mut rows: Vec<_> = chunk
+            .into_iter()
+            .zip(rest.iter().map(|deletion| deletion.count))
+            .collect();
         rest = &rest[rows.len()..];
+
         // If two entries of `rows` are equal to the server, a query matches only the first. Repeat until all match.
         while let Some(&(_, wanted)) = rows.first() {
             link.send(&matches_query(&table, &fields, &rows).0).await?;
@@ -118,6 +128,7 @@ pub(super) async fn delete_matches(link: &mut Link, set: &RowSet) -> Result<()> 
                     ids.extend(number::<u64>(&row[0]));
                 }
             }
+
             check_count(wanted, wanted - rows[0].1)?;
             rows.retain(|(_, count)| *count > 0);
             for ids in ids.chunks(IDS_PER_STATEMENT) {

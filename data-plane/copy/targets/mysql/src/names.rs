@@ -1,4 +1,4 @@
-//! The names of the sink's tables and locks, and the comments that identify its tables. Nothing here talks to the server.
+//! The names of the sink's tables and locks, and the comments that identify its tables. This module runs no SQL.
 
 use towpath_copy::sink::{Place, Role};
 use towpath_sql_target::names::{PREFIX, digest, present, suffixed};

@@ -106,6 +106,7 @@ impl Member<'_> {
         let fields = Field::all(table);
         let key = Field::with_ids(table, &table.key);
         let list = |item: fn(&str) -> String| joined(fields.iter().map(|field| item(&field.name)), ", ");
+
         let insert = format!(
             "INSERT INTO {to} ({}) SELECT {} FROM {from} s",
             list(str::to_owned),
@@ -114,6 +115,7 @@ impl Member<'_> {
         let Some(Field { name: first, .. }) = key.first() else {
             return vec![format!("DELETE FROM {to}"), insert];
         };
+
         let on = same_key(&key);
         let same_row = same_values(&fields);
         let assignments = list(|name| format!("t.{name} = s.{name}"));
@@ -156,8 +158,10 @@ pub(super) async fn publish(
             plain: None,
         });
     }
+
     examine_all(link, transaction, registry, predecessor, &mut members).await?;
     index_small_tables(link, registry, staged, &mut members).await?;
+
     let can_merge = members.iter().all(|member| member.can_merge);
     for member in &members {
         let prepared = if can_merge {
@@ -167,9 +171,11 @@ pub(super) async fn publish(
         };
         prepared.during(Step::Publish, &member.visible)?;
     }
+
     if !can_merge && !link.is_job() {
         swap(link, transaction, registry, predecessor, &members).await?;
     }
+
     for member in &members {
         let staging = member.publication.staging.mark();
         let has_rows = registry.has_rows(staging);
@@ -184,10 +190,14 @@ pub(super) async fn publish(
             registry.set_has_rows(member.visible.mark(), has_rows);
         }
     }
+
     if link.is_job() {
         return Ok(());
     }
-    let marks = Vec::from_iter(members.iter().map(|member| member.publication.staging.mark()));
+    let marks: Vec<_> = members
+        .iter()
+        .map(|member| member.publication.staging.mark())
+        .collect();
     Ok(state::forget(link, "seen", &marks).await?)
 }
 
@@ -198,8 +208,9 @@ async fn examine_all(
     predecessor: Option<&Predecessor>,
     members: &mut [Member<'_>],
 ) -> Result<(), ActionError> {
-    let places = Vec::from_iter(members.iter().map(|member| &member.publication.staging));
+    let places: Vec<_> = members.iter().map(|member| &member.publication.staging).collect();
     transaction.require_no_rows().during(Step::Publish, places[0])?;
+
     let mut names = link.names().names_of(&places);
     names.extend(members.iter().map(|member| link.names().name_of(&member.visible)));
     let mut listing = catalog::entries(link, &names).await?;
@@ -209,17 +220,15 @@ async fn examine_all(
     }) {
         listing = catalog::listing(link).await?;
     }
-    for (at, model) in registry
-        .compare_all(link, &places, &listing)
-        .await?
-        .into_iter()
-        .enumerate()
-    {
+
+    let models = registry.compare_all(link, &places, &listing).await?;
+    for (at, model) in models.into_iter().enumerate() {
         let member = &mut members[at];
         let model = model.during(Step::Publish, places[at])?;
         examine(link, transaction, predecessor, member, &model, &mut listing)
             .await
             .during(Step::Publish, &member.visible)?;
+
         let comment = link
             .names()
             .comment(member.visible.number, &link.names().name_of(&member.visible));
@@ -248,6 +257,7 @@ async fn index_small_tables(
         else {
             continue;
         };
+
         let missing = missing_indexes(&staging.definition, Role::Visible, model);
         if !missing.is_empty() && outcome.is_ok() {
             let (clauses, algorithm) = index_additions(&staging.definition, &missing);
@@ -257,17 +267,15 @@ async fn index_small_tables(
             models.push(model);
         }
     }
+
     match outcome.and(link.flush().await) {
         Err(ActionError::Database(error)) if is_refusal(&error) => {}
         other => other?,
     }
+
     if !places.is_empty() {
-        for (at, definition) in registry
-            .register_places(link, &places)
-            .await?
-            .into_iter()
-            .enumerate()
-        {
+        let definitions = registry.register_places(link, &places).await?;
+        for (at, definition) in definitions.into_iter().enumerate() {
             *models[at] = definition.during(Step::Publish, places[at])?;
         }
     }
@@ -287,6 +295,7 @@ async fn examine(
     let name = link.names().name_of(&member.visible);
     let number = member.visible.number;
     let holder = listing.get(&name).map(|entry| entry.owner);
+
     member.is_takeover = holder == Some(None)
         && catalog::topics_of(link, predecessor)
             .await?
@@ -295,6 +304,7 @@ async fn examine(
             .await?
             .iter()
             .any(Element::is_marked_key);
+
     // Accept the sink's table whatever its number, which can differ after an interrupted rename or a loss of state.
     member.old_name = match holder {
         Some(Some(_)) => Some(name),
@@ -305,13 +315,16 @@ async fn examine(
     let Some(old_name) = &member.old_name else {
         return Ok(());
     };
+
     listing.remove(old_name);
     let mut elements = catalog::elements(link, old_name).await?;
     member.old_columns = member.find_old_columns(&elements);
+
     let [old, new] =
         [&elements[..], model].map(|all| Vec::from_iter(all.iter().filter(|element| element.is_essential())));
     member.can_merge =
         holder == Some(Some(number)) && old == new && !member.visible.definition.columns.is_empty();
+
     let identity = |element: &Element| (element.is_column(), element.name().to_lowercase());
     elements.retain(|element| {
         !element.is_own()
@@ -319,6 +332,7 @@ async fn examine(
                 .iter()
                 .any(|new| new.is_own() && identity(new) == identity(element))
     });
+
     let stored = elements
         .iter()
         .filter(|element| element.is_column() && !element.0.contains(" GENERATED ALWAYS "));
@@ -326,6 +340,7 @@ async fn examine(
     let carried = model.iter().filter(|new| new.is_column() && !new.is_own());
     let withdrawn = carried.filter(|new| !elements.iter().any(|element| identity(new) == identity(element)));
     member.withdrawn = withdrawn.map(|new| new.name().to_owned()).collect();
+
     elements.retain(|element| !model.iter().any(|new| identity(new) == identity(element)));
     // The replaced sink kept columns that the source had dropped. They get no values, so they must be nullable.
     for Element(text) in elements.iter_mut().filter(|_| member.is_takeover) {
@@ -357,6 +372,7 @@ async fn prepare_swap(
     {
         return Ok(());
     }
+
     let mut clauses = link
         .names()
         .ownership(staging.number, &link.names().name_of(&member.visible));
@@ -374,15 +390,18 @@ async fn prepare_swap(
             algorithm = Algorithm::Copy;
         }
     }
+
     alter_staging(link, registry, staging, &(clauses, algorithm)).await?;
     staged.note_rebuilt(staging.number);
     tables::sync_indexes(link, registry, staging, Role::Visible).await?;
+
     for element in &member.additions {
         // A user's index is skipped if the source has dropped one of its columns.
         let error = refusal(alter_staging(link, registry, staging, &member.addition(element)).await)?;
         let Some(error) = error.filter(|error| code(error) != NO_SUCH_INDEXED_COLUMN) else {
             continue;
         };
+
         let kind = match element.0.split(' ').next() {
             _ if element.is_column() => "COLUMN",
             Some("CONSTRAINT") => "CONSTRAINT",
@@ -398,6 +417,7 @@ async fn prepare_swap(
             &format!("ALTER TABLE {table} DROP {kind} {name}"),
         ));
     }
+
     keep_user_values(link, member).await
 }
 
@@ -413,6 +433,7 @@ async fn keep_user_values(link: &mut Link, member: &Member<'_>) -> Result<()> {
     else {
         return Ok(());
     };
+
     let mut conditions = Vec::new();
     let old_table = link.names().qualified(old_name);
     for Field { column, name, .. } in Field::with_ids(table, &table.key) {
@@ -425,6 +446,7 @@ async fn keep_user_values(link: &mut Link, member: &Member<'_>) -> Result<()> {
         conditions.join(" AND "),
         joined(columns.iter().map(|name| format!("s.{name} = t.{name}")), ", ")
     );
+
     match refusal(link.run(&sql).await)? {
         None => Ok(link.run("COMMIT").await.map(drop)?),
         Some(error) if is_conflict(&error) => Err(error.into()),
@@ -473,18 +495,21 @@ async fn swap(
         incoming.push(format!("{staging} TO {}", link.names().table(visible)));
         marks.extend([visible.mark(), publication.staging.mark()]);
     }
+
     if let Some(predecessor) = predecessor
         && let Some(member) = members.iter().find(|member| member.is_takeover)
     {
         let fenced = link.run_and_commit(&predecessor.fence()).await;
         fenced.during(Step::Publish, &member.visible)?;
     }
+
     let sql = format!("RENAME TABLE {}", [outgoing, incoming].concat().join(", "));
     if let Err(error) = transaction.run_marked(link, &marks, &sql).await {
         let culprit = first_locked(link, members).await?.unwrap_or(&members[0].visible);
         return Err(error).during(Step::Publish, culprit);
     }
-    let places = Vec::from_iter(members.iter().map(|member| &member.visible));
+
+    let places: Vec<_> = members.iter().map(|member| &member.visible).collect();
     for definition in registry.register_places(link, &places).await? {
         definition?;
     }
@@ -510,6 +535,7 @@ pub(super) async fn require_no_dependents(link: &mut Link, name: &str) -> Result
          WHERE constraint_schema = DATABASE() AND unique_constraint_schema = DATABASE() AND referenced_table_name = {0}",
         literal(name)
     );
+
     let drops = link
         .rows(&sql)
         .await?
@@ -522,6 +548,7 @@ pub(super) async fn require_no_dependents(link: &mut Link, name: &str) -> Result
                 quoted(&name)
             ),
         });
+
     match joined(drops, "; ").as_str() {
         "" => Ok(()),
         drops => Err(swap_error("would lose triggers or foreign keys", drops)),

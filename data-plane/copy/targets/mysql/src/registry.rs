@@ -32,7 +32,7 @@ fn summary(created: String, elements: &[Element]) -> Fingerprint {
 
 /// What this connection knows about the sink's tables, in addition to their stored fingerprints.
 ///
-/// Registering a table ends its verification. `has_rows` describes only committed rows.
+/// A table that is registered again is no longer verified. `has_rows` describes only committed rows.
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     /// Whether each table is known to be non-empty. This detects truncation, which the catalog does not show.
@@ -87,7 +87,7 @@ impl Registry {
         link: &mut Link,
         places: &[&Place],
     ) -> Result<Vec<Definition>, DbError> {
-        let marks = Vec::from_iter(places.iter().map(|place| place.mark()));
+        let marks: Vec<_> = places.iter().map(|place| place.mark()).collect();
         self.register_all(link, &marks, &link.names().names_of(places))
             .await
     }
@@ -100,6 +100,7 @@ impl Registry {
         names: &[String],
     ) -> Result<Vec<Definition>, DbError> {
         let mut listing = catalog::entries(link, names).await?;
+
         let mut rows = Vec::new();
         let definitions = catalog::definitions(link, names).await?;
         for ((mark, name), definition) in marks.iter().zip(names).zip(&definitions) {
@@ -113,6 +114,7 @@ impl Registry {
             ));
             self.verified.remove(mark);
         }
+
         if !rows.is_empty() {
             let own = link.names().quoted_state_table();
             let rows = rows.join(", ");
@@ -164,12 +166,14 @@ impl Registry {
     ) -> Result<Vec<Element>> {
         let entry = entry.filter(|entry| place.role == Role::Staging || entry.owner == Some(place.number));
         let (entry, seen) = entry.zip(seen).ok_or_else(|| TableError::diverged(VANISHED))?;
+
         let name = link.names().name_of(place);
         let elements = definition?;
         let (created, structure, additions) = summary(entry.created.clone(), &elements);
         if structure != seen.1 {
             return Err(TableError::diverged("its columns were changed in the target"));
         }
+
         if additions > seen.2 || seen.0.is_empty() {
             self.register(link, place.mark(), &name).await?;
         } else if created != seen.0 {

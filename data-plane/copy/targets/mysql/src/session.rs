@@ -74,12 +74,15 @@ impl Session {
     }
 
     async fn perform_all(&mut self, actions: &[Action]) -> Result<(), ActionError> {
-        let groups = Vec::from_iter(actions.chunk_by(|one, next| {
-            matches!(
-                (one, next),
-                (Action::Create(_), Action::Create(_)) | (Action::Publish(_), Action::Publish(_))
-            )
-        }));
+        let groups: Vec<_> = actions
+            .chunk_by(|one, next| {
+                matches!(
+                    (one, next),
+                    (Action::Create(_), Action::Create(_)) | (Action::Publish(_), Action::Publish(_))
+                )
+            })
+            .collect();
+
         let mut has_ddl_locks = false;
         for group in groups {
             let is_queued = matches!(
@@ -91,6 +94,7 @@ impl Session {
                     | Action::Trim(_)
                     | Action::Commit(_)
             );
+
             if !is_queued {
                 self.link.flush().await?;
             }

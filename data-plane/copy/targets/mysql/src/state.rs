@@ -54,6 +54,7 @@ pub(crate) async fn reset(
     let mut link = Link::open(settings).await.map_err(target_error)?;
     let (stored, _) = read(&mut link).await.map_err(target_error)?.unwrap_or_default();
     let state = stored.reset_stream(offsets)?;
+
     let mut is_reset = true;
     if !stored.stream.is_empty() {
         let values = format!(
@@ -65,6 +66,7 @@ pub(crate) async fn reset(
         is_reset = link.run(&sql).await.map_err(target_error)? == 1;
         link.run("COMMIT").await.map_err(target_error)?;
     }
+
     if is_reset {
         journal::drop_table(&mut link).await.map_err(target_error)?;
     }
@@ -94,6 +96,7 @@ pub(super) async fn read(link: &mut Link) -> Result<Option<(Stored, BTreeSet<Mar
         Err(error) if code(&error) == NO_SUCH_TABLE => return Ok(None),
         sent => sent?,
     }
+
     let mut stored = Stored::default();
     let mut marks = BTreeSet::new();
     let mut token = None;
@@ -147,6 +150,7 @@ pub(super) fn checkpoint_statements(names: &Names, checkpoint: &Checkpoint) -> V
             )),
         }
     }
+
     for number in &checkpoint.removed {
         statements.push(format!(
             "DELETE FROM {own} WHERE kind IN ('table', 'seen') AND number = {number}"

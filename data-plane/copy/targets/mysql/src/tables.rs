@@ -112,6 +112,7 @@ pub(super) async fn create(
             places.push(place);
         }
     }
+
     transaction.require_no_rows().during(Step::Create, places[0])?;
     let leftovers = catalog::entries(link, &link.names().names_of(&places)).await?;
     for &place in &places {
@@ -125,6 +126,7 @@ pub(super) async fn create(
         staged.note_created(place.number);
         registry.forget_rows(place.mark());
     }
+
     link.flush().await?;
     let definitions = registry.register_places(link, &places).await?;
     for (place, definition) in places.into_iter().zip(definitions) {
@@ -143,6 +145,7 @@ pub(super) async fn alter(
     if primary(&place.definition) != primary(definition) {
         return Err(TableError::diverged("its primary key has changed"));
     }
+
     let elements = registry.require_intact(link, transaction, place).await?;
     let changes = column_changes(&place.definition, definition)?;
     // Index changes alone can be repeated, so they need no mark.
@@ -150,14 +153,14 @@ pub(super) async fn alter(
         let changes = [outdated_indexes(definition, &elements), changes].concat();
         migrate(link, transaction, place, &changes).await?;
     }
+
     let altered = Place {
         definition: definition.clone(),
         ..*place
     };
     sync_indexes(link, registry, &altered, place.role).await?;
-    Ok(registry
-        .register(link, place.mark(), &link.names().name_of(place))
-        .await?)
+    let name = link.names().name_of(place);
+    Ok(registry.register(link, place.mark(), &name).await?)
 }
 
 /// Applies `changes` one by one. The table is marked first, so that a partial migration leads to a reload.
@@ -170,10 +173,12 @@ async fn migrate(
     let Some((first, rest)) = changes.split_first() else {
         return Ok(());
     };
+
     let name = link.names().name_of(place);
     let new_marks = transaction.mark(link, &[place.mark()]).await?;
     let outcome = alterations::alter(link, &name, first).await;
     transaction.unmark_if_refused(link, &new_marks, outcome).await?;
+
     let mut retries = 0;
     for change in rest {
         while let Err(error) = alterations::alter(link, &name, change).await {
@@ -203,6 +208,7 @@ pub(super) async fn sync_indexes(
     if missing.is_empty() && outdated.is_empty() {
         return Ok(problems);
     }
+
     registry::forget_creation_time(link, place.mark()).await?;
     for change in &outdated {
         if let Some(error) = change_indexes(link, &name, change).await?.filter(is_conflict) {
@@ -211,6 +217,7 @@ pub(super) async fn sync_indexes(
             break;
         }
     }
+
     // Build all indexes in one statement, which scans the table once. If that fails, try each index separately.
     let mut groups = vec![&missing[..]];
     while let Some(group @ [_, ..]) = groups.pop() {
@@ -226,6 +233,7 @@ pub(super) async fn sync_indexes(
             })),
         }
     }
+
     registry.register(link, place.mark(), &name).await?;
     Ok(problems)
 }
@@ -274,16 +282,11 @@ async fn move_table(
         quoted(from),
         quoted(to)
     );
-    transaction
-        .run_marked(
-            link,
-            &[Mark {
-                number,
-                role: Role::Visible,
-            }],
-            &sql,
-        )
-        .await
+    let mark = Mark {
+        number,
+        role: Role::Visible,
+    };
+    transaction.run_marked(link, &[mark], &sql).await
 }
 
 /// Frees `name` by renaming the sink's table that has it. Fails if a user's table has the name.

@@ -175,7 +175,12 @@ impl Transaction {
     /// Durably records that DDL on these tables is in progress. Returns the marks that did not exist yet.
     pub(super) async fn mark(&mut self, link: &mut Link, marks: &[Mark]) -> Result<Vec<Mark>> {
         self.require_no_rows()?;
-        let new = Vec::from_iter(marks.iter().copied().filter(|mark| !self.marks.contains(mark)));
+        let new: Vec<_> = marks
+            .iter()
+            .copied()
+            .filter(|mark| !self.marks.contains(mark))
+            .collect();
+
         if !new.is_empty() {
             let keys = joined(new.iter().map(|mark| row_key("mark", *mark)), "), (");
             let insert = format!(

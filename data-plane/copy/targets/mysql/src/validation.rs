@@ -52,6 +52,7 @@ async fn check_names(
     let topics = catalog::topics_of(link, settings.predecessor.as_ref()).await?;
     let mut names = Vec::new();
     let mut candidates = Vec::new();
+
     let tables = checks.translate(dialect);
     let mut adopted = BTreeSet::new();
     // Skip this check after a privilege error, because the state would be unreadable.
@@ -60,6 +61,7 @@ async fn check_names(
         let later = Box::pin(latest_state(link));
         adopted = adoption::find_own(source, &tables, &stored, later, &mut checks.warnings).await?;
     }
+
     for (source, table) in tables {
         let name = present(&table.name);
         match (listing.get(&name.name), topics.include(&source)) {
@@ -77,6 +79,7 @@ async fn check_names(
     if names.is_empty() {
         return Ok(());
     }
+
     let with_dependents = link.rows::<1>(WITH_DEPENDENTS).await?.concat();
     let definitions = catalog::definitions(link, &names).await?;
     for (table, elements) in candidates.iter().zip(definitions) {
@@ -86,19 +89,19 @@ async fn check_names(
             checks.note_taken(name, &link.names().rename_advice(&name.name));
             continue;
         }
-        let wanted = Vec::from_iter(
-            table
-                .columns
-                .iter()
-                .map(|column| quoted(&column.name).to_lowercase()),
-        );
-        let extra = Vec::from_iter(
-            elements
-                .iter()
-                .filter(|element| element.is_column() && !wanted.contains(&element.name().to_lowercase()))
-                .map(|element| element.name().trim_matches('`')),
-        );
+
+        let wanted: Vec<_> = table
+            .columns
+            .iter()
+            .map(|column| quoted(&column.name).to_lowercase())
+            .collect();
+        let extra: Vec<_> = elements
+            .iter()
+            .filter(|element| element.is_column() && !wanted.contains(&element.name().to_lowercase()))
+            .map(|element| element.name().trim_matches('`'))
+            .collect();
         checks.note_extra_columns(table, &extra);
+
         if with_dependents.contains(&name.name) {
             match publish::require_no_dependents(link, &name.name).await {
                 Ok(()) => {}

@@ -115,6 +115,7 @@ impl Sql {
         let Cell::Value(value) = cell else {
             return self.push("NULL");
         };
+
         let text = || str::from_utf8(value).unwrap_or_default();
         let double = |number: f64| number.is_finite().then(|| format!("{number:e}"));
         let expression = match field.form {
@@ -131,6 +132,7 @@ impl Sql {
             Form::Enum if field.is_invalid_label(cell) => return self.push("0"),
             Form::Number | Form::Enum | Form::Text | Form::Parsed => None,
         };
+
         match expression {
             Some(expression) => self.push(&expression),
             None => self.string(value),
@@ -201,6 +203,7 @@ fn json(text: &str) -> String {
     let mut path: Vec<(Option<usize>, &str)> = Vec::new();
     let mut replacements = String::new();
     let mut previous = "";
+
     for token in tokens(text) {
         match (token, path.last_mut()) {
             ("[", _) => path.push((Some(0), "")),
@@ -211,6 +214,7 @@ fn json(text: &str) -> String {
             _ => {}
         }
         previous = token;
+
         let is_integer = token.parse::<i64>().is_ok() || token.parse::<u64>().is_ok();
         let Some(number) = token
             .parse::<f64>()
@@ -219,6 +223,7 @@ fn json(text: &str) -> String {
         else {
             continue;
         };
+
         let is_plain = is_decimal(token.as_bytes());
         let is_double = token.contains('.') && token.trim_end_matches(".0") == number.to_string();
         let exact = match (is_plain, is_double) {
@@ -226,11 +231,13 @@ fn json(text: &str) -> String {
             (true, false) => token.to_owned(),
             _ => format!("{number:e}"),
         };
+
         let steps = path
             .iter()
             .map(|(index, key)| index.map_or_else(|| format!(".{key}"), |index| format!("[{index}]")));
         replacements += &format!(",{},{exact}", literal(&format!("${}", joined(steps, ""))));
     }
+
     if replacements.is_empty() {
         return format!("CAST({} AS JSON)", literal(text));
     }

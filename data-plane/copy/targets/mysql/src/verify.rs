@@ -23,7 +23,7 @@ use crate::{catalog, state};
 const SESSIONS: &str = "SHOW PROCESSLIST";
 const COLUMNS: &str = "SELECT table_name, column_name, column_type, collation_name, generation_expression \
     FROM information_schema.columns WHERE table_schema = DATABASE()";
-/// Releases the locks of a worker that has frozen.
+/// A timeout that releases the locks of a worker that has frozen.
 const TIMEOUTS: &str = "SET net_write_timeout = 600";
 
 struct Reader {
@@ -93,7 +93,8 @@ impl SnapshotReader for Reader {
     }
 
     async fn end(&mut self) -> Result<()> {
-        // Disconnect: nothing else cancels a result, and an idle connection could time out during the source's scan.
+        // Disconnect, because nothing else cancels a result. An idle connection could also time out during the
+        // source's scan.
         self.close().await;
         Ok(())
     }
@@ -134,16 +135,22 @@ impl TargetReader for Reader {
         for [table, name, facts @ ..] in link.rows::<5>(COLUMNS).await.map_err(read_error)? {
             columns.entry(table).or_default().insert(name, facts);
         }
+
         let found = tables.iter().filter_map(|table| {
             let name = &present(&table.name).name;
             let storage = listing.get(name)?.created.clone();
             let mut actual = columns.get(name)?.clone();
-            let mut mismatches = BTreeMap::from_iter(table.columns.iter().filter_map(|column| {
-                Some((
-                    column.name.clone(),
-                    mismatch(column, actual.remove(&column.name))?,
-                ))
-            }));
+            let mut mismatches: BTreeMap<_, _> = table
+                .columns
+                .iter()
+                .filter_map(|column| {
+                    Some((
+                        column.name.clone(),
+                        mismatch(column, actual.remove(&column.name))?,
+                    ))
+                })
+                .collect();
+
             actual.remove(ROW_ID);
             for (column, [_, _, expression]) in actual {
                 let drop = format!(

@@ -1,6 +1,7 @@
 //! Sends the statements of any number of tables in one request, and attributes each result to its table.
 //!
-//! The server stops at an error, but not at a wrong row count. So a commit is sent only after the results before it are checked.
+//! The server stops at an error, but not at a wrong row count. So a commit is sent only after the results before it
+//! are checked.
 
 use std::mem::take;
 
@@ -61,7 +62,7 @@ struct Request {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     request: Request,
-    /// Set for good once an update has returned an ambiguous row count.
+    /// Set permanently once an update has returned an ambiguous row count.
     counts_before_updates: bool,
     /// Names the row that caused the latest error, until that error is explained.
     rejected_row: Option<String>,
@@ -164,6 +165,7 @@ impl Link {
             count = number(&row[0]).unwrap_or_default();
             warnings = 0;
         }
+
         match expected {
             // A single row has no summary, and counts 2 if it changed an existing row.
             Expected::NoCollision if duplicates.unwrap_or(count / 2) > 0 => {
@@ -182,6 +184,7 @@ impl Link {
                 }
             }
         }
+
         // Even strict mode only warns when it rounds a decimal or cuts off spaces.
         if usize::from(warnings) > expected_warnings && !self.server.logs_statements {
             return Err(TableError::diverged("the target would round or shorten a value"));

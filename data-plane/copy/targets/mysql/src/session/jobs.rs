@@ -62,6 +62,7 @@ impl Jobs for MySqlTarget {
         let Some((job, outcome)) = job.join().await? else {
             return self.execute(actions).await;
         };
+
         let first = self.session()?;
         for action in actions {
             if let Action::Publish(Publication { staging, .. }) = action {
@@ -71,6 +72,7 @@ impl Jobs for MySqlTarget {
         if outcome.is_ok() && job.transaction.has_writes() {
             return first.commit_merge(job, actions).await;
         }
+
         job.link.close().await;
         outcome?;
         // `Alter` and `Publish` find their slow steps done, but `Index` would search for repeated keys again.
@@ -97,11 +99,13 @@ impl Session {
         // An earlier job holds the lock until it has rolled back.
         let lock = format!("SELECT GET_LOCK({}, 1)", self.link.names().job_lock_name());
         while self.link.value(&lock).await? != "1" {}
+        // Check for a successor now, because one that started before the job took its lock could not find the job.
         // A successor that has started by now did not find this job.
         let sinks_lock = self.link.names().lock_name();
         if locks::holder(&mut self.link, &sinks_lock).await? != self.link.lock_holder() {
             return Err(ActionError::Target(TargetError::Fenced));
         }
+
         if actions.iter().any(|action| matches!(action, Action::Publish(_))) {
             return publish::publish(
                 &mut self.link,
@@ -113,6 +117,7 @@ impl Session {
             )
             .await;
         }
+
         for action in actions {
             if let Action::Index { .. } | Action::Alter(_) = action {
                 self.perform_all(std::slice::from_ref(action)).await?;
