@@ -1,6 +1,7 @@
 //! Sends document writes in concurrent bulk requests. Each write has a version of its own, so it can be retried, and a
 //! late request cannot overwrite a newer one.
 
+use std::collections::HashMap;
 use std::mem::take;
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,10 +16,11 @@ use towpath_search_client::client::{Body, HttpResponse};
 use towpath_search_client::reason::EngineError;
 use towpath_search_client::requests::{Action, action_line, parsed};
 
-use crate::Session;
+use crate::cluster::{Aliases, Cluster};
 use crate::documents::Shape;
 use crate::embedding::layout::Embedded;
 use crate::errors::{ForTable, Result, diverged, engine_rejection, rejected};
+use crate::state::State;
 
 const BULK_PATH: &str = "/_bulk?filter_path=items.*.status,items.*.result,items.*.error";
 /// The default of `http.max_content_length`. Servers may disconnect on a larger request, which looks like an outage.
@@ -28,7 +30,7 @@ const MAX_QUEUED_BYTES: usize = 16 << 20;
 
 /// The unsent writes. They may be applied in any order, so the queue must have at most one write per document.
 #[derive(Default)]
-pub(crate) struct Queue {
+struct Queue {
     text: Text,
     writes: Vec<Write>,
 }
@@ -77,46 +79,52 @@ impl Write {
     }
 }
 
-impl Session {
-    /// Queues a complete row. Each row of a keyless table gets a new ID.
-    pub(crate) async fn put(&mut self, shape: &Arc<Shape>, row: &[u8]) -> Result<()> {
-        let id = if shape.is_keyless() {
-            format!("{:x}", self.state.next_version())
-        } else {
-            shape.row_id(row)
-        };
-        self.changes.record(shape, &id, Some(row));
-        if shape.embedded.is_empty() {
-            return self.enqueue(shape, id, Some((row, &Embedded::default()))).await;
+/// Queues finished documents, and sends them when the queue is full or on request.
+///
+/// A sentinel is a document that the server has acknowledged, and whose deletion has not been queued since.
+pub(crate) struct Bulk {
+    cluster: Arc<Cluster>,
+    queue: Queue,
+    /// For each index, the ID of one document that should exist. Inspections read it to detect an emptied index.
+    sentinels: HashMap<String, String>,
+}
+
+impl Bulk {
+    pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
+        Self {
+            cluster,
+            queue: Queue::default(),
+            sentinels: HashMap::new(),
         }
-        self.unjoined.push(shape, id, row);
-        if self.unjoined.is_full() {
-            Box::pin(self.flush()).await?;
-        }
-        Ok(())
     }
 
-    pub(crate) async fn delete(&mut self, shape: &Arc<Shape>, id: String) -> Result<()> {
-        if self.sentinels.get(&shape.index) == Some(&id) {
-            self.sentinels.remove(&shape.index);
+    /// Drops the writes that have not been sent.
+    pub(crate) fn discard(&mut self) {
+        self.queue = Queue::default();
+    }
+
+    pub(crate) fn sentinel(&self, index: &str) -> Option<&str> {
+        self.sentinels.get(index).map(String::as_str)
+    }
+
+    /// Call this before deleting a document, which may be its index's sentinel.
+    pub(crate) fn forget_sentinel(&mut self, index: &str, id: &str) {
+        if self.sentinel(index) == Some(id) {
+            self.sentinels.remove(index);
         }
-        self.changes.record(shape, &id, None);
-        self.enqueue(shape, id, None).await
     }
 
-    pub(crate) async fn flush(&mut self) -> Result<()> {
-        self.send_queue().await?;
-        Box::pin(self.join_rows()).await?;
-        self.send_queue().await
+    pub(crate) fn forget_deleted_indexes(&mut self, existing: &Aliases) {
+        self.sentinels.retain(|index, _| existing.contains_key(index));
     }
 
-    async fn send_queue(&mut self) -> Result<()> {
+    pub(crate) async fn send(&mut self, state: &mut State) -> Result<()> {
         let Queue { text, mut writes } = take(&mut self.queue);
         let cluster = Arc::clone(&self.cluster);
         let mut limit = cluster.batching.records;
         let mut retries = cluster.retry_window();
         while !writes.is_empty() {
-            self.state.renew_lease().await?;
+            state.renew_lease().await?;
             let mut rest = &writes[..];
             let mut bulks = Vec::new();
             let mut requests = Vec::new();
@@ -157,6 +165,7 @@ impl Session {
     /// Queues a document, or with `None`, its deletion.
     pub(crate) async fn enqueue(
         &mut self,
+        state: &mut State,
         shape: &Arc<Shape>,
         id: String,
         row: Option<(&[u8], &Embedded)>,
@@ -164,7 +173,7 @@ impl Session {
         let Queue { text, writes } = &mut self.queue;
         let start = text.as_bytes().len();
         let action = row.map_or(Action::Delete, |_| Action::Index);
-        action_line(text, action, &shape.index, &id, self.state.next_version());
+        action_line(text, action, &shape.index, &id, state.next_version());
         if let Some((row, embedded)) = row {
             shape.write(text, row, embedded);
         }
@@ -180,7 +189,7 @@ impl Session {
         writes.push(write);
         let batching = &self.cluster.batching;
         if end >= MAX_QUEUED_BYTES || writes.len() >= batching.records * batching.in_flight {
-            Box::pin(self.send_queue()).await?;
+            Box::pin(self.send(state)).await?;
         }
         Ok(())
     }

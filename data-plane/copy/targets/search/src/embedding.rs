@@ -12,7 +12,6 @@ mod joins;
 pub(crate) mod layout;
 
 use std::collections::BTreeMap;
-use std::mem::take;
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
@@ -23,18 +22,14 @@ use towpath_search_client::scroll::{Hit, Scroll};
 
 pub(crate) use self::changes::Changes;
 use self::changes::{ROWS_PER_QUERY, outdated_query};
-use self::joins::Joiner;
-use crate::Session;
+pub(crate) use self::joins::Joiner;
+use crate::cluster::Cluster;
 use crate::documents::Shape;
 use crate::errors::{ForTable, Result};
+use crate::indexes;
 use crate::names::alias_of;
 use crate::state::State;
-
-/// Unjoined rows are flushed at either of these limits. Larger batches need fewer lookups, but more memory.
-const MAX_UNJOINED_ROWS: usize = 10_000;
-const MAX_UNJOINED_BYTES: usize = 8 << 20;
-/// Smaller updates end too soon for a progress report to be useful.
-const MIN_REPORTED_DOCUMENTS: usize = 1000;
+use crate::writer::Writer;
 
 /// The visible and staging indexes of all roots.
 #[derive(Clone, Default)]
@@ -45,19 +40,6 @@ struct Root {
     shape: Arc<Shape>,
     /// False for a parked or frozen table, whose faults must not stop the tables that it embeds.
     is_writable: bool,
-}
-
-/// The written rows of roots, by index name. They wait until the other queued writes are sent, so that joins see those.
-#[derive(Default)]
-pub(crate) struct Unjoined {
-    batches: BTreeMap<String, Batch>,
-    bytes: usize,
-}
-
-struct Batch {
-    shape: Arc<Shape>,
-    ids: Vec<String>,
-    rows: Vec<Vec<u8>>,
 }
 
 impl Roots {
@@ -98,54 +80,16 @@ impl Roots {
         self.0.values().for_each(|root| changes.watch(&root.shape));
         changes
     }
-}
-
-impl Unjoined {
-    pub(crate) fn push(&mut self, shape: &Arc<Shape>, id: String, row: &[u8]) {
-        let batch = self.batches.entry(shape.index.clone()).or_insert_with(|| Batch {
-            shape: Arc::clone(shape),
-            ids: Vec::new(),
-            rows: Vec::new(),
-        });
-        batch.ids.push(id);
-        batch.rows.push(row.to_vec());
-        self.bytes += row.len();
-    }
-
-    pub(crate) fn is_full(&self) -> bool {
-        self.bytes >= MAX_UNJOINED_BYTES
-            || self
-                .batches
-                .values()
-                .any(|batch| batch.rows.len() >= MAX_UNJOINED_ROWS)
-    }
-}
-
-impl Session {
-    /// Queues the documents of the unjoined rows.
-    pub(crate) async fn join_rows(&mut self) -> Result<()> {
-        for Batch { shape, ids, rows } in take(&mut self.unjoined).batches.into_values() {
-            // Without an activity, the health check would take slow joins for a hanging write.
-            if let Some(report) = &self.on_progress
-                && rows.len() >= MIN_REPORTED_DOCUMENTS
-            {
-                report(format!(
-                    "embedding rows in \"{}\"",
-                    alias_of(&shape.place.definition)
-                ));
-            }
-            let mut joiner = Joiner::new(&self.cluster.admin, &shape, &rows);
-            for (id, row) in ids.into_iter().zip(&rows) {
-                let embedded = joiner.next(&self.state).await.for_table(&shape.place)?;
-                self.enqueue(&shape, id, Some((row, &embedded))).await?;
-            }
-        }
-        Ok(())
-    }
 
     /// Rebuilds the documents that the transaction has outdated. Only the commit may follow.
-    pub(crate) async fn update_roots(&mut self, checkpoint: &Checkpoint) -> Result<()> {
-        if self.roots.0.is_empty() && self.cluster.names.embed_rules.is_empty() {
+    pub(crate) async fn update_documents(
+        &mut self,
+        cluster: &Cluster,
+        state: &mut State,
+        writer: &mut Writer,
+        checkpoint: &Checkpoint,
+    ) -> Result<()> {
+        if self.0.is_empty() && cluster.names.embed_rules.is_empty() {
             return Ok(());
         }
         let changed = Stored {
@@ -157,120 +101,120 @@ impl Session {
                 .collect(),
             ..Stored::default()
         };
-        let mut roots = self.roots.clone();
-        roots.update(&changed.decode()?.tables, &self.state);
+        let mut roots = self.clone();
+        roots.update(&changed.decode()?.tables, state);
         roots
             .0
             .retain(|mark, _| !checkpoint.removed.contains(&mark.number));
-        let changes = take(&mut self.changes);
+        let changes = writer.take_changes();
         for root in roots.0.values_mut() {
             // A truncation replaces an index without changing the table's state.
-            let Some(index) = self.state.index(root.shape.place.mark()) else {
+            let Some(index) = state.index(root.shape.place.mark()) else {
                 continue;
             };
             if index.name != root.shape.index {
                 root.shape = Arc::new(Shape::new(&root.shape.place, index));
             }
-            self.update_root(root, &changes)
+            update_root(cluster, state, writer, root, &changes)
                 .await
                 .for_table(&root.shape.place)?;
         }
-        self.roots = roots;
+        *self = roots;
         Ok(())
     }
+}
 
-    /// The current value for a root's [`Index::joined_indexes`](crate::state::Index::joined_indexes).
-    pub(crate) fn joined_indexes(&self, root: &Table) -> Vec<String> {
-        let indexes = root
-            .embedded_names()
-            .map(|name| self.state.visible_index(&name.name));
-        indexes
-            .map(|index| index.map(|index| index.name.clone()).unwrap_or_default())
-            .collect()
-    }
+/// The current value for a root's [`Index::joined_indexes`](crate::state::Index::joined_indexes).
+pub(crate) fn joined_indexes(state: &State, root: &Table) -> Vec<String> {
+    let indexes = root.embedded_names().map(|name| state.visible_index(&name.name));
+    indexes
+        .map(|index| index.map(|index| index.name.clone()).unwrap_or_default())
+        .collect()
+}
 
-    async fn update_root(&mut self, Root { shape, is_writable }: &Root, changes: &Changes) -> Result<()> {
-        let place = &shape.place;
-        let mut joined = self.joined_indexes(&place.definition);
-        let was_current = self.index(place)?.joined_indexes == joined;
-        match changes.rows_for(shape).filter(|_| was_current) {
-            Some(rows) if *is_writable || rows.is_empty() => {
-                // These queries can be slow even if they find nothing, which would look like a hanging write.
-                if let Some(report) = &self.on_progress
-                    && rows.len() >= MIN_REPORTED_DOCUMENTS
-                {
-                    let alias = alias_of(&place.definition);
-                    report(format!("finding the outdated documents of \"{alias}\""));
-                }
-                let mut checked = 0;
-                for rows in rows.chunks(ROWS_PER_QUERY) {
-                    checked = self.rebuild(shape, outdated_query(rows), checked).await?;
-                }
+async fn update_root(
+    cluster: &Cluster,
+    state: &mut State,
+    writer: &mut Writer,
+    Root { shape, is_writable }: &Root,
+    changes: &Changes,
+) -> Result<()> {
+    let place = &shape.place;
+    let mut joined = joined_indexes(state, &place.definition);
+    let was_current = indexes::index_of(state, place)?.joined_indexes == joined;
+    match changes.rows_for(shape).filter(|_| was_current) {
+        Some(rows) if *is_writable || rows.is_empty() => {
+            // These queries can be slow even if they find nothing, which would look like a hanging write.
+            writer.report(rows.len(), || {
+                let alias = alias_of(&place.definition);
+                format!("finding the outdated documents of \"{alias}\"")
+            });
+
+            let mut checked = 0;
+            for rows in rows.chunks(ROWS_PER_QUERY) {
+                checked = rebuild(cluster, state, writer, shape, outdated_query(rows), checked).await?;
             }
-            None if *is_writable && place.role == Role::Visible => {
-                self.rebuild(shape, json!({ "match_all": {} }), 0).await?;
+        }
+        None if *is_writable && place.role == Role::Visible => {
+            rebuild(cluster, state, writer, shape, json!({ "match_all": {} }), 0).await?;
+        }
+        // The commit that publishes or resumes the root checks all its documents.
+        Some(_) | None => joined.clear(),
+    }
+    if indexes::index_of(state, place)?.joined_indexes != joined {
+        let mut index = indexes::index_of(state, place)?.clone();
+        index.joined_indexes = joined;
+        state.set_index(place.mark(), Some(index));
+    }
+    Ok(())
+}
+
+/// Writes those of the matching documents that are outdated. Adds the number of matches to `checked`.
+async fn rebuild(
+    cluster: &Cluster,
+    state: &mut State,
+    writer: &mut Writer,
+    shape: &Arc<Shape>,
+    query: Json,
+    checked: usize,
+) -> Result<usize> {
+    let mut scroll = Scroll::new(cluster.admin.clone(), &shape.index).matching(query);
+    let outcome = rebuild_pages(cluster, state, writer, shape, &mut scroll, checked).await;
+    scroll.close().await;
+    outcome
+}
+
+async fn rebuild_pages(
+    cluster: &Cluster,
+    state: &mut State,
+    writer: &mut Writer,
+    shape: &Arc<Shape>,
+    scroll: &mut Scroll,
+    mut checked: usize,
+) -> Result<usize> {
+    let mut hits = scroll.next_page().await?;
+    let total = checked + scroll.total();
+    if !hits.is_empty() {
+        indexes::require_readable(cluster, state, &shape.place).await?;
+    }
+    while !hits.is_empty() {
+        writer.report_progress(&shape.place, checked, total);
+        checked += hits.len();
+        let rows = read_rows(shape, &hits)?;
+        let mut joiner = Joiner::new(&cluster.admin, shape, &rows);
+        for (hit, row) in hits.into_iter().zip(&rows) {
+            let embedded = joiner.next(state).await?;
+            if !embedded
+                .differences(&shape.embedded, hit.source.as_deref())
+                .is_empty()
+            {
+                writer.put_joined(state, shape, hit.id, row, &embedded).await?;
             }
-            // The commit that publishes or resumes the root checks all its documents.
-            Some(_) | None => joined.clear(),
         }
-        if self.index(place)?.joined_indexes != joined {
-            let mut index = self.index(place)?.clone();
-            index.joined_indexes = joined;
-            self.state.set_index(place.mark(), Some(index));
-        }
-        Ok(())
+        hits = scroll.next_page().await?;
     }
-
-    /// Writes those of the matching documents that are outdated. Adds the number of matches to `checked`.
-    async fn rebuild(&mut self, shape: &Arc<Shape>, query: Json, checked: usize) -> Result<usize> {
-        let mut scroll = Scroll::new(self.cluster.admin.clone(), &shape.index).matching(query);
-        let outcome = self.rebuild_pages(shape, &mut scroll, checked).await;
-        scroll.close().await;
-        outcome
-    }
-
-    async fn rebuild_pages(
-        &mut self,
-        shape: &Arc<Shape>,
-        scroll: &mut Scroll,
-        mut checked: usize,
-    ) -> Result<usize> {
-        let mut hits = scroll.next_page().await?;
-        let total = checked + scroll.total();
-        if !hits.is_empty() {
-            self.require_readable(&shape.place).await?;
-        }
-        while !hits.is_empty() {
-            self.report_progress(&shape.place, checked, total);
-            checked += hits.len();
-            let rows = read_rows(shape, &hits)?;
-            let mut joiner = Joiner::new(&self.cluster.admin, shape, &rows);
-            for (hit, row) in hits.into_iter().zip(&rows) {
-                let embedded = joiner.next(&self.state).await?;
-                if !embedded
-                    .differences(&shape.embedded, hit.source.as_deref())
-                    .is_empty()
-                {
-                    self.enqueue(shape, hit.id, Some((row, &embedded))).await?;
-                }
-            }
-            hits = scroll.next_page().await?;
-        }
-        self.flush().await?;
-        Ok(total)
-    }
-
-    pub(crate) fn report_progress(&self, root: &Place, done: usize, total: usize) {
-        if let Some(report) = &self.on_progress
-            && total >= MIN_REPORTED_DOCUMENTS
-            && !root.definition.embeddings.is_empty()
-        {
-            let alias = alias_of(&root.definition);
-            report(format!(
-                "updating the embedded rows of \"{alias}\": {done} of {total} documents"
-            ));
-        }
-    }
+    writer.flush(state).await?;
+    Ok(total)
 }
 
 fn read_rows(shape: &Shape, hits: &[Hit]) -> Result<Vec<Vec<u8>>, ConnectorError> {

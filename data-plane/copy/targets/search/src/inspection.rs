@@ -6,82 +6,93 @@ use towpath_connect::{ConnectorError, Finding, FindingKind, Severity};
 use towpath_copy::sink::{FaultKind, Inspection, Place, Role};
 use towpath_search_client::requests::{self, from_all_shards, path};
 
-use crate::Session;
+use crate::aliases;
+use crate::cluster::Cluster;
 use crate::errors::{Result, diverged, index_lost, is_transient};
+use crate::state::State;
+use crate::writer::Writer;
 
-impl Session {
-    pub(crate) async fn inspect(&mut self, tables: &[Place]) -> Result<Inspection> {
-        let mut inspection = Inspection::default();
-        match self.check(tables, &mut inspection).await {
-            Ok(()) => {}
-            Err(error) if is_transient(&error) => return Err(error.into()),
-            Err(error) => inspection.findings.push(finding(
-                FindingKind::CheckFailed,
-                Severity::Degraded,
-                "cannot check the copy's indexes",
-                &error,
-            )),
-        }
-        Ok(inspection)
+pub(crate) async fn inspect(
+    cluster: &Cluster,
+    state: &State,
+    writer: &mut Writer,
+    tables: &[Place],
+) -> Result<Inspection> {
+    let mut inspection = Inspection::default();
+    match check(cluster, state, writer, tables, &mut inspection).await {
+        Ok(()) => {}
+        Err(error) if is_transient(&error) => return Err(error.into()),
+        Err(error) => inspection.findings.push(finding(
+            FindingKind::CheckFailed,
+            Severity::Degraded,
+            "cannot check the copy's indexes",
+            &error,
+        )),
     }
+    Ok(inspection)
+}
 
-    async fn check(&mut self, tables: &[Place], inspection: &mut Inspection) -> Result<(), ConnectorError> {
-        let settings = self.cluster.settings(&self.cluster.names.own_pattern()).await?;
-        let aliases = self.cluster.aliases().await?;
-        self.sentinels.retain(|index, _| aliases.contains_key(index));
-        let mut probed = Vec::new();
-        let mut wanted = Vec::new();
-        for place in tables {
-            let Some(index) = self
-                .state
-                .index(place.mark())
-                .filter(|index| self.state.is_intact(index, &settings))
-            else {
-                inspection
-                    .faults
-                    .push(place.fault(FaultKind::Diverged, index_lost()));
-                continue;
-            };
-            let holders = aliases
-                .iter()
-                .filter(|(_, names)| names.contains_key(&index.alias));
-            if place.role == Role::Visible && holders.map(|(name, _)| name).ne([&index.name]) {
-                inspection
-                    .faults
-                    .push(diverged(place, "its alias was removed or changed in the target"));
-            } else if let Some(id) = self.sentinels.get(&index.name) {
-                wanted.push(json!({ "_index": index.name, "_id": id, "_source": false }));
-                probed.push((place, &index.name));
-            }
+async fn check(
+    cluster: &Cluster,
+    state: &State,
+    writer: &mut Writer,
+    tables: &[Place],
+    inspection: &mut Inspection,
+) -> Result<(), ConnectorError> {
+    let settings = cluster.settings(&cluster.names.own_pattern()).await?;
+    let aliases = cluster.aliases().await?;
+    writer.forget_deleted_indexes(&aliases);
+    let mut probed = Vec::new();
+    let mut wanted = Vec::new();
+    for place in tables {
+        let Some(index) = state
+            .index(place.mark())
+            .filter(|index| state.is_intact(index, &settings))
+        else {
+            inspection
+                .faults
+                .push(place.fault(FaultKind::Diverged, index_lost()));
+            continue;
+        };
+        let holders = aliases
+            .iter()
+            .filter(|(_, names)| names.contains_key(&index.alias));
+        if place.role == Role::Visible && holders.map(|(name, _)| name).ne([&index.name]) {
+            inspection
+                .faults
+                .push(diverged(place, "its alias was removed or changed in the target"));
+        } else if let Some(id) = writer.sentinel(&index.name) {
+            wanted.push(json!({ "_index": index.name, "_id": id, "_source": false }));
+            probed.push((place, &index.name));
         }
-        if let Some(error) = self.delete_unused(&aliases).await {
-            inspection.findings.push(finding(
-                FindingKind::Setting,
-                Severity::Notice,
-                "an index that the copy no longer uses remains",
-                &error,
-            ));
-        }
-        if wanted.is_empty() {
-            return Ok(());
-        }
-        let admin = &self.cluster.admin;
-        let sentinels = requests::documents(admin, wanted).await?;
-        for (sentinel, (place, index)) in sentinels.into_iter().zip(probed) {
-            if sentinel.found || sentinel.error.is_some() {
-                continue;
-            }
-            // Reload only if the whole index is empty. Finding single missing documents is left to `kcctl verify`.
-            requests::refresh(admin, index).await?;
-            let answer = admin.search(&path(index, "/_count"), None).await?;
-            if from_all_shards(&answer, "counting the documents of", index)?["count"] == 0 {
-                inspection
-                    .faults
-                    .push(diverged(place, "its index was emptied in the target"));
-            }
-        }
-        Ok(())
     }
+    if let Some(error) = aliases::delete_unused(cluster, state, &aliases).await {
+        inspection.findings.push(finding(
+            FindingKind::Setting,
+            Severity::Notice,
+            "an index that the copy no longer uses remains",
+            &error,
+        ));
+    }
+    if wanted.is_empty() {
+        return Ok(());
+    }
+    let admin = &cluster.admin;
+    let sentinels = requests::documents(admin, wanted).await?;
+    for (sentinel, (place, index)) in sentinels.into_iter().zip(probed) {
+        if sentinel.found || sentinel.error.is_some() {
+            continue;
+        }
+        // Reload only if the whole index is empty. Finding single missing documents is left to `kcctl verify`.
+        requests::refresh(admin, index).await?;
+        let answer = admin.search(&path(index, "/_count"), None).await?;
+        if from_all_shards(&answer, "counting the documents of", index)?["count"] == 0 {
+            inspection
+                .faults
+                .push(diverged(place, "its index was emptied in the target"));
+        }
+    }
+    Ok(())
 }
 
 fn finding(kind: FindingKind, severity: Severity, subject: &str, error: &ConnectorError) -> Finding {

@@ -13,9 +13,9 @@ use towpath_search_client::client::Body;
 use towpath_search_client::requests::{parsed, path};
 use towpath_search_client::scroll::{Hit, Scroll};
 
-use crate::Session;
 use crate::cluster::Cluster;
 use crate::errors::Result;
+use crate::state::State;
 
 /// The only indexed fields of a page.
 const JOURNAL: &str = "towpath_journal";
@@ -64,22 +64,31 @@ impl Trim {
     }
 }
 
-impl Session {
-    pub(crate) async fn append(&mut self, pages: &[Page]) -> Result<()> {
-        if !self.has_journal_mapping {
+/// Appends pages. It maps their indexed fields once, before the first page.
+#[derive(Debug, Default)]
+pub(crate) struct JournalWriter {
+    has_mapping: bool,
+}
+
+impl JournalWriter {
+    pub(crate) async fn append(
+        &mut self,
+        cluster: &Cluster,
+        state: &mut State,
+        pages: &[Page],
+    ) -> Result<()> {
+        if !self.has_mapping {
             let mapping =
                 json!({ "properties": { JOURNAL: { "type": "long" }, OFFSET: { "type": "long" } } });
-            let update = self
-                .cluster
-                .update(&self.cluster.names.state, "/_mapping", mapping);
+            let update = cluster.update(&cluster.names.state, "/_mapping", mapping);
             update.await.map_err(unavailable)?;
-            self.has_journal_mapping = true;
+            self.has_mapping = true;
         }
         for page in pages {
-            self.state.renew_lease().await?;
+            state.renew_lease().await?;
             let bytes = BASE64_STANDARD.encode(&page.bytes);
             let document = json!({ JOURNAL: page.journal, OFFSET: page.offset, "towpath": bytes });
-            self.state.add_document(&document).await?;
+            state.add_document(&document).await?;
         }
         Ok(())
     }

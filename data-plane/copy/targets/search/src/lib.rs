@@ -20,8 +20,9 @@ mod names;
 mod state;
 mod validation;
 mod verify;
+mod writer;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -37,11 +38,12 @@ use towpath_copy::sink::{
 use towpath_copy::translation::Dialect;
 use towpath_copy::verify::TargetReader;
 
-use self::bulk::Queue;
 use self::cluster::Cluster;
-use self::embedding::{Changes, Roots, Unjoined};
+use self::embedding::Roots;
 use self::errors::{ForTable, Result, diverged};
+use self::journal::JournalWriter;
 use self::state::State;
+use self::writer::Writer;
 
 /// The configuration key for the start of all index and alias names.
 pub const PREFIX: &str = "copy.index.prefix";
@@ -56,15 +58,10 @@ pub struct SearchTarget {
 struct Session {
     cluster: Arc<Cluster>,
     state: State,
-    queue: Queue,
-    /// For each index, the ID of one document that should exist. Inspections read it to detect an emptied index.
-    sentinels: HashMap<String, String>,
-    has_journal_mapping: bool,
+    writer: Writer,
     /// The tables that embed rows, as of the last commit.
     roots: Roots,
-    unjoined: Unjoined,
-    changes: Changes,
-    on_progress: Option<ProgressReporter>,
+    journal: JournalWriter,
 }
 
 #[async_trait]
@@ -96,15 +93,11 @@ impl Target for SearchTarget {
         let mut session = Session {
             cluster: Arc::clone(&self.cluster),
             state: State::take_over(&self.cluster).await?,
-            queue: Queue::default(),
-            sentinels: HashMap::new(),
-            has_journal_mapping: false,
+            writer: Writer::new(&self.cluster),
             roots: Roots::default(),
-            unjoined: Unjoined::default(),
-            changes: Changes::default(),
-            on_progress: None,
+            journal: JournalWriter::default(),
         };
-        session.switch_aliases().await?;
+        aliases::switch_aliases(&self.cluster, &mut session.state).await?;
         session.state.apply_trims().await?;
         let stored = session.state.to_stored().await?;
         // The caller reports a state that cannot be decoded.
@@ -117,7 +110,7 @@ impl Target for SearchTarget {
 
     fn set_progress_reporter(&mut self, reporter: ProgressReporter) {
         if let Some(session) = &mut self.session {
-            session.on_progress = Some(reporter);
+            session.writer.set_progress_reporter(reporter);
         }
     }
 
@@ -139,7 +132,8 @@ impl Target for SearchTarget {
 
     async fn find(&mut self, lookup: &Lookup, found: &mut Found) -> Result<()> {
         let session = self.session()?;
-        match session.find(lookup, found).await.for_table(&lookup.place) {
+        let outcome = changes::find(&session.cluster, &mut session.state, lookup, found).await;
+        match outcome.for_table(&lookup.place) {
             Ok(()) => Ok(()),
             Err(error) => {
                 let error = session.reclassify(error).await;
@@ -153,7 +147,8 @@ impl Target for SearchTarget {
     }
 
     async fn inspect(&mut self, tables: &[Place]) -> Result<Inspection> {
-        self.session()?.inspect(tables).await
+        let session = self.session()?;
+        inspection::inspect(&session.cluster, &session.state, &mut session.writer, tables).await
     }
 
     async fn close(&mut self) {
@@ -199,21 +194,31 @@ impl SearchTarget {
 
 impl Session {
     async fn perform(&mut self, action: &Action) -> Result<()> {
+        let Self {
+            cluster,
+            state,
+            writer,
+            roots,
+            journal,
+        } = self;
+
         match action {
             Action::Begin { expected, token, .. } => {
-                self.state.begin(*expected, *token)?;
-                self.changes = self.roots.watch();
+                state.begin(*expected, *token)?;
+                writer.begin(roots.watch());
             }
-            Action::Create(place) => self.create(place).await.for_table(place)?,
-            Action::Load(place, loads) => self.load(place, loads).await?,
+            Action::Create(place) => indexes::create(cluster, state, place).await.for_table(place)?,
+            Action::Load(place, loads) => changes::load(cluster, state, writer, place, loads).await?,
             Action::Index { .. } | Action::NoWait => {}
             Action::Write(sets) => {
                 let mut tables = HashSet::new();
                 for set in sets {
                     if !tables.insert(set.place.mark()) {
-                        self.flush().await?;
+                        writer.flush(state).await?;
                     }
-                    self.write(set).await.for_table(&set.place)?;
+                    changes::write(cluster, state, writer, set)
+                        .await
+                        .for_table(&set.place)?;
                 }
             }
             Action::Prune(place, _) => return Err(diverged(place, "a partition was dropped").into()),
@@ -222,24 +227,31 @@ impl Session {
                 let mut alterations = Vec::from_iter(alterations);
                 alterations.sort_by_key(|alteration| !alteration.definition.embeddings.is_empty());
                 for alteration in alterations {
-                    self.alter(alteration).await.for_table(&alteration.place)?;
+                    indexes::alter(cluster, state, writer, alteration)
+                        .await
+                        .for_table(&alteration.place)?;
                 }
             }
-            Action::Rename(place, name) => self.rename(place, &name.name).await.for_table(place)?,
-            Action::Publish(publication) => self.publish(publication).await?,
-            Action::Drop(place) => self.drop_index(place).await.for_table(place)?,
-            Action::SetAside(place) => self.set_aside(place).await.for_table(place)?,
-            Action::Append(pages) => self.append(pages).await?,
-            Action::Trim(pages) => self.state.trim(pages.as_ref()),
+            Action::Rename(place, name) => indexes::rename(cluster, state, place, &name.name)
+                .await
+                .for_table(place)?,
+            Action::Publish(publication) => indexes::publish(cluster, state, publication).await?,
+            Action::Drop(place) => indexes::drop_index(cluster, state, place)
+                .await
+                .for_table(place)?,
+            Action::SetAside(place) => indexes::set_aside(cluster, state, place).await.for_table(place)?,
+            Action::Append(pages) => journal.append(cluster, state, pages).await?,
+            Action::Trim(pages) => state.trim(pages.as_ref()),
             Action::Commit(checkpoint) => {
-                Box::pin(self.update_roots(checkpoint)).await?;
-                self.state.commit(checkpoint).await?;
-                self.switch_aliases().await?;
-                self.state.apply_trims().await?;
+                Box::pin(roots.update_documents(cluster, state, writer, checkpoint)).await?;
+                state.commit(checkpoint).await?;
+                aliases::switch_aliases(cluster, state).await?;
+                state.apply_trims().await?;
             }
             Action::Rollback => self.roll_back().await?,
         }
-        self.flush().await
+
+        self.writer.flush(&mut self.state).await
     }
 
     /// Turns a table's error into a reload if only a new index can help. The table would otherwise stay parked.
@@ -266,8 +278,11 @@ impl Session {
         // Loads and embedded rows are retried in the same index, which a corrected template does not affect.
         let keeps_index = fault.role == Role::Staging || self.roots.contains(fault.number);
         let is_stuck = fault.kind == FaultKind::Rejected && keeps_index;
-        (is_stuck && self.has_outdated_template(&index).await.ok()?)
-            .then(|| Problem::new("its index template has changed", ""))
+        (is_stuck
+            && indexes::has_outdated_template(&self.cluster, &mut self.state, &index)
+                .await
+                .ok()?)
+        .then(|| Problem::new("its index template has changed", ""))
     }
 
     /// Returns `error`, after a rollback if it concerns one table. Saving the state first detects a fenced task or a
@@ -281,11 +296,10 @@ impl Session {
     }
 
     async fn roll_back(&mut self) -> Result<()> {
-        self.queue = Queue::default();
-        self.unjoined = Unjoined::default();
+        self.writer.discard();
         if self.state.roll_back() {
             // Delete the indexes that the transaction created, because they count towards the shard limit.
-            self.delete_unused(&self.cluster.aliases().await?).await;
+            aliases::delete_unused(&self.cluster, &self.state, &self.cluster.aliases().await?).await;
         }
         Ok(())
     }

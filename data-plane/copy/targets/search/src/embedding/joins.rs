@@ -25,7 +25,7 @@ const MAX_PAGE_BYTES: usize = 16 << 20;
 const ROW_OVERHEAD_BYTES: usize = 200;
 
 /// Yields what each of some root rows embeds. It looks up as many rows at once as fit in memory.
-pub(super) struct Joiner<'a> {
+pub(crate) struct Joiner<'a> {
     admin: Admin,
     root: &'a Shape,
     /// The rows that have not been yielded.
@@ -39,7 +39,7 @@ pub(super) struct Joiner<'a> {
 }
 
 impl<'a> Joiner<'a> {
-    pub(super) fn new(admin: &Admin, root: &'a Shape, rows: &'a [Vec<u8>]) -> Self {
+    pub(crate) fn new(admin: &Admin, root: &'a Shape, rows: &'a [Vec<u8>]) -> Self {
         Self {
             admin: admin.clone(),
             root,
@@ -52,7 +52,7 @@ impl<'a> Joiner<'a> {
     }
 
     /// Returns what the next row embeds. Call it once for each row.
-    pub(super) async fn next(&mut self, state: &State) -> Result<Embedded> {
+    pub(crate) async fn next(&mut self, state: &State) -> Result<Embedded> {
         while self.covered == 0 {
             self.read_page(state).await?;
         }
