@@ -38,6 +38,7 @@ pub(crate) async fn delete_unused(
 async fn apply_switches(cluster: &Cluster, state: &State) -> Result<(), ConnectorError> {
     let before = cluster.aliases().await?;
     let mut after = before.clone();
+
     let mut hidden = Vec::new();
     let mut changes = Vec::new();
     for switch in state.switches() {
@@ -52,8 +53,10 @@ async fn apply_switches(cluster: &Cluster, state: &State) -> Result<(), Connecto
         }
         plan_switch(cluster, state, switch, &mut after);
     }
+
     changes.extend(alias_actions(&before, &after));
     cluster.change_aliases(changes).await?;
+
     delete_unused(cluster, state, &after).await;
     for name in hidden {
         cluster
@@ -89,6 +92,7 @@ fn plan_switch(cluster: &Cluster, state: &State, Switch { old, new }: &Switch, i
         aliases.append(found);
         aliases.remove(&old.alias);
     }
+
     let Some(new) = new else {
         return;
     };
@@ -106,6 +110,7 @@ fn plan_switch(cluster: &Cluster, state: &State, Switch { old, new }: &Switch, i
             aliases.append(found);
         }
     }
+
     // Use a template's alias definition only if the template has changed, so that manual edits survive a reload.
     for (alias, definition) in &new.template_aliases {
         if old
@@ -115,6 +120,7 @@ fn plan_switch(cluster: &Cluster, state: &State, Switch { old, new }: &Switch, i
             aliases.insert(alias.clone(), definition.clone());
         }
     }
+
     let mut own = json!({});
     if cluster.replaced_sink.is_some() {
         // A read-only alias rejects late writes from the replaced sink. This sink writes directly to the index.

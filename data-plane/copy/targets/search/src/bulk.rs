@@ -123,6 +123,7 @@ impl Bulk {
         let cluster = Arc::clone(&self.cluster);
         let mut limit = cluster.batching.records;
         let mut retries = cluster.retry_window();
+
         while !writes.is_empty() {
             state.renew_lease().await?;
             let mut rest = &writes[..];
@@ -135,6 +136,7 @@ impl Bulk {
                 bulks.push(&rest[..count]);
                 rest = &rest[count..];
             }
+
             let mut unwritten = Unwritten::default();
             for (answer, bulk) in join_all(requests).await.into_iter().zip(bulks) {
                 match answer {
@@ -150,6 +152,7 @@ impl Bulk {
                     }
                 }
             }
+
             unwritten.writes.extend_from_slice(rest);
             if unwritten.writes.len() < writes.len() {
                 retries = cluster.retry_window();
@@ -178,6 +181,7 @@ impl Bulk {
             shape.write(text, row, embedded);
         }
         let end = text.as_bytes().len();
+
         let write = Write {
             shape: Arc::clone(shape),
             id,
@@ -187,6 +191,7 @@ impl Bulk {
             return too_large(text, &write);
         }
         writes.push(write);
+
         let batching = &self.cluster.batching;
         if end >= MAX_QUEUED_BYTES || writes.len() >= batching.records * batching.in_flight {
             Box::pin(self.send(state)).await?;
@@ -209,6 +214,7 @@ impl Bulk {
         if items.len() != bulk.len() {
             return Err(ConnectorError::retriable("the response to a bulk request is incomplete").into());
         }
+
         for (Item { index: outcome }, write) in items.into_iter().zip(bulk) {
             let Shape { place, index, .. } = &*write.shape;
             let Some(error) = outcome.error else {
@@ -219,6 +225,7 @@ impl Bulk {
                 }
                 continue;
             };
+
             let reason = format!("index \"{index}\" refused a document: {error}");
             if outcome.status == 409 {
                 return Err(diverged(place, "another writer has changed its documents").into());
@@ -234,6 +241,7 @@ impl Bulk {
                 }
                 return Err(error);
             }
+
             unwritten.writes.push(write.clone());
             unwritten.error = Some(ConnectorError::retriable(reason));
         }

@@ -78,7 +78,8 @@ mod tests {
             columns: columns.map(column).into(),
             ..Table::default()
         };
-        let found = Vec::from_iter(warnings(&[table]));
+
+        let found: Vec<_> = warnings(&[table]).collect();
         assert_eq!(found.len(), 1, "{found:?}");
         let start = "2 column(s) have the type DATETIME, such as \"blog.posts.created\"";
         assert!(found[0].message.starts_with(start), "{found:?}");

@@ -57,10 +57,12 @@ pub(crate) async fn write(
     if set.truncates {
         indexes::create(cluster, state, &set.place).await?;
     }
+
     let shape = indexes::shape_of(state, &set.place)?;
     if shape.is_keyless() || !set.moves.is_empty() {
         mark(cluster, state, &set.place).await?;
     }
+
     if shape.is_keyless() {
         for deletions in set.deletes.chunks(MAX_TERMS) {
             delete_keyless(cluster, state, writer, &shape, deletions).await?;
@@ -80,6 +82,7 @@ pub(crate) async fn write(
             writer.delete(state, &shape, id).await?;
         }
     }
+
     let mut partial = Vec::new();
     for row in set.updates.iter().chain(&set.inserts) {
         if Cells::new(row).any(|cell| cell == Cell::Unchanged) {
@@ -88,6 +91,7 @@ pub(crate) async fn write(
             writer.put(state, &shape, row).await?;
         }
     }
+
     if !partial.is_empty() || !set.moves.is_empty() {
         indexes::require_readable(cluster, state, &set.place).await?;
     }
@@ -97,6 +101,7 @@ pub(crate) async fn write(
             writer.put(state, &shape, &row).await?;
         }
     }
+
     move_rows(cluster, state, writer, &shape, set).await
 }
 
@@ -108,8 +113,9 @@ pub(crate) async fn find(
 ) -> Result<()> {
     indexes::require_readable(cluster, state, &lookup.place).await?;
     mark(cluster, state, &lookup.place).await?;
+
     let shape = indexes::shape_of(state, &lookup.place)?;
-    let positions = Vec::from_iter(shape.positions(&lookup.columns));
+    let positions: Vec<_> = shape.positions(&lookup.columns).collect();
     let mut scroll = Scroll::new(cluster.admin.clone(), &shape.index).matching(shape.query(lookup));
     let outcome = collect(&mut scroll, &shape, &positions, found).await;
     scroll.close().await;
@@ -147,11 +153,13 @@ async fn move_rows(
             rows.push((old, &next.row));
         }
         rest = &rest[rows.len()..];
+
         writer.flush(state).await?;
         let completed = fill_unchanged(cluster, shape, set, &rows).await?;
         if completed.len() < rows.len() {
             return Err(diverged(&set.place, MISSING_ROW).into());
         }
+
         for ((old, _), row) in rows.into_iter().zip(completed) {
             writer.put(state, shape, &row).await?;
             if old != shape.row_id(&row) {
@@ -173,6 +181,7 @@ async fn fill_unchanged(
         .iter()
         .map(|(id, _)| json!({ "_index": shape.index, "_id": id }))
         .collect();
+
     let mut completed = Vec::new();
     let documents = requests::documents(&cluster.admin, wanted).await?;
     for (document, (_, row)) in documents.into_iter().zip(rows) {
@@ -180,7 +189,7 @@ async fn fill_unchanged(
             let unchanged = Cells::new(row)
                 .enumerate()
                 .filter(|(_, cell)| *cell == Cell::Unchanged);
-            let needed = Vec::from_iter(unchanged.map(|(at, _)| at));
+            let needed: Vec<_> = unchanged.map(|(at, _)| at).collect();
             let stored = shape.read(serde_json::from_slice(&source).ok(), &needed)?;
             let pairs = Cells::new(row).zip(Cells::new(&stored));
             completed.push(cells::encode(
@@ -206,6 +215,7 @@ async fn delete_keyless(
     for deletion in deletions {
         *remaining.entry(shape.row_digest(&deletion.key)).or_default() += deletion.count;
     }
+
     let query = json!({ "terms": { DIGESTS: Vec::from_iter(remaining.keys()) } });
     let mut scroll = Scroll::new(cluster.admin.clone(), &shape.index).matching(query);
     while !remaining.is_empty()
@@ -221,6 +231,7 @@ async fn delete_keyless(
         remaining.retain(|_, count| *count > 0);
     }
     scroll.close().await;
+
     if remaining.is_empty() {
         return Ok(());
     }
@@ -232,7 +243,7 @@ async fn collect(scroll: &mut Scroll, shape: &Shape, positions: &[usize], found:
     while let hits @ [_, ..] = &scroll.next_page().await?[..] {
         for hit in hits {
             let row = shape.read(hit.source.as_deref(), positions)?;
-            let row = Vec::from_iter(Cells::new(&row));
+            let row: Vec<_> = Cells::new(&row).collect();
             found.push(&cells::encode(positions.iter().map(|at| row[*at])));
         }
     }

@@ -142,6 +142,7 @@ impl Cluster {
                 .filter_map(Json::as_str)
                 .any(|pattern| matches_pattern(pattern, name))
         };
+
         let best = all["index_templates"]
             .as_array()
             .into_iter()
@@ -154,6 +155,7 @@ impl Cluster {
         else {
             return Ok(Object::new());
         };
+
         let path = format!("/_index_template/_simulate/{}", encoded(name));
         let answer = self.admin.request(&Method::POST, &path, None).await?;
         let mut content = object(&parsed::<Json>(&answer, "reading the template for", alias)?["template"]);

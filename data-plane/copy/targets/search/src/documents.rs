@@ -128,6 +128,7 @@ impl Shape {
             digested: Vec::new(),
             checksum_salt: index.has_checksums.then(|| index.identity.clone()),
         };
+
         shape.key = shape.positions(&table.key).collect();
         let joins = table.join_columns.iter().filter(|column| table.key != [**column]);
         shape.digested = table
@@ -164,6 +165,7 @@ impl Shape {
         let fields = self.fields.0.iter().filter(is_new);
         let mut properties =
             Object::from_iter(fields.map(|field| (field.name.clone(), field.mapping(unsigned_type))));
+
         for field in self.embedded.iter().filter(|_| old.is_none()) {
             properties.extend(
                 field
@@ -171,6 +173,7 @@ impl Shape {
                     .map(|mapping| (field.name.clone(), mapping)),
             );
         }
+
         if self.has_digests() {
             properties.insert(
                 DIGESTS.to_owned(),
@@ -233,6 +236,7 @@ impl Shape {
             out.string(name);
             out.push_byte(b':');
         };
+
         for (field, cell) in self.fields.0.iter().zip(Cells::new(row)) {
             member(out, &field.name);
             field.write(out, cell.value());
@@ -241,6 +245,7 @@ impl Shape {
             member(out, &field.name);
             out.push(value);
         }
+
         if self.has_digests() {
             let mut digests = Vec::from_iter(self.is_keyless().then(|| self.row_digest(row)));
             digests.extend(
@@ -267,6 +272,7 @@ impl Shape {
         if !self.has_checksums() {
             return Ok(row);
         }
+
         let checksums = stored_digests(source)
             .pop()
             .ok_or_else(|| changed_by_pipeline(&self.place))?;
@@ -274,7 +280,8 @@ impl Shape {
             .split(' ')
             .filter_map(|checksum| Some((checksum.split_once(':')?.0.parse().ok()?, checksum)))
             .collect();
-        let cells = Vec::from_iter(Cells::new(&row));
+
+        let cells: Vec<_> = Cells::new(&row).collect();
         for &at in needed {
             let sent = by_column.get(&self.fields.0[at].column).copied();
             if sent != self.checksum(at, cells[at]).as_deref() {
@@ -292,7 +299,11 @@ impl Shape {
     pub(crate) fn query(&self, lookup: &Lookup) -> Json {
         let positions = || self.positions(&lookup.reference.columns);
         if !self.is_searchable(&lookup.reference) {
-            let digests = Vec::from_iter(lookup.buckets.iter().map(|tuple| self.digest(positions(), tuple)));
+            let digests: Vec<_> = lookup
+                .buckets
+                .iter()
+                .map(|tuple| self.digest(positions(), tuple))
+                .collect();
             let terms = json!({ "terms": { DIGESTS: digests } });
             if !self.has_checksums() {
                 return terms;
@@ -301,6 +312,7 @@ impl Shape {
             let stripped = json!({ "bool": { "must_not": { "exists": { "field": DIGESTS } } } });
             return json!({ "bool": { "should": [terms, stripped] } });
         }
+
         let terms = positions().enumerate().map(|(part, at)| {
             let values = lookup
                 .values
@@ -356,9 +368,11 @@ impl Shape {
     /// Hashes the cells. Nulls and column order are ignored, so adding or moving a column does not change the hash.
     fn digest(&self, positions: impl Iterator<Item = usize>, cells: &[u8]) -> String {
         let pairs = positions.zip(Cells::new(cells));
-        let mut values =
-            Vec::from_iter(pairs.filter_map(|(at, cell)| Some((&self.fields.0[at], cell.value()?))));
+        let mut values = pairs
+            .filter_map(|(at, cell)| Some((&self.fields.0[at], cell.value()?)))
+            .collect::<Vec<_>>();
         values.sort_unstable_by_key(|(field, _)| field.column);
+
         let mut digest = Sha256::new();
         for (field, value) in values {
             let value = field.canonical(value);

@@ -49,6 +49,7 @@ impl Roots {
             let progress = &table.progress;
             let is_loading = progress.phase() != StagingPhase::Unspecified;
             self.0.retain(|mark, _| mark.number != progress.number);
+
             for (role, definition, is_in_use) in [
                 (Role::Visible, &table.visible, !progress.is_frozen),
                 (Role::Staging, &table.staging, is_loading),
@@ -92,6 +93,7 @@ impl Roots {
         if self.0.is_empty() && cluster.names.embed_rules.is_empty() {
             return Ok(());
         }
+
         let changed = Stored {
             stream: checkpoint.stream.clone(),
             tables: checkpoint
@@ -106,6 +108,7 @@ impl Roots {
         roots
             .0
             .retain(|mark, _| !checkpoint.removed.contains(&mark.number));
+
         let changes = writer.take_changes();
         for root in roots.0.values_mut() {
             // A truncation replaces an index without changing the table's state.
@@ -119,6 +122,7 @@ impl Roots {
                 .await
                 .for_table(&root.shape.place)?;
         }
+
         *self = roots;
         Ok(())
     }
@@ -197,6 +201,7 @@ async fn rebuild_pages(
     if !hits.is_empty() {
         indexes::require_readable(cluster, state, &shape.place).await?;
     }
+
     while !hits.is_empty() {
         writer.report_progress(&shape.place, checked, total);
         checked += hits.len();

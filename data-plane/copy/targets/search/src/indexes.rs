@@ -23,7 +23,7 @@ use crate::state::{Index, State};
 use crate::writer::Writer;
 use crate::{PREFIX, embedding};
 
-/// A schema change reloads an index with more documents, because rewriting it would block all other tables.
+/// A schema change reloads an index that has more documents than this, because a rewrite would block all other tables.
 const MAX_REWRITTEN_DOCUMENTS: usize = 200_000;
 
 pub(crate) fn index_of<'a>(state: &'a State, place: &Place) -> Result<&'a Index> {
@@ -193,6 +193,7 @@ pub(crate) async fn alter(
     };
     let old = shape_of(state, place)?;
     let new = shape_of(state, &altered)?;
+
     if new.keeps_documents_of(&old) {
         match map_fields(cluster, &new, Some(&old)).await {
             // Fall back to a rewrite: the field is already mapped differently, or the index has too many fields.
@@ -200,6 +201,7 @@ pub(crate) async fn alter(
             outcome => return Ok(outcome?),
         }
     }
+
     let mut scroll = Scroll::new(cluster.admin.clone(), &old.index);
     let outcome = rewrite(cluster, state, writer, &mut scroll, &old, &altered).await;
     scroll.close().await;
@@ -267,23 +269,24 @@ async fn rewrite(
     if scroll.total() > MAX_REWRITTEN_DOCUMENTS {
         return Err(diverged(altered, "a schema change affects all documents of a large index").into());
     }
+
     create(cluster, state, altered).await?;
     let new = shape_of(state, altered)?;
-    let origins = Vec::from_iter(
-        altered
-            .definition
-            .columns
-            .iter()
-            .map(|column| (old.position(column.id), column.fill.as_deref())),
-    );
-    let kept = Vec::from_iter(origins.iter().filter_map(|(at, _)| *at));
+    let origins: Vec<_> = altered
+        .definition
+        .columns
+        .iter()
+        .map(|column| (old.position(column.id), column.fill.as_deref()))
+        .collect();
+    let kept: Vec<_> = origins.iter().filter_map(|(at, _)| *at).collect();
+
     let mut done = 0;
     while !hits.is_empty() {
         writer.report_progress(altered, done, scroll.total());
         done += hits.len();
         for hit in hits {
             let stored = old.read(hit.source.as_deref(), &kept)?;
-            let stored = Vec::from_iter(Cells::new(&stored));
+            let stored: Vec<_> = Cells::new(&stored).collect();
             let row = cells::encode(
                 origins
                     .iter()
@@ -311,6 +314,7 @@ async fn make_visible(
     } else {
         cluster.settings(alias).await?
     };
+
     let will_release = |holder: &str| match state.owner(holder) {
         Some((number, index)) => number == place.number || index.alias == alias,
         None => state.is_unused(holder) || index.replaces == Some(identity(&holders[holder])),
@@ -320,6 +324,7 @@ async fn make_visible(
             format!("the target already has an index or alias \"{alias}\", which this copy did not create");
         return Err(rejected(place, reason, free_name_advice(holder, alias)));
     }
+
     require_unblocked(cluster, state, place).await?;
     state.set_index(
         place.mark(),
@@ -381,7 +386,7 @@ fn template_fields(mappings: &Json, table: &Table) -> BTreeMap<String, String> {
 /// Hashes the parts of a new index's definition that decide which documents it accepts.
 fn template_digest(definition: &Json) -> String {
     let keys = ["analysis", "mapping"].into_iter().chain(PIPELINE_KEYS);
-    let settings = Vec::from_iter(keys.map(|key| &definition["settings"]["index"][key]));
+    let settings: Vec<_> = keys.map(|key| &definition["settings"]["index"][key]).collect();
     format!(
         "{:.16x}",
         Sha256::digest(json!([definition["mappings"], settings]).to_string())

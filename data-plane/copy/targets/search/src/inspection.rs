@@ -42,6 +42,7 @@ async fn check(
     let settings = cluster.settings(&cluster.names.own_pattern()).await?;
     let aliases = cluster.aliases().await?;
     writer.forget_deleted_indexes(&aliases);
+
     let mut probed = Vec::new();
     let mut wanted = Vec::new();
     for place in tables {
@@ -54,6 +55,7 @@ async fn check(
                 .push(place.fault(FaultKind::Diverged, index_lost()));
             continue;
         };
+
         let holders = aliases
             .iter()
             .filter(|(_, names)| names.contains_key(&index.alias));
@@ -66,6 +68,7 @@ async fn check(
             probed.push((place, &index.name));
         }
     }
+
     if let Some(error) = aliases::delete_unused(cluster, state, &aliases).await {
         inspection.findings.push(finding(
             FindingKind::Setting,
@@ -74,6 +77,7 @@ async fn check(
             &error,
         ));
     }
+
     if wanted.is_empty() {
         return Ok(());
     }
@@ -83,6 +87,7 @@ async fn check(
         if sentinel.found || sentinel.error.is_some() {
             continue;
         }
+
         // Reload only if the whole index is empty. Finding single missing documents is left to `kcctl verify`.
         requests::refresh(admin, index).await?;
         let answer = admin.search(&path(index, "/_count"), None).await?;

@@ -47,11 +47,13 @@ impl Trim {
         let path = path(name, "/_bulk?filter_path=items.*.error");
         while let hits @ [_, ..] = &scroll.next_page().await?[..] {
             let older = hits.iter().filter(|hit| version(hit) < self.version);
-            let lines =
-                String::from_iter(older.map(|hit| json!({ "delete": { "_id": hit.id } }).to_string() + "\n"));
+            let lines = older
+                .map(|hit| json!({ "delete": { "_id": hit.id } }).to_string() + "\n")
+                .collect::<String>();
             if lines.is_empty() {
                 continue;
             }
+
             let answer = cluster
                 .admin
                 .send(&Method::POST, &path, Body::Lines(lines.as_bytes()))

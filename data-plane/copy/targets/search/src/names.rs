@@ -125,6 +125,7 @@ impl Dialect for Names {
             data_type.is_array &= data_type.kind() != TypeKind::Json;
             let mapping = kind_of(data_type.kind()).mapping();
             data_type.name = mapping["type"].as_str().map(|name| Name::new("", name));
+
             // MySQL's only decimals without a precision are `BIGINT UNSIGNED` and `BIT(64)`.
             if matches!(engine, "mysql" | "mariadb")
                 && data_type.kind() == TypeKind::Decimal
@@ -133,6 +134,7 @@ impl Dialect for Names {
                 data_type.name = Some(Name::new("", UNSIGNED_LONG));
             }
             data_type.modifiers.clear();
+
             let name = &column.name;
             let field = field_name(&column.name);
             if field != *name {

@@ -151,6 +151,7 @@ impl State {
             committed: BTreeMap::new(),
             transaction: Transaction::default(),
         };
+
         let names = &cluster.names;
         let Some((condition, head)) = state.get::<Head>(HEAD).await? else {
             state.head.connector.clone_from(&names.connector);
@@ -162,6 +163,7 @@ impl State {
                 names.state, head.connector
             )));
         }
+
         state.committed = state.get_part(head.base).await?;
         state.committed.extend(head.recent.clone());
         state.committed.retain(|_, entry| !entry.state.is_empty());
@@ -341,6 +343,7 @@ impl State {
             *self.entry(*number) = Entry::default();
         }
         self.apply_transaction();
+
         let mut replaced = Vec::new();
         if self.head.recent.len() > MAX_RECENT_TABLES {
             let id = self.put_part(json!(self.committed)).await?;
@@ -351,11 +354,13 @@ impl State {
             let id = self.put_part(BASE64_STANDARD.encode(foldings).into()).await?;
             replaced.extend(self.head.foldings.replace(id));
         }
+
         self.head.stream = BASE64_STANDARD.encode(&checkpoint.stream);
         self.head.next_offset = checkpoint.offset;
         self.head.source_time = checkpoint.time;
         self.head.marks.clear();
         self.save().await?;
+
         for id in replaced {
             let path = path(&self.cluster.names.state, &format!("/_doc/{id}"));
             self.cluster.try_request(&Method::DELETE, &path).await?;
@@ -390,19 +395,21 @@ impl State {
         } = take(&mut self.transaction);
         self.head.token = token;
         self.head.trims.extend(trims);
+
         for (number, entry) in changed {
             let before = self.committed.remove(&number).unwrap_or_default();
             let kept = set_aside.remove(&number);
             self.head.kept.extend(kept.iter().map(|index| index.name.clone()));
             let mut old = before.visible;
             let mut new = kept.or(entry.visible.clone());
-            // A change of only this field must not cause a switch, which would fail for a closed index.
+            // A change of only `joined_indexes` must not cause a switch, which would fail for a closed index.
             for index in old.iter_mut().chain(&mut new) {
                 index.joined_indexes.clear();
             }
             if old != new {
                 self.head.switches.push(Switch { old, new });
             }
+
             if !entry.state.is_empty() {
                 self.committed.insert(number, entry.clone());
             }
@@ -478,6 +485,7 @@ impl State {
                 rejection_error(&what, answer).to_string(),
             ));
         }
+
         let Document::<T> {
             sequence,
             term,
@@ -538,10 +546,11 @@ async fn prepare_index(cluster: &Cluster) -> Result<String, ConnectorError> {
         Some(definition) => definition,
         None => create_index(cluster).await?,
     };
+
     let own = format!("{name}{WRITE_ALIAS_SUFFIX}");
     let aliases = object(&definition["aliases"]);
     if !aliases.contains_key(&own) {
-        let mut actions = Vec::from_iter(aliases.keys().map(|alias| remove_alias(name, alias)));
+        let mut actions: Vec<_> = aliases.keys().map(|alias| remove_alias(name, alias)).collect();
         actions.push(add_alias(name, &own, &json!({ "is_hidden": true })));
         cluster.change_aliases(actions).await?;
     }

@@ -64,6 +64,7 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
         warnings.push(ConfigWarning::blocking(ORDERED, message));
         return Ok(());
     }
+
     let settings = Settings::from_config(config)?;
     let translator = settings.translator(cluster.names.clone());
     let mut checked = translator.check(config);
@@ -72,6 +73,7 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
     if checked.tables.is_empty() {
         return Ok(());
     }
+
     let embeddings = translator.embeddings(&checked.engine, checked.definitions.iter());
     for (_, Problem { reason, fix }) in embeddings.problems {
         warnings.push(ConfigWarning::new(ORDERED, format!("{reason}; {fix}")));
@@ -82,13 +84,20 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
             .into_iter()
             .map(|message| ConfigWarning::new(EMBED, message)),
     );
+
     check_permissions(&cluster, warnings).await;
     let mut adopted = BTreeSet::new();
     if let Some(source) = adoption::requested(config) {
-        let tables = Vec::from_iter(checked.sources.iter().cloned().zip(checked.tables.clone()));
+        let tables: Vec<_> = checked
+            .sources
+            .iter()
+            .cloned()
+            .zip(checked.tables.clone())
+            .collect();
         let read = || Box::pin(async { State::read(&cluster).await?.to_stored().await });
         adopted = adoption::find_own(source, &tables, &read().await?, read(), warnings).await?;
     }
+
     let new_indexes = check_indexes(&cluster, &settings, &checked, &adopted, warnings).await?;
     let url = config.get("connection.url").unwrap_or_default();
     warnings.extend(check_shards(&cluster, url, new_indexes).await?);
@@ -128,6 +137,7 @@ async fn check_indexes(
     warnings: &mut Vec<ConfigWarning>,
 ) -> Result<u64> {
     let replaced = check_replaced(cluster, checked, warnings).await?;
+
     let mut holders = HashMap::new();
     let pattern = cluster.names.prefix_pattern();
     let indexes = cluster.list(&pattern, "/_alias?expand_wildcards=open,closed");
@@ -137,6 +147,7 @@ async fn check_indexes(
         }
         holders.insert(index.clone(), index);
     }
+
     let mut new_indexes = 0;
     for (source, name) in checked.sources.iter().zip(checked.tables.iter().map(alias_of)) {
         let Some(holder) = holders.get(name).filter(|_| !replaced.contains(name)) else {
@@ -149,6 +160,7 @@ async fn check_indexes(
             warnings.extend(settings.is_existing.then(|| Settings::own_copy_warning(name)));
             continue;
         }
+
         let message = format!(
             "index \"{name}\" already exists, but a new copy writes only to indexes that it creates; {}",
             free_name_advice(holder, name)
@@ -170,6 +182,7 @@ async fn check_replaced(
     if copies.is_empty() {
         return Ok(replaced);
     }
+
     let settings = cluster.settings(&pattern).await?;
     let tables: HashMap<_, _> = checked.sources.iter().zip(&checked.tables).collect();
     for (index, source) in copies {

@@ -135,7 +135,11 @@ impl TargetReader for Reader {
     }
 
     fn embedded_tables(&self, table: u64) -> Vec<u64> {
-        let names = Vec::from_iter(self.definition(table).into_iter().flat_map(Table::embedded_names));
+        let names: Vec<_> = self
+            .definition(table)
+            .into_iter()
+            .flat_map(Table::embedded_names)
+            .collect();
         let embedded = self
             .joined
             .iter()
@@ -168,11 +172,13 @@ impl TargetReader for Reader {
             for index in self.cluster.list(alias_of(table), "").await?.values() {
                 let TargetTable { storage, mismatches } = found.entry(table.id).or_default();
                 storage.push_str(&identity(index));
+
                 let mut fields = object(&index["mappings"]["properties"]);
                 fields.remove(DIGESTS);
                 for embedding in self.definition(table.id).iter().flat_map(|root| &root.embeddings) {
                     fields.remove(&embedding.field);
                 }
+
                 let missing = table
                     .columns
                     .iter()

@@ -114,7 +114,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Queues a document whose row is unchanged, with new embedded rows. No other document needs to follow it.
+    /// Queues a document whose own row is unchanged, with new embedded rows. It outdates no other document.
     pub(crate) async fn put_joined(
         &mut self,
         state: &mut State,

@@ -54,11 +54,13 @@ impl Audit {
         let hits = self.scroll.next_page().await?;
         let rows = read_rows(shape, &hits)?;
         let mut joiner = Joiner::new(&cluster.admin, shape, &rows);
+
         for (hit, row) in hits.into_iter().zip(&rows) {
             let embedded = joiner.next(&self.state).await.map_err(|error| match error {
                 TargetError::Target(error) => error,
                 TargetError::Fenced | TargetError::Table(_) => ConnectorError::external(error.to_string()),
             })?;
+
             let fields = embedded.differences(&shape.embedded, hit.source.as_deref());
             if !fields.is_empty() {
                 let key = shape.positions(&shape.place.definition.key);

@@ -83,7 +83,7 @@ impl Changes {
 /// Matches the documents that have a row's key or join value, but not its version.
 pub(super) fn outdated_query(rows: &[WrittenRow]) -> Json {
     let clauses = rows.iter().map(|row| {
-        let read = Vec::from_iter([row.key].into_iter().chain(row.join).map(term));
+        let read: Vec<_> = [row.key].into_iter().chain(row.join).map(term).collect();
         let current = Vec::from_iter(
             row.version
                 .map(|version| json!({ "term": { DIGESTS: term(version) } })),

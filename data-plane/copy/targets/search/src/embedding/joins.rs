@@ -76,6 +76,7 @@ impl<'a> Joiner<'a> {
             MAX_PAGE_BYTES
         };
         self.matches.clear();
+
         for field in &self.root.embedded {
             let mut chain = Vec::<Matches>::new();
             for step in &field.steps {
@@ -92,6 +93,7 @@ impl<'a> Joiner<'a> {
             }
             self.matches.push(chain);
         }
+
         self.covered = page.len();
         // Grow again, so that one large document does not slow down all later ones.
         if page.len() == 1 || self.free_bytes > MAX_PAGE_BYTES / 2 {
@@ -184,12 +186,11 @@ fn query(shape: &Shape, step: &Step, values: &[Vec<u8>]) -> Json {
         Kind::Decimal => String::from_utf8_lossy(value).parse().is_ok_and(f64::is_finite),
         _ => true,
     };
-    let tuples = Vec::from_iter(
-        values
-            .iter()
-            .filter(fits)
-            .map(|value| cells::encode([Cell::Value(value)])),
-    );
+    let tuples: Vec<_> = values
+        .iter()
+        .filter(fits)
+        .map(|value| cells::encode([Cell::Value(value)]))
+        .collect();
     shape.query(&Lookup {
         place: shape.place.clone(),
         reference: join_reference(field.column),

@@ -69,6 +69,7 @@ impl EmbeddedField {
             let found = table.columns.iter().position(|column| column.id == id);
             found.expect("a rule is resolved together with its root's definition")
         };
+
         let mut salt = digest(0, &embedding.identity());
         let mut previous = root;
         let mut steps = Vec::new();
@@ -79,10 +80,11 @@ impl EmbeddedField {
                 let path = format!("{}.{}", embedding.field, field.name);
                 field.template_type = index.template_fields.get(&path).cloned();
             }
-            let mut order = Vec::from_iter(table.key.iter().map(|id| position(table, *id)));
+            let mut order: Vec<_> = table.key.iter().map(|id| position(table, *id)).collect();
             if order.is_empty() {
                 order.extend(0..table.columns.len());
             }
+
             salt = salt.wrapping_add(1);
             steps.push(Arc::new(Step {
                 salt,
@@ -94,6 +96,7 @@ impl EmbeddedField {
             }));
             previous = table;
         }
+
         Self {
             name: embedding.field.clone(),
             steps,
@@ -134,6 +137,7 @@ impl EmbeddedField {
             }
             rows = joined;
         }
+
         rows.sort_by(|one, other| self.last_step().compare(one, other));
         embedded.values.push(self.to_json(&rows));
         Some(())
@@ -268,7 +272,8 @@ impl Embedded {
                 .get(&field.name)
                 .is_none_or(|json| json.get().as_bytes() != value.as_slice())
         });
-        let mut names = Vec::from_iter(differing.map(|(field, _)| field.name.clone()));
+        let mut names: Vec<_> = differing.map(|(field, _)| field.name.clone()).collect();
+
         let digests = stored_digests(source)
             .into_iter()
             .filter(|digest| digest.len() == DIGEST_CHARS);
