@@ -99,10 +99,29 @@ pub struct Writer {
     /// The groups of loads that share a snapshot, by `LoadId::family`.
     families: BTreeMap<u64, Family>,
     family_count: u64,
-    /// The earliest position at which a load can end or a scan can begin. Earlier commits skip checking the loads.
-    loads_due_at: u64,
+    loads_due: LoadsDue,
     /// When an idle commit is due, or `None` for at once.
     idle_at: Option<Instant>,
+}
+
+/// When a load can next end or a scan can begin. Earlier commits skip checking the loads. Earlier values sort first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum LoadsDue {
+    AtNextCommit,
+    AtPosition(u64),
+    /// No load is waiting for the stream.
+    Never,
+}
+
+impl LoadsDue {
+    fn is_reached(self, position: u64) -> bool {
+        self <= Self::AtPosition(position)
+    }
+
+    /// Makes the check due at `position`, unless it is due earlier.
+    fn bring_forward(&mut self, position: u64) {
+        *self = Self::AtPosition(position).min(*self);
+    }
 }
 
 impl Writer {
@@ -122,7 +141,7 @@ impl Writer {
             loads: BTreeMap::new(),
             families: BTreeMap::new(),
             family_count: 0,
-            loads_due_at: 0,
+            loads_due: LoadsDue::AtNextCommit,
             idle_at: None,
         }
     }
@@ -222,7 +241,7 @@ impl Writer {
                 last.lineage
             },
         });
-        if self.position() >= self.loads_due_at {
+        if self.loads_due.is_reached(self.position()) {
             self.complete_loads();
         }
     }

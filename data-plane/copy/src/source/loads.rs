@@ -13,7 +13,7 @@ use foldhash::{HashMap, HashSet};
 use super::draft::Owner;
 use super::overlap::{Overlap, OverlapError};
 use super::spool::Spool;
-use super::{FULL_BYTES, Writer, tables};
+use super::{FULL_BYTES, LoadsDue, Writer, tables};
 use crate::cells::{self, MAX_ROW_BYTES};
 use crate::messages::entry::Kind;
 use crate::messages::{Change, Layout, LoadBegin, LoadEnd, LoadRows, Operation, Problem, Scan, Transaction};
@@ -344,7 +344,7 @@ impl Writer {
         };
 
         // Recheck at the next commit: the rest of the family may have been waiting only for this load.
-        self.loads_due_at = 0;
+        self.loads_due = LoadsDue::AtNextCommit;
         if let Some(family) = self.families.get_mut(&load.id.family)
             && family.members.remove(&table)
             && family.members.is_empty()
@@ -390,12 +390,12 @@ impl Writer {
     /// Sends the spooled changes of finished loads, and ends those that have caught up with the stream.
     /// Also begins the scans that were waiting for the stream.
     pub(super) fn complete_loads(&mut self) {
-        self.loads_due_at = 0;
+        self.loads_due = LoadsDue::AtNextCommit;
         if self.loads.is_empty() || self.is_in_transaction() {
             return;
         }
 
-        self.loads_due_at = u64::MAX;
+        self.loads_due = LoadsDue::Never;
         self.begin_reached_scans();
 
         let finished = self.families.iter().filter(|(_, family)| {
@@ -418,7 +418,7 @@ impl Writer {
                 }
                 self.families.remove(&number);
             } else {
-                self.loads_due_at = self.loads_due_at.min(end);
+                self.loads_due.bring_forward(end);
             }
         }
     }

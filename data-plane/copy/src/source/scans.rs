@@ -98,7 +98,7 @@ impl Writer {
                 load.stage = Stage::SendingRows;
                 reached.extend(load.scan.clone().map(|scan| (table, scan)));
             } else {
-                self.loads_due_at = self.loads_due_at.min(awaited);
+                self.loads_due.bring_forward(awaited);
             }
         }
         for (table, scan) in reached {
