@@ -10,12 +10,8 @@ use towpath_connector_kit::{Backoff, Jitter};
 const STEP_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(500), MAX_STEP_DELAY).with_jitter(Jitter::None);
 const MAX_STEP_DELAY: Duration = Duration::from_secs(8);
-const LOAD_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MAX_LOAD_DELAY).with_jitter(Jitter::None);
-const MAX_LOAD_DELAY: Duration = Duration::from_secs(30);
 /// The retry delay, as a multiple of the failed attempt's duration. It leaves most of the time to other tables.
-const COST_FACTOR: u32 = 4;
-/// The reload backoff of a table resets after this time without a load.
-const LOADS_FORGOTTEN_AFTER: Duration = Duration::from_secs(15 * 60);
+pub(super) const COST_FACTOR: u32 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Queue {
@@ -39,9 +35,6 @@ pub(super) struct Schedule {
 struct Attempts {
     due_at: Option<Instant>,
     failed_steps: u32,
-    repeated_loads: u32,
-    /// When the latest load began, and when it last made progress.
-    load: Option<(Instant, Instant)>,
 }
 
 impl Schedule {
@@ -96,36 +89,10 @@ impl Schedule {
         self.postpone(number, now + delay);
     }
 
-    /// Delays a table's next load after a fault, with backoff. Returns whether another fault forced a load recently.
-    pub(super) fn delay_load(&mut self, number: u64, now: Instant) -> bool {
-        let attempts = self.attempts.entry(number).or_default();
-        let (began, ended) = attempts.load.take().unwrap_or((now, now));
-        if now - ended > LOADS_FORGOTTEN_AFTER {
-            attempts.repeated_loads = 0;
-        }
-        let retries = attempts.repeated_loads.checked_sub(1);
-        attempts.repeated_loads = attempts.repeated_loads.saturating_add(1);
-        attempts.failed_steps = 0;
-        let delay = |retries| {
-            LOAD_BACKOFF
-                .wait_after(retries)
-                .max((ended - began) * COST_FACTOR.min(retries))
-        };
-        self.postpone(number, now + retries.map_or(Duration::ZERO, delay));
-        retries.is_some()
-    }
-
-    pub(super) fn mark_load_begun(&mut self, number: u64, now: Instant) {
-        self.attempts.entry(number).or_default().load = Some((now, now));
-    }
-
-    pub(super) fn mark_load_progress(&mut self, number: u64, now: Instant) {
-        self.attempts
-            .entry(number)
-            .or_default()
-            .load
-            .get_or_insert((now, now))
-            .1 = now;
+    /// Postpones a table that starts over with a new load, and forgets its failed steps.
+    pub(super) fn restart_at(&mut self, number: u64, at: Instant) {
+        self.attempts.entry(number).or_default().failed_steps = 0;
+        self.postpone(number, at);
     }
 
     fn dequeue(&mut self, number: u64) -> (Instant, u64) {

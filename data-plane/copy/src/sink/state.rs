@@ -15,6 +15,7 @@ use crate::messages::{
 };
 
 const FORMAT: u32 = 1;
+pub(super) const NOT_COPIED: &str = "the source had stopped sending changes";
 const CATCHING_UP: &str =
     "its changes are waiting for an index build, a merge or a related table, or are being applied";
 const JOURNAL_LOST: &str =
@@ -356,6 +357,16 @@ impl TableCopy {
             self.progress.cohort = cohort;
             self.hold.visible = 0;
             reason.clone_into(&mut self.progress.reload_reason);
+        }
+    }
+
+    /// Stops copying the table. `departure` says what becomes of it in the target.
+    pub(super) fn depart(&mut self, departure: Departure, cohort: u64) {
+        if self.wanted.take().is_some() || self.progress.departure() != departure {
+            self.freeze(NOT_COPIED, cohort);
+            self.discard_load();
+            self.clear_problems();
+            self.progress.set_departure(departure);
         }
     }
 

@@ -6,6 +6,7 @@ use std::mem::take;
 
 use foldhash::HashMap;
 
+use super::cascades::TableSet;
 use super::state::{TableCopy, name_of};
 use super::target::{Place, Role};
 use crate::messages::{Name, Reference, Table};
@@ -40,6 +41,18 @@ impl Tables {
 
     pub(super) fn with_id(&self, id: u64) -> Option<&TableCopy> {
         self.get(*self.by_id.get(&id)?)
+    }
+
+    /// The table number of a source table.
+    pub(super) fn number_of(&self, id: u64) -> Option<u64> {
+        self.with_id(id).map(|table| table.progress.number)
+    }
+
+    /// See [`TableCopy::places`].
+    pub(super) fn places(&self, table_set: TableSet, id: u64) -> Vec<Place> {
+        self.with_id(id)
+            .map(|table| table.places(table_set))
+            .unwrap_or_default()
     }
 
     /// The wanted definition of a source table.
@@ -118,6 +131,20 @@ impl Tables {
 
     pub(super) fn has_changes(&self) -> bool {
         !self.undo.is_empty()
+    }
+
+    /// Whether the sink had parked the table before the open transaction.
+    pub(super) fn was_parked(&self, number: u64) -> bool {
+        self.committed(number).is_some_and(TableCopy::has_failed)
+    }
+
+    /// The tables that the open transaction has frozen, and that are still copied.
+    pub(super) fn newly_frozen(&self) -> impl Iterator<Item = &TableCopy> {
+        self.undo.iter().filter_map(|(number, before)| {
+            let after = self.get(*number)?;
+            let was_frozen = before.as_ref()?.progress.is_frozen;
+            (after.wanted.is_some() && after.progress.is_frozen && !was_frozen).then_some(after)
+        })
     }
 
     /// Changes or adds a table. Removes the table if `change` leaves it without any definition.

@@ -19,8 +19,9 @@ use towpath_connector_kit::Backoff;
 use tracing::warn;
 
 use super::lookup::Found;
-use super::machine::{Machine, Step, activity};
+use super::machine::{Machine, activity};
 use super::settings::Settings;
+use super::step::Step;
 use super::target::{Jobs, ProgressReporter, TableFault, Target, TargetError};
 
 const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
@@ -188,7 +189,10 @@ impl<T: Target> Started<T> {
             token,
             Instant::now(),
         )?;
-        machine.has_jobs = self.target.jobs().is_some();
+        if self.target.jobs().is_some() {
+            machine.enable_jobs();
+        }
+
         self.context.report_copy(machine.report());
         self.is_connected = true;
         Ok(self.machine.insert(machine))
@@ -240,8 +244,8 @@ impl<T: Target> Started<T> {
 
     async fn perform_steps(&mut self, partition: &TopicPartition) -> Result<(), TargetError> {
         let machine = self.machine.as_mut().expect("a connection has a machine");
-        machine.is_repeating = self.outage.is_some();
-        machine.commit_interval = self.target.commit_interval();
+        machine.adjust_grouping(self.target.commit_interval(), self.outage.is_some());
+
         let mut has_sought = false;
         machine.poll_job(|| self.target.jobs().is_some_and(Jobs::is_ready));
         while let Some(step) = machine.step(Instant::now())? {

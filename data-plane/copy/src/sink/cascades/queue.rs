@@ -14,8 +14,8 @@ use super::rows::Trigger;
 use crate::messages::Problem;
 use crate::references::Effect;
 use crate::sink::lookup::Found;
-use crate::sink::machine::Step;
 use crate::sink::merge::Merger;
+use crate::sink::step::Step;
 use crate::sink::target::{Action, FaultKind, Mark, Place, TableFault};
 use crate::spill;
 

@@ -1,21 +1,19 @@
-//! Translates definitions and rows as they enter the machine, and counts the values that this changes.
+//! Converts rows to the target's types as they enter the machine, and counts the values that this changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use towpath_connect::copy::ChangedValues;
-use towpath_connect::{Finding, FindingKind, Severity};
 
-use super::Machine;
+use super::ledger::Ledger;
 use crate::cells::{Cell, Cells};
-use crate::keys::CASTS;
-use crate::messages::{
-    Catalog, Change, Conversion, Layout, LoadRows, Name, Problem, Reference, Table, Translation, TypeKind,
-};
+use crate::messages::{Change, Conversion, Layout, Name, Problem, Reference, Table, Translation, TypeKind};
+use crate::sink::cascades::Cascades;
 use crate::sink::state::{TableCopy, name_of};
+use crate::sink::tables::Tables;
 use crate::sink::target::{FaultKind, Place, Role, TableFault};
-use crate::translation::{Converted, Embeddings, table_collision};
+use crate::translation::Converted;
 
 const OTHER_CONVERSION: &str = "a column's type or cast rule has changed";
 
@@ -31,50 +29,10 @@ pub(super) struct Cast {
     cells: Vec<(u32, Option<Conversion>)>,
 }
 
-impl Machine {
-    pub(super) fn translate(
-        &self,
-        source: Table,
-        embeddings: &Embeddings,
-    ) -> (Table, Option<Arc<Translation>>) {
-        let (mut table, translation) = self.translator.translate(&self.stream.engine, &source);
-        embeddings.apply(&mut table);
-        if let Some(visible) = self
-            .tables
-            .with_id(source.id)
-            .and_then(|known| known.visible.as_ref())
-            && self.translator.table_name(name_of(&source)).is_err()
-        {
-            table.name.clone_from(&visible.name);
-        }
-        (table, translation.map(Arc::new))
-    }
-
-    /// Returns a catalog of the tables that must be translated again, because the rules or the target's version changed.
-    pub(super) fn retranslation(&mut self) -> Option<Catalog> {
-        if self.is_translated || self.stream.engine.is_empty() {
-            return None;
-        }
-        let embeddings = self.embeddings();
-        let outdated = self.tables.iter().filter_map(|table| {
-            let wanted = table.wanted.as_deref()?;
-            let source = table.source()?;
-            let (definition, translation) = self.translate(source.clone(), &embeddings);
-            (definition != *wanted || translation != table.translation).then(|| source.clone())
-        });
-        let tables = Vec::from_iter(outdated);
-        self.is_translated = tables.is_empty();
-        (!tables.is_empty()).then(|| Catalog {
-            position: self.stream.catalog_position,
-            tables,
-            ..Catalog::default()
-        })
-    }
-
+impl Cast {
     /// Returns the converter for rows of `layout`, or `None` if they need no conversion.
-    pub(super) fn cast(&self, place: &Place, layout: &Layout) -> Result<Option<Cast>, TableFault> {
-        let translation = self
-            .tables
+    pub(super) fn new(place: &Place, layout: &Layout, tables: &Tables) -> Result<Option<Self>, TableFault> {
+        let translation = tables
             .get(place.number)
             .and_then(|table| table.translation.as_ref());
         let Some(translation) = translation.filter(|translation| !translation.conversions.is_empty()) else {
@@ -87,76 +45,55 @@ impl Machine {
         {
             return Err(place.fault(FaultKind::Rejected, translation.rejection(*column)));
         }
+
         let cells = layout
             .columns
             .iter()
             .map(|id| (*id, translation.conversions.get(id).copied()));
-        Ok(Some(Cast {
+        Ok(Some(Self {
             place: place.clone(),
             translation: Arc::clone(translation),
             cells: cells.collect(),
         }))
     }
 
-    pub(super) fn cast_change(&mut self, cast: &Cast, change: &Change) -> Result<Change, TableFault> {
-        let key = &cast.place.definition.key;
+    pub(super) fn convert_change(
+        &self,
+        change: &Change,
+        ledger: &mut Ledger,
+        cascades: &mut Cascades,
+    ) -> Result<Change, TableFault> {
+        let key = &self.place.definition.key;
         let old = change
             .old
             .as_ref()
-            .map(|old| cast.convert(old, key))
+            .map(|old| self.convert(old, key))
             .transpose()?;
         Ok(Change {
             old: old.map(|(old, _)| old),
-            new: self.convert_and_count(cast, &change.new)?,
+            new: self.convert_and_count(&change.new, ledger, cascades)?,
             ..*change
         })
     }
 
-    pub(super) fn cast_rows(&mut self, staging: &Place, mut rows: LoadRows) -> Result<LoadRows, TableFault> {
-        if let Some(cast) = self.cast(staging, &staging.definition.layout())? {
-            rows.rows = self.convert_and_count(&cast, &rows.rows)?;
-        }
-        Ok(rows)
-    }
-
-    /// Returns a problem if the two tables have different source names that translate to the same target name.
-    pub(super) fn name_collision(&self, number: u64, holder: u64) -> Option<Problem> {
-        let table = self.tables.get(number)?;
-        let holder = self.tables.get(holder)?;
-        (table.wanted.as_ref()?.name == holder.wanted.as_ref()?.name
-            && table.source_name() != holder.source_name())
-        .then(|| table_collision(table.source_name(), holder.source_name()))
-    }
-
-    pub(super) fn cast_findings(&self) -> Vec<Finding> {
-        if !self.committed.has_catalog {
-            return Vec::new();
-        }
-        let copied = || self.tables.iter().filter(|table| table.wanted.is_some());
-        let notes = copied()
-            .filter_map(|table| Some((table.source_name(), table.translation.as_ref()?.notes.as_slice())));
-        let remarks = self
-            .translator
-            .remarks(&Vec::from_iter(copied().filter_map(TableCopy::source)), notes);
-        let notice =
-            |remark: String| Finding::new(FindingKind::Setting, Severity::Notice, remark, "").with_key(CASTS);
-        remarks.into_iter().map(notice).collect()
-    }
-
-    fn convert_and_count(&mut self, cast: &Cast, rows: &[u8]) -> Result<Bytes, TableFault> {
-        let (rows, counts) = cast.convert(rows, &[])?;
+    /// Converts whole rows, and adds the changed values to the table's counts.
+    pub(super) fn convert_and_count(
+        &self,
+        rows: &[u8],
+        ledger: &mut Ledger,
+        cascades: &mut Cascades,
+    ) -> Result<Bytes, TableFault> {
+        let (rows, counts) = self.convert(rows, &[])?;
         for (column, count) in counts {
             // A changed value makes its column unusable for cascade lookups, so the cached plans are outdated.
-            self.open.cascades.forget_plans();
-            self.tables.update(cast.place.number, |table| {
-                table.add_changed(cast.place.role, column, count);
+            cascades.forget_plans();
+            ledger.update(self.place.number, |table| {
+                table.add_changed(self.place.role, column, count);
             });
         }
         Ok(rows)
     }
-}
 
-impl Cast {
     /// Converts any number of rows. If `key` lists columns, the cells of all other columns become null.
     fn convert(&self, rows: &[u8], key: &[u32]) -> Result<(Bytes, Counts), TableFault> {
         let mut out = Vec::with_capacity(rows.len());
@@ -349,4 +286,21 @@ impl TableCopy {
         };
         *counts.entry(column).or_default() += count;
     }
+}
+
+/// Fails if a cast has changed a key. A collision would then look like a row that was read twice.
+pub(super) fn require_exact_keys(staging: &Place, tables: &Tables) -> Result<(), TableFault> {
+    let counts = tables
+        .get(staging.number)
+        .and_then(|table| table.changed.as_ref());
+    if counts.is_some_and(|counts| {
+        staging
+            .definition
+            .key
+            .iter()
+            .any(|id| counts.staging.contains_key(id))
+    }) {
+        return Err(staging.fault(FaultKind::Diverged, Problem::new("a cast has changed a key", "")));
+    }
+    Ok(())
 }

@@ -1,240 +1,299 @@
-//! Applies the entries that decide which tables exist, and which of them can still follow the stream.
+//! Applies the source's catalogs, which decide which tables exist, and which of them can still follow the stream.
 
 use std::sync::Arc;
 
 use foldhash::HashSet;
+use towpath_connect::{Finding, FindingKind, Severity};
 
-use super::faults::Interruption;
-use super::{MAX_TABLES, Machine};
-use crate::messages::{Catalog, Departure, ResumableLoad, Start, Table};
-use crate::references::Folder;
+use super::grouping::MAX_TABLES;
+use super::ledger::Ledger;
+use super::names::Names;
+use super::transaction::OpenTransaction;
+use super::{embedding, holds};
+use crate::keys::CASTS;
+use crate::messages::{Catalog, Departure, Prune, Table, Translation};
+use crate::sink::cascades::TableSet;
 use crate::sink::difference::Difference;
-use crate::sink::state::TableCopy;
-use crate::sink::target::{Action, Alteration, Atomicity, Role};
+use crate::sink::state::{NOT_COPIED, TableCopy, name_of};
+use crate::sink::target::{Action, Alteration, Role};
+use crate::translation::{Embeddings, Translator};
 
-const OTHER_ORIGIN: &str = "the source is now another database";
-const OTHER_HISTORY: &str = "the source may lack transactions that the copy has";
-const OTHER_LOG: &str = "the source could not continue where it had stopped reading its log";
-const RECORDS_MISSING: &str = "the topic no longer has changes that the copy lacks";
-const NOT_COPIED: &str = "the source had stopped sending changes";
 const OTHER_GENERATION: &str = "its settings in the source have changed, or rows may have changed in a way that the log does not explain";
 const OLDER_DEFINITION: &str = "the source has sent an older definition than the copy has";
 const OTHER_KEY: &str = "the key has changed";
-pub(super) const OTHER_REFRESH: &str =
+const OTHER_REFRESH: &str =
     "a resync was requested, or partitions have changed, or the source has changed rows without logging them";
 
-impl Machine {
-    pub(super) fn start(&mut self, start: Start) {
-        let stream = &self.stream;
-        let is_other_origin = start.origin != stream.origin;
-        let is_confirmed = stream.origin.is_empty() || (start.resync != 0 && start.resync != stream.resync);
-        // The copy may hold the only good data, so only an operator may have it overwritten.
-        let is_refused = (is_other_origin || stream.is_forked)
-            && !is_confirmed
-            && self.tables.iter().any(|table| table.visible.is_some());
-        let loss = if is_other_origin {
-            Some(OTHER_ORIGIN)
-        } else if stream.is_forked || (stream.is_unconfirmed && is_confirmed) {
-            Some(OTHER_HISTORY)
-        } else if start.log != stream.log {
-            Some(OTHER_LOG)
-        } else {
-            (start.position > stream.position).then_some(RECORDS_MISSING)
+/// The rules that turn the source's definitions into the target's.
+///
+/// # Invariants
+///
+/// - Every wanted definition in the [`Ledger`] has been translated, so the rest of the sink sees only the target's types.
+/// - A table whose rows do not fit its new definition is frozen, never altered.
+/// - The definitions count as current only after a check has found that the rules would change none of them.
+#[derive(Debug)]
+pub(super) struct Definitions {
+    translator: Translator,
+    names: Names,
+    /// Whether the committed definitions are known to be translated with the current rules.
+    is_translated: bool,
+}
+
+impl Definitions {
+    pub(super) fn new(translator: Translator, names: Names, ledger: &Ledger) -> Self {
+        let mut definitions = Self {
+            translator,
+            names,
+            is_translated: false,
         };
-        for number in self
-            .tables
-            .numbers(|table| loss.is_some() || table.is_receiving())
-        {
-            self.tables.update(number, TableCopy::discard_load);
-        }
-        for number in self.tables.numbers(|table| table.hold.load.is_some()) {
-            self.update_load(number, ResumableLoad::pause);
-        }
-        self.stream.has_catalog = false;
-        self.stream.early_catalogs = 0;
-        self.open.has_start = true;
-        self.stream.refused_origin = is_refused.then(|| start.origin.clone());
-        if is_refused {
-            return;
-        }
-        if let Some(reason) = loss {
-            let cohort = self.new_number();
-            for number in self.tables.numbers(|_| true) {
-                self.tables.update(number, |table| {
-                    table.freeze(reason, cohort);
-                    table.progress.cohort = table.visible.as_ref().map_or(0, |_| cohort);
-                    if is_other_origin {
-                        depart(table, Departure::Released, cohort);
-                        table.progress.id = None;
-                    }
-                });
-            }
-            self.stream.position = start.position;
-            self.stream.catalog_position = 0;
-            self.stream.lineage = 0;
-        }
-        let stream = &mut self.stream;
-        stream.engine = start.engine;
-        stream.origin = start.origin;
-        stream.log = start.log;
-        stream.is_forked = false;
-        stream.is_unconfirmed = stream.lineage != 0;
-        stream.resync = start.resync;
-        stream.request = start.request;
-        stream.fingerprint = start.fingerprint;
+        // The first report must already tell whether the rules have changed.
+        definitions.check_translations(ledger);
+        definitions
     }
 
-    /// Applies a catalog within the open transaction, or returns the [`Interruption`] that prevents this.
-    pub(super) fn receive_catalog(&mut self, catalog: Catalog) -> Result<(), Interruption> {
-        self.open.catalog_count += 1;
-        if self.open.catalog_count <= self.stream.early_catalogs {
-            return Ok(());
-        }
-        // DDL would implicitly commit earlier rows, so the catalog needs its own transaction.
-        // No rows precede a run's first catalog.
-        if self.atomicity == Atomicity::Rows && !self.open.has_start {
-            return Err(Interruption::EarlyCatalog(Box::new(catalog)));
-        }
-        self.catalog(catalog);
-        let is_written = |number| self.open.has_cascaded || self.open.written.contains(&number);
-        if self
-            .tables
-            .changed()
-            .any(|number| is_written(number) && self.is_newly_frozen(number))
-        {
-            return Err(Interruption::FrozenInTransaction);
-        }
-        Ok(())
+    /// Until changed rules are applied, a table can look live although it needs a reload or another name.
+    pub(super) fn follow_rules(&self, ledger: &Ledger) -> bool {
+        self.is_translated || ledger.committed().engine.is_empty()
     }
 
-    pub(super) fn catalog(&mut self, mut catalog: Catalog) {
+    /// Returns a catalog of the tables that must be translated again, because the rules or the target's version changed.
+    pub(super) fn check_translations(&mut self, ledger: &Ledger) -> Option<Catalog> {
+        if self.is_translated || ledger.stream().engine.is_empty() {
+            return None;
+        }
+
+        let embeddings = embedding::current(&self.translator, ledger);
+        let outdated = ledger.tables().iter().filter_map(|table| {
+            let wanted = table.wanted.as_deref()?;
+            let source = table.source()?;
+            let (definition, translation) = self.translate(source, &embeddings, ledger);
+            (definition != *wanted || translation != table.translation).then(|| source.clone())
+        });
+        let tables: Vec<_> = outdated.collect();
+
+        self.is_translated = tables.is_empty();
+        (!tables.is_empty()).then(|| Catalog {
+            position: ledger.stream().catalog_position,
+            tables,
+            ..Catalog::default()
+        })
+    }
+
+    /// Applies a catalog in the open transaction. Returns the tables that were parked because their names are not free.
+    #[must_use]
+    pub(super) fn apply(
+        &self,
+        mut catalog: Catalog,
+        ledger: &mut Ledger,
+        open: &mut OpenTransaction,
+    ) -> Vec<u64> {
         for folding in &catalog.foldings {
-            if self
-                .foldings
-                .get(&folding.name)
-                .is_none_or(|known| known.folding() != folding)
-            {
-                self.foldings
-                    .insert(folding.name.clone(), Arc::new(Folder::new(folding)));
-                self.has_new_foldings = true;
-            }
+            ledger.add_folding(folding);
         }
+
         // A replayed, older catalog still describes the changes that follow.
         // Alterations cannot be undone, so differing tables reload.
-        let is_older = catalog.position < self.stream.catalog_position;
-        self.stream.catalog_position = catalog.position.max(self.stream.catalog_position);
-        self.flush();
-        let bases = self.held_bases();
-        let cohort = self.new_number();
-        for (ids, departure) in [
-            (&catalog.dropped, Departure::Dropped),
-            (&catalog.released, Departure::Released),
-        ] {
-            for id in ids {
-                if let Some(number) = self.tables.with_id(*id).map(|table| table.progress.number) {
-                    self.tables
-                        .update(number, |table| depart(table, departure, cohort));
-                }
-            }
-        }
-        if catalog.is_complete {
-            self.stream.has_catalog = true;
-            let listed = HashSet::from_iter(catalog.tables.iter().map(|table| table.id));
-            let is_unlisted = |table: &TableCopy| {
-                table
-                    .wanted
-                    .as_ref()
-                    .is_some_and(|wanted| !listed.contains(&wanted.id))
-            };
-            for number in self.tables.numbers(is_unlisted) {
-                self.tables
-                    .update(number, |table| depart(table, Departure::Unspecified, cohort));
-            }
-        }
-        let embeddings = self.resolve_embeddings(&mut catalog.tables);
-        for definition in catalog.tables {
-            self.adopt_foreign_keys(&definition);
-            let (definition, translation) = self.translate(definition, &embeddings);
-            let known = self.tables.with_id(definition.id);
-            if known.is_none_or(|table| {
-                table.wanted.as_deref() != Some(&definition) || table.translation != translation
+        let stream = ledger.stream_mut();
+        let is_older = catalog.position < stream.catalog_position;
+        stream.catalog_position = catalog.position.max(stream.catalog_position);
+
+        open.flush(ledger);
+        let bases = holds::bases(ledger);
+        let cohort = ledger.new_number();
+        apply_departures(&catalog, cohort, ledger);
+
+        let embeddings = embedding::resolve(&mut catalog.tables, &self.translator, ledger);
+        for source in catalog.tables {
+            embedding::adopt_foreign_keys(&source, ledger);
+            let (definition, translation) = self.translate(&source, &embeddings, ledger);
+
+            let known = ledger.tables().with_id(definition.id);
+            if known.is_some_and(|table| {
+                table.wanted.as_deref() == Some(&definition) && table.translation == translation
             }) {
-                let number = known
-                    .map(|table| table.progress.number)
-                    .unwrap_or_else(|| self.new_number());
-                self.tables.update(number, |table| {
-                    if is_older {
-                        table.freeze(OLDER_DEFINITION, cohort);
-                        table.discard_load();
-                    }
-                    table.set_translation(translation, cohort);
-                    define(table, definition, cohort);
-                });
+                continue;
             }
+
+            let number = known.map(|table| table.progress.number);
+            let number = number.unwrap_or_else(|| ledger.new_number());
+            ledger.update(number, |table| {
+                if is_older {
+                    table.freeze(OLDER_DEFINITION, cohort);
+                    table.discard_load();
+                }
+                table.set_translation(translation, cohort);
+                define(table, definition, cohort);
+            });
         }
-        self.inherit_names();
-        self.reload_redefined(&bases, cohort);
-        self.follow_definitions();
+
+        self.names.inherit_all(ledger);
+        holds::reload_redefined(&bases, cohort, ledger);
+
+        // Steps that cannot run now are left to maintenance.
+        let changed: Vec<_> = ledger.tables().changed().collect();
+        let parked = self.drop_and_rename(&changed, ledger, open);
+        hold_for_new_indexes(&changed, ledger, open);
+        alter_unheld(&changed, ledger, open);
+        parked
     }
 
-    /// Drops, renames and alters the target's tables in the open transaction.
-    /// Steps that cannot run now are left to maintenance.
-    fn follow_definitions(&mut self) {
-        let changed = Vec::from_iter(self.tables.changed());
-        let unparked = Vec::from_iter(changed.iter().copied().filter(|number| !self.was_parked(*number)));
+    /// Reports what the cast and embedding rules do or fail to do.
+    pub(super) fn findings(&self, ledger: &Ledger) -> Vec<Finding> {
+        if !ledger.committed().has_catalog {
+            return Vec::new();
+        }
+
+        let copied = || ledger.tables().iter().filter(|table| table.wanted.is_some());
+        let sources: Vec<_> = copied().filter_map(TableCopy::source).collect();
+        let notes = copied()
+            .filter_map(|table| Some((table.source_name(), table.translation.as_ref()?.notes.as_slice())));
+        let remarks = self.translator.remarks(&sources, notes);
+
+        let notice =
+            |remark: String| Finding::new(FindingKind::Setting, Severity::Notice, remark, "").with_key(CASTS);
+        let mut findings: Vec<_> = remarks.into_iter().map(notice).collect();
+        findings.extend(embedding::findings(&self.translator, ledger));
+        findings
+    }
+
+    fn translate(
+        &self,
+        source: &Table,
+        embeddings: &Embeddings,
+        ledger: &Ledger,
+    ) -> (Table, Option<Arc<Translation>>) {
+        let (mut table, translation) = self.translator.translate(&ledger.stream().engine, source);
+        embeddings.apply(&mut table);
+
+        let known = ledger.tables().with_id(source.id);
+        if let Some(visible) = known.and_then(|known| known.visible.as_ref())
+            && self.translator.table_name(name_of(source)).is_err()
+        {
+            table.name.clone_from(&visible.name);
+        }
+        (table, translation.map(Arc::new))
+    }
+
+    /// Returns the tables that were parked because their names are not free.
+    fn drop_and_rename(&self, changed: &[u64], ledger: &mut Ledger, open: &mut OpenTransaction) -> Vec<u64> {
+        let tables = ledger.tables();
+        let unparked = changed
+            .iter()
+            .copied()
+            .filter(|number| !tables.was_parked(*number));
+        let unparked: Vec<_> = unparked.collect();
+
         let is_dropped = |number: &u64| {
-            self.tables
+            tables
                 .get(*number)
                 .is_some_and(|table| table.progress.departure() == Departure::Dropped)
         };
-        for number in Vec::from_iter(unparked.iter().copied().filter(is_dropped).take(MAX_TABLES)) {
-            self.remove_if_dropped(number);
+        let dropped: Vec<_> = unparked
+            .iter()
+            .copied()
+            .filter(is_dropped)
+            .take(MAX_TABLES)
+            .collect();
+        for number in dropped {
+            self.names.remove_if_dropped(number, ledger, open);
         }
+
+        let mut parked = Vec::new();
         for number in unparked {
-            if self.tables.get(number).is_some_and(TableCopy::is_misnamed) {
-                self.claim_name(number);
+            let is_misnamed = ledger.tables().get(number).is_some_and(TableCopy::is_misnamed);
+            if is_misnamed && !self.names.claim(number, ledger, open) {
+                parked.push(number);
             }
         }
-        self.hold_for_new_indexes(&changed);
-        let mut alterations = Vec::new();
-        for number in changed {
-            self.tables.update(number, |table| {
-                for role in [Role::Visible, Role::Staging] {
-                    if table.journal(role).is_none() {
-                        alterations.extend(alter(table, role));
-                    }
-                }
-            });
-        }
-        if !alterations.is_empty() {
-            self.push(Action::Alter(alterations));
-        }
+        parked
+    }
+}
+
+/// Deletes the rows of a dropped partition, or reloads its table.
+pub(super) fn prune(prune: &Prune, ledger: &mut Ledger, open: &mut OpenTransaction) {
+    if prune.position < ledger.stream().position {
+        return;
     }
 
-    /// Holds the large tables whose indexes change, so that a job can build them.
-    fn hold_for_new_indexes(&mut self, changed: &[u64]) {
-        // Readers must not see a part of a source transaction for as long as the job takes.
-        if !self.open.written.is_empty() || self.open.has_cascaded {
-            return;
-        }
-        for &number in changed {
-            let is_due = |table: &TableCopy| {
-                table.hold.visible == 0
-                    && (table.lacks_only_indexes(Role::Visible) || table.with_new_columns().is_some())
-            };
-            if self.needs_job(&[number]) && self.tables.get(number).is_some_and(is_due) {
-                self.hold(&[number]);
-            }
+    // The predicate cannot wait in a journal, because the columns that it names may be renamed first.
+    if let Some(number) = ledger.tables().number_of(prune.table) {
+        ledger.update(number, |table| table.reload_held(holds::CHANGED_WHILE_HELD, 0));
+    }
+
+    for place in ledger.tables().places(TableSet::Following, prune.table) {
+        let table = ledger.tables().get(place.number);
+        if table.is_some_and(TableCopy::keeps_expressions) {
+            open.push_prune(place, prune.predicate.clone(), ledger);
+        } else {
+            ledger.update(place.number, |table| match place.role {
+                Role::Visible => OTHER_REFRESH.clone_into(&mut table.progress.reload_reason),
+                Role::Staging => table.discard_load(),
+            });
         }
     }
 }
 
-pub(super) fn depart(table: &mut TableCopy, departure: Departure, cohort: u64) {
-    if table.wanted.take().is_some() || table.progress.departure() != departure {
-        table.freeze(NOT_COPIED, cohort);
-        table.discard_load();
-        table.clear_problems();
-        table.progress.set_departure(departure);
+/// Stops copying the tables that the catalog drops, releases or no longer lists.
+fn apply_departures(catalog: &Catalog, cohort: u64, ledger: &mut Ledger) {
+    for (ids, departure) in [
+        (&catalog.dropped, Departure::Dropped),
+        (&catalog.released, Departure::Released),
+    ] {
+        for id in ids {
+            if let Some(number) = ledger.tables().number_of(*id) {
+                ledger.update(number, |table| table.depart(departure, cohort));
+            }
+        }
+    }
+
+    if catalog.is_complete {
+        ledger.stream_mut().has_catalog = true;
+        let listed: HashSet<_> = catalog.tables.iter().map(|table| table.id).collect();
+        let is_unlisted = |table: &TableCopy| {
+            table
+                .wanted
+                .as_ref()
+                .is_some_and(|wanted| !listed.contains(&wanted.id))
+        };
+        for number in ledger.tables().numbers(is_unlisted) {
+            ledger.update(number, |table| table.depart(Departure::Unspecified, cohort));
+        }
+    }
+}
+
+/// Holds the large tables whose indexes change, so that a job can build them.
+fn hold_for_new_indexes(changed: &[u64], ledger: &mut Ledger, open: &mut OpenTransaction) {
+    // Readers must not see a part of a source transaction for as long as the job takes.
+    if open.may_have_written_any() {
+        return;
+    }
+
+    let is_due = |table: &TableCopy| {
+        table.hold.visible == 0
+            && (table.lacks_only_indexes(Role::Visible) || table.with_new_columns().is_some())
+    };
+    for &number in changed {
+        if ledger.needs_job(&[number]) && ledger.tables().get(number).is_some_and(is_due) {
+            holds::hold(&[number], ledger, open);
+        }
+    }
+}
+
+/// Alters the tables that take changes now. Held tables are altered when they catch up.
+fn alter_unheld(changed: &[u64], ledger: &mut Ledger, open: &mut OpenTransaction) {
+    let mut alterations = Vec::new();
+    for &number in changed {
+        ledger.update(number, |table| {
+            for role in [Role::Visible, Role::Staging] {
+                if table.journal(role).is_none() {
+                    alterations.extend(alter(table, role));
+                }
+            }
+        });
+    }
+
+    if !alterations.is_empty() {
+        open.push(Action::Alter(alterations), ledger);
     }
 }
 
@@ -243,6 +302,7 @@ fn define(table: &mut TableCopy, definition: Table, cohort: u64) {
     if staging.is_none_or(|old| old.refresh != definition.refresh || why_stale(old, &definition).is_some()) {
         table.discard_load();
     }
+
     if let Some(visible) = table.following(Role::Visible) {
         if let Some(reason) = why_stale(visible, &definition) {
             table.freeze(reason, cohort);
@@ -250,6 +310,7 @@ fn define(table: &mut TableCopy, definition: Table, cohort: u64) {
             OTHER_REFRESH.clone_into(&mut table.progress.reload_reason);
         }
     }
+
     table.progress.id = Some(definition.id);
     table.progress.set_departure(Departure::Unspecified);
     table.wanted = Some(Arc::new(definition));
@@ -275,6 +336,7 @@ pub(super) fn alter(table: &mut TableCopy, role: Role) -> Option<Alteration> {
         Role::Visible => table.visible = Some(Arc::clone(&definition)),
         Role::Staging => table.staging = table.wanted.clone(),
     }
+
     let differs = !Difference::between(&place.definition, &definition).is_empty();
     differs.then_some(Alteration { place, definition })
 }

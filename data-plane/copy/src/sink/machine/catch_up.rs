@@ -1,5 +1,5 @@
-//! Chooses and paces the steps that bring held tables up to date. Each journal gets at most one step per delivery of
-//! records, so that the other tables stay fresh.
+//! Parks tables, and chooses and paces the steps that bring held tables up to date: alter, scan, index, and then
+//! [drain](super::drains). [`holds`] decides which tables share a journal.
 
 use std::mem::replace;
 use std::sync::Arc;
@@ -8,11 +8,16 @@ use std::time::Duration;
 use foldhash::HashMap;
 use tokio::time::Instant;
 
-use super::Machine;
 use super::catalog::alter;
-use crate::messages::{Problem, ResumableLoad, ScanState};
+use super::drains::{Drain, DrainError};
+use super::jobs::JobSlot;
+use super::ledger::Ledger;
+use super::transaction::OpenTransaction;
+use super::{holds, scans};
+use crate::messages::{ResumableLoad, ScanState};
 use crate::sink::schedule::step_delay;
-use crate::sink::target::{Action, Alteration, FaultKind, Role, TableFault};
+use crate::sink::tables::Tables;
+use crate::sink::target::{Action, Alteration, FaultKind, Page, Pages, Role, TableFault};
 
 /// How much of a journal one transaction drains, in addition to twice what has arrived since the last one.
 const SLICE_BYTES: u64 = 256 << 10;
@@ -24,16 +29,45 @@ const MIN_REJECTION_WAIT: Duration = Duration::from_secs(5);
 /// Keeps one long failed step, such as an index build, from delaying the retries of other journals.
 const MAX_SHARED_COST: Duration = Duration::from_secs(2);
 
-/// When each journal's next step is due. This is not stored, so a restart retries at once.
+/// The state of the held tables that is not stored: whose turn it is, and when to retry. A restart retries at once.
+///
+/// # Invariants
+///
+/// - A transaction has at most one step of one journal, and no records.
+/// - Each journal gets at most one step per delivery of records, so that the other tables stay fresh.
+/// - After a fault in the stream, no journal gets a step until records have committed.
+///   Releasing the table earlier would repeat the fault.
 #[derive(Debug, Default)]
-pub(super) struct Pacing {
+pub(super) struct CatchUp {
     paces: HashMap<u64, Pace>,
-    /// The journals up to this number have had their turn in the current delivery.
-    pub(super) last_turn: u64,
-    /// Whether records must be read again after a fault. Releasing a table earlier would repeat the fault.
-    pub(super) awaits_records: bool,
+    /// The journals below this number have had their turn in the current delivery.
+    next_journal: u64,
+    /// Whether records must be read again after a fault.
+    awaits_records: bool,
+    turn: Option<Turn>,
 }
 
+/// The result of [`CatchUp::plan`].
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Planned {
+    Nothing,
+    /// The open transaction has one journal's step.
+    Step,
+    /// This journal is too long to keep, so its tables must be reloaded.
+    Overflow(u64),
+}
+
+/// What the open transaction does for a journal.
+#[derive(Debug)]
+enum Turn {
+    /// A step that has not drained this journal.
+    Step(u64),
+    /// A drain that needs more pages.
+    Draining(Box<Drain>),
+    Drained(u64),
+}
+
+/// When a journal's next step is due.
 #[derive(Debug, Default)]
 struct Pace {
     retry_at: Option<Instant>,
@@ -53,177 +87,115 @@ enum CatchUpStep {
     Drain,
 }
 
-impl Pacing {
-    pub(super) fn delay(&mut self, journal: u64, cost: Duration, now: Instant) {
-        // Otherwise the lock waits of a few parked tables would leave no time for the stream.
-        let others = self.paces.iter().filter(|(number, _)| **number != journal);
-        let total = cost + others.map(|(_, pace)| pace.cost).sum();
-        let pace = self.paces.entry(journal).or_default();
-        pace.retry_at = Some(now + step_delay(pace.failures, total));
-        pace.failures = pace.failures.saturating_add(1);
-        pace.cost = cost.min(MAX_SHARED_COST);
+impl CatchUp {
+    /// Gives each journal another turn.
+    pub(super) fn note_delivery(&mut self) {
+        self.next_journal = 0;
     }
 
-    pub(super) fn note_drained(&mut self, journal: u64) {
-        let pace = self.paces.entry(journal).or_default();
-        pace.failures = 0;
-        pace.cost = Duration::ZERO;
-        pace.rejected_since = None;
+    pub(super) fn due_at(&self, ledger: &Ledger, jobs: &JobSlot, now: Instant) -> Option<Instant> {
+        let journals = ledger.stream().journals.keys().copied();
+        let ready = journals.filter(|journal| self.next_step(*journal, ledger, jobs).is_some());
+        ready.map(|journal| self.retry_at(journal).unwrap_or(now)).min()
     }
 
-    fn retry_at(&self, journal: u64) -> Option<Instant> {
-        self.paces.get(&journal)?.retry_at
-    }
-}
-
-impl Machine {
-    pub(super) fn catch_up_due_at(&self) -> Option<Instant> {
-        let journals = self.stream.journals.keys().copied();
-        let ready = journals.filter(|journal| self.catch_up_step(*journal).is_some());
-        ready
-            .map(|journal| self.pacing.retry_at(journal).unwrap_or(self.now))
-            .min()
-    }
-
-    /// Starts a transaction with one journal's next step. Returns `false` if none is due.
-    pub(super) fn plan_catch_up(&mut self) -> bool {
-        while let Some((&number, &journal)) = self.stream.journals.range(self.pacing.last_turn + 1..).next() {
-            self.pacing.last_turn = number;
+    /// Starts a transaction with one journal's next step, if one is due.
+    pub(super) fn plan(
+        &mut self,
+        ledger: &mut Ledger,
+        open: &mut OpenTransaction,
+        jobs: &mut JobSlot,
+        now: Instant,
+    ) -> Planned {
+        while let Some((&number, &journal)) = ledger.stream().journals.range(self.next_journal..).next() {
+            self.next_journal = number + 1;
             if journal.end - journal.start > MAX_JOURNAL_BYTES {
-                self.discard_journal(number, "more than 64 GiB of changes were waiting for it");
-                return true;
+                return Planned::Overflow(number);
             }
-            let arrived = self.take_arrived_bytes(number, journal.end);
-            let is_due = self.pacing.retry_at(number).is_none_or(|at| at <= self.now);
-            match self.catch_up_step(number).filter(|_| is_due) {
-                None => continue,
-                Some(CatchUpStep::Alter) => self.alter_held(number),
-                Some(CatchUpStep::Scan(table)) => self.request_scan(table),
-                Some(CatchUpStep::Index) => self.index_held(number),
-                Some(CatchUpStep::Drain) => self.start_drain(number, SLICE_BYTES + 2 * arrived),
+
+            let arrived = self.take_arrived_bytes(number, journal.end, ledger.tables());
+            let is_due = self.retry_at(number).is_none_or(|at| at <= now);
+            let Some(step) = self.next_step(number, ledger, jobs).filter(|_| is_due) else {
+                continue;
+            };
+
+            self.turn = Some(Turn::Step(number));
+            match step {
+                CatchUpStep::Alter => alter_held(number, ledger, open, jobs),
+                CatchUpStep::Scan(table) => scans::request(table, ledger),
+                CatchUpStep::Index => index_held(number, ledger, open, jobs),
+                CatchUpStep::Drain => self.start_drain(number, SLICE_BYTES + 2 * arrived, ledger, open),
             }
-            self.open.journal = Some(number);
-            self.open.is_urgent = true;
-            return true;
+            open.make_urgent();
+            return Planned::Step;
         }
-        let journals = &self.stream.journals;
-        self.pacing
-            .paces
-            .retain(|number, _| journals.contains_key(number));
-        false
+
+        let journals = &ledger.stream().journals;
+        self.paces.retain(|number, _| journals.contains_key(number));
+        Planned::Nothing
     }
 
-    /// How much a journal has grown since its last turn. What arrives during a scan by key counts towards the next drain.
-    fn take_arrived_bytes(&mut self, journal: u64, end: u64) -> u64 {
-        let mut loads = self
-            .tables
-            .held_in(journal)
-            .filter_map(|(table, role)| table.resumable(role));
-        if loads.any(|load| !load.lacking.is_empty()) {
-            return 0;
-        }
-        let pace = self.pacing.paces.entry(journal).or_default();
-        end - pace.end.replace(end).unwrap_or(end)
+    /// The journal whose tables the open transaction helps to catch up.
+    pub(super) fn journal(&self) -> Option<u64> {
+        self.turn.as_ref().map(|turn| match turn {
+            Turn::Step(journal) | Turn::Drained(journal) => *journal,
+            Turn::Draining(drain) => drain.journal(),
+        })
     }
 
-    fn catch_up_step(&self, journal: u64) -> Option<CatchUpStep> {
-        let members = || self.tables.held_in(journal);
-        if self.pacing.awaits_records
-            || members()
-                .any(|(table, role)| table.following(role).is_none() || self.has_job(table.progress.number))
+    /// Notes that the open transaction completes a job of this journal.
+    pub(super) fn note_finished_job(&mut self, journal: u64) {
+        self.turn = Some(Turn::Step(journal));
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.needed_pages().is_some()
+    }
+
+    /// The pages that the open transaction's drain needs next.
+    pub(super) fn needed_pages(&self) -> Option<Pages> {
+        match self.turn.as_ref()? {
+            Turn::Draining(drain) => Some(drain.next_pages()),
+            Turn::Step(_) | Turn::Drained(_) => None,
+        }
+    }
+
+    /// Continues the drain with the pages that it needed. After an error, the transaction must be rolled back.
+    pub(super) fn read_pages(
+        &mut self,
+        pages: Vec<Page>,
+        ledger: &mut Ledger,
+        open: &mut OpenTransaction,
+    ) -> Result<(), DrainError> {
+        if let Some(Turn::Draining(drain)) = &mut self.turn
+            && drain.apply_pages(pages, ledger, open)?
+            && let Some(Turn::Draining(drain)) = self.turn.take()
         {
-            return None;
+            self.finish_drain(*drain, ledger, open);
         }
-        if members().any(|(table, role)| table.is_outdated(role)) {
-            return (self.job.is_none() || !self.is_index_job(journal)).then_some(CatchUpStep::Alter);
-        }
-        let (first, role) = members().next()?;
-        if let Some(load) = first.resumable(role).filter(|load| load.needs_scan()) {
-            return (load.state() == ScanState::Unspecified)
-                .then_some(CatchUpStep::Scan(first.progress.number));
-        }
-        if role == Role::Staging && first.hold.is_unindexed {
-            let must_wait = self.job.is_some() && self.needs_job(&self.held_numbers(journal));
-            return (!must_wait).then_some(CatchUpStep::Index);
-        }
-        Some(CatchUpStep::Drain)
-    }
-
-    fn held_numbers(&self, journal: u64) -> Vec<u64> {
-        let members = self.tables.held_in(journal);
-        members.map(|(table, _)| table.progress.number).collect()
-    }
-
-    /// Whether the deferred alterations of a journal's tables change only indexes, and are slow.
-    fn is_index_job(&self, journal: u64) -> bool {
-        let mut outdated = self
-            .tables
-            .held_in(journal)
-            .filter(|(table, role)| table.is_outdated(*role));
-        self.needs_job(&self.held_numbers(journal))
-            && outdated.all(|(table, role)| table.lacks_only_indexes(role))
-    }
-
-    /// Keeps the retry of a parked table from delaying the other tables.
-    pub(super) fn avoid_lock_waits(&mut self, journal: u64) {
-        if self.tables.held_in(journal).any(|(table, _)| table.has_failed()) {
-            self.open.actions.push(Action::NoWait);
-        }
-    }
-
-    fn alter_held(&mut self, journal: u64) {
-        self.avoid_lock_waits(journal);
-        let numbers = self.held_numbers(journal);
-        let is_large = self.needs_job(&numbers);
-        self.run_or_defer(self.is_index_job(journal), &numbers, |machine| {
-            let mut alterations = Vec::new();
-            for place in machine.tables.held_places(journal) {
-                machine.tables.update(place.number, |table| {
-                    let unindexed = table
-                        .with_new_columns()
-                        .filter(|_| is_large && place.role == Role::Visible);
-                    if let Some(definition) = unindexed {
-                        table.visible = Some(Arc::clone(&definition));
-                        alterations.push(Alteration { place, definition });
-                    } else {
-                        alterations.extend(alter(table, place.role));
-                    }
-                });
-            }
-            if !alterations.is_empty() {
-                machine.push(Action::Alter(alterations));
-            }
-        });
-    }
-
-    fn index_held(&mut self, journal: u64) {
-        let numbers = self.held_numbers(journal);
-        self.run_or_defer(self.needs_job(&numbers), &numbers, |machine| {
-            for number in &numbers {
-                machine.tables.update(*number, |table| {
-                    if replace(&mut table.hold.is_unindexed, false) {
-                        machine.open.actions.extend(table.index_action());
-                    }
-                });
-            }
-        });
+        Ok(())
     }
 
     /// Parks a locked or rejected table without losing its changes. Returns `false` if it must be loaded again instead.
-    pub(super) fn park(&mut self, fault: &TableFault) -> bool {
-        if !self.can_wait(fault) {
+    pub(super) fn park(
+        &mut self,
+        fault: &TableFault,
+        ledger: &mut Ledger,
+        open: &mut OpenTransaction,
+        now: Instant,
+    ) -> bool {
+        if !self.can_wait(fault, ledger.tables(), now) {
             return false;
         }
-        if self
-            .tables
-            .get(fault.number)
-            .is_some_and(|table| table.journal(fault.role).is_none())
-        {
-            let journal = self.hold(&[fault.number]);
-            let pace = self.pacing.paces.entry(journal).or_default();
-            pace.rejected_since = (fault.kind == FaultKind::Rejected).then_some(self.now);
+
+        let table = ledger.tables().get(fault.number);
+        if table.is_some_and(|table| table.journal(fault.role).is_none()) {
+            let journal = holds::hold(&[fault.number], ledger, open);
+            let pace = self.paces.entry(journal).or_default();
+            pace.rejected_since = (fault.kind == FaultKind::Rejected).then_some(now);
         }
-        self.tables.update(fault.number, |table| {
+
+        ledger.update(fault.number, |table| {
             table.progress.stream_problem = Some(fault.problem.clone());
             if let Some(load) = table.hold.load.as_mut().filter(|_| fault.role == Role::Staging) {
                 load.set_state(ScanState::Unspecified);
@@ -232,14 +204,107 @@ impl Machine {
         true
     }
 
-    fn can_wait(&mut self, fault: &TableFault) -> bool {
-        let table = self.tables.get(fault.number);
+    /// Schedules the retry of a journal's failed step, with backoff. `cost` is how long the failed attempt took.
+    pub(super) fn delay(&mut self, journal: u64, cost: Duration, now: Instant) {
+        // The other journals' costs count too, or the lock waits of a few parked tables would leave no time for the stream.
+        let others = self.paces.iter().filter(|(number, _)| **number != journal);
+        let total = cost + others.map(|(_, pace)| pace.cost).sum();
+
+        let pace = self.paces.entry(journal).or_default();
+        pace.retry_at = Some(now + step_delay(pace.failures, total));
+        pace.failures = pace.failures.saturating_add(1);
+        pace.cost = cost.min(MAX_SHARED_COST);
+    }
+
+    /// Stops all steps until [`CatchUp::note_records_committed`].
+    pub(super) fn await_records(&mut self) {
+        self.awaits_records = true;
+    }
+
+    pub(super) fn note_records_committed(&mut self) {
+        self.awaits_records = false;
+    }
+
+    pub(super) fn commit(&mut self) {
+        if let Some(Turn::Drained(journal)) = self.turn.take() {
+            let pace = self.paces.entry(journal).or_default();
+            pace.failures = 0;
+            pace.cost = Duration::ZERO;
+            pace.rejected_since = None;
+        }
+    }
+
+    pub(super) fn roll_back(&mut self) {
+        self.turn = None;
+    }
+
+    fn retry_at(&self, journal: u64) -> Option<Instant> {
+        self.paces.get(&journal)?.retry_at
+    }
+
+    /// How much a journal has grown since its last turn. What arrives during a scan by key counts towards the next drain.
+    fn take_arrived_bytes(&mut self, journal: u64, end: u64, tables: &Tables) -> u64 {
+        let mut loads = tables
+            .held_in(journal)
+            .filter_map(|(table, role)| table.resumable(role));
+        if loads.any(|load| !load.lacking.is_empty()) {
+            return 0;
+        }
+
+        let pace = self.paces.entry(journal).or_default();
+        end - pace.end.replace(end).unwrap_or(end)
+    }
+
+    fn next_step(&self, journal: u64, ledger: &Ledger, jobs: &JobSlot) -> Option<CatchUpStep> {
+        let members = || ledger.tables().held_in(journal);
+        if self.awaits_records
+            || members()
+                .any(|(table, role)| table.following(role).is_none() || jobs.has_table(table.progress.number))
+        {
+            return None;
+        }
+
+        if members().any(|(table, role)| table.is_outdated(role)) {
+            return (!jobs.is_busy() || !is_index_job(journal, ledger)).then_some(CatchUpStep::Alter);
+        }
+
+        let (first, role) = members().next()?;
+        if let Some(load) = first.resumable(role).filter(|load| load.needs_scan()) {
+            return (load.state() == ScanState::Unspecified)
+                .then_some(CatchUpStep::Scan(first.progress.number));
+        }
+        if role == Role::Staging && first.hold.is_unindexed {
+            let must_wait = jobs.is_busy() && ledger.needs_job(&held_numbers(journal, ledger.tables()));
+            return (!must_wait).then_some(CatchUpStep::Index);
+        }
+        Some(CatchUpStep::Drain)
+    }
+
+    fn start_drain(&mut self, journal: u64, bytes: u64, ledger: &mut Ledger, open: &mut OpenTransaction) {
+        avoid_lock_waits(journal, ledger.tables(), open);
+
+        let drain = Drain::start(journal, bytes, ledger, open);
+        if drain.is_at_end() {
+            self.finish_drain(drain, ledger, open);
+        } else {
+            self.turn = Some(Turn::Draining(Box::new(drain)));
+        }
+    }
+
+    fn finish_drain(&mut self, drain: Drain, ledger: &mut Ledger, open: &mut OpenTransaction) {
+        self.turn = Some(Turn::Drained(drain.journal()));
+        drain.finish(ledger, open);
+    }
+
+    fn can_wait(&mut self, fault: &TableFault, tables: &Tables, now: Instant) -> bool {
+        let table = tables.get(fault.number);
         let Some(table) = table.filter(|table| table.following(fault.role).is_some()) else {
             return false;
         };
         if fault.kind != FaultKind::Rejected {
             return fault.kind == FaultKind::Locked;
         }
+
         let rows = table.progress.loaded_rows;
         if table.resumable(fault.role).is_some_and(ResumableLoad::needs_scan)
             && !table.is_outdated(fault.role)
@@ -247,23 +312,94 @@ impl Machine {
             // Each retry reads the source's current rows. Without any progress to keep, a new staging table may help.
             return rows > 0;
         }
+
         table.journal(fault.role).is_none_or(|journal| {
-            let pace = self.pacing.paces.entry(journal).or_default();
+            let pace = self.paces.entry(journal).or_default();
             // The wait began before a restart. Repeating it would keep a scheduled sink from ever reloading the table.
             if pace.rejected_since.is_none() && table.progress.stream_problem.as_ref() == Some(&fault.problem)
             {
                 return false;
             }
             let wait = Duration::from_secs(rows / LOADED_ROWS_PER_SECOND).max(MIN_REJECTION_WAIT);
-            self.now < *pace.rejected_since.get_or_insert(self.now) + wait
+            now < *pace.rejected_since.get_or_insert(now) + wait
         })
     }
+}
 
-    /// Reloads all tables of a journal.
-    pub(super) fn discard_journal(&mut self, journal: u64, reason: &str) {
-        for place in self.tables.held_places(journal) {
-            self.isolate(&place.fault(FaultKind::Diverged, Problem::new(reason, "")));
+fn held_numbers(journal: u64, tables: &Tables) -> Vec<u64> {
+    let members = tables.held_in(journal);
+    members.map(|(table, _)| table.progress.number).collect()
+}
+
+/// Whether the deferred alterations of a journal's tables change only indexes, and are slow.
+fn is_index_job(journal: u64, ledger: &Ledger) -> bool {
+    let tables = ledger.tables();
+    let mut outdated = tables
+        .held_in(journal)
+        .filter(|(table, role)| table.is_outdated(*role));
+    ledger.needs_job(&held_numbers(journal, tables))
+        && outdated.all(|(table, role)| table.lacks_only_indexes(role))
+}
+
+/// Keeps the retry of a parked table from delaying the other tables.
+fn avoid_lock_waits(journal: u64, tables: &Tables, open: &mut OpenTransaction) {
+    if tables.held_in(journal).any(|(table, _)| table.has_failed()) {
+        open.push_ahead([Action::NoWait]);
+    }
+}
+
+fn alter_held(journal: u64, ledger: &mut Ledger, open: &mut OpenTransaction, jobs: &mut JobSlot) {
+    avoid_lock_waits(journal, ledger.tables(), open);
+    let numbers = held_numbers(journal, ledger.tables());
+    let is_large = ledger.needs_job(&numbers);
+
+    let step = |ledger: &mut Ledger| {
+        let mut alterations = Vec::new();
+        for place in ledger.tables().held_places(journal) {
+            ledger.update(place.number, |table| {
+                let unindexed = table
+                    .with_new_columns()
+                    .filter(|_| is_large && place.role == Role::Visible);
+                if let Some(definition) = unindexed {
+                    table.visible = Some(Arc::clone(&definition));
+                    alterations.push(Alteration { place, definition });
+                } else {
+                    alterations.extend(alter(table, place.role));
+                }
+            });
         }
-        self.open.is_urgent = true;
+
+        if alterations.is_empty() {
+            return Vec::new();
+        }
+        vec![Action::Alter(alterations)]
+    };
+
+    if is_index_job(journal, ledger) {
+        jobs.plan(Some(journal), &numbers, ledger, step);
+    } else {
+        open.push_ahead(step(ledger));
+    }
+}
+
+fn index_held(journal: u64, ledger: &mut Ledger, open: &mut OpenTransaction, jobs: &mut JobSlot) {
+    let numbers = held_numbers(journal, ledger.tables());
+
+    let step = |ledger: &mut Ledger| {
+        let mut actions = Vec::new();
+        for number in &numbers {
+            ledger.update(*number, |table| {
+                if replace(&mut table.hold.is_unindexed, false) {
+                    actions.extend(table.index_action());
+                }
+            });
+        }
+        actions
+    };
+
+    if ledger.needs_job(&numbers) {
+        jobs.plan(Some(journal), &numbers, ledger, step);
+    } else {
+        open.push_ahead(step(ledger));
     }
 }

@@ -1,17 +1,20 @@
 //! Recovers from one table's fault: roll back, take that table out of the stream, commit that, and read the records again.
+//! A fault concerns every part of the machine, so recovery belongs to [`Machine`] itself.
 
-use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
+use foldhash::HashMap;
 use towpath_connect::{ConnectorError, Result};
 
-use super::Machine;
+use super::embedding::must_reload_root;
+use super::ledger::Ledger;
 use super::names::temporary_name;
-use crate::messages::{Catalog, Hold, LoadMode, StagingPhase, Table};
-use crate::sink::schedule::Queue;
+use super::{Machine, runs};
+use crate::messages::{Catalog, Hold, LoadMode, Problem, StagingPhase, Table};
 use crate::sink::state::TableCopy;
-use crate::sink::target::{Atomicity, FaultKind, Role, TableFault};
+use crate::sink::tables::Tables;
+use crate::sink::target::{Atomicity, FaultKind, Mark, Role, TableFault};
 
 /// How many times to retry after a lock timeout before parking the table. The retries delay all other tables.
 const LOCK_RETRIES: u32 = 1;
@@ -31,9 +34,44 @@ pub(super) enum Interruption {
     Fork,
 }
 
+/// For each table and kind of fault, the immediate retries since records last committed.
+#[derive(Debug, Default)]
+pub(super) struct Retries {
+    counts: HashMap<(u64, FaultKind), u32>,
+}
+
 impl From<TableFault> for Interruption {
     fn from(fault: TableFault) -> Self {
         Self::Fault(fault)
+    }
+}
+
+impl Retries {
+    pub(super) fn clear(&mut self) {
+        self.counts.clear();
+    }
+
+    /// Counts a fault, and returns whether to repeat the failed work unchanged.
+    fn try_again(&mut self, fault: &TableFault, is_in_stream: bool, tables: &Tables) -> bool {
+        // A held table retries after other commits, which would reset the count.
+        let table = tables.get(fault.number);
+        let is_held = table.is_some_and(|table| table.hold != Hold::default());
+        let limit = match fault.kind {
+            FaultKind::Replay => REPLAY_RETRIES,
+            FaultKind::Locked if is_in_stream || (!is_held && !tables.was_parked(fault.number)) => {
+                LOCK_RETRIES
+            }
+            FaultKind::Locked | FaultKind::Diverged | FaultKind::Rejected => 0,
+        };
+
+        let key = (fault.number, fault.kind);
+        let count = self.counts.entry(key).or_default();
+        if *count < limit {
+            *count += 1;
+            return true;
+        }
+        self.counts.remove(&key);
+        false
     }
 }
 
@@ -45,19 +83,47 @@ impl Machine {
             Interruption::EarlyCatalog(catalog) => {
                 self.abandon();
                 self.rewind();
-                self.stream.early_catalogs += 1;
-                self.catalog(*catalog);
+                self.ledger.stream_mut().early_catalogs += 1;
+                self.apply_catalog(*catalog);
             }
             Interruption::Fork => {
                 self.abandon();
                 self.rewind();
-                let stream = &mut self.stream;
-                stream.is_forked = true;
-                stream.has_catalog = false;
-                stream.refused_origin = Some(stream.origin.clone());
+                runs::refuse_fork(self.ledger.stream_mut());
             }
         }
-        self.open.is_urgent = true;
+
+        self.open.make_urgent();
+        Ok(())
+    }
+
+    /// Recovers from a fault in the open transaction, whose last actions took `cost`.
+    pub(super) fn recover(&mut self, fault: &TableFault, cost: Duration) -> Result<()> {
+        let planned = self.maintenance.planned().to_vec();
+        let journal = self.catch_up.journal();
+        let is_in_stream = planned.is_empty() && journal.is_none();
+
+        for number in self.ledger.tables().changed() {
+            self.maintenance.wake(number);
+        }
+        self.abandon();
+        if is_in_stream {
+            self.rewind();
+        }
+        if self.retries.try_again(fault, is_in_stream, self.ledger.tables()) {
+            return Ok(());
+        }
+
+        if let Some(journal) = journal {
+            self.catch_up.delay(journal, cost, self.now);
+            self.park_or_reload(fault);
+        } else if is_in_stream {
+            self.recover_in_stream(fault, cost)?;
+        } else {
+            self.recover_in_maintenance(fault, &planned, cost);
+        }
+
+        self.hasten_table_changes();
         Ok(())
     }
 
@@ -68,154 +134,106 @@ impl Machine {
             self.abandon();
             self.rewind();
         }
+
         faults.iter().for_each(|fault| self.isolate(fault));
-        self.open.cascades.forget_plans();
-        self.open.is_urgent = true;
+        self.open.forget_cascade_plans();
+        self.open.make_urgent();
     }
 
-    /// Schedules a reload of each table with a mark, because a rollback cannot have undone its changes.
-    pub(super) fn isolate_marked(&mut self) {
-        for mark in &self.marks {
-            self.tables.update(mark.number, |table| match mark.role {
-                Role::Visible => {
-                    // An interrupted first publication may have left a visible table.
-                    // Record that table, so that it is replaced or dropped.
-                    if let (None, Some(staging)) = (&table.visible, &table.staging) {
-                        let name = Some(temporary_name(table));
-                        table.visible = Some(Arc::new(Table {
-                            name,
-                            ..Table::clone(staging)
-                        }));
-                    }
-                    table.freeze(INTERRUPTED, 0);
-                }
-                Role::Staging => {
-                    table.staging = table.staging.take().or(table.wanted.clone());
-                    table.discard_load();
-                }
-            });
+    /// Reloads all tables of a journal.
+    pub(super) fn discard_journal(&mut self, journal: u64, reason: &str) {
+        for place in self.ledger.tables().held_places(journal) {
+            self.isolate(&place.fault(FaultKind::Diverged, Problem::new(reason, "")));
         }
-        self.open.is_urgent = self.tables.has_changes();
+        self.open.make_urgent();
+    }
+
+    /// Stops applying changes to the faulty table until a load has replaced its rows.
+    pub(super) fn isolate(&mut self, fault: &TableFault) {
+        let is_repeated = self.delay_load(fault.number);
+        let committed = self.ledger.tables().committed(fault.number);
+        let was_frozen = committed.is_some_and(|table| table.progress.is_frozen);
+
+        self.ledger.update(fault.number, |table| {
+            let is_curable = match fault.role {
+                Role::Visible => !was_frozen,
+                Role::Staging if !table.needs_load() => return table.discard_unneeded_load(),
+                Role::Staging => !is_repeated,
+            };
+            if fault.kind != FaultKind::Diverged || !is_curable {
+                table.progress.stream_problem = Some(fault.problem.clone());
+            } else if !table.needs_load() {
+                self.reporting.note_divergence(fault, self.now);
+            }
+
+            match fault.role {
+                Role::Visible => table.freeze(&fault.problem.reason, 0),
+                Role::Staging => table.discard_load(),
+            }
+        });
+    }
+
+    /// Delays a table's next load after a fault, with backoff. Returns whether another fault forced a load recently.
+    pub(super) fn delay_load(&mut self, number: u64) -> bool {
+        let backoff = self.loads.note_failure(number, self.now);
+        self.maintenance
+            .delay_load(number, self.now + backoff.unwrap_or_default());
+        backoff.is_some()
     }
 
     fn freeze_before_transaction(&mut self) {
-        let frozen = self
-            .tables
-            .changed()
-            .filter(|number| self.is_newly_frozen(*number));
-        let frozen =
-            Vec::from_iter(frozen.filter_map(|number| Some(self.tables.get(number)?.progress.clone())));
+        let frozen = self.ledger.tables().newly_frozen();
+        let frozen: Vec<_> = frozen.map(|table| table.progress.clone()).collect();
         self.abandon();
         self.rewind();
-        let cohort = self.new_number();
+
+        let cohort = self.ledger.new_number();
         for progress in frozen {
-            self.tables.update(progress.number, |table| {
+            self.ledger.update(progress.number, |table| {
                 table.freeze(&progress.reload_reason, cohort);
             });
         }
     }
 
-    /// Recovers from a fault in the open transaction, whose last actions took `cost`.
-    pub(super) fn recover(&mut self, fault: &TableFault, cost: Duration) -> Result<()> {
-        let number = fault.number;
-        let maintenance = take(&mut self.open.maintenance);
-        let journal = self.open.journal;
-        let is_in_stream = maintenance.is_empty() && journal.is_none();
-        for number in self.tables.changed() {
-            self.schedule.push(Queue::Regular, number);
+    fn recover_in_stream(&mut self, fault: &TableFault, cost: Duration) -> Result<()> {
+        self.catch_up.await_records();
+        self.park_or_reload(fault);
+        require_progress(fault, self.ledger.tables())?;
+
+        let table = self.ledger.tables().get(fault.number);
+        if let Some(journal) = table.and_then(|table| table.journal(fault.role)) {
+            self.catch_up.delay(journal, cost, self.now);
         }
-        self.abandon();
-        if is_in_stream {
-            self.rewind();
-        }
-        // A held table retries after other commits, which would reset the count.
-        let is_held = self
-            .tables
-            .get(number)
-            .is_some_and(|table| table.hold != Hold::default());
-        let limit = match fault.kind {
-            FaultKind::Replay => REPLAY_RETRIES,
-            FaultKind::Locked if is_in_stream || (!is_held && !self.was_parked(number)) => LOCK_RETRIES,
-            FaultKind::Locked | FaultKind::Diverged | FaultKind::Rejected => 0,
-        };
-        let retries = self.retries.entry((number, fault.kind)).or_default();
-        if *retries < limit {
-            *retries += 1;
-            return Ok(());
-        }
-        self.retries.remove(&(number, fault.kind));
-        let is_loaded = self
-            .tables
-            .get(number)
-            .is_some_and(|table| table.progress.phase() == StagingPhase::Following);
-        if let Some(journal) = journal {
-            self.pacing.delay(journal, cost, self.now);
-            self.park_or_reload(fault);
-        } else if is_in_stream {
-            self.pacing.awaits_records = true;
-            self.park_or_reload(fault);
-            self.require_progress(fault)?;
-            if let Some(journal) = self
-                .tables
-                .get(number)
-                .and_then(|table| table.journal(fault.role))
-            {
-                self.pacing.delay(journal, cost, self.now);
-            }
-        } else if fault.role == Role::Staging && is_loaded && fault.kind != FaultKind::Locked {
+        Ok(())
+    }
+
+    fn recover_in_maintenance(&mut self, fault: &TableFault, planned: &[u64], cost: Duration) {
+        let table = self.ledger.tables().get(fault.number);
+        let is_loaded = table.is_some_and(|table| table.progress.phase() == StagingPhase::Following);
+
+        if fault.role == Role::Staging && is_loaded && fault.kind != FaultKind::Locked {
             self.isolate(fault);
-        } else if self.must_reload_root(fault) {
+        } else if must_reload_root(fault, self.ledger.tables()) {
             let role = if is_loaded { Role::Staging } else { Role::Visible };
             self.isolate(&TableFault {
                 role,
                 ..fault.clone()
             });
         } else {
-            self.delay_maintenance(fault, &maintenance, cost);
-        }
-        self.open.is_urgent = self.tables.has_changes();
-        Ok(())
-    }
-
-    /// Fails if recovery has changed nothing, so that the same records would cause the same fault.
-    fn require_progress(&self, fault: &TableFault) -> Result<()> {
-        if self.tables.has_changes() {
-            return Ok(());
-        }
-        let name = self
-            .tables
-            .get(fault.number)
-            .map(TableCopy::source_name)
-            .cloned()
-            .unwrap_or_default();
-        let reason = &fault.problem.reason;
-        let fix = &fault.problem.fix;
-        Err(ConnectorError::retriable(format!(
-            "table \"{name}\" stops the copy: {reason}; {fix}"
-        )))
-    }
-
-    fn delay_maintenance(&mut self, fault: &TableFault, maintenance: &[u64], cost: Duration) {
-        let number = fault.number;
-        self.maintenance_limit = maintenance.len().div_ceil(2);
-        self.tables.update(number, |table| {
-            table.progress.step_problem = Some(fault.problem.clone());
-        });
-        self.schedule.delay_step(number, cost, self.now);
-        // Delay the transaction's other tables too:
-        // no table was newly parked, so an immediate retry would fail the same way.
-        if self.was_parked(number) || !self.tables.has_changes() {
-            for other in maintenance.iter().filter(|other| **other != number) {
-                self.schedule.delay_step(*other, cost, self.now);
-            }
+            self.maintenance
+                .park(fault, planned, cost, &mut self.ledger, self.now);
         }
     }
 
     fn park_or_reload(&mut self, fault: &TableFault) {
-        if self.park(fault) {
+        if self
+            .catch_up
+            .park(fault, &mut self.ledger, &mut self.open, self.now)
+        {
             return;
         }
-        self.tables.update(fault.number, |table| {
+
+        self.ledger.update(fault.number, |table| {
             if fault.kind == FaultKind::Diverged && table.resumable(fault.role).is_some() {
                 // One snapshot copes with any cascade, and tells colliding keys from rows that were read twice.
                 table.progress.set_load_mode(LoadMode::OneSnapshot);
@@ -229,46 +247,43 @@ impl Machine {
         });
         self.isolate(fault);
     }
+}
 
-    /// Stops applying changes to the faulty table until a load has replaced its rows.
-    pub(super) fn isolate(&mut self, fault: &TableFault) {
-        let is_repeated = self.schedule.delay_load(fault.number, self.now);
-        let reason = &fault.problem.reason;
-        let was_frozen = self
-            .tables
-            .committed(fault.number)
-            .is_some_and(|table| table.progress.is_frozen);
-        self.tables.update(fault.number, |table| {
-            let is_curable = match fault.role {
-                Role::Visible => !was_frozen,
-                Role::Staging if !table.needs_load() => return table.discard_unneeded_load(),
-                Role::Staging => !is_repeated,
-            };
-            if fault.kind != FaultKind::Diverged || !is_curable {
-                table.progress.stream_problem = Some(fault.problem.clone());
-            } else if !table.needs_load() {
-                self.reporting.note_divergence(fault, self.now);
+/// Schedules a reload of each table with a mark, because a rollback cannot have undone its changes.
+pub(super) fn isolate_marked(marks: &[Mark], ledger: &mut Ledger) {
+    for mark in marks {
+        ledger.update(mark.number, |table| match mark.role {
+            Role::Visible => {
+                // An interrupted first publication may have left a visible table.
+                // Record that table, so that it is replaced or dropped.
+                if let (None, Some(staging)) = (&table.visible, &table.staging) {
+                    let name = Some(temporary_name(table));
+                    table.visible = Some(Arc::new(Table {
+                        name,
+                        ..Table::clone(staging)
+                    }));
+                }
+                table.freeze(INTERRUPTED, 0);
             }
-            match fault.role {
-                Role::Visible => table.freeze(reason, 0),
-                Role::Staging => table.discard_load(),
+            Role::Staging => {
+                table.staging = table.staging.take().or(table.wanted.clone());
+                table.discard_load();
             }
         });
     }
+}
 
-    /// Whether the sink had parked the table before the open transaction.
-    pub(super) fn was_parked(&self, number: u64) -> bool {
-        self.tables.committed(number).is_some_and(TableCopy::has_failed)
+/// Fails if recovery has changed nothing, so that the same records would cause the same fault.
+fn require_progress(fault: &TableFault, tables: &Tables) -> Result<()> {
+    if tables.has_changes() {
+        return Ok(());
     }
 
-    /// Whether the open transaction has frozen a table that is still copied.
-    pub(super) fn is_newly_frozen(&self, number: u64) -> bool {
-        self.tables
-            .get(number)
-            .is_some_and(|table| table.wanted.is_some() && table.progress.is_frozen)
-            && self
-                .tables
-                .committed(number)
-                .is_some_and(|table| !table.progress.is_frozen)
-    }
+    let table = tables.get(fault.number);
+    let name = table.map(TableCopy::source_name).cloned().unwrap_or_default();
+    let reason = &fault.problem.reason;
+    let fix = &fault.problem.fix;
+    Err(ConnectorError::retriable(format!(
+        "table \"{name}\" stops the copy: {reason}; {fix}"
+    )))
 }

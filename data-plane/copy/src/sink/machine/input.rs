@@ -3,85 +3,118 @@
 use std::mem::take;
 
 use bytes::Bytes;
-use towpath_connect::{ConnectorError, Result};
+use towpath_connect::ConnectorError;
 
-use super::Machine;
 use crate::keys::SKIP_OFFSETS;
 use crate::messages::StreamState;
 use crate::record::{Cursor, DecodeError, Read, Reader};
 
+/// Yields each record once and in order, until a rewind to the committed state.
 #[derive(Debug, Default)]
 pub(super) struct Input {
+    skipped_offsets: Vec<i64>,
     /// The offsets and values of the latest delivery, kept so that most rewinds need no seek in Kafka.
-    pub(super) records: Vec<(i64, Bytes)>,
+    records: Vec<(i64, Bytes)>,
     next_index: usize,
-    pub(super) reader: Reader,
-    pub(super) has_fragments: bool,
+    reader: Reader,
+    has_fragments: bool,
     /// A record that has been read, but must wait for the open transaction to end.
-    pub(super) held: Option<(i64, Result<Read, DecodeError>)>,
-    pub(super) seek: Option<i64>,
-    /// Whether an unfinished source transaction was rolled back. The machine rereads it when more records arrive.
-    pub(super) is_suspended: bool,
+    waiting: Option<(i64, Result<Read, DecodeError>)>,
+    seek: Option<i64>,
+    /// Whether an unfinished source transaction was rolled back. It is read again when more records arrive.
+    is_suspended: bool,
 }
 
 impl Input {
-    pub(super) fn at(stream: &StreamState) -> Self {
+    pub(super) fn new(committed: &StreamState, skipped_offsets: Vec<i64>) -> Self {
         let cursor = Cursor {
-            run: stream.run,
-            sequence: stream.sequence,
-            wants_start: stream.wants_start,
+            run: committed.run,
+            sequence: committed.sequence,
+            wants_start: committed.wants_start,
         };
         Self {
+            skipped_offsets,
             reader: Reader::new(cursor),
             ..Self::default()
         }
     }
-}
 
-impl Machine {
-    /// Accepts the offsets and values of the next records. Call it only after [`Machine::step`] has returned `None`.
-    pub fn receive(&mut self, records: Vec<(i64, Bytes)>) {
-        self.input.records = records;
-        self.input.next_index = 0;
-        self.pacing.last_turn = 0;
-        if self.input.is_suspended && !self.input.records.is_empty() {
-            self.rewind();
+    pub(super) fn receive(&mut self, records: Vec<(i64, Bytes)>, committed: &StreamState) {
+        self.records = records;
+        self.next_index = 0;
+        if self.is_suspended && !self.records.is_empty() {
+            self.rewind(committed);
         }
     }
 
-    /// Resumes reading at [`Machine::offset`], with a seek unless that record is in the latest delivery.
-    /// Call it on a new machine if the first delivery may start at another offset.
-    pub fn rewind(&mut self) {
-        let records = take(&mut self.input.records);
-        self.input = Input::at(&self.committed);
-        match records.iter().position(|(offset, _)| *offset == self.offset()) {
+    /// Resumes reading at the committed offset, with a seek unless that record is in the latest delivery.
+    pub(super) fn rewind(&mut self, committed: &StreamState) {
+        let records = take(&mut self.records);
+        *self = Self::new(committed, take(&mut self.skipped_offsets));
+
+        match records.iter().position(|(offset, _)| *offset == committed.offset) {
             Some(index) => {
-                self.input.records = records;
-                self.input.next_index = index;
+                self.records = records;
+                self.next_index = index;
             }
-            None => self.input.seek = Some(self.offset()),
+            None => self.seek = Some(committed.offset),
         }
+    }
+
+    /// Rewinds when the next records arrive.
+    pub(super) fn suspend(&mut self) {
+        self.is_suspended = true;
+    }
+
+    pub(super) fn take_seek(&mut self) -> Option<i64> {
+        self.seek.take()
     }
 
     pub(super) fn read(&mut self) -> Option<(i64, Result<Read, DecodeError>)> {
-        let input = &mut self.input;
-        if input.held.is_some() {
-            return input.held.take();
+        if self.waiting.is_some() {
+            return self.waiting.take();
         }
-        let (offset, value) = input.records.get(input.next_index)?;
-        input.next_index += 1;
-        if self.settings.skipped_offsets.contains(offset) {
+
+        let (offset, value) = self.records.get(self.next_index)?;
+        self.next_index += 1;
+        if self.skipped_offsets.contains(offset) {
             return Some((*offset, Ok(Read::Ignored)));
         }
-        Some((*offset, input.reader.read(value.clone())))
+        Some((*offset, self.reader.read(value.clone())))
     }
 
-    pub(super) fn unreadable(&self, offset: i64, error: DecodeError) -> ConnectorError {
-        let offsets = self.settings.skipped_offsets.iter().chain([&offset]);
-        let skip = format!(
-            "set `{SKIP_OFFSETS}={}`",
-            Vec::from_iter(offsets.map(i64::to_string)).join(",")
-        );
+    /// Has the next [`Input::read`] return this record again.
+    pub(super) fn put_back(&mut self, offset: i64, read: Result<Read, DecodeError>) {
+        self.waiting = Some((offset, read));
+    }
+
+    pub(super) fn note_consumed(&mut self, read: &Read) {
+        match read {
+            Read::Ignored => {}
+            Read::Fragment => self.has_fragments = true,
+            Read::Gap | Read::Batch(_) => self.has_fragments = false,
+        }
+    }
+
+    /// Whether the last record was a part of a batch. Reading cannot resume after such a record.
+    pub(super) fn is_inside_batch(&self) -> bool {
+        self.has_fragments
+    }
+
+    pub(super) fn cursor(&self) -> Cursor {
+        self.reader.cursor()
+    }
+
+    /// Frees the latest delivery once all its records are read.
+    pub(super) fn release_records(&mut self) {
+        self.records.clear();
+    }
+
+    pub(super) fn unreadable_error(&self, offset: i64, error: DecodeError) -> ConnectorError {
+        let offsets = self.skipped_offsets.iter().chain([&offset]);
+        let offsets: Vec<_> = offsets.map(i64::to_string).collect();
+        let skip = format!("set `{SKIP_OFFSETS}={}`", offsets.join(","));
+
         let fix = match error {
             DecodeError::UnknownFormat(_) => {
                 format!("upgrade this worker, or if the source is not newer, {skip}")

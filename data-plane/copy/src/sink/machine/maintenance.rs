@@ -1,16 +1,24 @@
 //! Maintenance is the work that no record triggers: creating, publishing, dropping and inspecting tables.
 //! It is derived from each table's state and runs between the stream's transactions, so a failed step can simply be retried.
 
+use std::mem::{replace, take};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Machine, Step, jobs};
+use super::embedding::awaits_embedded;
+use super::grouping::MAX_TABLES;
+use super::jobs::{JobSlot, POLL_INTERVAL};
+use super::ledger::Ledger;
+use super::names::Names;
+use super::transaction::OpenTransaction;
+use super::{families, holds};
 use crate::messages::{Hold, StagingPhase, TableProgress};
-use crate::sink::schedule::Queue;
+use crate::sink::schedule::{Queue, Schedule};
+use crate::sink::settings::Settings;
 use crate::sink::state::TableCopy;
-use crate::sink::tables::cohort_of;
-use crate::sink::target::{Action, Publication, Role, TableFault};
+use crate::sink::tables::{Tables, cohort_of};
+use crate::sink::target::{Action, Place, Publication, Role, TableFault};
 
 const INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
 /// The inspection interval, as a multiple of the last inspection's duration. Inspections block the stream.
@@ -20,6 +28,27 @@ const MAX_INSPECTION_INTERVAL: Duration = Duration::from_secs(30);
 const COHORT_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a table checks whether the tables that it embeds are loaded.
 const EMBEDDED_INTERVAL: Duration = Duration::from_millis(100);
+
+/// When each table's maintenance is due, and which tables share the open transaction.
+///
+/// # Invariants
+///
+/// - A transaction has steps of one [`MaintenanceKind`], and no records.
+/// - The step of a parked table shares its transaction with no unrelated step, because it will probably fail.
+#[derive(Debug)]
+pub(super) struct Maintenance {
+    schedule: Schedule,
+    /// The tables that have steps in the open transaction, by [`Place::number`].
+    planned: Vec<u64>,
+    /// The maximum number of tables in the next transaction. A failure halves the limit.
+    limit: usize,
+    /// How many tables the target's locks allow in one transaction.
+    max_tables: usize,
+    inspection_due_at: Instant,
+    names: Names,
+    /// Whether first loads replace the tables of another sink.
+    takes_over: bool,
+}
 
 /// The kind of a maintenance step. Only steps of the same kind share a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,121 +60,215 @@ enum MaintenanceKind {
     Reload,
 }
 
-impl Machine {
-    /// When the next maintenance step or report is due. `None` if there is nothing to do until more records arrive.
-    pub fn due_at(&self) -> Option<Instant> {
+/// One call of [`Maintenance::plan`], with all the state that it may change.
+struct Planning<'a> {
+    maintenance: &'a mut Maintenance,
+    ledger: &'a mut Ledger,
+    open: &'a mut OpenTransaction,
+    jobs: &'a mut JobSlot,
+    now: Instant,
+}
+
+impl Maintenance {
+    /// Makes every table and an inspection due at once.
+    pub(super) fn new(settings: &Settings, max_tables: usize, tables: &Tables, now: Instant) -> Self {
+        let mut schedule = Schedule::new(now);
+        for table in tables.iter() {
+            schedule.push(Queue::Regular, table.progress.number);
+        }
+
+        Self {
+            schedule,
+            planned: Vec::new(),
+            limit: MAX_TABLES,
+            max_tables,
+            inspection_due_at: now,
+            names: Names::new(settings),
+            takes_over: settings.replaces.is_some(),
+        }
+    }
+
+    pub(super) fn due_at(&self) -> Option<Instant> {
         let times = [Queue::Regular, Queue::Retries].map(|queue| self.schedule.due_at(queue));
-        let steps = times
-            .into_iter()
-            .chain([self.catch_up_due_at(), self.job_due_at()])
-            .flatten()
-            .filter(|_| self.has_current_catalog() && !self.open.has_records);
-        let commit = (self.is_collecting() && !self.open.is_unfinished).then_some(self.commit_due_at);
-        steps.chain(commit).chain(self.reporting.due_at()).min()
+        times.into_iter().flatten().min()
     }
 
-    /// Takes the faults that [`Step::Inspect`] has found.
-    pub fn inspected(&mut self, faults: &[TableFault], now: Instant) {
-        let interval =
-            ((now - self.now) * INSPECTION_COST_FACTOR).clamp(INSPECTION_INTERVAL, MAX_INSPECTION_INTERVAL);
-        self.now = now;
-        self.inspection_due_at = now + interval;
-        for fault in faults {
-            self.isolate(fault);
-        }
-        self.open.is_urgent = self.tables.has_changes();
-    }
-
-    pub(super) fn maintenance(&mut self) -> Option<Step> {
-        if let Some(step) = self.start_job() {
-            return Some(step);
-        }
-        if let Some(catalog) = self.retranslation() {
-            self.catalog(catalog);
-            return Some(self.execute());
-        }
-        if self.now >= self.inspection_due_at {
-            let idle = self
-                .tables
-                .iter()
-                .filter(|table| !self.has_job(table.progress.number));
-            let places = idle.flat_map(|table| {
-                let visible = table.place(Role::Visible).filter(|_| !table.progress.is_frozen);
-                let is_loading = table.progress.phase() != StagingPhase::Unspecified;
-                visible
-                    .into_iter()
-                    .chain(table.place(Role::Staging).filter(|_| is_loading))
-            });
-            return Some(Step::Inspect(places.collect()));
-        }
-        if !self.has_current_catalog() {
+    /// Returns the tables to inspect, if an inspection is due.
+    pub(super) fn due_inspection(&self, tables: &Tables, jobs: &JobSlot, now: Instant) -> Option<Vec<Place>> {
+        if now < self.inspection_due_at {
             return None;
         }
-        if let Some(step) = self.finish_job() {
-            return Some(step);
-        }
-        self.plan_regular_steps();
-        while self.open.maintenance.is_empty() {
-            let number = self.schedule.pop(Queue::Retries, self.now)?;
-            self.plan(number);
-        }
-        Some(self.execute())
+
+        let idle = tables
+            .iter()
+            .filter(|table| !jobs.has_table(table.progress.number));
+        let places = idle.flat_map(|table| {
+            let visible = table.place(Role::Visible).filter(|_| !table.progress.is_frozen);
+            let is_loading = table.progress.phase() != StagingPhase::Unspecified;
+            visible
+                .into_iter()
+                .chain(table.place(Role::Staging).filter(|_| is_loading))
+        });
+        Some(places.collect())
     }
 
-    /// Whether the definitions match the current stream position, and the source's history is confirmed to match the copy's.
-    pub(super) fn has_current_catalog(&self) -> bool {
-        self.stream.has_catalog && self.stream.early_catalogs == 0 && !self.stream.is_unconfirmed
+    pub(super) fn note_inspection(&mut self, cost: Duration, now: Instant) {
+        let interval = (cost * INSPECTION_COST_FACTOR).clamp(INSPECTION_INTERVAL, MAX_INSPECTION_INTERVAL);
+        self.inspection_due_at = now + interval;
     }
 
-    fn plan_regular_steps(&mut self) {
-        let mut planned = None;
-        let mut deferred = Vec::new();
-        while planned != Some(MaintenanceKind::Reload)
-            && self.open.maintenance.len() < self.maintenance_limit.min(self.max_maintenance_tables())
-            && let Some(number) = self.schedule.pop(Queue::Regular, self.now)
-        {
-            let Some(table) = self.tables.get(number) else {
-                continue;
-            };
-            let kind = self.kind_of_step(table);
-            if table.has_failed() {
-                self.schedule.push(Queue::Retries, number);
-            } else if planned.is_some_and(|planned| planned != kind) {
-                deferred.push(number);
-            } else {
-                self.plan(number);
-                planned = (!self.open.maintenance.is_empty()).then_some(kind);
+    /// Adds the steps that are due to the open transaction. Returns `false` if there are none.
+    pub(super) fn plan(
+        &mut self,
+        ledger: &mut Ledger,
+        open: &mut OpenTransaction,
+        jobs: &mut JobSlot,
+        now: Instant,
+    ) -> bool {
+        let mut planning = Planning {
+            maintenance: self,
+            ledger,
+            open,
+            jobs,
+            now,
+        };
+        planning.plan_regular_steps();
+        planning.plan_retry();
+        !self.planned.is_empty()
+    }
+
+    /// Notes that the open transaction completes a job of these tables.
+    pub(super) fn note_finished_job(&mut self, tables: Vec<u64>) {
+        self.planned.extend(tables);
+    }
+
+    /// Queues a table that may have a step to take.
+    pub(super) fn wake(&mut self, number: u64) {
+        self.schedule.push(Queue::Regular, number);
+    }
+
+    /// Like [`Maintenance::wake`], and resets the table's backoff.
+    pub(super) fn reset(&mut self, number: u64) {
+        self.schedule.reset(number);
+    }
+
+    /// Schedules the retry of a step that has parked its table.
+    pub(super) fn delay_step(&mut self, number: u64, now: Instant) {
+        self.schedule.delay_step(number, Duration::ZERO, now);
+    }
+
+    /// Schedules the step that requests a table's next load.
+    pub(super) fn delay_load(&mut self, number: u64, until: Instant) {
+        self.schedule.restart_at(number, until);
+    }
+
+    /// Parks the table whose step failed, in a transaction of the tables `planned` that took `cost`.
+    pub(super) fn park(
+        &mut self,
+        fault: &TableFault,
+        planned: &[u64],
+        cost: Duration,
+        ledger: &mut Ledger,
+        now: Instant,
+    ) {
+        let number = fault.number;
+        self.limit = planned.len().div_ceil(2);
+        ledger.update(number, |table| {
+            table.progress.step_problem = Some(fault.problem.clone());
+        });
+        self.schedule.delay_step(number, cost, now);
+
+        // Delay the transaction's other tables too:
+        // no table was newly parked, so an immediate retry would fail the same way.
+        if ledger.tables().was_parked(number) || !ledger.tables().has_changes() {
+            for other in planned.iter().filter(|other| **other != number) {
+                self.schedule.delay_step(*other, cost, now);
             }
         }
-        for number in deferred {
-            self.schedule.push(Queue::Regular, number);
+    }
+
+    /// The tables that have steps in the open transaction.
+    pub(super) fn planned(&self) -> &[u64] {
+        &self.planned
+    }
+
+    pub(super) fn commit(&mut self) {
+        if !take(&mut self.planned).is_empty() {
+            self.limit = MAX_TABLES.min(self.limit * 2);
         }
+    }
+
+    pub(super) fn roll_back(&mut self) {
+        self.planned.clear();
     }
 
     fn kind_of_step(&self, table: &TableCopy) -> MaintenanceKind {
         match (table.is_publishable(), &table.visible) {
             (false, _) => MaintenanceKind::Preparation,
-            (true, None) if self.settings.replaces.is_none() => MaintenanceKind::FirstPublication,
+            (true, None) if !self.takes_over => MaintenanceKind::FirstPublication,
             (true, _) => MaintenanceKind::Reload,
+        }
+    }
+}
+
+impl Planning<'_> {
+    fn plan_regular_steps(&mut self) {
+        let limit = self.maintenance.limit.min(self.maintenance.max_tables);
+        let mut planned_kind = None;
+        let mut deferred = Vec::new();
+
+        while planned_kind != Some(MaintenanceKind::Reload)
+            && self.maintenance.planned.len() < limit
+            && let Some(number) = self.maintenance.schedule.pop(Queue::Regular, self.now)
+        {
+            let Some(table) = self.ledger.tables().get(number) else {
+                continue;
+            };
+            let kind = self.maintenance.kind_of_step(table);
+            if table.has_failed() {
+                self.maintenance.schedule.push(Queue::Retries, number);
+            } else if planned_kind.is_some_and(|planned| planned != kind) {
+                deferred.push(number);
+            } else {
+                self.plan_table(number);
+                planned_kind = (!self.maintenance.planned.is_empty()).then_some(kind);
+            }
+        }
+
+        for number in deferred {
+            self.maintenance.wake(number);
+        }
+    }
+
+    /// If the transaction is still empty, plans the steps of one parked table.
+    fn plan_retry(&mut self) {
+        while self.maintenance.planned.is_empty()
+            && let Some(number) = self.maintenance.schedule.pop(Queue::Retries, self.now)
+        {
+            self.plan_table(number);
         }
     }
 
     /// Adds a table's next steps, if it has any, to the transaction.
-    fn plan(&mut self, number: u64) {
-        let Some(table) = self.tables.get(number).cloned() else {
+    fn plan_table(&mut self, number: u64) {
+        let Some(table) = self.ledger.tables().get(number).cloned() else {
             return;
         };
-        if self.has_job(number) {
-            self.schedule.postpone(number, self.now + jobs::POLL_INTERVAL);
-        } else if !table.is_misnamed() && !table.has_failed() && self.awaits_embedded(&table) {
-            self.schedule.postpone(number, self.now + EMBEDDED_INTERVAL);
+
+        if self.jobs.has_table(number) {
+            self.postpone(number, POLL_INTERVAL);
+        } else if !table.is_misnamed() && !table.has_failed() && awaits_embedded(&table, self.ledger.tables())
+        {
+            self.postpone(number, EMBEDDED_INTERVAL);
         } else if table.is_publishable() {
             self.plan_publication(&table);
         } else {
             self.prepare(&table);
         }
-        if self.tables.get(number) != self.tables.committed(number) {
-            self.open.maintenance.push(number);
+
+        let tables = self.ledger.tables();
+        if tables.get(number) != tables.committed(number) {
+            self.maintenance.planned.push(number);
         }
     }
 
@@ -153,87 +276,118 @@ impl Machine {
         let number = table.progress.number;
         let cohort = cohort_of(table);
         let mut members = cohort.map_or(vec![number], |cohort| {
-            self.tables
-                .finished_cohort(cohort)
-                .take(self.max_maintenance_tables())
-                .collect()
+            let members = self.ledger.tables().finished_cohort(cohort);
+            members.take(self.maintenance.max_tables).collect()
         });
         // The limit may have excluded this table. Publish it anyway, since it is no longer scheduled.
         if !members.is_empty() && !members.contains(&number) {
             members.push(number);
         }
-        let is_job = self.kind_of_step(table) == MaintenanceKind::Reload && self.needs_job(&members);
-        if members.is_empty() || (is_job && self.job.is_some()) {
-            return self.schedule.postpone(number, self.now + COHORT_INTERVAL);
+
+        let is_reload = self.maintenance.kind_of_step(table) == MaintenanceKind::Reload;
+        let is_job = is_reload && self.ledger.needs_job(&members);
+        if members.is_empty() || (is_job && self.jobs.is_busy()) {
+            return self.postpone(number, COHORT_INTERVAL);
         }
         if cohort.is_none() && !self.claim_name(number) {
             return;
         }
+
+        let step = |ledger: &mut Ledger| -> Vec<Action> {
+            members
+                .iter()
+                .filter_map(|member| publish(*member, ledger))
+                .collect()
+        };
         if is_job {
-            self.hold(&members);
+            holds::hold(&members, self.ledger, self.open);
+            self.jobs.plan(None, &members, self.ledger, step);
+        } else {
+            self.open.push_ahead(step(self.ledger));
         }
-        self.run_or_defer(is_job, &members, |machine| {
-            members.iter().for_each(|member| machine.publish(*member));
-        });
     }
 
+    /// Drops what the table no longer needs, renames it, and requests its load.
     fn prepare(&mut self, table: &TableCopy) {
         let number = table.progress.number;
         let has_load = table.progress.phase() != StagingPhase::Unspecified;
         if let Some(discarded) = table.place(Role::Staging).filter(|_| !has_load) {
-            self.push(Action::Drop(discarded));
-            self.tables.update(number, |table| table.staging = None);
+            self.open.push(Action::Drop(discarded), self.ledger);
+            self.ledger.update(number, |table| table.staging = None);
         }
-        self.remove_if_dropped(number);
+        self.maintenance
+            .names
+            .remove_if_dropped(number, self.ledger, self.open);
+
         if table.is_misnamed() && !self.claim_name(number) {
             return;
         }
         // After a failed job, the publication's problem stays while the staging table catches up.
         if table.hold.staging == 0 || table.is_misnamed() {
-            self.tables
+            self.ledger
                 .update(number, |table| table.progress.step_problem = None);
         }
+
         if !has_load
             && table.needs_load()
             && table.withheld().is_none()
             && let Some(id) = table.progress.id
-            && !self.request_load(id)
         {
-            self.schedule.postpone(number, self.now + COHORT_INTERVAL);
+            match families::request_load(id, self.ledger, self.open, self.jobs) {
+                Some(relatives) => self.maintenance.planned.extend(relatives),
+                None => self.postpone(number, COHORT_INTERVAL),
+            }
         }
     }
 
-    fn publish(&mut self, number: u64) {
-        self.tables.update(number, |table| {
-            let Some(staging) = table.place(Role::Staging) else {
-                return;
-            };
-            let TableProgress {
-                id,
-                is_inherited,
-                loaded_rows,
-                estimated_rows,
-                ..
-            } = table.progress;
-            table.publish_counts();
-            table.hold = Hold {
-                visible: table.hold.staging,
-                ..Hold::default()
-            };
-            let visible = std::mem::replace(&mut table.visible, table.staging.take());
-            self.open.actions.push(Action::Publish(Publication {
-                staging,
-                visible,
-                is_inherited,
-                source: table.source_name().clone(),
-            }));
-            table.progress = TableProgress {
-                number,
-                id,
-                loaded_rows,
-                estimated_rows,
-                ..TableProgress::default()
-            };
-        });
+    /// Like [`Names::claim`], and schedules a retry if the name is not free.
+    fn claim_name(&mut self, number: u64) -> bool {
+        let is_claimed = self.maintenance.names.claim(number, self.ledger, self.open);
+        if !is_claimed {
+            self.maintenance.delay_step(number, self.now);
+        }
+        is_claimed
     }
+
+    fn postpone(&mut self, number: u64, delay: Duration) {
+        self.maintenance.schedule.postpone(number, self.now + delay);
+    }
+}
+
+/// Makes the staging table the visible one in the ledger, and returns the action that does so in the target.
+fn publish(number: u64, ledger: &mut Ledger) -> Option<Action> {
+    let staging = ledger.tables().get(number)?.place(Role::Staging)?;
+
+    let mut action = None;
+    ledger.update(number, |table| {
+        let TableProgress {
+            id,
+            is_inherited,
+            loaded_rows,
+            estimated_rows,
+            ..
+        } = table.progress;
+
+        table.publish_counts();
+        table.hold = Hold {
+            visible: table.hold.staging,
+            ..Hold::default()
+        };
+        let visible = replace(&mut table.visible, table.staging.take());
+        table.progress = TableProgress {
+            number,
+            id,
+            loaded_rows,
+            estimated_rows,
+            ..TableProgress::default()
+        };
+
+        action = Some(Action::Publish(Publication {
+            staging,
+            visible,
+            is_inherited,
+            source: table.source_name().clone(),
+        }));
+    });
+    action
 }

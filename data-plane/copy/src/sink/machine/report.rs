@@ -10,10 +10,12 @@ use towpath_connect::copy::{CopyReport, LoadState, TableReport, TableState};
 use towpath_connect::{Finding, FindingKind, Severity};
 use tracing::{info, warn};
 
-use super::Machine;
+use super::ledger::Ledger;
 use crate::keys::shell_word;
-use crate::messages::{LoadRequest, Name, ResumableLoad, ScanState, StagingPhase};
+use crate::messages::{LoadRequest, Name, ResumableLoad, ScanState, StagingPhase, StreamState};
+use crate::sink::settings::Settings;
 use crate::sink::state::{Status, TableCopy, name_of};
+use crate::sink::tables::Tables;
 use crate::sink::target::{Action, TableFault};
 
 /// How old the reported row counts may be. Each update copies the whole list of tables.
@@ -26,6 +28,7 @@ const DIVERGENCE_SHOWN_FOR: Duration = Duration::from_secs(15 * 60);
 const MAX_CAUSES: usize = 10;
 const MAX_NAMES: usize = 3;
 
+/// The last report. Its sequence and its table list always describe the same commit.
 #[derive(Debug, Default)]
 pub(super) struct Reporting {
     /// The cached table list of the report. `None` if it must be rebuilt.
@@ -34,6 +37,16 @@ pub(super) struct Reporting {
     last: CopyReport,
     paused_until: Option<Instant>,
     divergence: Option<(Instant, TableFault)>,
+}
+
+/// The facts of a report that are not in the stored state.
+#[derive(Debug)]
+pub(super) struct Unstored {
+    /// The highest run seen, even if uncommitted. The reader ignores lower runs, so the source must start a higher one.
+    pub(super) run: u64,
+    /// Whether the definitions reflect the current rules.
+    pub(super) follows_rules: bool,
+    pub(super) activity: Option<String>,
 }
 
 /// Why a table is not live. The variants are ordered from most to least important.
@@ -68,6 +81,7 @@ impl Reporting {
             self.divergence
                 .take_if(|(_, fault)| fault.number == table.progress.number);
         }
+
         let without_rows = |table| {
             table_report(table).map(|report| TableReport {
                 loaded_rows: 0,
@@ -79,6 +93,7 @@ impl Reporting {
             self.row_counts_due_at.get_or_insert(now + ROW_COUNT_INTERVAL);
             return;
         }
+
         self.tables = None;
         let (Some(before), Some(after)) = (before, after) else {
             return;
@@ -104,61 +119,44 @@ impl Reporting {
     pub(super) fn note_divergence(&mut self, fault: &TableFault, now: Instant) {
         self.divergence = Some((now, fault.clone()));
     }
-}
 
-impl Machine {
-    pub fn report(&mut self) -> CopyReport {
-        let reporting = &mut self.reporting;
-        let stream = &self.committed;
-        if reporting
-            .row_counts_due_at
-            .take_if(|due_at| *due_at <= self.now)
-            .is_some()
-        {
-            reporting.tables = None;
+    pub(super) fn report(&mut self, ledger: &Ledger, unstored: Unstored, now: Instant) -> CopyReport {
+        if self.row_counts_due_at.take_if(|due_at| *due_at <= now).is_some() {
+            self.tables = None;
         }
-        if reporting.due_at().is_some_and(|due_at| self.now < due_at) {
+        if self.due_at().is_some_and(|due_at| now < due_at) {
             // Repeat the whole last report, because the source must not see a new sequence with an old table list.
-            return reporting.last.clone();
+            return self.last.clone();
         }
-        let tables = reporting.tables.get_or_insert_with(|| {
-            let tables: Arc<[_]> = self.tables.all_committed().filter_map(table_report).collect();
+
+        let tables = self.tables.get_or_insert_with(|| {
+            let tables: Arc<[_]> = ledger.tables().all_committed().filter_map(table_report).collect();
             let hundreds = u32::try_from(tables.len() / 100).unwrap_or(u32::MAX);
-            reporting.paused_until = Some(self.now + PAUSE_PER_HUNDRED_TABLES * hundreds);
+            self.paused_until = Some(now + PAUSE_PER_HUNDRED_TABLES * hundreds);
             tables
         });
-        // Report the highest run seen, even if uncommitted.
-        // The reader ignores lower runs, so the source must start a higher one.
-        let run = self.input.reader.cursor().run;
-        let is_stored = run == stream.run;
-        // Until changed rules are applied, a table can look live although it needs a reload or another name.
-        let follows_rules = self.is_translated || stream.engine.is_empty();
-        reporting.last = CopyReport {
-            run,
+
+        let stream = ledger.committed();
+        let is_stored = unstored.run == stream.run;
+        self.last = CopyReport {
+            run: unstored.run,
             sequence: if is_stored { stream.sequence } else { 0 },
             wants_start: is_stored && stream.wants_start,
             position: stream.position,
             commit_time: stream.time,
-            has_catalog: is_stored && stream.has_catalog && follows_rules,
+            has_catalog: is_stored && stream.has_catalog && unstored.follows_rules,
             request: stream.request,
-            activity: self
-                .open
-                .is_unfinished
-                .then(|| "applying a large transaction".to_owned())
-                .or_else(|| self.job.as_ref()?.actions.iter().find_map(activity)),
+            activity: unstored.activity,
             tables: Arc::clone(tables),
         };
-        reporting.last.clone()
+        self.last.clone()
     }
 
-    pub fn findings(&self) -> Vec<Finding> {
-        let stream = &self.committed;
-        let source = &self.settings.source;
-        if let Some(origin) = &stream.refused_origin {
-            return vec![self.refusal(origin)];
-        }
+    /// Explains why tables are not live, or were reloaded.
+    pub(super) fn findings(&self, ledger: &Ledger, settings: &Settings, now: Instant) -> Vec<Finding> {
+        let source = &settings.source;
         let mut findings = Vec::new();
-        if stream.wants_start {
+        if ledger.committed().wants_start {
             let message = format!(
                 "no table takes changes, because the topic lacks records; the sink has asked connector \"{source}\" to \
                  start again, and will reload the tables if it has missed changes"
@@ -169,16 +167,18 @@ impl Machine {
                 Finding::new(FindingKind::RecordsLost, Severity::Degraded, message, fix).being_repaired(),
             );
         }
+
         let mut causes = BTreeMap::<_, Vec<_>>::new();
-        for (cause, name) in self
-            .tables
+        for (cause, name) in ledger
+            .tables()
             .all_committed()
             .filter_map(|table| Some((cause_of(table)?, table.source_name())))
         {
-            let is_takeover = cause == Cause::FirstLoad && self.settings.replaces.is_some();
+            let is_takeover = cause == Cause::FirstLoad && settings.replaces.is_some();
             let cause = if is_takeover { Cause::Takeover } else { cause };
             causes.entry(cause).or_default().push(name);
         }
+
         let mut causes = causes.into_iter();
         findings.extend(
             causes
@@ -186,7 +186,7 @@ impl Machine {
                 .take(MAX_CAUSES)
                 .map(|(cause, names)| cause.to_finding(names)),
         );
-        let others = Vec::from_iter(causes.flat_map(|(_, names)| names));
+        let others: Vec<_> = causes.flat_map(|(_, names)| names).collect();
         if !others.is_empty() {
             let message = format!("{} not live either", subject(others));
             findings.push(Finding::new(
@@ -196,42 +196,14 @@ impl Machine {
                 "",
             ));
         }
-        findings.extend(self.divergence_notice());
-        findings.extend(self.cast_findings());
-        findings.extend(self.embedding_findings());
+
+        findings.extend(self.divergence_notice(ledger.tables(), now));
         findings
     }
 
-    fn refusal(&self, origin: &str) -> Finding {
-        let stream = &self.committed;
-        let source = &self.settings.source;
-        let (database, alternative) = if stream.is_forked {
-            (
-                "a server that lacks transactions that were copied, as after a failover or a restore"
-                    .to_owned(),
-                "save any rows that only the copy has, then",
-            )
-        } else {
-            (
-                format!(
-                    "another database ({origin}) than the one that was copied ({})",
-                    stream.origin
-                ),
-                "point the source at the copied database again, or",
-            )
-        };
-        let message = format!("no table takes changes, because connector \"{source}\" now reads {database}");
-        let fix = format!(
-            "{alternative} run `kcctl resync {}` to overwrite the copy",
-            shell_word(source)
-        );
-        Finding::new(FindingKind::IncompleteCopy, Severity::Failing, message, fix)
-    }
-
-    fn divergence_notice(&self) -> Option<Finding> {
-        let (at, fault) = self.reporting.divergence.as_ref()?;
-        let table = self
-            .tables
+    fn divergence_notice(&self, tables: &Tables, now: Instant) -> Option<Finding> {
+        let (at, fault) = self.divergence.as_ref()?;
+        let table = tables
             .committed(fault.number)
             .filter(|table| table.status() == Status::Live)?;
         let message = format!(
@@ -245,7 +217,7 @@ impl Machine {
             message,
             &fault.problem.fix,
         );
-        (self.now < *at + DIVERGENCE_SHOWN_FOR).then_some(notice)
+        (now < *at + DIVERGENCE_SHOWN_FOR).then_some(notice)
     }
 }
 
@@ -273,6 +245,37 @@ impl Cause<'_> {
         };
         Finding::new(FindingKind::NeedsBackfill, severity, message, "").being_repaired()
     }
+}
+
+/// The finding that replaces all others while the sink refuses to follow connector `source`.
+pub(super) fn refusal(stream: &StreamState, source: &str) -> Option<Finding> {
+    let origin = stream.refused_origin.as_ref()?;
+    let (database, alternative) = if stream.is_forked {
+        (
+            "a server that lacks transactions that were copied, as after a failover or a restore".to_owned(),
+            "save any rows that only the copy has, then",
+        )
+    } else {
+        (
+            format!(
+                "another database ({origin}) than the one that was copied ({})",
+                stream.origin
+            ),
+            "point the source at the copied database again, or",
+        )
+    };
+
+    let message = format!("no table takes changes, because connector \"{source}\" now reads {database}");
+    let fix = format!(
+        "{alternative} run `kcctl resync {}` to overwrite the copy",
+        shell_word(source)
+    );
+    Some(Finding::new(
+        FindingKind::IncompleteCopy,
+        Severity::Failing,
+        message,
+        fix,
+    ))
 }
 
 fn cause_of(table: &TableCopy) -> Option<Cause<'_>> {
@@ -313,10 +316,12 @@ fn table_report(table: &TableCopy) -> Option<TableReport> {
         }
         (StagingPhase::Unspecified | StagingPhase::Following, _) => LoadState::None,
     };
+
     let request = (load == LoadState::Wanted).then(|| LoadRequest {
         mode: Some(progress.load_mode),
         scan: resumable.and_then(|load| load.request.clone()),
     });
+
     Some(TableReport {
         id: progress.id?,
         state: match table.status() {

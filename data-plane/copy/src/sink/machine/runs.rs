@@ -1,0 +1,111 @@
+//! Checks that a run of the source continues the history that was copied, at the run's start and at each commit.
+
+use super::ledger::Ledger;
+use crate::messages::{Commit, Departure, ResumableLoad, Start, StreamState};
+use crate::sink::state::TableCopy;
+
+const OTHER_ORIGIN: &str = "the source is now another database";
+const OTHER_HISTORY: &str = "the source may lack transactions that the copy has";
+const OTHER_LOG: &str = "the source could not continue where it had stopped reading its log";
+const RECORDS_MISSING: &str = "the topic no longer has changes that the copy lacks";
+
+/// The source's history differs from the one that was copied.
+#[derive(Debug)]
+pub(super) struct Fork;
+
+/// Accepts or refuses a run. Freezes all tables if changes may be missing.
+pub(super) fn start(start: Start, ledger: &mut Ledger) {
+    let stream = ledger.stream();
+    let is_other_origin = start.origin != stream.origin;
+    let is_confirmed = stream.origin.is_empty() || (start.resync != 0 && start.resync != stream.resync);
+    // The copy may hold the only good data, so only an operator may have it overwritten.
+    let is_refused = (is_other_origin || stream.is_forked)
+        && !is_confirmed
+        && ledger.tables().iter().any(|table| table.visible.is_some());
+    let loss = if is_other_origin {
+        Some(OTHER_ORIGIN)
+    } else if stream.is_forked || (stream.is_unconfirmed && is_confirmed) {
+        Some(OTHER_HISTORY)
+    } else if start.log != stream.log {
+        Some(OTHER_LOG)
+    } else {
+        (start.position > stream.position).then_some(RECORDS_MISSING)
+    };
+
+    for number in ledger
+        .tables()
+        .numbers(|table| loss.is_some() || table.is_receiving())
+    {
+        ledger.update(number, TableCopy::discard_load);
+    }
+    for number in ledger.tables().numbers(|table| table.hold.load.is_some()) {
+        ledger.update_load(number, ResumableLoad::pause);
+    }
+
+    let stream = ledger.stream_mut();
+    stream.has_catalog = false;
+    stream.early_catalogs = 0;
+    stream.refused_origin = is_refused.then(|| start.origin.clone());
+    if is_refused {
+        return;
+    }
+
+    if let Some(reason) = loss {
+        freeze_all(reason, is_other_origin, ledger);
+        let stream = ledger.stream_mut();
+        stream.position = start.position;
+        stream.catalog_position = 0;
+        stream.lineage = 0;
+    }
+
+    let stream = ledger.stream_mut();
+    stream.engine = start.engine;
+    stream.origin = start.origin;
+    stream.log = start.log;
+    stream.is_forked = false;
+    stream.is_unconfirmed = stream.lineage != 0;
+    stream.resync = start.resync;
+    stream.request = start.request;
+    stream.fingerprint = start.fingerprint;
+}
+
+/// Advances the position, unless the source is replaying earlier commits.
+pub(super) fn commit(commit: Commit, stream: &mut StreamState) -> Result<(), Fork> {
+    stream.early_catalogs = 0;
+    if commit.position < stream.position {
+        return Ok(());
+    }
+    if stream.is_unconfirmed && commit.lineage != 0 && commit.lineage != stream.lineage {
+        return Err(Fork);
+    }
+
+    stream.position = commit.position;
+    stream.lineage = commit.lineage;
+    stream.is_unconfirmed = false;
+    if commit.time != 0 {
+        stream.time = commit.time;
+    }
+    Ok(())
+}
+
+/// Ignores the source from now on, until an operator requests a resync.
+pub(super) fn refuse_fork(stream: &mut StreamState) {
+    stream.is_forked = true;
+    stream.has_catalog = false;
+    stream.refused_origin = Some(stream.origin.clone());
+}
+
+/// Freezes all tables as one cohort. The source's table IDs mean nothing in another origin.
+fn freeze_all(reason: &str, is_other_origin: bool, ledger: &mut Ledger) {
+    let cohort = ledger.new_number();
+    for number in ledger.tables().numbers(|_| true) {
+        ledger.update(number, |table| {
+            table.freeze(reason, cohort);
+            table.progress.cohort = table.visible.as_ref().map_or(0, |_| cohort);
+            if is_other_origin {
+                table.depart(Departure::Released, cohort);
+                table.progress.id = None;
+            }
+        });
+    }
+}
