@@ -69,6 +69,7 @@ impl Cascades {
         let plan = plan
             .or_insert_with(|| planner.plan(table, change.reference, cause).map(Arc::new))
             .clone()?;
+
         let node = &plan.nodes[0];
         let table = planner.tables.with_id(table)?;
         let cast =
@@ -82,6 +83,7 @@ impl Cascades {
         } else {
             Some(Bytes::new())
         };
+
         // If the parent's key cannot be cast, both values are empty, and every table that the cascade reaches is reloaded.
         let (old, new) = cast(old).zip(new).unwrap_or_default();
         let values = [&old, &new].into_iter().filter(|_| node.effect == Effect::Update);
@@ -111,12 +113,14 @@ impl Cascades {
         let Some(table) = self.reached.get(&(table_set, layout.table)) else {
             return true;
         };
+
         let node = &table.nodes[0];
         let has_key = !node.definition.key.is_empty();
         let can_hold = !self.mixes_times
             && node.places.len() == 1
             && node.layout == *layout
             && Cells::new(&change.new).all(|cell| cell != Cell::Unchanged);
+
         match change.operation() {
             Operation::Insert => can_hold,
             Operation::Update => {

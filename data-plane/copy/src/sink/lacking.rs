@@ -71,15 +71,18 @@ impl Lacking {
         let ids = &self.staging.definition.key;
         let old = change.old.as_ref().unwrap_or(&change.new);
         let new = fill_unchanged(change.new.clone(), old, |at| ids.contains(&layout.columns[at]));
+
         let [old_key, new_key] = [old, &new].map(|row| {
             let cell = |id| Cells::new(row).nth(layout.columns.iter().position(|column| column == id)?);
             cells::encode(ids.iter().filter_map(cell))
         });
+
         if !has_unchanged(&new) {
             self.keys.remove(&old_key);
             self.keys.remove(&new_key);
             return None;
         }
+
         // An update in place can be repeated on a newer row. A key change cannot: it would take that row's other values.
         let is_unsafe_move = old_key != new_key
             && [&old_key, &new_key]
@@ -88,6 +91,7 @@ impl Lacking {
         if position > self.scanned_at && !is_unsafe_move {
             return None;
         }
+
         self.keys.remove(&old_key);
         self.keys.insert(new_key);
         Some([old.clone(), new])

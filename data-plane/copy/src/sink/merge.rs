@@ -73,6 +73,7 @@ impl Merger {
         if layout.generation != definition.generation {
             return Err(diverged(place, OTHER_GENERATION));
         }
+
         let ids = || definition.streamed_columns().map(|column| &column.id);
         let index = *self
             .indexes
@@ -86,6 +87,7 @@ impl Merger {
             self.tables
                 .push(NetChanges::new(place.clone(), key, self.is_tolerant));
         }
+
         let origins = definition.streamed_columns().map(|column| {
             let position = layout.columns.iter().position(|id| *id == column.id);
             position.map_or_else(|| CellOrigin::Fill(column.fill.clone()), CellOrigin::Layout)
@@ -126,7 +128,7 @@ impl Route {
         let Some(projection) = &self.projection else {
             return row.clone();
         };
-        let row = Vec::from_iter(Cells::new(row));
+        let row: Vec<_> = Cells::new(row).collect();
         cells::encode(projection.iter().map(|origin| match origin {
             CellOrigin::Layout(position) => row[*position],
             CellOrigin::Fill(fill) => Cell::from(fill.as_deref()),
@@ -266,6 +268,7 @@ impl NetChanges {
             inserts: Vec::new(),
             moves: take(&mut self.moves),
         };
+
         self.indexes = HashMap::default();
         for NetChange { key, row, balance } in take(&mut self.rows) {
             match (balance, row) {
@@ -282,6 +285,7 @@ impl NetChanges {
                 (1.., None) => set.inserts.extend((0..balance).map(|_| key.clone())),
             }
         }
+
         if !set.is_empty() {
             self.sealed.push(set);
         }

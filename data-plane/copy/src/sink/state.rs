@@ -101,6 +101,7 @@ impl Stored {
                            empty one";
             ConnectorError::external(message).with_source(cause)
         };
+
         let mut stream = StreamState::decode(self.stream.clone()).map_err(damaged)?;
         if !self.stream.is_empty() && stream.format != FORMAT {
             return Err(ConnectorError::config(format!(
@@ -110,6 +111,7 @@ impl Stored {
             )));
         }
         stream.format = FORMAT;
+
         let tables = self
             .tables
             .iter()
@@ -240,7 +242,7 @@ impl TableCopy {
         let roles = [Role::Visible, Role::Staging]
             .into_iter()
             .filter(|role| self.takes(*role, table_set));
-        let mut journals = Vec::from_iter(roles.filter_map(|role| self.journal(role)));
+        let mut journals: Vec<_> = roles.filter_map(|role| self.journal(role)).collect();
         journals.dedup();
         journals
     }
@@ -400,6 +402,7 @@ impl TableCopy {
         if hold.staging != 0 {
             hold.phase = std::mem::take(&mut progress.phase);
         }
+
         let state = TableState {
             wanted: self.wanted.as_deref().cloned(),
             visible: self.visible.as_deref().cloned(),
@@ -409,6 +412,7 @@ impl TableCopy {
             translation: self.translation.as_deref().cloned(),
             changed: self.changed.clone(),
         };
+
         StoredTable {
             number: self.progress.number,
             name: self.name().clone(),
@@ -434,6 +438,7 @@ impl TableCopy {
             changed: state.changed,
             hold: state.hold.unwrap_or_default(),
         };
+
         if let Some(journal) = table.journal(Role::Visible) {
             table.progress.is_frozen = false;
             if !stream.journals.contains_key(&journal) {

@@ -115,7 +115,7 @@ impl Tables {
         let unchanged = self
             .iter()
             .filter(|table| !self.undo.contains_key(&table.progress.number));
-        let mut all = Vec::from_iter(unchanged.chain(self.undo.values().flatten()));
+        let mut all: Vec<_> = unchanged.chain(self.undo.values().flatten()).collect();
         all.sort_by_key(|table| table.progress.number);
         all.into_iter()
     }
@@ -186,6 +186,7 @@ impl Tables {
             if let Some(name) = name.filter(|name| self.by_visible_name.get(*name) == Some(&number)) {
                 self.by_visible_name.remove(name);
             }
+
             for link in links(before) {
                 self.children.remove(&link);
             }
@@ -196,6 +197,7 @@ impl Tables {
                 self.cohorts.remove(&membership);
             }
         }
+
         if let Some(table) = table {
             self.by_id.extend(table.progress.id.map(|id| (id, number)));
             self.by_visible_name.extend(

@@ -232,6 +232,7 @@ impl<T: Target> Started<T> {
                     .map(|_| record.place().clone()),
             );
         }
+
         if let Some(machine) = self.machine.as_mut().filter(|_| self.is_connected) {
             machine.receive(values);
         } else {
@@ -239,6 +240,7 @@ impl<T: Target> Started<T> {
             machine.receive(values);
             machine.rewind();
         }
+
         self.perform_steps(partition).await
     }
 

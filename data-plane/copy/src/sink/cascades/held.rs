@@ -71,6 +71,7 @@ impl HeldRows {
                 .inspect(|index| self.rows[*index].is_deleted = true)
                 .is_some();
         }
+
         let key = node.key(&change.new);
         let cells = change.new.clone();
         if operation == Operation::Update {
@@ -81,6 +82,7 @@ impl HeldRows {
             }
             self.updated.insert(node.canonical_key(&key));
         }
+
         self.indexes.insert(key, self.rows.len());
         self.rows.push(HeldRow {
             operation,
@@ -142,6 +144,7 @@ impl HeldRows {
             new,
             ..Change::default()
         };
+
         for row in &self.rows {
             let mut cells = row.cells.clone();
             let mut is_deleted = row.is_deleted;
@@ -156,6 +159,7 @@ impl HeldRows {
                     cells = fill_unchanged(node.nulls(&layout.columns), &cells, |_| true);
                 }
             }
+
             merger.push(&route, &change(row.operation, None, cells.clone()))?;
             if is_deleted {
                 merger.push(&route, &change(Operation::Delete, Some(cells), Bytes::new()))?;

@@ -96,6 +96,7 @@ impl Planner<'_> {
         let mut keys = vec![first];
         let mut indexes = HashMap::from_iter([(first, 0)]);
         let mut nodes = Vec::new();
+
         while let Some(&(table, reference, effect)) = keys.get(nodes.len()) {
             let mut node = self.node(
                 self.tables.with_id(table)?,
@@ -119,6 +120,7 @@ impl Planner<'_> {
             }
             nodes.push(Arc::new(node));
         }
+
         let all_commute = nodes.iter().enumerate().all(|(index, node)| {
             nodes[..index]
                 .iter()
@@ -128,6 +130,7 @@ impl Planner<'_> {
         let is_batchable =
             all_commute && (first.2 != Effect::Update || nodes[0].reference.columns.len() == 1);
         let keeps_times = is_batchable && (0..nodes.len()).all(|index| keeps_times(&nodes, index));
+
         nodes.iter().any(|node| !node.places.is_empty()).then_some(Plan {
             nodes,
             is_batchable,
@@ -138,14 +141,19 @@ impl Planner<'_> {
     fn node(&self, table: &TableCopy, reference: &Reference, effect: Effect) -> Option<Node> {
         let definition = table.wanted.as_ref()?;
         let children = self.tables.children(definition.id);
-        let referenced = Vec::from_iter(children.flat_map(|(_, lower)| &lower.parent_columns).copied());
+        let referenced: Vec<_> = children
+            .flat_map(|(_, lower)| &lower.parent_columns)
+            .copied()
+            .collect();
         let own = &reference.columns;
         let key = &definition.key;
         let is_read = |id: &u32| key.is_empty() || [key, own, &referenced].iter().any(|ids| ids.contains(id));
+
         let is_shared = definition
             .references
             .iter()
             .any(|other| other.id != reference.id && overlap(own, &other.columns));
+
         let places = table.places(self.table_set);
         let parent = reference.parent.and_then(|id| self.tables.with_id(id));
         let can_follow = |parent: &TableCopy| {
@@ -156,6 +164,7 @@ impl Planner<'_> {
                 parent.places(self.table_set).last()?.role,
             ))
         };
+
         Some(Node {
             name: table.source_name().clone(),
             definition: Arc::clone(definition),
@@ -191,6 +200,7 @@ impl Planner<'_> {
             ..reference.clone()
         };
         let mut contested = Vec::new();
+
         // A delete can cascade back into its own table, and set a referenced column to null. Referenced values need not be
         // unique, so the deleted row and the updated one can compete for the same child rows.
         if effect != Effect::Delete
@@ -199,6 +209,7 @@ impl Planner<'_> {
         {
             contested.extend(reference.columns.iter().filter(|id| referenced.contains(id)));
         }
+
         for rival in table.references.iter().filter(|rival| rival.id != reference.id) {
             let (writer, reader) = if effect == Effect::Delete {
                 (rival, reference)
@@ -210,6 +221,7 @@ impl Planner<'_> {
                 overlap(&reader.columns, referenced)
                     || (reader.on_delete() == Reaction::Cascade && self.is_written_by_deletes(table, writer))
             };
+
             let mut columns = writer.columns.clone();
             columns.retain(|id| reader.columns.contains(id) || (referenced.contains(id) && both_relay()));
             if !columns.is_empty()
@@ -222,6 +234,7 @@ impl Planner<'_> {
                 contested.extend(columns);
             }
         }
+
         contested
     }
 

@@ -134,6 +134,7 @@ impl WorkQueue {
                         .push_front(Work::Execute(vec![Action::Write(sets.flatten().collect())]));
                 }
             }
+
             faults.retain(|&TableFault { number, role, .. }| self.lost.insert(Mark { number, role }));
             if !faults.is_empty() {
                 return Err(faults);
@@ -158,6 +159,7 @@ impl WorkQueue {
                 "if that table is parked, fix its problem",
             ));
         }
+
         match phase {
             Phase::Triggered(triggers) => self.trigger(cursor, &triggers).map(|()| None),
             Phase::Find(search) => {
@@ -183,9 +185,11 @@ impl WorkQueue {
         if cursor.update_depth > MAX_UPDATE_DEPTH {
             return Err(problem(node, "does not end"));
         }
+
         if let Some(held) = self.held.get_mut(&node.places[0].mark()) {
             held.record(node, triggers);
         }
+
         for chunk in triggers
             .chunks(MAX_VALUES >> node.folders.iter().flatten().count())
             .rev()
@@ -219,6 +223,7 @@ impl WorkQueue {
         let mut merger = Merger::default();
         let layout = place.definition.layout();
         let route = merger.route(place, &layout).map_err(|fault| fault.problem)?;
+
         let held = self.held.get(&place.mark());
         for (row, trigger) in pop_matches(node, &mut search.unwritten, &search.triggers)? {
             if held.is_some_and(|held| held.supersedes(node, &row)) {
@@ -237,6 +242,7 @@ impl WorkQueue {
                 search.unrelayed.push(&row);
             }
         }
+
         let phase = if search.unwritten.is_empty() {
             Phase::Relay
         } else {
@@ -256,6 +262,7 @@ impl WorkQueue {
                 .map(|(row, trigger)| node.relay(row, trigger, lower));
             (index, Vec::from_iter(triggers.filter(Trigger::fires)))
         }));
+
         if !search.unrelayed.is_empty() {
             self.resume(cursor, Phase::Relay(search));
         }

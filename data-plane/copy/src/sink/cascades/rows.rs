@@ -89,8 +89,8 @@ impl Node {
     }
 
     pub(super) fn lookup<'a>(&self, place: &Place, triggers: impl Iterator<Item = &'a Trigger>) -> Lookup {
-        let values = Vec::from_iter(triggers.map(|trigger| trigger.old.clone()));
-        let buckets = BTreeSet::from_iter(values.iter().flat_map(|values| self.buckets(values)));
+        let values: Vec<_> = triggers.map(|trigger| trigger.old.clone()).collect();
+        let buckets: BTreeSet<_> = values.iter().flat_map(|values| self.buckets(values)).collect();
         Lookup {
             place: place.clone(),
             reference: self.reference.clone(),
@@ -173,7 +173,7 @@ impl Node {
 
 /// Rearranges a row from the columns `from` to the columns `to`. Missing columns become [`Cell::Unchanged`].
 pub(super) fn select(row: &[u8], from: &[u32], to: &[u32]) -> Bytes {
-    let row = Vec::from_iter(Cells::new(row));
+    let row: Vec<_> = Cells::new(row).collect();
     let cell = |id| row.get(from.iter().position(|other| other == id)?).copied();
     cells::encode(to.iter().map(|id| cell(id).unwrap_or(Cell::Unchanged)))
 }

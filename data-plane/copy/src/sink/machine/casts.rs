@@ -157,12 +157,13 @@ impl TableCopy {
     /// Stores a new definition's translation. Forces a reload if the existing rows would now be converted differently.
     pub(in crate::sink) fn set_translation(&mut self, translation: Option<Arc<Translation>>, cohort: u64) {
         let new = translation.clone().unwrap_or_default();
-        let known = Vec::from_iter(
-            self.source()
-                .iter()
-                .flat_map(|old| &old.columns)
-                .map(|column| column.id),
-        );
+        let known: Vec<_> = self
+            .source()
+            .iter()
+            .flat_map(|old| &old.columns)
+            .map(|column| column.id)
+            .collect();
+
         let remains = |id: &u32| {
             new.source
                 .as_ref()
@@ -176,6 +177,7 @@ impl TableCopy {
             self.freeze(OTHER_CONVERSION, cohort);
             self.discard_load();
         }
+
         for column in new.changed_fills.iter().filter(|id| !known.contains(id)) {
             for role in [Role::Visible, Role::Staging] {
                 if self.following(role).is_some() {
@@ -183,6 +185,7 @@ impl TableCopy {
                 }
             }
         }
+
         self.translation = translation;
     }
 

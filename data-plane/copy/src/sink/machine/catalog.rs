@@ -51,7 +51,7 @@ impl Definitions {
         definitions
     }
 
-    /// Until changed rules are applied, a table can look live although it needs a reload or another name.
+    /// Whether the definitions reflect the current rules. Until they do, a table can look live although it needs a reload.
     pub(super) fn follow_rules(&self, ledger: &Ledger) -> bool {
         self.is_translated || ledger.committed().engine.is_empty()
     }

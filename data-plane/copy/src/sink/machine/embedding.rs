@@ -74,7 +74,8 @@ pub(super) fn must_reload_root(fault: &TableFault, tables: &Tables) -> bool {
 /// and are complete when they become visible. The target updates them in any case.
 pub(super) fn awaits_embedded(root: &TableCopy, tables: &Tables) -> bool {
     let is_awaited = |table: &TableCopy| {
-        // Tables can embed each other, a cohort waits for all its members, and a family for an unpublished load.
+        // Waiting could deadlock: tables can embed each other, a cohort waits for all its members, and a family waits
+        // for an unpublished load.
         let may_await_root = (is_root(table) && table.progress.number >= root.progress.number)
             || cohort_of(table).is_some()
             || (root.is_publishable() && table.progress.phase() == StagingPhase::Unspecified);

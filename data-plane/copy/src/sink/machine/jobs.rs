@@ -27,7 +27,7 @@ pub(super) struct JobSlot {
     /// The job to start if the open transaction commits.
     planned: Option<Job>,
     current: Option<Job>,
-    /// How long the job took that the open transaction completes.
+    /// The duration of the job that the open transaction completes, or zero.
     finished_after: Duration,
 }
 

@@ -298,7 +298,12 @@ fn cause_of(table: &TableCopy) -> Option<Cause<'_>> {
 /// Returns `table "a" is` or `tables "a", "b", "c" and 5 more are`.
 fn subject(mut names: Vec<&Name>) -> String {
     names.sort_unstable();
-    let listed = Vec::from_iter(names.iter().take(MAX_NAMES).map(|name| format!("\"{name}\""))).join(", ");
+    let listed: Vec<_> = names
+        .iter()
+        .take(MAX_NAMES)
+        .map(|name| format!("\"{name}\""))
+        .collect();
+    let listed = listed.join(", ");
     match names.len() {
         1 => format!("table {listed} is"),
         count if count <= MAX_NAMES => format!("tables {listed} are"),
