@@ -8,8 +8,8 @@ use towpath_sql_target::settings::OrderedSettings;
 use crate::link::{Answer, Link};
 use crate::schema::OwnSchema;
 
-/// A connection, and the sink's schema in its database. It remembers nothing about tables or transactions, so a function
-/// that takes only `&Database` changes nothing but the server.
+/// A connection, and the sink's schema in its database. It remembers nothing about tables or transactions, so a
+/// function that takes only `&Database` changes nothing but the server.
 ///
 /// The link is replaced only between transactions, and only if it was retired.
 pub(super) struct Database {

@@ -10,8 +10,8 @@ use crate::state;
 
 /// This task's fencing tokens.
 ///
-/// A transaction replaces the stored token before it commits, which fails if another task has committed in the meantime.
-/// `committed` changes only after a successful `COMMIT`, so a rollback has nothing to undo here.
+/// A transaction replaces the stored token before it commits, which fails if another task has committed in the
+/// meantime. `committed` changes only after a successful `COMMIT`, so a rollback has nothing to undo here.
 #[derive(Debug)]
 pub(super) struct Fence {
     committed: i64,

@@ -154,8 +154,8 @@ fn alter_sql(name: &Name, clauses: &[String]) -> String {
     )
 }
 
-/// What a connection remembers about the user-defined types that it maintains. The types themselves are always read from
-/// the catalog, because other sinks can change them.
+/// What a connection remembers about the user-defined types that it maintains. The types themselves are always read
+/// from the catalog, because other sinks can change them.
 #[derive(Debug)]
 pub(super) struct UserTypes {
     /// Identifies the source database. Type IDs are unique only within one origin.

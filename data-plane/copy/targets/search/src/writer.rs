@@ -23,8 +23,8 @@ const MIN_REPORTED_DOCUMENTS: usize = 1000;
 
 /// The open transaction's document writes.
 ///
-/// Each write through [`Self::put`] or [`Self::delete`] is recorded in `changes`, so that the commit finds the documents
-/// that embed its row. After [`Self::flush`], no write is queued or unjoined.
+/// Each write through [`Self::put`] or [`Self::delete`] is recorded in `changes`, so that the commit finds the
+/// documents that embed its row. After [`Self::flush`], no write is queued or unjoined.
 pub(crate) struct Writer {
     cluster: Arc<Cluster>,
     bulk: Bulk,

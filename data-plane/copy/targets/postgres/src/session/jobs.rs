@@ -1,8 +1,8 @@
 //! Builds indexes and merges reloads on a second connection.
 //!
-//! Each index commits alone. A merge stays uncommitted until [`Jobs::finish`] adds the fencing token and the checkpoint.
-//! A job holds a `ROW SHARE` lock on the `stream` table. The lock blocks no writer, and identifies the job's server
-//! process even behind a pooler.
+//! Each index commits alone. A merge stays uncommitted until [`Jobs::finish`] adds the fencing token and the
+//! checkpoint. A job holds a `ROW SHARE` lock on the `stream` table. The lock blocks no writer, and identifies the
+//! job's server process even behind a pooler.
 
 use std::sync::Arc;
 
