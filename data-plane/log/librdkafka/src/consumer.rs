@@ -13,6 +13,7 @@ mod commit;
 mod coverage;
 mod events;
 mod fetch;
+mod group_state;
 mod group_view;
 mod headers;
 mod leave;
@@ -22,12 +23,13 @@ mod partitions;
 mod positions;
 mod prefetch;
 mod queries;
+mod reader;
 mod resets;
 mod seek;
 mod turns;
 
 use std::any::Any;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::ptr::NonNull;
@@ -35,10 +37,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{Consumer, RebalanceProtocol};
 use rdkafka::error::KafkaError;
+use rdkafka::{ClientConfig, Offset};
 use rdkafka_sys as sys;
 use rdkafka_sys::types::RDKafkaErrorCode;
 use tokio::sync::Notify;
@@ -48,20 +50,20 @@ use crate::error::{ClientError, ConsumerError};
 use crate::listener::Listener;
 use crate::native::Queue;
 use crate::rebootstrap::ResilientConsumer;
-use assignment::OffsetReset;
 pub use commit::{Commit, CommittedOffset};
 pub use coverage::Coverage;
 pub use events::{GroupError, GroupEvent};
 use fetch::DataQueue;
 pub use fetch::ReadLimits;
+use group_state::GroupState;
 pub use group_view::{GroupMetadata, GroupView};
-use leave::Membership;
 use listing::Listing;
-use memory::Burst;
 pub use memory::RECORD_OVERHEAD_BYTES;
 use partitions::{list_of, list_with_offsets, offsets_of};
 use positions::Positions;
 use prefetch::Prefetch;
+use reader::Reader;
+use resets::Resets;
 
 /// A partition of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -99,40 +101,18 @@ pub enum TimestampKind {
 
 /// A consumer in one group. It is polled by a single task and must not be shared.
 pub struct BatchConsumer {
-    prefetch: Prefetch,
+    reader: Reader,
     positions: Positions,
-    data: DataQueue,
+    resets: Resets,
     events: Queue,
     ready: Arc<Notify>,
-    /// A rebalance that was returned to the caller and is not confirmed yet.
-    pending: Option<Pending>,
-    /// Errors that arrived on the data queue and were not returned to the caller yet.
-    errors: VecDeque<GroupError>,
-    assigned: bool,
-    /// The current assignment under the eager protocol. Empty under the cooperative protocol.
-    held: Vec<TopicPartition>,
-    /// An assignment that waits until the one that it supersedes is released.
-    next: Option<Vec<TopicPartition>>,
-    /// Whether the next confirmed assignment replaces one that librdkafka still holds.
-    supersedes: bool,
-    membership: Membership,
-    reset: OffsetReset,
-    /// The lowest offset at which each partition was reset since [`Self::take_resets`].
-    resets: BTreeMap<TopicPartition, i64>,
+    state: GroupState,
     /// The consumer's `group.id`.
     group: String,
     listing: Arc<Listing>,
     listener: Option<Arc<dyn Listener>>,
     /// Declared last, because it must outlive the queues.
     inner: Arc<ResilientConsumer>,
-}
-
-#[derive(Debug)]
-enum Pending {
-    Assign(Vec<TopicPartition>),
-    Revoke(Vec<TopicPartition>),
-    /// The current assignment must be revoked because these partitions were assigned in its place.
-    Supersede(Vec<TopicPartition>),
 }
 
 impl BatchConsumer {
@@ -159,20 +139,12 @@ impl BatchConsumer {
         let data = DataQueue::new(inner.client().native_ptr(), Arc::clone(&ready), keep());
 
         Ok(Self {
-            prefetch: Prefetch::new(&inner),
+            reader: Reader::new(Prefetch::new(&inner), data),
             positions: Positions::default(),
-            data,
+            resets: Resets::from_config(config),
             events,
             ready,
-            pending: None,
-            errors: VecDeque::new(),
-            assigned: false,
-            held: Vec::new(),
-            next: None,
-            supersedes: false,
-            membership: Membership::None,
-            reset: OffsetReset::from_config(config),
-            resets: BTreeMap::new(),
+            state: GroupState::default(),
             group: coverage::group_of(config),
             listing: Arc::new(Listing::new(config)),
             listener: None,
@@ -188,12 +160,12 @@ impl BatchConsumer {
 
     /// Sizes reads for a consumer that should use about this much memory. Its configuration limits the prefetching.
     pub fn limit_memory(&mut self, bytes: usize) {
-        self.prefetch.memory.set_limit(bytes);
+        self.reader.limit_memory(bytes);
     }
 
     /// Returns the estimated memory of the last read and of the records that were queued after it.
     pub fn buffered_bytes(&self) -> usize {
-        self.prefetch.memory.buffered()
+        self.reader.buffered_bytes()
     }
 
     /// Replaces the subscription. Takes only literal topic names: the caller resolves patterns, because librdkafka's
@@ -204,9 +176,8 @@ impl BatchConsumer {
             self.inner.unsubscribe();
             return Ok(());
         }
-        if matches!(self.membership, Membership::None | Membership::JoinDelayed) {
-            self.membership = Membership::Joining;
-        }
+
+        self.state.note_subscription();
         self.inner
             .subscribe(&topics)
             .map_err(|source| ConsumerError::Subscribe {
@@ -234,14 +205,14 @@ impl BatchConsumer {
 
     /// Returns the next group event without waiting. A previously returned rebalance must be confirmed first.
     pub fn poll_event(&mut self) -> Option<GroupEvent> {
-        if let Some(error) = self.errors.pop_front() {
+        if let Some(error) = self.reader.take_error() {
             return Some(GroupEvent::Error(error));
         }
-        if self.pending.is_some() {
+        if self.state.pending().is_some() {
             return None;
         }
-        if let Some(next) = self.next.take() {
-            return Some(self.assigned(next));
+        if let Some(event) = self.state.take_deferred_event() {
+            return Some(event);
         }
 
         while let Some(event) = self.events.poll() {
@@ -254,7 +225,10 @@ impl BatchConsumer {
             }
             match events::read(&event) {
                 events::Seen::Nothing => {}
-                events::Seen::Reset(partition, offset) => self.note_reset(&partition, offset),
+                events::Seen::Reset(partition, offset) => {
+                    self.resets
+                        .note_reset(&self.inner, &mut self.positions, &partition, offset);
+                }
                 events::Seen::Error(mut error) => {
                     let rk = self.inner.client().native_ptr();
                     (error.code, error.text) = crate::tokens::reclassify(rk, error.code, error.text);
@@ -264,17 +238,13 @@ impl BatchConsumer {
                         error.code = code;
                         error.fatal = true;
                     }
-                    self.membership = self.membership.after(&error);
+                    self.state.note_error(&error);
                     return Some(GroupEvent::Error(error));
                 }
-                events::Seen::Assigned(partitions) => return Some(self.assigned(partitions)),
+                events::Seen::Assigned(partitions) => return Some(self.state.note_assigned(partitions)),
                 events::Seen::Revoked(partitions) => {
-                    self.pending = Some(Pending::Revoke(partitions.clone()));
                     let lost = self.inner.assignment_lost();
-                    if lost {
-                        self.membership = Membership::Joining;
-                    }
-                    return Some(GroupEvent::Revoked { partitions, lost });
+                    return Some(self.state.note_revoked(partitions, lost));
                 }
             }
         }
@@ -283,7 +253,12 @@ impl BatchConsumer {
 
     /// Takes the offsets at which librdkafka has applied `auto.offset.reset`, because they were not in the log.
     pub fn take_resets(&mut self) -> BTreeMap<TopicPartition, i64> {
-        std::mem::take(&mut self.resets)
+        self.resets.take_unreported()
+    }
+
+    /// Whether `auto.offset.reset` is `latest`.
+    pub fn resets_to_end(&self, partition: &TopicPartition) -> bool {
+        matches!(self.resets.offset_of(partition), Ok(Offset::End))
     }
 
     /// Returns the consumer's fatal error, if any.
@@ -305,60 +280,38 @@ impl BatchConsumer {
 
     /// Counts as a poll for `max.poll.interval.ms`, while the caller waits for something else.
     pub fn keep_alive(&mut self) {
-        self.data.poll_nothing();
-        self.prefetch
-            .note_read(&self.data, &mut self.positions, Burst::default());
+        self.reader.keep_alive(&mut self.positions);
     }
 
     /// Whether errors arrived with the records. [`Self::poll_event`] returns them.
     pub fn has_errors(&self) -> bool {
-        !self.errors.is_empty()
+        self.reader.has_errors()
     }
 
     /// Calls `out` with each available record, in order and within `limits`, and returns the count. Never waits.
-    pub fn read(&mut self, mut limits: ReadLimits, mut out: impl FnMut(Message)) -> usize {
-        if !self.assigned {
+    pub fn read(&mut self, limits: ReadLimits, out: impl FnMut(Message)) -> usize {
+        if !self.state.is_assigned() {
             return 0;
         }
-
-        limits.bytes = limits.bytes.min(self.prefetch.memory.read_bytes());
-        let mut header_bytes = 0;
-        let measure = |message: Message| {
-            for (name, value) in message.headers.as_deref().unwrap_or_default() {
-                header_bytes += name.len() + value.as_ref().map_or(0, Bytes::len);
-            }
-            self.positions.note(&message);
-            out(message);
-        };
-        let mut read = self.data.read(limits, measure, &mut self.errors);
-        read.bytes += header_bytes;
-
-        let rewound = self.positions.end_read();
-        if self.errors.front().is_some_and(|error| error.fatal) {
-            self.positions.mark_all_unreliable();
-        }
-        if !rewound.is_empty() {
-            self.correct_positions(&rewound);
-        }
-        self.prefetch.note_read(&self.data, &mut self.positions, read);
-        read.records
+        self.reader.read(&self.inner, &mut self.positions, limits, out)
     }
 
     /// Like [`Self::read`], for a caller that has not polled the events since its last read. Reads nothing while an
     /// error or a rebalance is pending. Returns the errors that arrived with the records. Handle them after the records,
     /// and before reading more.
     pub fn read_ahead(&mut self, limits: ReadLimits, out: impl FnMut(Message)) -> Vec<GroupError> {
-        if !self.errors.is_empty() || self.pending.is_some() || self.next.is_some() {
+        if self.reader.has_errors() || self.state.is_rebalancing() {
             return Vec::new();
         }
         self.read(limits, out);
-        self.errors.drain(..).collect()
+        self.reader.take_errors()
     }
 
     pub fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
         let paused = list_of(partitions).and_then(|list| self.inner.pause(&list));
         for partition in partitions {
-            self.note_pause(partition);
+            self.resets
+                .note_pause(&self.inner, &mut self.positions, partition);
         }
         paused.map_err(|source| pause_resume("pause", partitions, source))
     }
@@ -481,7 +434,7 @@ impl BatchConsumer {
 impl fmt::Debug for BatchConsumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("BatchConsumer")
-            .field("pending", &self.pending)
+            .field("pending", &self.state.pending())
             .finish_non_exhaustive()
     }
 }

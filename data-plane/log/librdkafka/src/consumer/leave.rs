@@ -11,38 +11,14 @@ use rdkafka::Offset;
 use rdkafka::consumer::Consumer;
 use rdkafka_sys as sys;
 
-use super::{BatchConsumer, GroupError, Pending, blocking};
+use super::group_state::{Membership, Pending};
+use super::{BatchConsumer, blocking};
 use crate::drop_on_thread::drop_here;
 use crate::error::ConsumerError;
 use crate::native;
 
 /// How often to check whether the consumer has left. librdkafka has no event for that.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
-
-/// The consumer's view of its group membership.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Membership {
-    /// The consumer has not subscribed.
-    None,
-    /// The consumer has asked to join. The group may already list it, but it learns its member id only from the
-    /// response.
-    Joining,
-    /// The consumer has asked to join, but an error has occurred.
-    JoinDelayed,
-    Member,
-    /// Another member has taken its instance id, or it had another fatal error.
-    Fenced,
-}
-
-impl Membership {
-    pub(super) fn after(self, error: &GroupError) -> Self {
-        match self {
-            _ if error.fatal => Self::Fenced,
-            Self::Joining => Self::JoinDelayed,
-            other => other,
-        }
-    }
-}
 
 impl BatchConsumer {
     /// Leaves the group, even as a static member. Call [`Self::close`] afterwards. Commit first, because revocations
@@ -59,15 +35,17 @@ impl BatchConsumer {
 
     async fn leave_group(&mut self) {
         self.confirm_pending();
-        while self.membership == Membership::Joining {
+        while self.state.membership() == Membership::Joining {
             self.confirm_events().await;
         }
-        if self.membership != Membership::Member {
+        if self.state.membership() != Membership::Member {
             return;
         }
         self.inner.unsubscribe();
         // The member id is cleared when the leave request is sent. `close` waits for the response.
-        while self.membership == Membership::Member && !self.member_id().await.is_ok_and(|id| id.is_empty()) {
+        while self.state.membership() == Membership::Member
+            && !self.member_id().await.is_ok_and(|id| id.is_empty())
+        {
             self.confirm_events().await;
         }
     }
@@ -112,12 +90,12 @@ impl BatchConsumer {
     fn confirm_while_closing(&mut self) {
         let mut is_due = false;
         while self.poll_event().is_some() {
-            is_due |= self.pending.take().is_some();
+            is_due |= self.state.abandon_pending();
         }
         if !is_due {
             return;
         }
-        self.forget(|_| true);
+        self.reader.forget(&mut self.positions, |_| true);
         let inner = Arc::clone(&self.inner);
         let thread = thread::Builder::new().name("kafka-ending".to_owned());
         if let Err(error) = thread.spawn(move || inner.unassign()) {
@@ -139,7 +117,7 @@ impl BatchConsumer {
 
     /// Confirms the pending rebalance, which blocks all other events until then.
     fn confirm_pending(&mut self) {
-        let confirmed = match &self.pending {
+        let confirmed = match self.state.pending() {
             // The start offsets do not matter, because nothing will be read.
             Some(Pending::Assign(partitions)) => self.assign(&vec![Offset::End; partitions.len()]),
             Some(Pending::Revoke(_) | Pending::Supersede(_)) => self.release(),
