@@ -63,11 +63,13 @@ use crate::pipeline::ErrorPolicy;
 /// The maximum duration of one consumer poll. A pause or stop interrupts it.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(1);
 
-/// The state of a running sink task. [`Processing`] is not a field, because a converter's lookup borrows it while the
-/// loop keeps running.
+/// Orders the calls to the parts of a running sink task, each of which keeps its own state. [`Processing`] is not a
+/// field, because a converter's lookup borrows it while the loop keeps running.
 struct SinkLoop {
     context: UnitContext,
     policy: ErrorPolicy,
+    /// Declared before `task`, so that the task drops the last handle to the plugin's context.
+    notes: Notes,
     task: Task,
     consumer: Consumer,
     batch: Batch,
@@ -77,7 +79,6 @@ struct SinkLoop {
     saved_offsets: SavedOffsets,
     topics: ActiveTopics,
     health: HealthCheck,
-    notes: Notes,
     traces: Option<Box<SinkTraces>>,
 }
 
@@ -137,6 +138,7 @@ async fn run_once(
     let traces = traced::for_task(context, &start, &requests, &*consumer);
     let mut sink = SinkLoop {
         context: context.clone(),
+        notes: Notes::new(context, &requests, subscription, start.number),
         task: Task::new(task, requests, context, version),
         consumer: Consumer::new(consumer, memory),
         batch: Batch::new(),
@@ -147,7 +149,6 @@ async fn run_once(
         saved_offsets: SavedOffsets::new(context, owner),
         topics: ActiveTopics::default(),
         health: HealthCheck::new(),
-        notes: Notes::new(subscription, start.number),
         traces,
     };
 
@@ -209,7 +210,7 @@ impl SinkLoop {
             self.side_output.stall(),
             self.batch.waiting_records(),
         )?;
-        self.retry_notes().await;
+        self.notes.retry_unread(&mut self.consumer).await;
         self.check_health();
 
         if Instant::now() >= self.commit_due_at {
@@ -218,6 +219,29 @@ impl SinkLoop {
             self.apply_requests().await?;
         }
         Ok(())
+    }
+
+    /// Reports losses and readiness at every call, and the other findings periodically.
+    fn check_health(&mut self) {
+        let history = &self.context.history;
+        self.notes.collect_losses(&mut self.consumer);
+        self.health.report_input(&mut self.consumer, history);
+
+        let now = Instant::now();
+        let is_checking = self.health.awaits_loss_checks(now) || self.consumer.may_have_lost_records();
+        history.catch_up.set_checking_losses(is_checking);
+
+        if self.health.take_due(now) {
+            self.notes.collect_plugin_findings(&self.task);
+            self.health
+                .report_findings(&self.consumer, &self.context, self.batch.is_waiting());
+        }
+    }
+
+    /// Reports all known losses now, including those that the plugin has found.
+    fn collect_gaps(&mut self) {
+        self.notes.collect_losses(&mut self.consumer);
+        self.notes.collect_plugin_findings(&self.task);
     }
 
     /// Pauses or resumes according to the target state.
@@ -258,7 +282,12 @@ impl SinkLoop {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.report_recreated(&TopicPartitionOffsets::new(), LossCause::TopicDeleted);
+        losses::report_recreated(
+            &self.context,
+            &self.task.requests,
+            &TopicPartitionOffsets::new(),
+            LossCause::TopicDeleted,
+        );
 
         let partitions: Vec<_> = offsets.keys().cloned().collect();
         if self.task.calls == SinkCalls::KafkaConnect && self.batch.was_rejected() {
@@ -348,9 +377,7 @@ impl SinkLoop {
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions assigned");
-        self.health.awaits_assignment_until = None;
-        self.health.awaits_put = self.task.requests.keeps_copy();
-        self.health.restart_idle_period();
+        self.health.note_assignment(self.task.requests.keeps_copy());
         // The group's leader computes the assignment, and it may be a consumer with other allowlists.
         for partition in partitions {
             self.context
@@ -368,9 +395,14 @@ impl SinkLoop {
         if is_news && !task.open(partitions, beside).await? {
             return Ok(());
         }
-        self.report_recreated(&start, LossCause::UnknownTopicEnd);
+        losses::report_recreated(
+            &self.context,
+            &self.task.requests,
+            &start,
+            LossCause::UnknownTopicEnd,
+        );
         // The task may have read its state in `open`, and its first `put` can take long.
-        self.collect_plugin_findings();
+        self.notes.collect_plugin_findings(&self.task);
 
         // A task that stores its own offsets seeks to them in `open`.
         let sought = self.task.requests.take_seeks(partitions);
@@ -402,7 +434,7 @@ impl SinkLoop {
             self.consumer.assignment.record_positions(&offsets.committed);
             self.consumer.assignment.record_positions(&offsets.beginnings);
         }
-        self.open_notes(partitions, &start).await;
+        self.notes.open(&mut self.consumer, partitions, &start).await;
 
         if !offsets.restored.is_empty() {
             // The plugin may read the group's offsets in `open`. If this fails, the next commit writes them.
@@ -487,7 +519,7 @@ impl SinkLoop {
 
     /// Discards the pending records of closed partitions, and releases the partitions to the group.
     async fn release(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        self.collect_plugin_findings();
+        self.notes.collect_plugin_findings(&self.task);
         self.batch.remove_partitions(partitions);
         self.health.restart_idle_period();
         if self.consumer.assignment.count() == partitions.len() {
@@ -535,9 +567,11 @@ impl SinkLoop {
         }
         let (task, beside) = self.split();
         task.stop(beside).await;
-        self.store_final_positions().await;
+        if !self.needs_restart() {
+            self.notes.store_final_positions(&mut self.consumer).await;
+        }
         self.consumer.close().await;
-        self.collect_losses();
+        self.notes.collect_losses(&mut self.consumer);
         info!(
             consumed = meter.read.get(),
             put = meter.delivered.get(),

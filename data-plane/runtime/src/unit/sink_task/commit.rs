@@ -177,7 +177,7 @@ impl SinkLoop {
             .committed(began.elapsed(), committed.is_ok());
         committed?;
 
-        self.forget_passed_positions(&offsets);
+        self.notes.forget_passed_positions(&self.consumer, &offsets);
         if let Some(traces) = &mut self.traces {
             traces.committed(now() - began.elapsed());
         }

@@ -22,7 +22,7 @@ use crate::pipeline::Failure;
 impl SinkLoop {
     /// Converts the consumed records and puts them.
     pub(super) async fn begin_batch(&mut self, processing: &mut Processing) -> Result<()> {
-        if self.collect_losses() {
+        if self.notes.collect_losses(&mut self.consumer) {
             // Store the loss first: a task that stores its own offsets would hide it from its successor. The wait is
             // bounded.
             let _is_stored = self.context.history.await_gaps_stored().await;
@@ -255,8 +255,8 @@ impl SinkLoop {
         }
         self.consumer.assignment.record_delivered(self.batch.positions());
         self.context.history.note_put();
-        if std::mem::take(&mut self.health.awaits_put) {
-            self.collect_plugin_findings();
+        if self.health.note_put() {
+            self.notes.collect_plugin_findings(&self.task);
         }
         if self.batch.put_backoff.attempts() > 0 {
             info!("the task has resumed delivering records");

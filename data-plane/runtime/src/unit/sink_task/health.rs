@@ -1,22 +1,27 @@
-//! Gathers a sink task's findings between polls: those of the plugin, missing topics, lost records, and a backlog that
-//! the task does not read.
+//! Checks a sink task between polls: whether it is ready, lacks topics, or has a backlog that it does not read.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_connect::{Finding, FindingKind, Severity};
 
-use super::SinkLoop;
-use crate::diagnostics::{FINDINGS_INTERVAL, NO_PROGRESS_AFTER, NoProgress, SinkInput};
+use super::consumer::Consumer;
+use crate::diagnostics::{FINDINGS_INTERVAL, NO_PROGRESS_AFTER, NoProgress, SinkInput, UnitHistory};
+use crate::unit::supervise::UnitContext;
 
 /// How long a run waits for a task's first assignment, in which it finds losses. A surplus task may never get one.
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(15);
 
+/// Decides when a task counts as ready, and when as stuck.
+///
+/// - A run cannot end before the task has had a chance to find losses: in its first assignment and, for a copy, in the
+///   first `put` after each assignment.
+/// - Only an uninterrupted idle period counts as a lack of progress.
 pub(super) struct HealthCheck {
     /// `None` after the first assignment.
-    pub(super) awaits_assignment_until: Option<Instant>,
+    awaits_assignment_until: Option<Instant>,
     /// Whether a copy has had no `put` since its assignment. A copy checks its target in `put`, so a run must wait.
-    pub(super) awaits_put: bool,
+    awaits_put: bool,
     due_at: Instant,
     /// The number of records read at the last check.
     read: u64,
@@ -33,6 +38,17 @@ impl HealthCheck {
             read: 0,
             idle: None,
         }
+    }
+
+    pub(super) fn note_assignment(&mut self, keeps_copy: bool) {
+        self.awaits_assignment_until = None;
+        self.awaits_put = keeps_copy;
+        self.restart_idle_period();
+    }
+
+    /// Notes a successful `put`, and returns whether it was the one in which a copy checks its target.
+    pub(super) fn note_put(&mut self) -> bool {
+        std::mem::take(&mut self.awaits_put)
     }
 
     /// Restarts the idle period, because the task has a reason not to read, such as a rate limit or a rebalance.
@@ -56,14 +72,11 @@ impl HealthCheck {
             (lag > first_lag).then_some(NoProgress::NoRecords)
         }
     }
-}
 
-impl SinkLoop {
     /// Reports what the task's readiness depends on until it has read a record.
-    fn report_input(&mut self) {
-        let consumer = &mut self.consumer;
-        let is_assigned = self.health.awaits_assignment_until.is_none();
-        self.context.history.note_sink_input(|| {
+    pub(super) fn report_input(&self, consumer: &mut Consumer, history: &UnitHistory) {
+        let is_assigned = self.awaits_assignment_until.is_none();
+        history.note_sink_input(|| {
             // A consumer joins its group only once one of its topics exists.
             let lacks_all_topics = |missing: Finding| missing.severity == Severity::Failing;
             match consumer.assignment.count() {
@@ -77,40 +90,39 @@ impl SinkLoop {
         });
     }
 
-    pub(super) fn check_health(&mut self) {
-        self.collect_losses();
-        self.report_input();
+    /// Whether the task has yet to make the checks in which it finds losses.
+    pub(super) fn awaits_loss_checks(&self, now: Instant) -> bool {
+        let is_joining = self.awaits_assignment_until.is_some_and(|until| now < until);
+        is_joining || self.awaits_put
+    }
 
-        let history = &self.context.history;
-        let consumer = &self.consumer;
-        let now = Instant::now();
-        let is_joining = self
-            .health
-            .awaits_assignment_until
-            .is_some_and(|until| now < until);
-        history
-            .catch_up
-            .set_checking_losses(is_joining || self.health.awaits_put || consumer.may_have_lost_records());
-        if now < self.health.due_at {
-            return;
+    /// Returns whether findings are due. If so, they are next due after [`FINDINGS_INTERVAL`].
+    pub(super) fn take_due(&mut self, now: Instant) -> bool {
+        if now < self.due_at {
+            return false;
         }
-        self.health.due_at = now + FINDINGS_INTERVAL;
-        self.collect_plugin_findings();
-        let version = self.context.spec.connector_config.behavior_version();
-        history.set_missing_topics(
-            consumer
-                .missing_input()
-                .map(|missing| for_behavior_version(missing, version)),
-        );
-        if consumer.is_paused_by_user || consumer.is_blocked() || self.batch.is_waiting() {
-            self.health.restart_idle_period();
+        self.due_at = now + FINDINGS_INTERVAL;
+        true
+    }
+
+    /// Reports missing topics and a lack of progress.
+    pub(super) fn report_findings(
+        &mut self,
+        consumer: &Consumer,
+        context: &UnitContext,
+        is_batch_waiting: bool,
+    ) {
+        let history = &context.history;
+        let version = context.spec.connector_config.behavior_version();
+        let missing = consumer.missing_input();
+        history.set_missing_topics(missing.map(|missing| for_behavior_version(missing, version)));
+
+        if consumer.is_paused_by_user || consumer.is_blocked() || is_batch_waiting {
+            self.restart_idle_period();
         }
         let read = history.meter.read.get();
         let lag = consumer.lag().unwrap_or(0);
-        if let Some(kind) = self
-            .health
-            .observe(read, lag, consumer.assignment.is_paused_by_task())
-        {
+        if let Some(kind) = self.observe(read, lag, consumer.assignment.is_paused_by_task()) {
             history.note_no_progress(kind, consumer.assignment.topics());
         }
     }
@@ -130,6 +142,24 @@ mod tests {
     use towpath_kafka_api::Subscription;
 
     use super::*;
+
+    #[test]
+    fn a_copy_awaits_its_loss_checks_until_the_first_put_after_an_assignment() {
+        let mut health = HealthCheck::new();
+        let now = Instant::now();
+        assert!(health.awaits_loss_checks(now));
+        assert!(
+            !health.awaits_loss_checks(now + ASSIGNMENT_WAIT),
+            "a surplus task gets no assignment"
+        );
+
+        health.note_assignment(true);
+        assert!(health.awaits_loss_checks(now + ASSIGNMENT_WAIT));
+
+        assert!(health.note_put());
+        assert!(!health.awaits_loss_checks(now));
+        assert!(!health.note_put());
+    }
 
     #[test]
     fn version_1_lowers_only_an_auto_created_topic_to_a_notice() {

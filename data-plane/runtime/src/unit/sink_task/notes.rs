@@ -10,11 +10,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 use towpath_connect::sink::TopicChange;
-use towpath_connect::{Pattern, TopicPartition, TopicPartitionOffsets};
+use towpath_connect::{Pattern, SinkTaskContext, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{LossCause, LostRecords, SinkPosition, Subscription};
 
 use self::topic_note::{DELETED, TopicNote};
-use super::SinkLoop;
+use super::consumer::Consumer;
+use super::losses::report_loss;
+use super::task::Task;
+use crate::unit::supervise::UnitContext;
 
 /// The first and the longest delay before unavailable notes are requested again. No records move during a request.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -28,14 +31,20 @@ const SUBSCRIPTION_KEY: &str = "subscription";
 
 type TopicNotes = BTreeMap<TopicPartition, TopicNote>;
 
+/// Reads and updates a task's notes, and reports the losses that they reveal.
+///
+/// - While an assigned partition's notes are unread, neither the plugin's notes nor final positions are stored.
+/// - A loss is reported before the note that would reveal it again is replaced.
 pub(super) struct Notes {
+    context: UnitContext,
+    /// The plugin's context, which holds its notes on its target.
+    requests: SinkTaskContext,
     subscription: Subscription,
     /// The assigned partitions whose notes could not be read, and so must not be replaced.
     unread: BTreeSet<TopicPartition>,
     /// Whether the group had an offset for an assigned partition. In another Kafka cluster, that shows a migration.
     has_group_offsets: bool,
-    retry_at: Instant,
-    retry_interval: Duration,
+    backoff: ReadBackoff,
     /// The positions that the notes still have. They stay until a commit passes them, so idle partitions cause no write.
     positions: TopicPartitionOffsets,
     is_subscription_noted: bool,
@@ -43,14 +52,48 @@ pub(super) struct Notes {
     needs_sweep: bool,
 }
 
-impl Notes {
-    pub(super) fn new(subscription: Subscription, task: u32) -> Self {
+/// When unavailable notes are requested again. The delay doubles up to [`MAX_RETRY_INTERVAL`], until a read succeeds.
+struct ReadBackoff {
+    retry_at: Instant,
+    interval: Duration,
+}
+
+impl ReadBackoff {
+    fn new(now: Instant) -> Self {
         Self {
+            retry_at: now,
+            interval: RETRY_INTERVAL,
+        }
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        now >= self.retry_at
+    }
+
+    fn note_read(&mut self, now: Instant, has_succeeded: bool) {
+        self.retry_at = now + self.interval;
+        self.interval = if has_succeeded {
+            RETRY_INTERVAL
+        } else {
+            MAX_RETRY_INTERVAL.min(self.interval * 2)
+        };
+    }
+}
+
+impl Notes {
+    pub(super) fn new(
+        context: &UnitContext,
+        requests: &SinkTaskContext,
+        subscription: Subscription,
+        task: u32,
+    ) -> Self {
+        Self {
+            context: context.clone(),
+            requests: requests.clone(),
             subscription,
             unread: BTreeSet::new(),
             has_group_offsets: false,
-            retry_at: Instant::now(),
-            retry_interval: RETRY_INTERVAL,
+            backoff: ReadBackoff::new(Instant::now()),
             positions: TopicPartitionOffsets::new(),
             is_subscription_noted: false,
             needs_sweep: task == 0,
@@ -63,36 +106,23 @@ impl Notes {
             .hash_one(&self.subscription)
             .to_string()
     }
-}
 
-fn target_key(partition: &TopicPartition) -> String {
-    format!("target/{}/{}", partition.topic, partition.partition)
-}
-
-fn topic_notes(stored: &BTreeMap<String, String>) -> TopicNotes {
-    stored
-        .iter()
-        .filter_map(|(key, text)| TopicNote::parse(key, text))
-        .collect()
-}
-
-impl SinkLoop {
     /// Reports what has happened to newly assigned partitions since their last task. Call it before the plugin's `open`.
-    pub(super) async fn open_notes(
+    pub(super) async fn open(
         &mut self,
+        consumer: &mut Consumer,
         partitions: &[TopicPartition],
         committed: &TopicPartitionOffsets,
     ) {
-        self.notes.unread.extend(partitions.iter().cloned());
-        self.notes.has_group_offsets |= committed.values().any(|offset| *offset > 0);
+        self.unread.extend(partitions.iter().cloned());
+        self.has_group_offsets |= committed.values().any(|offset| *offset > 0);
 
-        let Some(stored) = self.read_notes().await else {
+        let Some(stored) = self.read(consumer).await else {
             return;
         };
 
         for partition in partitions {
-            self.task
-                .requests
+            self.requests
                 .restore_target_note(partition, stored.get(&target_key(partition)).cloned());
         }
 
@@ -100,11 +130,10 @@ impl SinkLoop {
         let is_current = |partition: &TopicPartition, next: i64| {
             committed.get(partition).is_none_or(|offset| *offset == next)
         };
-        let mut positions = self.review_topics(partitions, &notes, is_current);
+        let mut positions = self.review_topics(consumer, partitions, &notes, is_current);
 
-        self.notes.is_subscription_noted =
-            stored.get(SUBSCRIPTION_KEY) == Some(&self.notes.subscription_digest());
-        if self.notes.is_subscription_noted {
+        self.is_subscription_noted = stored.get(SUBSCRIPTION_KEY) == Some(&self.subscription_digest());
+        if self.is_subscription_noted {
             // These partitions were created since, so the copy needs all of their records.
             let is_new = |partition: &&TopicPartition| {
                 !notes.contains_key(*partition) && !committed.contains_key(*partition)
@@ -118,58 +147,53 @@ impl SinkLoop {
         }
 
         for (partition, position) in &positions {
-            self.consumer.restore_position(partition, position);
+            consumer.restore_position(partition, position);
         }
-        self.sweep_notes(&notes).await;
+        self.sweep(consumer, &notes).await;
     }
 
     /// Reviews the partitions that were assigned while the notes were unavailable.
-    pub(super) async fn retry_notes(&mut self) {
-        if self.notes.unread.is_empty() || Instant::now() < self.notes.retry_at {
+    pub(super) async fn retry_unread(&mut self, consumer: &mut Consumer) {
+        if self.unread.is_empty() || !self.backoff.is_due(Instant::now()) {
             return;
         }
-        let Some(stored) = self.read_notes().await else {
+        let Some(stored) = self.read(consumer).await else {
             return;
         };
 
-        let partitions: Vec<_> = self.notes.unread.iter().cloned().collect();
-        let context = &self.task.requests;
+        let partitions: Vec<_> = self.unread.iter().cloned().collect();
         for partition in partitions
             .iter()
-            .filter(|partition| context.target_note(partition).is_none())
+            .filter(|partition| self.requests.target_note(partition).is_none())
         {
-            context.restore_target_note(partition, stored.get(&target_key(partition)).cloned());
+            self.requests
+                .restore_target_note(partition, stored.get(&target_key(partition)).cloned());
         }
 
         let notes = topic_notes(&stored);
-        self.review_topics(&partitions, &notes, |_, _| false);
-        self.sweep_notes(&notes).await;
+        self.review_topics(consumer, &partitions, &notes, |_, _| false);
+        self.sweep(consumer, &notes).await;
     }
 
-    async fn read_notes(&mut self) -> Option<BTreeMap<String, String>> {
+    async fn read(&mut self, consumer: &mut Consumer) -> Option<BTreeMap<String, String>> {
         // A loss that the consumer has found replaces its note, so that it is reported only once.
-        self.collect_losses();
-        self.notes
-            .unread
-            .retain(|partition| self.consumer.assignment.contains(partition));
-        self.consumer.keep_alive();
+        self.collect_losses(consumer);
+        self.unread
+            .retain(|partition| consumer.assignment.contains(partition));
+        consumer.keep_alive();
         let stored = self
             .context
             .history
             .read_notes(&*self.context.environment.offsets)
             .await;
-        self.notes.retry_at = Instant::now() + self.notes.retry_interval;
-        self.notes.retry_interval = if stored.is_some() {
-            RETRY_INTERVAL
-        } else {
-            MAX_RETRY_INTERVAL.min(self.notes.retry_interval * 2)
-        };
+        self.backoff.note_read(Instant::now(), stored.is_some());
         stored
     }
 
     /// Reports recreated topics and notes the current ones. Returns the stored positions that are still current.
     fn review_topics(
         &mut self,
+        consumer: &Consumer,
         partitions: &[TopicPartition],
         notes: &TopicNotes,
         is_current: impl Fn(&TopicPartition, i64) -> bool,
@@ -177,14 +201,14 @@ impl SinkLoop {
         let mut changes = BTreeMap::new();
         let mut positions = Vec::new();
         for partition in partitions {
-            self.notes.unread.remove(partition);
-            let Some(topic) = self.consumer.assigned_topic(&partition.topic) else {
+            self.unread.remove(partition);
+            let Some(topic) = consumer.assigned_topic(&partition.topic) else {
                 continue;
             };
 
             let is_lost = |note: &TopicNote| match TopicChange::between(&note.topic_id, &topic.id) {
                 Some(TopicChange::Recreated) => true,
-                Some(TopicChange::OtherCluster) => !self.notes.has_group_offsets,
+                Some(TopicChange::OtherCluster) => !self.has_group_offsets,
                 None => false,
             };
             // The first partition's task also reviews the partitions that a recreated topic no longer has.
@@ -198,7 +222,7 @@ impl SinkLoop {
                 .chain(notes.get_key_value(partition))
                 .filter(|(_, note)| is_lost(note))
             {
-                self.report_loss(&note.lost_with_topic(lost));
+                report_loss(&self.context, &self.requests, &note.lost_with_topic(lost));
                 changes.insert(TopicNote::key(lost), String::new());
             }
 
@@ -217,7 +241,7 @@ impl SinkLoop {
         }
 
         self.context.history.set_notes(changes);
-        self.notes.positions.extend(
+        self.positions.extend(
             positions
                 .iter()
                 .map(|(partition, position)| (partition.clone(), position.next)),
@@ -226,17 +250,13 @@ impl SinkLoop {
     }
 
     /// Removes the positions that a commit has passed, because after a crash they would show a false loss.
-    pub(super) fn forget_passed_positions(&mut self, committed: &TopicPartitionOffsets) {
+    pub(super) fn forget_passed_positions(&mut self, consumer: &Consumer, committed: &TopicPartitionOffsets) {
         let mut changes = BTreeMap::new();
         for (partition, offset) in committed {
-            if self
-                .notes
-                .positions
-                .get(partition)
-                .is_some_and(|next| next < offset)
-                && let Some(topic) = self.consumer.assigned_topic(&partition.topic)
+            if self.positions.get(partition).is_some_and(|next| next < offset)
+                && let Some(topic) = consumer.assigned_topic(&partition.topic)
             {
-                self.notes.positions.remove(partition);
+                self.positions.remove(partition);
                 let note = TopicNote {
                     topic_id: topic.id,
                     position: None,
@@ -249,24 +269,24 @@ impl SinkLoop {
 
     /// Reports the topics of a pattern that no longer exist, and forgets them and the unsubscribed ones. A named topic
     /// is reported as missing instead.
-    async fn sweep_notes(&mut self, notes: &TopicNotes) {
+    async fn sweep(&mut self, consumer: &mut Consumer, notes: &TopicNotes) {
         let mut unknown: Vec<_> = notes.iter().collect();
         unknown.retain(|(partition, note)| {
-            self.consumer.assigned_topic(&partition.topic).is_none() && !note.topic_id.starts_with(DELETED)
+            consumer.assigned_topic(&partition.topic).is_none() && !note.topic_id.starts_with(DELETED)
         });
 
-        self.notes.needs_sweep &= !unknown.is_empty();
-        if !self.notes.needs_sweep {
+        self.needs_sweep &= !unknown.is_empty();
+        if !self.needs_sweep {
             return;
         }
 
-        let Ok(Ok(Some(subscribed))) = timeout(LISTING_TIMEOUT, self.task.requests.subscribed_topics()).await
+        let Ok(Ok(Some(subscribed))) = timeout(LISTING_TIMEOUT, self.requests.subscribed_topics()).await
         else {
             return;
         };
-        self.notes.needs_sweep = false;
+        self.needs_sweep = false;
 
-        let pattern = match &self.notes.subscription {
+        let pattern = match &self.subscription {
             Subscription::Pattern(text) => Pattern::compile(text).ok(),
             Subscription::Topics(_) => None,
         };
@@ -281,7 +301,7 @@ impl SinkLoop {
                 .as_ref()
                 .is_some_and(|pattern| pattern.is_full_match(&partition.topic))
             {
-                self.report_loss(&note.lost_with_topic(partition));
+                report_loss(&self.context, &self.requests, &note.lost_with_topic(partition));
             }
             changes
                 .extend([TopicNote::key(partition), target_key(partition)].map(|key| (key, String::new())));
@@ -290,11 +310,21 @@ impl SinkLoop {
         self.context.history.set_notes(changes);
     }
 
+    /// Reports the losses that the consumer has found, and returns whether there were any.
+    pub(super) fn collect_losses(&self, consumer: &mut Consumer) -> bool {
+        let losses = consumer.take_lost_records();
+        for lost in &losses {
+            report_loss(&self.context, &self.requests, lost);
+            self.update_note_after(lost);
+        }
+        !losses.is_empty()
+    }
+
     /// Updates a partition's note after a loss, so that later tasks do not report the topic's deletion again.
-    pub(super) fn update_note_after(&self, lost: &LostRecords) {
+    fn update_note_after(&self, lost: &LostRecords) {
         let text = match lost.cause {
             LossCause::Retention | LossCause::RetentionAndReset | LossCause::RecordOrMarker => return,
-            LossCause::ReadTopicDeleted if self.task.requests.keeps_copy() => {
+            LossCause::ReadTopicDeleted if self.requests.keeps_copy() => {
                 let topic_id = format!("{DELETED}{}", lost.topic_id.as_deref().unwrap_or_default());
                 TopicNote {
                     topic_id,
@@ -312,13 +342,9 @@ impl SinkLoop {
     }
 
     /// Reports the plugin's findings, and then its notes, because a new note can hide a gap from the next task.
-    pub(super) fn collect_plugin_findings(&self) {
-        let changed = self
-            .notes
-            .unread
-            .is_empty()
-            .then(|| self.task.requests.take_target_notes());
-        self.context.history.set_plugin_findings(self.task.findings());
+    pub(super) fn collect_plugin_findings(&self, task: &Task) {
+        let changed = self.unread.is_empty().then(|| self.requests.take_target_notes());
+        self.context.history.set_plugin_findings(task.findings());
         let changed = changed.into_iter().flatten();
         self.context.history.set_notes(
             changed
@@ -328,13 +354,13 @@ impl SinkLoop {
     }
 
     /// Stores where the task has ended. Call it after the last commit.
-    pub(super) async fn store_final_positions(&mut self) {
-        if self.needs_restart() || !self.notes.unread.is_empty() {
+    pub(super) async fn store_final_positions(&mut self, consumer: &mut Consumer) {
+        if !self.unread.is_empty() {
             return;
         }
         let mut changes = BTreeMap::new();
-        for (partition, position) in self.consumer.final_positions().await {
-            if let Some(topic) = self.consumer.assigned_topic(&partition.topic) {
+        for (partition, position) in consumer.final_positions().await {
+            if let Some(topic) = consumer.assigned_topic(&partition.topic) {
                 let note = TopicNote {
                     topic_id: topic.id,
                     position: Some(position),
@@ -342,21 +368,19 @@ impl SinkLoop {
                 changes.insert(TopicNote::key(&partition), note.to_string());
             }
         }
-        let is_wanted =
-            !changes.is_empty() && self.task.requests.keeps_copy() && !self.notes.is_subscription_noted;
-        if is_wanted && timeout(LAST_CHECK_TIMEOUT, self.check_all_noted()).await == Ok(Some(true)) {
-            changes.insert(SUBSCRIPTION_KEY.to_owned(), self.notes.subscription_digest());
+        let is_wanted = !changes.is_empty() && self.requests.keeps_copy() && !self.is_subscription_noted;
+        if is_wanted && timeout(LAST_CHECK_TIMEOUT, self.check_all_noted(consumer)).await == Ok(Some(true)) {
+            changes.insert(SUBSCRIPTION_KEY.to_owned(), self.subscription_digest());
         }
         self.context.history.set_notes(changes);
     }
 
     /// Returns whether every known partition has a note. A task on a worker of an earlier release writes none.
-    async fn check_all_noted(&mut self) -> Option<bool> {
-        let topics = self.task.requests.subscribed_topics().await.ok()??;
-        let notes = topic_notes(&self.read_notes().await?);
+    async fn check_all_noted(&mut self, consumer: &mut Consumer) -> Option<bool> {
+        let topics = self.requests.subscribed_topics().await.ok()??;
+        let notes = topic_notes(&self.read(consumer).await?);
         Some(topics.into_iter().all(|topic| {
-            let count = self
-                .consumer
+            let count = consumer
                 .assigned_topic(&topic)
                 .map_or(0, |known| known.partitions);
             (0..).take(count).all(|partition| {
@@ -366,5 +390,35 @@ impl SinkLoop {
                 })
             })
         }))
+    }
+}
+
+fn target_key(partition: &TopicPartition) -> String {
+    format!("target/{}/{}", partition.topic, partition.partition)
+}
+
+fn topic_notes(stored: &BTreeMap<String, String>) -> TopicNotes {
+    stored
+        .iter()
+        .filter_map(|(key, text)| TopicNote::parse(key, text))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_delay_between_reads_doubles_up_to_its_limit_until_one_succeeds() {
+        let now = Instant::now();
+        let mut backoff = ReadBackoff::new(now);
+        let mut delay_after = |has_succeeded| {
+            backoff.note_read(now, has_succeeded);
+            (backoff.retry_at - now).as_secs()
+        };
+
+        let delays = [false, false, false, false, false, false, true, false].map(&mut delay_after);
+
+        assert_eq!(delays, [10, 20, 40, 80, 160, 300, 300, 10]);
     }
 }
