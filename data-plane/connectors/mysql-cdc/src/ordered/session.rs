@@ -3,11 +3,13 @@
 
 mod backoff;
 mod events;
+mod pacing;
+mod sinks;
 mod spread;
+mod stale;
 mod upkeep;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures::FutureExt;
 use tokio::time::{Instant, sleep_until};
@@ -15,14 +17,15 @@ use towpath_cdc::EventCounts;
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{ConfigMap, Finding, OffsetMap, Result, SourceRecord, SourceTaskContext};
 use towpath_copy::adoption;
+use towpath_copy::connector::ScheduledRun;
 use towpath_copy::connector::offset::Resync;
-use towpath_copy::connector::{ReadPause, ScheduledRun};
 use towpath_copy::messages::Start;
 use towpath_copy::source::Writer;
 use towpath_mysql_wire::{BinlogReader, LogPosition};
 
-use self::backoff::Backoff;
-use self::spread::SinkSpread;
+use self::pacing::ReadPacing;
+use self::sinks::SinkPositions;
+use self::stale::StaleTables;
 use super::checks::{Checks, has_restarted_since, server_time};
 use super::connect::{Server, stream_error};
 use super::group::{Group, HeldRows};
@@ -31,7 +34,7 @@ use super::offset::Offset;
 use super::schema::Schema;
 use crate::database::Database;
 use crate::snapshot::barrier::compare;
-use crate::stream::{READ_PAUSE, silence_error};
+use crate::stream::silence_error;
 
 pub(super) struct Session {
     server: Server,
@@ -47,27 +50,14 @@ pub(super) struct Session {
     prepared: BTreeMap<String, HeldRows>,
     /// Whether the server may still be passing over transactions that the offset has.
     is_seeking: bool,
-    /// Whether a sink may be ahead of the stream, and must then be able to compare its lineage.
-    is_replaying: bool,
-    /// Whether a sink has more transactions than the server had at the last check.
-    is_behind_sink: bool,
-    /// The tables that wait for a refresh, because a sink is still loading them or has just done so. Each ID maps to
-    /// the time of the last check before the table became stale.
-    stale: BTreeMap<u64, i64>,
-    /// The time of the last check that the stream has passed, or 0.
-    settled_time: i64,
-    spread: SinkSpread,
-    /// By table ID.
-    backoffs: BTreeMap<u64, Backoff>,
+    sinks: SinkPositions,
+    stale: StaleTables,
     /// Why the binlog last lacked a change's rows, and when.
     unreadable: Option<(Finding, Instant)>,
     /// Whether [`Self::maintain`] is due at the end of the current group.
     needs_maintenance: bool,
     scheduled: Option<ScheduledRun>,
-    last_read: Instant,
-    pause: ReadPause,
-    /// How long the task has waited since the server last sent anything. Time between polls does not count.
-    silence: Duration,
+    pacing: ReadPacing,
     pub(super) counts: EventCounts,
     /// The time of the last change, in microseconds since 1970.
     pub(super) commit_time: i64,
@@ -91,6 +81,7 @@ impl Session {
         let time = server_time(&mut database.connection).await?;
         let has_restarted = has_restarted_since(&mut database.connection, offset.run).await?;
         offset.run = time.unsigned_abs().max(offset.run + 1);
+
         let mut schema = Schema::open(
             &mut database.connection,
             &server.settings,
@@ -105,10 +96,12 @@ impl Session {
         } else if has_restarted {
             schema.reload_memory_tables();
         }
+
         for Resync { id, tables } in resyncs {
             offset.request = offset.request.max(*id);
             offset.resync = if tables.is_empty() { *id } else { offset.resync };
         }
+
         let start = Start {
             engine: offset.engine.to_string(),
             origin: offset.origin.to_string(),
@@ -129,21 +122,16 @@ impl Session {
             group: None,
             prepared: BTreeMap::new(),
             is_seeking: true,
-            is_replaying: true,
-            is_behind_sink: false,
-            stale: BTreeMap::new(),
-            settled_time: 0,
-            spread: SinkSpread::default(),
-            backoffs: BTreeMap::new(),
+            sinks: SinkPositions::new(),
+            stale: StaleTables::default(),
             unreadable: None,
             needs_maintenance: true,
             scheduled: None,
-            last_read: Instant::now(),
-            pause: ReadPause::default(),
-            silence: Duration::ZERO,
+            pacing: ReadPacing::new(),
             counts: EventCounts::default(),
             commit_time: 0,
         };
+
         session.writer.set_lineage(session.offset.lineage);
         for request in resyncs {
             session.resync(&request.tables);
@@ -159,6 +147,7 @@ impl Session {
         self.scheduled
             .take_if(|run| Some(run.number) != context.current_run());
         self.send_catalog().await?;
+
         let mut has_read = false;
         while !self.writer.is_full() {
             if let Some(rows) = self.group.as_mut().and_then(Group::release) {
@@ -173,7 +162,7 @@ impl Session {
                 self.receive(event).await?;
             } else if has_read && Instant::now() >= deadline {
                 break;
-            } else if self.pause.is_over()
+            } else if self.pacing.is_pause_over()
                 && let Some(filled) = self.reader.fill().now_or_never()
             {
                 filled?;
@@ -190,21 +179,19 @@ impl Session {
     }
 
     fn note_read(&mut self) {
-        (self.last_read, self.silence) = (Instant::now(), Duration::ZERO);
-        self.pause.note_read(self.reader.buffered_bytes(), &self.writer);
+        self.pacing.note_read(self.reader.buffered_bytes(), &self.writer);
     }
 
     async fn wait(&mut self, context: &SourceTaskContext, deadline: Instant) -> Result<()> {
-        let (began, has_room) = (
-            Instant::now(),
-            self.group.is_none() && self.writer.has_load_room(),
-        );
-        let (reader, pause, read_at) = (&mut self.reader, &self.pause, self.last_read + READ_PAUSE);
+        let began = Instant::now();
+        let has_room = self.group.is_none() && self.writer.has_load_room();
+        let reader = &mut self.reader;
+        let pacing = &self.pacing;
         let input = async move {
-            pause.wait(deadline).await;
-            sleep_until(read_at).await;
+            pacing.wait(deadline).await;
             reader.fill().await
         };
+
         tokio::select! {
             filled = input => {
                 self.note_read();
@@ -215,8 +202,10 @@ impl Session {
             () = context.copy_reports_changed() => {}
             () = sleep_until(deadline) => {}
         }
-        (self.needs_maintenance, self.silence) = (true, self.silence + began.elapsed());
-        if self.silence >= self.server.settings.replication_timeout {
+
+        self.needs_maintenance = true;
+        let silence = self.pacing.add_silence(began.elapsed());
+        if silence >= self.server.settings.replication_timeout {
             return Err(silence_error(&self.server.settings));
         }
         Ok(())

@@ -42,6 +42,7 @@ impl Session {
             });
             self.is_seeking = false;
         }
+
         match (event.body, &mut self.group) {
             (
                 Body::Gtid {
@@ -53,8 +54,10 @@ impl Session {
                 },
                 Some(group),
             ) => {
-                (group.gtid, group.time) = (gtid, commit_time_us.unwrap_or(group.time));
-                (group.is_transaction, group.is_void) = (opens_transaction, is_void);
+                group.gtid = gtid;
+                group.time = commit_time_us.unwrap_or(group.time);
+                group.is_transaction = opens_transaction;
+                group.is_void = is_void;
                 group.xa = opens_xa.then(String::new);
             }
             (
@@ -97,7 +100,8 @@ impl Session {
 
     /// Whether the server is passing over a part of its binlog that an earlier run has read.
     fn is_before_offset(&self) -> bool {
-        let ((file, position), offset) = (self.reader.position(), &self.offset);
+        let (file, position) = self.reader.position();
+        let offset = &self.offset;
         self.is_seeking && (file.len(), file, position) <= (offset.file.len(), &*offset.file, offset.pos)
     }
 
@@ -110,6 +114,7 @@ impl Session {
             }
             self.offset.pos = position;
         }
+
         let mut awaited = self
             .checks
             .pending
@@ -140,7 +145,8 @@ impl Session {
         group.has_ended = !group.is_transaction;
         match classify(sql) {
             kind @ (StatementKind::Begin | StatementKind::XaStart) => {
-                (group.is_transaction, group.has_ended) = (true, false);
+                group.is_transaction = true;
+                group.has_ended = false;
                 group.xa = (kind == StatementKind::XaStart).then(String::new);
             }
             StatementKind::Commit => group.has_ended = true,
@@ -155,7 +161,8 @@ impl Session {
             StatementKind::XaCommit if group.xa.is_some() => group.has_ended = true,
             StatementKind::XaCommit => self.commit_xa(xa_id(sql)),
             StatementKind::XaRollback => {
-                (group.has_ended, group.held) = (true, HeldRows::default());
+                group.has_ended = true;
+                group.held = HeldRows::default();
                 self.prepared.remove(xa_id(sql));
                 self.offset.prepared.remove(xa_id(sql));
             }
@@ -167,13 +174,15 @@ impl Session {
     }
 
     async fn define(&mut self, sql: &str, session: ddl::Session<'_>, time: u32) -> Result<()> {
-        let (rebuilt, settings) = (rebuilt_tables(sql, session), &self.server.settings);
+        let rebuilt = rebuilt_tables(sql, session);
+        let settings = &self.server.settings;
         self.offset
             .restores
             .follow_statement(&rebuilt, time.into(), settings.filters_digest, &|id| {
                 settings.captures(id)
             });
         self.loads.follow_statement(&mut self.writer, &rebuilt);
+
         self.begin()?;
         self.group().has_statement = true;
         let truncated = self.schema.apply(sql, session);
@@ -195,6 +204,7 @@ impl Session {
             .schema
             .definitions()
             .any(|one| !one.is_transactional && Some(&one.name) == emptied.as_ref());
+
         // Triggers, views and functions can write to the database's other tables.
         let is_reached = |database: &String| match &tables[..] {
             [] => {
@@ -206,6 +216,7 @@ impl Session {
         };
         let mut reached = self.copied_tables();
         reached.retain(|id| !is_routine && is_reached(&id.namespace));
+
         if let Some(first) = reached.first() {
             let problem = Problem::new(
                 "a session logged a statement instead of its rows",
@@ -232,7 +243,9 @@ impl Session {
     fn prepare_xa(&mut self) {
         let group = self.group();
         group.has_ended = true;
-        let (id, held) = (group.xa.take().unwrap_or_default(), mem::take(&mut group.held));
+        let id = group.xa.take().unwrap_or_default();
+        let held = mem::take(&mut group.held);
+
         let tables = held.tables().into_iter().map(|id| (id.namespace, id.name));
         self.offset.prepared.insert(id.clone(), tables.collect());
         if self
@@ -259,7 +272,9 @@ impl Session {
             (None, None) => HeldRows::from_unknown(self.copied_tables()),
         };
         let group = self.group();
-        (group.held, group.has_ended, group.has_statement) = (held, true, true);
+        group.held = held;
+        group.has_ended = true;
+        group.has_statement = true;
     }
 
     /// Opens the writer's transaction for the current group, unless it is open.
@@ -269,7 +284,7 @@ impl Session {
         };
         let lineage = self.offset.next_lineage(group.gtid.as_ref());
         if lineage != self.offset.lineage {
-            if self.is_replaying {
+            if self.sinks.is_replaying() {
                 self.writer.seal();
             }
             self.writer.set_lineage(lineage);
@@ -284,7 +299,10 @@ impl Session {
             return self.send_catalog().await;
         }
         self.commit_time = self.group().time;
-        let (writer, counts, mut too_large) = (&mut self.writer, &mut self.counts, None);
+
+        let writer = &mut self.writer;
+        let counts = &mut self.counts;
+        let mut too_large = None;
         let checks_foreign_keys = rows.checks_foreign_keys();
         let outcome = self
             .schema
@@ -300,6 +318,7 @@ impl Session {
                     too_large = Some(layout.table);
                 }
             });
+
         // The table's loads then fail with the reason, for as long as such a row exists.
         if let Some(table) = too_large {
             self.schema
@@ -327,6 +346,7 @@ impl Session {
             self.schema.distrust(&Vec::from_iter(held.unknown));
             self.send_catalog().await?;
         }
+
         self.offset.pass(gtid);
         // A session can set any time for its statements. While a table is stale, only checks advance the time.
         let limit = if self.schema.has_stale() {

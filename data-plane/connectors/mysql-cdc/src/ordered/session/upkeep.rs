@@ -7,7 +7,7 @@ use futures::FutureExt;
 use tokio::time::Instant;
 use towpath_cdc::auto_backfill::{incomplete_copy, size_finding};
 use towpath_cdc::validation::listed;
-use towpath_connect::copy::{CopyReport, LoadState, TableState};
+use towpath_connect::copy::CopyReport;
 use towpath_connect::{Finding, Result, Severity, SourceTaskContext};
 use towpath_copy::connector::{ScheduledRun, hold_finding, withheld_findings};
 use towpath_copy::messages::Catalog;
@@ -31,6 +31,7 @@ impl Session {
             self.offset.run = lowest.max(self.checks.time.unsigned_abs());
             self.writer.restart(self.offset.run);
         }
+
         let unknown = self.writer.unknown_tables();
         if !unknown.is_empty() {
             let (dropped, released) = unknown.into_iter().partition(|id| self.schema.was_dropped(*id));
@@ -40,11 +41,13 @@ impl Session {
                 ..Catalog::default()
             });
         }
+
         if let Some(number) = context.current_run().filter(|_| self.scheduled.is_none()) {
             let mut connection = self.server.connect().await?.connection;
             self.scheduled = Some(ScheduledRun::new(number, server_time(&mut connection).await?));
             connection.close().await;
         }
+
         self.check_restores();
         self.checks.receive().now_or_never().transpose()?;
         if let Some(check) = self
@@ -54,6 +57,7 @@ impl Session {
         {
             self.settle(check, &reports).await?;
         }
+
         self.loads.begin(&mut self.writer, &mut self.schema, &|end| {
             has_read(&self.reader, end)
         });
@@ -65,6 +69,7 @@ impl Session {
                 .open(&mut self.writer, &self.schema, &self.server)
                 .await;
         }
+
         self.checks.start_if_due(&mut self.schema);
         Ok(self
             .scheduled
@@ -78,25 +83,26 @@ impl Session {
         if let Some(survey) = survey {
             self.schema.adopt(survey);
         }
-        let mut sinks = Vec::from_iter(
-            reports
-                .iter()
-                .filter(|report| report.run == self.offset.run && report.has_catalog),
-        );
-        self.is_behind_sink = sinks.iter().any(|sink| sink.position > self.offset.position);
-        self.is_replaying = self.is_behind_sink || sinks.len() < reports.len().max(1);
-        self.spread.remove_lagging(&mut sinks, Instant::now());
-        let is_backing_off = self.refresh_stale(&sinks, time);
-        self.settled_time = time;
+
+        let sinks = self.sinks.observe(reports, self.offset.run, self.offset.position);
+        let is_run_ending = self
+            .scheduled
+            .as_ref()
+            .is_some_and(|run| time >= run.time && !run.is_reached);
+        let is_backing_off = self
+            .stale
+            .refresh(&mut self.schema, &self.writer, &sinks, is_run_ending);
+        self.stale.settle(time);
         self.send_catalog().await?;
         self.send_due_drops(time);
+
         if is_surveyed && self.schema.is_defined() {
             if let Some(run) = &mut self.scheduled {
                 run.is_reached |= time >= run.time && self.stale.is_empty();
             }
             // The lag and `--wait` rely on live tables having every change up to a commit's time.
-            let complete_until = self.stale.values().copied().min().unwrap_or(time);
-            self.writer.advance(self.offset.position, complete_until);
+            self.writer
+                .advance(self.offset.position, self.stale.complete_until());
             // A verification waits for this position, and must not compare a stale table that its sink considers live.
             if !is_backing_off {
                 self.writer.set_catalog_position(time.unsigned_abs());
@@ -119,52 +125,10 @@ impl Session {
         }
     }
 
-    /// Refreshes the tables whose cascades no sink can follow. A refresh discards the load of the previous one, so it waits
-    /// for that. Returns whether any refresh waits only for its backoff, which the end of a scheduled run skips.
-    fn refresh_stale(&mut self, sinks: &[&CopyReport], time: i64) -> bool {
-        let is_run_ending = self
-            .scheduled
-            .as_ref()
-            .is_some_and(|run| time >= run.time && !run.is_reached);
-        let now = Instant::now();
-        let mut is_backing_off = false;
-        let postponed = mem::take(&mut self.stale);
-        self.backoffs.retain(|id, _| self.writer.table(*id).is_some());
-        for id in self.schema.stale() {
-            let Some(table) = self.writer.table(id) else {
-                continue;
-            };
-            let mut copies = sinks
-                .iter()
-                .flat_map(|sink| sink.tables.iter())
-                .filter(|copy| copy.id == id);
-            let rows = copies.clone().map(|copy| copy.loaded_rows).max().unwrap_or(0);
-            let is_loading = copies.any(|copy| match copy.state {
-                TableState::Loading => true,
-                TableState::Live => copy.refresh != table.refresh,
-                TableState::Parked => {
-                    copy.load == LoadState::Receiving || (copy.load == LoadState::Wanted && copy.is_resumed)
-                }
-            });
-            let backoff = self.backoffs.entry(id).or_default();
-            if is_loading {
-                backoff.note_loading(now);
-            } else if backoff.try_refresh(rows, now) || is_run_ending {
-                let reason = "a cascade that the sink cannot follow has reached it";
-                self.schema.reload(id, Reload::Refresh, reason);
-                continue;
-            } else {
-                is_backing_off = true;
-            }
-            let since = postponed.get(&id).copied().unwrap_or(self.settled_time);
-            self.stale.insert(id, since);
-        }
-        is_backing_off
-    }
-
     fn check_restores(&mut self) {
         if self.offset.restores.is_waiting() {
-            let (position, restores) = (self.offset.binlog(), &mut self.offset.restores);
+            let position = self.offset.binlog();
+            let restores = &mut self.offset.restores;
             restores.compare(&|end| has_read(&self.reader, end), &|purged| {
                 unread(purged, &position, &self.server.settings)
             });
@@ -208,19 +172,22 @@ impl Session {
             findings.extend(self.server.settings.conditions.finding(self.writer.tables()));
         }
         findings.extend(size_finding(self.offset.tables.len()));
+
         let recent = self
             .unreadable
             .iter()
             .filter(|(_, time)| time.elapsed() < UNREADABLE_REPORT_TIME);
         findings.extend(recent.map(|(finding, _)| finding.clone()));
-        if self.is_behind_sink {
+
+        if self.sinks.is_any_ahead() {
             findings.push(hold_finding(
                 &self.server.settings.connection,
                 "it has fewer transactions than a sink has applied",
                 connector,
             ));
         }
-        let stale = self.schema.copied().filter(|(id, _)| self.stale.contains_key(id));
+
+        let stale = self.schema.copied().filter(|(id, _)| self.stale.contains(*id));
         let stale = Vec::from_iter(stale.map(|(_, name)| name.to_string()));
         if !stale.is_empty() {
             let message = format!(
@@ -232,6 +199,7 @@ impl Session {
                 "validate the connector to see which foreign keys cause this",
             ));
         }
+
         let restores = &self.offset.restores;
         let restored = match (&restores.recreated.names()[..], &self.offset.unlogged) {
             ([], None) => None,
