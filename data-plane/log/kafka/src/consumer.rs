@@ -1,48 +1,52 @@
 //! The consumer of a sink task.
+//!
+//! [`TaskConsumer`] calls librdkafka and passes each event on to the parts that hold the state. This file has the poll
+//! loop. The steps that need several requests to Kafka are in [`offsets`] and [`positions`].
 
+mod assignment;
+mod client;
 mod commit_metadata;
 mod convert;
-mod deletions;
 mod failures;
 mod group;
 pub(crate) mod identities;
+mod joining;
+mod ledger;
 mod losses;
 mod offsets;
 mod paused;
 mod peeked;
 mod positions;
 mod progress;
+mod recreation;
 mod stall;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::FutureExt as _;
 use tokio::time::Instant;
-use towpath_connect::error::Chain;
 use towpath_connect::sink::ConsumerGroup;
 use towpath_connect::{Finding, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
     AssignedTopic, BatchLimit, ClientError, ClientIdentity, ConnectionFailure, ConsumedRecord, ConsumerEvent,
     GroupConsumer, LostRecords, SinkPosition, Subscription,
 };
-use towpath_librdkafka::{
-    BatchConsumer, ErrorCode, GroupEvent, ReadLimits, TopicPartition as KafkaPartition,
-};
+use towpath_librdkafka::{BatchConsumer, ConsumerError, GroupEvent, ReadLimits};
 
+use self::assignment::Assignment;
+use self::client::Client;
 use self::convert::{
-    record, to_rdkafka_offsets, to_rdkafka_partitions, to_runtime_offsets, to_runtime_partitions,
+    to_rdkafka_offsets, to_rdkafka_partition, to_rdkafka_partitions, to_runtime_offsets,
+    to_runtime_partitions,
 };
-use self::failures::from_consumer_error;
+use self::failures::{Failures, from_consumer_error};
 use self::group::TaskGroup;
 use self::identities::TopicState;
-use self::losses::Losses;
-use self::paused::Paused;
-use self::peeked::Peeked;
+use self::joining::{Joining, rejoin};
+use self::ledger::Ledger;
 use self::positions::Reset;
-use self::progress::Progress;
+use self::recreation::Recreation;
 use crate::config::{LocalSettings, Translated};
 use crate::coverage::GroupCheck;
 use crate::membership::{InstanceId, OnClose};
@@ -61,37 +65,22 @@ const MAX_POLL_INTERVAL_MS: u64 = 300_000;
 const POLLS_IN_INTERVAL: u64 = 3;
 
 pub(crate) struct TaskConsumer {
-    /// The librdkafka consumer, or `None` after `close`.
-    consumer: Option<BatchConsumer>,
-    local: LocalSettings,
-    reset: Reset,
+    client: Client,
     watched: SubscriptionWatcher,
-    /// When the task restarts at the latest, because a topic was recreated.
-    restart_at: Option<Instant>,
-    progress: BTreeMap<KafkaPartition, Progress>,
-    /// The losses that the task has not taken yet.
-    lost: Vec<LostRecords>,
+    joining: Joining,
+    assignment: Assignment,
+    ledger: Ledger,
+    recreation: Recreation,
+    failures: Failures,
+    /// When the task last called `next`, or last waited in it.
     polled_at: Instant,
-    check: GroupCheck,
-    /// The assigned partitions.
-    own: Vec<KafkaPartition>,
-    paused: Paused,
-    peeked: Peeked,
-    losses: Losses,
-    limit: BatchLimit,
+
+    // The remaining fields never change.
+    reset: Reset,
+    api_timeout: Duration,
     longest_wait: Duration,
-    instance: InstanceId,
-    /// Whether the consumer was dropped from its group and has not rejoined yet.
-    is_lost: bool,
-    connection: ConnectionState,
-    /// Whether `group.protocol` is `consumer`.
-    has_new_protocol: bool,
-    /// See [`Self::check_membership`].
-    has_joined: bool,
     /// `allow.auto.create.topics`.
     may_create_topics: bool,
-    /// The last error, so that a recurring error is logged as a warning only once.
-    last_error: Option<ErrorCode>,
     stats: Arc<ClientStats>,
     identity: ClientIdentity,
 }
@@ -114,12 +103,14 @@ impl TaskConsumer {
             // Each listing refreshes all topics. The cost of librdkafka's own refresh grows with their square.
             librdkafka.remove("topic.metadata.refresh.interval.ms");
         }
+
         let consumer = BatchConsumer::new(&librdkafka.to_client_config());
         let consumer = consumer.map_err(|error| ClientError::Config(error.to_string()))?;
         let mut consumer = consumer.with_listener(Arc::clone(&stats) as _);
         consumer
             .subscribe(watched.topics().iter().map(String::as_str))
             .map_err(from_consumer_error)?;
+
         let check = GroupCheck::new(librdkafka.get("group.instance.id").is_some());
         let interval = librdkafka
             .get("max.poll.interval.ms")
@@ -127,180 +118,147 @@ impl TaskConsumer {
         let longest_wait =
             Duration::from_millis(interval.unwrap_or(MAX_POLL_INTERVAL_MS) / POLLS_IN_INTERVAL);
         let servers = librdkafka.get("bootstrap.servers").unwrap_or_default();
+        let limits = ReadLimits {
+            records: local.max_poll_records,
+            bytes: local.max_poll_bytes,
+        };
+
         Ok(Self {
-            connection: ConnectionState::new(outages, servers),
-            has_new_protocol: librdkafka.get("group.protocol") == Some("consumer"),
-            may_create_topics: librdkafka.get("allow.auto.create.topics") == Some("true"),
-            longest_wait,
-            instance,
-            is_lost: false,
-            has_joined: false,
-            check,
-            own: Vec::new(),
-            paused: Paused::new(Arc::clone(&stats)),
-            peeked: Peeked::default(),
-            losses: Losses::new(),
-            limit: BatchLimit::UNLIMITED,
-            consumer: Some(consumer),
-            reset: Reset::new(librdkafka.get("auto.offset.reset"), &local),
-            local,
+            client: Client::new(consumer),
+            joining: Joining::new(check, librdkafka.get("group.protocol")),
+            assignment: Assignment::new(limits, Arc::clone(&stats)),
+            ledger: Ledger::new(watched.identities.clone()),
+            recreation: Recreation::new(watched.identities.clone()),
+            failures: Failures::new(instance, ConnectionState::new(outages, servers)),
             watched,
-            restart_at: None,
-            progress: BTreeMap::new(),
-            lost: Vec::new(),
             polled_at: Instant::now(),
-            last_error: None,
+            reset: Reset::new(librdkafka.get("auto.offset.reset"), &local),
+            api_timeout: local.api_timeout,
+            longest_wait,
+            may_create_topics: librdkafka.get("allow.auto.create.topics") == Some("true"),
             stats,
             identity: librdkafka.identity(),
         })
-    }
-
-    fn consumer(&mut self) -> Result<&mut BatchConsumer, ClientError> {
-        self.consumer
-            .as_mut()
-            .ok_or_else(|| ClientError::Fatal("the consumer was closed".to_owned()))
     }
 
     /// Returns a pending group event or records, without waiting.
     fn poll(&mut self, batch: &mut Vec<ConsumedRecord>) -> Result<Option<ConsumerEvent>, ClientError> {
         loop {
             let event = self.poll_group()?;
-            self.check_resets()?;
+            let consumer = self.client.get()?;
+            if self.ledger.check_resets(consumer) {
+                self.watched.describe_now();
+            }
             if event.is_some() {
                 return Ok(event);
             }
-            if self.limit.records == 0 || self.losses.delays_records() {
-                self.consumer()?.keep_alive();
+
+            if !self.assignment.accepts_records() || self.ledger.delays_records() {
+                consumer.keep_alive();
                 return Ok(None);
             }
-            let (limits, before) = (self.read_limits(), batch.len());
-            match self
-                .peeked
-                .take(limits, |record| self.paused.holds_back(record), batch)
-            {
-                Some(left) => {
-                    self.consumer()?.read(left, |message| batch.push(record(message)));
-                }
-                None => self.consumer()?.keep_alive(),
-            }
+
+            let before = batch.len();
+            self.assignment.read(consumer, batch);
             if batch.len() > before {
-                self.last_error = None;
-                self.connection.mark_connected();
+                self.failures.note_records();
                 return Ok(Some(ConsumerEvent::Records));
             }
-            // A peeked error is due once the records before it are, as if librdkafka still had it.
-            if !self.peeked.errors.is_empty() && !self.paused.includes_all(&self.own) {
-                for error in std::mem::take(&mut self.peeked.errors) {
-                    self.judge(error)?;
-                }
-            } else if !self.consumer()?.has_errors() {
+
+            let errors = self.assignment.take_due_errors();
+            if errors.is_empty() && !consumer.has_errors() {
                 return Ok(None);
             }
-        }
-    }
-
-    fn read_limits(&self) -> ReadLimits {
-        ReadLimits {
-            records: self.local.max_poll_records.min(self.limit.records),
-            bytes: self.local.max_poll_bytes.min(self.limit.bytes),
+            for error in errors {
+                self.failures.judge(error, &mut self.watched)?;
+            }
         }
     }
 
     /// Returns a pending group event, without waiting.
     fn poll_group(&mut self) -> Result<Option<ConsumerEvent>, ClientError> {
-        while let Some(event) = self.consumer()?.poll_event() {
-            return Ok(Some(match event {
+        let consumer = self.client.get()?;
+        while let Some(event) = consumer.poll_event() {
+            match event {
                 GroupEvent::Assigned(partitions) => {
-                    self.is_lost = false;
-                    self.connection.mark_connected();
-                    self.check.assigned();
-                    self.own.extend_from_slice(&partitions);
-                    ConsumerEvent::Assigned(to_runtime_partitions(partitions))
+                    self.failures.note_assigned();
+                    self.joining.note_assigned();
+                    self.assignment.add(&partitions);
+                    return Ok(Some(ConsumerEvent::Assigned(to_runtime_partitions(partitions))));
                 }
                 GroupEvent::Revoked { partitions, lost } => {
-                    self.note_fetched_ends()?;
-                    let revoked = BTreeSet::from_iter(&partitions);
-                    self.own.retain(|own| !revoked.contains(own));
-                    self.paused.remove(&partitions);
-                    self.peeked.discard(|partition| revoked.contains(partition));
-                    self.is_lost = lost;
+                    self.ledger.note_fetched_ends(&consumer.unread());
+                    self.assignment.revoke(&partitions);
+                    self.failures.note_revoked(lost);
+
                     let event = if lost {
-                        self.confirm_read(&partitions)?;
+                        self.ledger.confirm_read(&partitions, &consumer.unread());
                         ConsumerEvent::Lost
                     } else {
                         ConsumerEvent::Revoked
                     };
-                    event(to_runtime_partitions(partitions))
+                    return Ok(Some(event(to_runtime_partitions(partitions))));
                 }
-                GroupEvent::Error(error) => {
-                    self.judge(error)?;
-                    continue;
-                }
-            }));
+                GroupEvent::Error(error) => self.failures.judge(error, &mut self.watched)?,
+            }
         }
         Ok(None)
     }
 
     /// Waits until there is something to poll. Returns `true` if the deadline was reached first.
     async fn wait(&mut self, deadline: Instant) -> Result<bool, ClientError> {
-        let closed = || ClientError::Fatal("the consumer was closed".to_owned());
-        let consumer = self.consumer.as_mut().ok_or_else(closed)?;
+        let consumer = self.client.get()?;
         // Skip the end offset query while the cluster is unreachable, because it would block one thread per task.
-        let is_reachable = self.connection.connection_failure().is_none();
+        let is_reachable = self.failures.is_reachable();
         let topics = Arc::clone(self.watched.topics());
+        let own = Arc::clone(self.assignment.partitions());
+
         let is_over = tokio::select! {
             waited = tokio::time::timeout_at(deadline, consumer.ready()) => Ok(waited.is_err()),
-            must = self.check.must_rejoin(consumer, &topics, &self.own) => {
-                self.rejoin_if(must);
+            must_rejoin = self.joining.must_rejoin(consumer, &topics, &own) => {
+                if must_rejoin {
+                    rejoin(consumer, self.watched.topics());
+                }
                 Ok(false)
             }
             change = self.watched.change(consumer) => self.follow(change).map(|()| false),
-            () = self.connection.wait_until_reachable(consumer, topics.first()) => Ok(false),
-            never = self.paused.follow(consumer), if is_reachable => match never {},
-            expired = self.losses.check(consumer) => {
-                self.report_expired(expired);
+            () = self.failures.wait_until_reachable(consumer, topics.first()) => Ok(false),
+            never = self.assignment.follow_paused(consumer), if is_reachable => match never {},
+            expired = self.ledger.find_expired(consumer) => {
+                self.ledger.report_expired(consumer, expired);
                 Ok(false)
             }
         };
+
         self.polled_at = Instant::now();
         is_over
     }
 
     fn follow(&mut self, change: Change) -> Result<(), ClientError> {
+        let consumer = self.client.get()?;
         if let Change::Described { has_appeared } = change {
-            self.review_topics()?;
-            let needs_assignment = self.note_recreation() && self.recreated_beginnings().is_empty();
+            self.ledger.review_topics(consumer, &self.assignment, &self.stats);
+
+            let own = self.assignment.partitions();
+            let needs_assignment =
+                self.recreation.schedule_restart() && self.recreation.beginnings(own).is_empty();
             // A rebalance would reject the commits that precede a restart.
-            if !(needs_assignment || (has_appeared && self.restart_at.is_none())) {
+            if !(needs_assignment || (has_appeared && !self.recreation.is_restart_scheduled())) {
                 return Ok(());
             }
         }
-        let topics = Arc::clone(self.watched.topics());
-        let subscribed = self.consumer()?.subscribe(topics.iter().map(String::as_str));
+
+        let subscribed = consumer.subscribe(self.watched.topics().iter().map(String::as_str));
         subscribed.map_err(|error| self.cause_of(error))
     }
 
-    /// Advances the [`GroupCheck`] without waiting, so that the check also runs while records keep arriving.
-    async fn check_group(&mut self) {
-        let Some(consumer) = self.consumer.as_ref().filter(|_| self.check.is_in_progress()) else {
-            return;
-        };
-        let must = tokio::select! {
-            biased;
-            must = self.check.must_rejoin(consumer, self.watched.topics(), &self.own) => must,
-            () = std::future::ready(()) => false,
-        };
-        self.rejoin_if(must);
-    }
-
-    fn rejoin_if(&mut self, must: bool) {
-        let topics = self.watched.topics().iter().map(String::as_str);
-        let joined = match &mut self.consumer {
-            Some(consumer) if must => consumer.rejoin(topics),
-            _ => Ok(()),
-        };
-        if let Err(error) = joined {
-            tracing::warn!(error = %Chain(&error), "could not rejoin the consumer group; retrying later");
+    /// Converts `error` to a `ClientError`. If the consumer has had a fatal error, returns that instead, because it
+    /// makes every later call fail.
+    fn cause_of(&mut self, error: ConsumerError) -> ClientError {
+        let fatal = self.client.if_open().and_then(BatchConsumer::fatal_error);
+        match fatal.map(|fatal| self.failures.judge(fatal, &mut self.watched)) {
+            Some(Err(cause)) => cause,
+            Some(Ok(())) | None => from_consumer_error(error),
         }
     }
 }
@@ -319,45 +277,39 @@ impl GroupConsumer for TaskConsumer {
         let now = Instant::now();
         if now - std::mem::replace(&mut self.polled_at, now) > DESCRIBE_INTERVAL {
             // The sink was blocked, and the topics were not watched meanwhile.
-            self.progress
-                .values_mut()
-                .for_each(|progress| progress.was_interrupted = true);
+            self.ledger.interrupt_all();
         }
+
         let deadline = now + max_wait.min(self.longest_wait);
         loop {
-            self.check_group().await;
-            if let Some(change) = self
-                .consumer
-                .as_ref()
-                .and_then(|consumer| self.watched.poll_change(consumer))
-            {
-                self.follow(change)?;
+            if let Some(consumer) = self.client.if_open_mut() {
+                let own = self.assignment.partitions();
+                self.joining
+                    .advance_check(consumer, self.watched.topics(), own)
+                    .await;
+                if let Some(change) = self.watched.poll_change(consumer) {
+                    self.follow(change)?;
+                }
             }
+
             if let Some(event) = self.restart_if_recreated().await? {
                 return Ok(event);
             }
             if let Some(event) = self.poll(batch)? {
                 return Ok(event);
             }
+
             if self.wait(deadline).await? {
-                self.check_membership().await;
+                if let Some(consumer) = self.client.if_open().filter(|_| self.assignment.is_empty()) {
+                    self.joining.check_epoch(consumer).await;
+                }
                 return Ok(ConsumerEvent::Idle);
             }
         }
     }
 
     fn peek(&mut self) -> &[ConsumedRecord] {
-        let limits = self.read_limits();
-        if let Some(consumer) = self.consumer.as_mut().filter(|_| limits.records > 0) {
-            self.peeked.fill(consumer, limits);
-        }
-        // Records of a paused partition would be converted in vain, once for each batch.
-        let records = self.peeked.records();
-        if records.iter().any(|record| self.paused.holds_back(record)) {
-            &[]
-        } else {
-            records
-        }
+        self.assignment.peek(self.client.if_open_mut())
     }
 
     async fn complete_assignment(&mut self, start: &TopicPartitionOffsets) -> Result<(), ClientError> {
@@ -365,39 +317,34 @@ impl GroupConsumer for TaskConsumer {
     }
 
     async fn complete_revocation(&mut self) -> Result<(), ClientError> {
-        self.report_deletions();
+        self.ledger.report_deletions(self.assignment.partitions());
         self.watched.describe_now();
-        let released = self.consumer()?.release();
+        let released = self.client.get()?.release();
         released.map_err(|error| self.cause_of(error))
     }
 
     fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
         let partitions = to_rdkafka_partitions(partitions);
-        self.paused.add(&partitions);
-        for partition in &partitions {
-            if let Some(progress) = self.progress.get_mut(partition) {
-                progress.was_interrupted = true;
-            }
-        }
-        self.consumer()?.pause(&partitions).map_err(from_consumer_error)
+        self.assignment.pause(&partitions);
+        self.ledger.interrupt(&partitions);
+        self.client.get()?.pause(&partitions).map_err(from_consumer_error)
     }
 
     fn resume(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
         let partitions = to_rdkafka_partitions(partitions);
-        self.paused.remove(&partitions);
-        self.consumer()?.resume(&partitions).map_err(from_consumer_error)
+        self.assignment.resume(&partitions);
+        self.client
+            .get()?
+            .resume(&partitions)
+            .map_err(from_consumer_error)
     }
 
     async fn seek(&mut self, offsets: &TopicPartitionOffsets) -> Result<(), ClientError> {
         let mut offsets = to_rdkafka_offsets(offsets);
-        for (partition, offset) in &mut offsets {
-            if let Some(progress) = self.progress.get_mut(partition) {
-                *offset = progress.seek(*offset);
-            }
-        }
-        self.peeked
-            .discard(|partition| offsets.iter().any(|(sought, _)| sought == partition));
-        let sought = self.consumer()?.seek(&offsets).await;
+        self.ledger.seek(&mut offsets);
+        self.assignment.note_seek(&offsets);
+
+        let sought = self.client.get()?.seek(&offsets).await;
         sought.map_err(|error| self.cause_of(error))
     }
 
@@ -406,24 +353,20 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn note_sink_commits(&mut self, offsets: &TopicPartitionOffsets) {
-        for (partition, offset) in to_rdkafka_offsets(offsets) {
-            if let Some(progress) = self.progress.get_mut(&partition) {
-                progress.confirm(offset);
-                progress.committed.take_if(|committed| committed.end != offset);
-            }
-        }
+        self.ledger.note_sink_commits(to_rdkafka_offsets(offsets));
     }
 
     fn outdated_commits(&self) -> Vec<TopicPartition> {
-        to_runtime_partitions(self.find_outdated_commits())
+        let Some(consumer) = self.client.if_open() else {
+            return Vec::new();
+        };
+        to_runtime_partitions(self.ledger.outdated_commits(&consumer.passed_offsets()))
     }
 
     fn assigned_topic(&self, topic: &str) -> Option<AssignedTopic> {
         let identities = &self.watched.identities;
-        let (id, partitions) = (
-            identities.qualified_id(topic)?,
-            identities.partition_count(topic)?,
-        );
+        let id = identities.qualified_id(topic)?;
+        let partitions = identities.partition_count(topic)?;
         (identities.state(topic) == TopicState::Exists).then_some(AssignedTopic { id, partitions })
     }
 
@@ -436,20 +379,14 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn restore_position(&mut self, partition: &TopicPartition, position: &SinkPosition) {
-        let (topic, partition) = (Arc::clone(&partition.topic), partition.partition);
-        if let Some(progress) = self.progress.get_mut(&KafkaPartition { topic, partition }) {
-            progress
-                .committed
-                .get_or_insert(position.records_end..position.next);
-            progress.restored = Some(position.next);
-        }
+        self.ledger.restore(&to_rdkafka_partition(partition), position);
     }
 
     async fn committed(
         &mut self,
         partitions: &[TopicPartition],
     ) -> Result<TopicPartitionOffsets, ClientError> {
-        self.consumer()?.keep_alive();
+        self.client.get()?.keep_alive();
         let found = self.load_offsets(&to_rdkafka_partitions(partitions)).await;
         found.map(to_runtime_offsets)
     }
@@ -467,29 +404,29 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn limit_batches(&mut self, limit: BatchLimit) {
-        self.limit = limit;
+        self.assignment.limit_batches(limit);
     }
 
     fn limit_memory(&mut self, bytes: usize) {
-        if let Some(consumer) = &mut self.consumer {
+        if let Some(consumer) = self.client.if_open_mut() {
             consumer.limit_memory(bytes);
         }
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.consumer.as_ref().map_or(0, BatchConsumer::buffered_bytes) + self.peeked.bytes()
+        self.client.if_open().map_or(0, BatchConsumer::buffered_bytes) + self.assignment.peeked_bytes()
     }
 
     fn keep_alive(&mut self) {
-        if let Some(consumer) = &mut self.consumer {
+        if let Some(consumer) = self.client.if_open_mut() {
             consumer.keep_alive();
         }
     }
 
     fn group(&self) -> Option<Arc<dyn ConsumerGroup>> {
         Some(Arc::new(TaskGroup {
-            view: self.consumer.as_ref()?.group_view(),
-            timeout: self.local.api_timeout,
+            view: self.client.if_open()?.group_view(),
+            timeout: self.api_timeout,
             identities: self.watched.identities.clone(),
             named_topics: Arc::clone(self.watched.topics()),
             pattern: self.watched.pattern.clone(),
@@ -497,48 +434,67 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn stall(&self) -> Option<String> {
-        self.find_stall()
+        stall::find_stall(
+            &self.watched,
+            self.assignment.partitions(),
+            &self.joining,
+            self.failures.connection(),
+            &self.stats,
+        )
     }
 
     fn missing_input(&self) -> Option<Finding> {
         let missing = self.watched.missing_input().cloned();
-        missing.or_else(|| self.find_auto_created())
+        missing.or_else(|| {
+            let consumer = self.client.if_open().filter(|_| self.may_create_topics)?;
+            stall::find_auto_created(consumer, &self.watched, &self.assignment)
+        })
     }
 
     fn take_lost_records(&mut self) -> Vec<LostRecords> {
         // A consumer with a backlog never waits, so the check also advances here.
-        let consumer = self.consumer.as_ref().filter(|_| self.losses.is_checking());
-        if let Some(expired) = consumer.and_then(|consumer| self.losses.check(consumer).now_or_never()) {
-            self.report_expired(expired);
+        if let Some(consumer) = self.client.if_open_mut() {
+            self.ledger.poll_expired(consumer);
         }
-        std::mem::take(&mut self.lost)
+        self.ledger.take_lost()
     }
 
     fn may_have_lost_records(&self) -> bool {
-        self.losses.is_checking() || self.progress.values().any(Progress::is_replaying)
+        self.ledger.may_have_lost_records()
     }
 
     fn connection_failure(&self) -> Option<ConnectionFailure> {
-        self.connection.connection_failure()
+        self.failures.connection().connection_failure()
     }
 
     fn lag(&self) -> Option<u64> {
-        Some(self.stats.lag()? + self.peeked.records().len() as u64)
+        Some(self.stats.lag()? + self.assignment.peeked_count() as u64)
     }
 
     fn has_read_to_end(&mut self) -> bool {
-        self.is_at_end()
+        if self.assignment.is_empty() {
+            return self.joining.has_joined();
+        }
+
+        // Only the statistics account for open transactions, whose records a `read_committed` consumer cannot read.
+        let is_fetched = self.stats.has_no_lag_in(self.assignment.partitions().len())
+            || self
+                .client
+                .if_open_mut()
+                .is_some_and(BatchConsumer::has_read_to_end);
+        is_fetched && self.assignment.peeked_count() == 0
     }
 
     async fn close(&mut self) {
         let end = Instant::now() + CLOSE_TIMEOUT;
         self.reset_recreated_on_close().await;
-        let Some(mut consumer) = self.consumer.take() else {
+        let Some(mut consumer) = self.client.take() else {
             return;
         };
+
         // Cancel any end offset query in flight, which would keep the client alive.
-        self.paused.remove(&self.own);
-        if self.instance.on_close == OnClose::Leave {
+        self.assignment.resume_all();
+        if self.failures.on_close() == OnClose::Leave {
             consumer
                 .leave(end.saturating_duration_since(Instant::now()))
                 .await;

@@ -4,23 +4,71 @@ use towpath_connect::error::Chain;
 use towpath_kafka_api::ClientError;
 use towpath_librdkafka::{BatchConsumer, ConsumerError, ErrorCode, GroupError};
 
-use super::TaskConsumer;
 use crate::errors::{client_error, is_unrecoverable, kafka_error};
-use crate::membership::OnClose;
+use crate::membership::{InstanceId, OnClose};
+use crate::outage::ConnectionState;
+use crate::subscription::SubscriptionWatcher;
 
-impl TaskConsumer {
-    /// Converts `error` to a `ClientError`. If the consumer has had a fatal error, returns that instead, because it
-    /// makes every later call fail.
-    pub(super) fn cause_of(&mut self, error: ConsumerError) -> ClientError {
-        let fatal = self.consumer.as_ref().and_then(BatchConsumer::fatal_error);
-        match fatal.map(|fatal| self.judge(fatal)) {
-            Some(Err(cause)) => cause,
-            Some(Ok(())) | None => from_consumer_error(error),
+/// The earlier errors of a consumer, which decide what the next one leads to.
+///
+/// Invariants:
+/// - A transient error that recurs is logged as a warning only once, until a record or another error arrives.
+/// - Being fenced counts against the instance ID only while the consumer is a member of its group.
+pub(super) struct Failures {
+    instance: InstanceId,
+    connection: ConnectionState,
+    /// Whether the consumer was dropped from its group and has not rejoined yet.
+    is_lost: bool,
+    last_error: Option<ErrorCode>,
+}
+
+impl Failures {
+    pub(super) fn new(instance: InstanceId, connection: ConnectionState) -> Self {
+        Self {
+            instance,
+            connection,
+            is_lost: false,
+            last_error: None,
         }
     }
 
+    pub(super) fn note_assigned(&mut self) {
+        self.is_lost = false;
+        self.connection.mark_connected();
+    }
+
+    pub(super) fn note_revoked(&mut self, is_lost: bool) {
+        self.is_lost = is_lost;
+    }
+
+    pub(super) fn note_records(&mut self) {
+        self.last_error = None;
+        self.connection.mark_connected();
+    }
+
+    pub(super) fn connection(&self) -> &ConnectionState {
+        &self.connection
+    }
+
+    pub(super) fn is_reachable(&self) -> bool {
+        self.connection.connection_failure().is_none()
+    }
+
+    /// See [`ConnectionState::wait_until_reachable`].
+    pub(super) async fn wait_until_reachable(&mut self, consumer: &BatchConsumer, topic: Option<&String>) {
+        self.connection.wait_until_reachable(consumer, topic).await;
+    }
+
+    pub(super) fn on_close(&self) -> OnClose {
+        self.instance.on_close
+    }
+
     /// Fails on a permanent error, and logs a transient one.
-    pub(super) fn judge(&mut self, error: GroupError) -> Result<(), ClientError> {
+    pub(super) fn judge(
+        &mut self,
+        error: GroupError,
+        watched: &mut SubscriptionWatcher,
+    ) -> Result<(), ClientError> {
         // These errors fail the task: an unreadable record must not be skipped, and without a valid offset nothing can
         // be read.
         let ends = matches!(
@@ -31,6 +79,7 @@ impl TaskConsumer {
                 | ErrorCode::AutoOffsetReset
         );
         self.is_lost |= error.code == ErrorCode::PollExceeded;
+
         // Being fenced restarts the task, but is fatal if the user set `group.instance.id`, which must be unique. Still
         // restart if the consumer was dropped from the group: librdkafka rejoins without a member id and can fence
         // itself.
@@ -41,11 +90,13 @@ impl TaskConsumer {
             }
             return Err(ClientError::RestartTask(error.to_string()));
         }
+
         if error.fatal || ends || is_unrecoverable(error.code, &error.text) {
             return Err(ClientError::Fatal(error.to_string()));
         }
+
         if error.code == ErrorCode::UnknownTopicOrPartition {
-            self.watched.mark_topic_missing();
+            watched.mark_topic_missing();
         }
         let is_connection_error = self.connection.note(error.code, &error.text);
         if is_connection_error || self.last_error.replace(error.code) == Some(error.code) {

@@ -45,6 +45,7 @@ impl Losses {
             let first = self.resets.entry(partition).or_insert(at);
             *first = at.min(*first);
         }
+
         self.query = Scheduled::At(Instant::now());
         self.failed_queries = 0;
     }

@@ -1,6 +1,5 @@
 //! Where a task starts in its partitions, and where it ends.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use towpath_kafka_api::{ClientError, SinkPosition};
@@ -39,29 +38,23 @@ impl TaskConsumer {
         &mut self,
         mut start: Vec<(TopicPartition, i64)>,
     ) -> Result<(), ClientError> {
-        let restored = self.progress.iter_mut();
-        let restored =
-            restored.filter_map(|(partition, progress)| Some((partition.clone(), progress.restored.take()?)));
-        let mut unchecked = BTreeMap::from_iter(restored);
-        for (partition, _) in &start {
-            unchecked.remove(partition);
-        }
-        if !unchecked.is_empty() {
-            // A partition without a start offset has no reset that would reveal an expiry.
-            self.losses.add(unchecked);
-        }
+        self.ledger.check_restored(&start);
+
         if matches!(self.reset, Reset::ByDuration(_)) {
             // librdkafka does not know this policy.
             let is_new = |own: &&TopicPartition| !start.iter().any(|(known, _)| known == *own);
-            let new = self.own.iter().filter(is_new).cloned().collect();
+            let new = self
+                .assignment
+                .partitions()
+                .iter()
+                .filter(is_new)
+                .cloned()
+                .collect();
             start.extend(self.find_reset_positions(new).await?);
         }
-        for (partition, offset) in &mut start {
-            if let Some(progress) = self.progress.get_mut(partition) {
-                *offset = progress.start_at(*offset);
-            }
-        }
-        let taken = self.consumer()?.take_over(&start);
+
+        self.ledger.start_at(&mut start);
+        let taken = self.client.get()?.take_over(&start);
         taken.map_err(|error| self.cause_of(error))
     }
 
@@ -78,15 +71,19 @@ impl TaskConsumer {
         }
 
         let count = partitions.len();
-        let timeout = self.local.api_timeout.min(COMMITTED_TIMEOUT);
+        let timeout = self.api_timeout.min(COMMITTED_TIMEOUT);
         let found = match self.reset {
             Reset::Refuse => return Ok(Vec::new()),
-            Reset::Earliest => self.consumer()?.starts(partitions, timeout).await,
-            Reset::Latest => self.consumer()?.ends(partitions, timeout).await,
+            Reset::Earliest => self.client.get()?.starts(partitions, timeout).await,
+            Reset::Latest => self.client.get()?.ends(partitions, timeout).await,
             Reset::ByDuration(duration) => {
                 let ago = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
                 let since = towpath_clock::now_ms().saturating_sub(ago).max(0);
-                let found = self.consumer()?.offsets_since(&partitions, since, timeout).await;
+                let found = self
+                    .client
+                    .get()?
+                    .offsets_since(&partitions, since, timeout)
+                    .await;
                 return found.map_err(|error| self.cause_of(error));
             }
         };
@@ -100,25 +97,28 @@ impl TaskConsumer {
 
     pub(super) async fn find_final_positions(&mut self) -> Vec<(TopicPartition, SinkPosition)> {
         // An expiry that is still being checked must be found again.
-        let Some(consumer) = self.consumer.as_mut().filter(|_| !self.losses.is_checking()) else {
+        let Some(consumer) = self
+            .client
+            .if_open_mut()
+            .filter(|_| !self.ledger.is_checking_expiry())
+        else {
             return Vec::new();
         };
-        let (mut positions, mut unknown) = (Vec::new(), Vec::new());
+
+        let mut positions = Vec::new();
+        let mut unknown = Vec::new();
         let mut unread = consumer.unread();
-        for partition in self.own.iter().cloned() {
+        for partition in self.assignment.partitions().iter().cloned() {
             let unread = unread.remove(&partition).unwrap_or_default();
-            match self
-                .progress
-                .get(&partition)
-                .and_then(|progress| progress.position(&unread))
-            {
+            match self.ledger.position(&partition, &unread) {
                 Some(position) => positions.push((partition, position)),
                 None => unknown.push(partition),
             }
         }
-        if unknown.is_empty() || self.connection.connection_failure().is_some() {
+        if unknown.is_empty() || !self.failures.is_reachable() {
             return positions;
         }
+
         let ends = consumer.ends(unknown, LAST_QUERY_TIMEOUT).await;
         let empty = ends.into_iter().flatten().filter(|(_, end)| *end == 0);
         positions.extend(empty.map(|(partition, _)| (partition, SinkPosition::default())));

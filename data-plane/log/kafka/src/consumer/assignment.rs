@@ -1,0 +1,164 @@
+//! The partitions of a consumer, and which of their records the task receives next.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use towpath_kafka_api::{BatchLimit, ConsumedRecord};
+use towpath_librdkafka::{BatchConsumer, GroupError, ReadLimits, TopicPartition};
+
+use super::convert;
+use super::paused::Paused;
+use super::peeked::Peeked;
+use crate::statistics::ClientStats;
+
+/// Invariants:
+/// - A revocation also ends the partition's pause, and discards its peeked records and errors.
+/// - The task receives no peeked record of a paused partition.
+/// - The task receives a partition's peeked records and errors before its later records.
+pub(super) struct Assignment {
+    /// Shared, so that a wait can read the list while it updates the end offsets of paused partitions.
+    partitions: Arc<[TopicPartition]>,
+    paused: Paused,
+    peeked: Peeked,
+    /// The limits of a batch in the consumer's configuration.
+    configured: ReadLimits,
+    /// The limits of a batch that the task has set.
+    requested: BatchLimit,
+}
+
+impl Assignment {
+    pub(super) fn new(configured: ReadLimits, stats: Arc<ClientStats>) -> Self {
+        Self {
+            partitions: Arc::from([]),
+            paused: Paused::new(stats),
+            peeked: Peeked::default(),
+            configured,
+            requested: BatchLimit::UNLIMITED,
+        }
+    }
+
+    pub(super) fn partitions(&self) -> &Arc<[TopicPartition]> {
+        &self.partitions
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    pub(super) fn add(&mut self, partitions: &[TopicPartition]) {
+        self.partitions = self.partitions.iter().chain(partitions).cloned().collect();
+    }
+
+    pub(super) fn revoke(&mut self, partitions: &[TopicPartition]) {
+        let revoked: BTreeSet<_> = partitions.iter().collect();
+        let kept = self.partitions.iter().filter(|own| !revoked.contains(own));
+        self.partitions = kept.cloned().collect();
+
+        self.paused.remove(partitions);
+        self.peeked.discard(|partition| revoked.contains(partition));
+    }
+
+    /// Returns the partitions that were assigned.
+    pub(super) fn revoke_all(&mut self) -> Vec<TopicPartition> {
+        let revoked = self.partitions.to_vec();
+        self.partitions = Arc::from([]);
+
+        self.paused.remove(&revoked);
+        self.peeked.discard(|_| true);
+        revoked
+    }
+
+    pub(super) fn pause(&mut self, partitions: &[TopicPartition]) {
+        self.paused.add(partitions);
+    }
+
+    pub(super) fn resume(&mut self, partitions: &[TopicPartition]) {
+        self.paused.remove(partitions);
+    }
+
+    /// Also cancels an end offset query in flight.
+    pub(super) fn resume_all(&mut self) {
+        self.paused.remove(&self.partitions);
+    }
+
+    pub(super) fn is_paused(&self, partition: &TopicPartition) -> bool {
+        self.paused.includes(partition)
+    }
+
+    /// Also true without partitions.
+    pub(super) fn is_all_paused(&self) -> bool {
+        self.paused.includes_all(&self.partitions)
+    }
+
+    /// Queries the end offsets of the paused partitions periodically. Cancel safe.
+    pub(super) async fn follow_paused(&mut self, consumer: &BatchConsumer) -> Infallible {
+        self.paused.follow(consumer).await
+    }
+
+    pub(super) fn limit_batches(&mut self, limit: BatchLimit) {
+        self.requested = limit;
+    }
+
+    pub(super) fn accepts_records(&self) -> bool {
+        self.requested.records > 0
+    }
+
+    /// Appends the next records to `batch`, starting with those that were peeked.
+    pub(super) fn read(&mut self, consumer: &mut BatchConsumer, batch: &mut Vec<ConsumedRecord>) {
+        let limits = self.read_limits();
+        let is_paused = |record: &ConsumedRecord| self.paused.holds_back(record);
+        match self.peeked.take(limits, is_paused, batch) {
+            Some(left) => {
+                consumer.read(left, |message| batch.push(convert::record(message)));
+            }
+            None => consumer.keep_alive(),
+        }
+    }
+
+    /// Returns the peeked errors after a read that found no record. As in librdkafka, an error is due once the
+    /// records before it have been read.
+    pub(super) fn take_due_errors(&mut self) -> Vec<GroupError> {
+        if self.peeked.errors.is_empty() || self.is_all_paused() {
+            return Vec::new();
+        }
+        std::mem::take(&mut self.peeked.errors)
+    }
+
+    /// Returns the records that the next read starts with. `consumer` is `None` after it was closed.
+    pub(super) fn peek(&mut self, consumer: Option<&mut BatchConsumer>) -> &[ConsumedRecord] {
+        let limits = self.read_limits();
+        if let Some(consumer) = consumer.filter(|_| limits.records > 0) {
+            self.peeked.fill(consumer, limits);
+        }
+
+        // Records of a paused partition would be converted in vain, once for each batch.
+        let records = self.peeked.records();
+        if records.iter().any(|record| self.paused.holds_back(record)) {
+            &[]
+        } else {
+            records
+        }
+    }
+
+    /// Drops what was peeked from the partitions that move to these offsets.
+    pub(super) fn note_seek(&mut self, offsets: &[(TopicPartition, i64)]) {
+        self.peeked
+            .discard(|partition| offsets.iter().any(|(sought, _)| sought == partition));
+    }
+
+    pub(super) fn peeked_count(&self) -> usize {
+        self.peeked.records().len()
+    }
+
+    pub(super) fn peeked_bytes(&self) -> usize {
+        self.peeked.bytes()
+    }
+
+    fn read_limits(&self) -> ReadLimits {
+        ReadLimits {
+            records: self.configured.records.min(self.requested.records),
+            bytes: self.configured.bytes.min(self.requested.bytes),
+        }
+    }
+}
