@@ -1,30 +1,26 @@
 //! The part of `auto.backfill` that does not depend on the database: the reads that a connector queues for itself, and
 //! the tables whose changes it withholds. The connector decides when a table needs either.
 
-use std::collections::BTreeMap;
+mod withheld;
+
 use std::mem;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 use towpath_connect::metrics::SnapshotProgress;
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_connector_kit::{SettingError, Values};
 use tracing::{info, warn};
 
+pub(crate) use self::withheld::Withheld;
 use crate::metrics::count;
-use crate::requests::{Collection, Cursor, Requests};
-use crate::validation::{MAX_LISTED, listed};
+use crate::requests::{Collection, Cursor, Requests, unfinished_reloads};
 use crate::{Operation, SnapshotMode};
 
 pub const KEY: &str = "auto.backfill";
 pub(crate) const INTERVAL_KEY: &str = "auto.backfill.interval.ms";
 /// A worker cannot commit an offset above 1 MiB. The rest of that is left for the position.
 const MAX_STATE_BYTES: usize = 1000 << 10;
-/// How long a reload may wait for its read before the status reports it.
-const REPORT_DELAY: Duration = Duration::from_secs(10);
-/// The longest pause before a failed read is retried, in intervals.
-const MAX_BACKOFF: u32 = 64;
 
 /// How much of a table an automatic read covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -36,32 +32,6 @@ pub enum Extent {
     Reload,
     /// The whole table, without emitting it. The read becomes a [`Self::Reload`] if every row can be converted.
     Trial,
-}
-
-/// The tables that cannot be copied, by name.
-#[derive(Debug, Default)]
-pub(crate) struct Withheld {
-    tables: BTreeMap<String, Entry>,
-    finding: Option<Finding>,
-    /// The tables that have an [`Extent::Reload`] or an [`Extent::Trial`] in the queue, and since when.
-    waiting: BTreeMap<String, Instant>,
-    /// Whether `auto.backfill` is off, so that nothing is withheld. The queue can still have a reload from before.
-    pub(crate) is_disabled: bool,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Entry {
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    reason: String,
-    /// The table's changes flow again, but it is reported until its backfill succeeds.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_reloading: bool,
-    /// A value could not be converted, so the next reload starts with an [`Extent::Trial`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    needs_trial: bool,
-    /// The number of consecutive reads that failed, and the time of the last failure.
-    #[serde(skip)]
-    failures: Option<(u32, Instant)>,
 }
 
 /// Counts the automatic reads of whole tables since the queue last had none.
@@ -131,96 +101,6 @@ pub(crate) fn read<F>(
     Ok(Some(values.duration_ms(INTERVAL_KEY)))
 }
 
-impl Withheld {
-    pub(crate) fn new(tables: BTreeMap<String, Entry>) -> Self {
-        let mut withheld = Self {
-            tables,
-            ..Self::default()
-        };
-        withheld.describe();
-        withheld
-    }
-
-    /// The form in an offset, or `None` if no table is withheld. Only the reasons that the status shows are stored.
-    pub(crate) fn stored(&self) -> Option<BTreeMap<&str, Entry>> {
-        let entries = self.tables.iter().enumerate().map(|(index, (name, entry))| {
-            let reason = if index < MAX_LISTED { &entry.reason } else { "" };
-            let entry = Entry {
-                reason: reason.to_owned(),
-                ..*entry
-            };
-            (name.as_str(), entry)
-        });
-        (!self.tables.is_empty()).then(|| entries.collect())
-    }
-
-    pub(crate) fn remove(&mut self, table: &str) {
-        if self.tables.remove(table).is_some() {
-            self.describe();
-        }
-    }
-
-    pub(crate) fn note_queue(&mut self, queue: &[Collection]) {
-        if self.is_disabled {
-            return;
-        }
-        let mut earlier = mem::take(&mut self.waiting);
-        let is_waiting = |read: &&Collection| matches!(read.automatic, Some(Extent::Reload | Extent::Trial));
-        for read in queue.iter().filter(is_waiting) {
-            let entry = earlier.remove_entry(&read.name);
-            self.waiting
-                .extend([entry.unwrap_or_else(|| (read.name.clone(), Instant::now()))]);
-        }
-    }
-
-    pub(crate) fn failures(&self, table: &str) -> u32 {
-        let failures = self.tables.get(table).and_then(|entry| entry.failures);
-        failures.map_or(0, |(count, _)| count)
-    }
-
-    pub(crate) fn set_failures(&mut self, table: &str, count: u32) {
-        if let Some(entry) = self.tables.get_mut(table) {
-            entry.failures = Some((count, Instant::now()));
-        }
-    }
-
-    fn needs_trial(&self, table: &str) -> bool {
-        self.tables.get(table).is_some_and(|entry| entry.needs_trial)
-    }
-
-    fn set_needs_trial(&mut self, table: &str, needs_trial: bool) {
-        if let Some(entry) = self.tables.get_mut(table) {
-            entry.needs_trial = needs_trial;
-        }
-    }
-
-    fn describe(&mut self) {
-        let line = |(name, entry): (&String, &Entry)| {
-            let reason = &entry.reason;
-            if entry.is_reloading {
-                format!("the table {name} is being reloaded after this error: {reason}")
-            } else {
-                format!("the changes of the table {name} are withheld until it can be reloaded: {reason}")
-            }
-        };
-        let mut lines: Vec<_> = self.tables.iter().take(MAX_LISTED).map(line).collect();
-        if self.tables.len() > MAX_LISTED {
-            lines.push(format!(
-                "{} more tables are withheld",
-                self.tables.len() - MAX_LISTED
-            ));
-        }
-        let kind = if self.tables.values().all(|entry| entry.is_reloading) {
-            FindingKind::NeedsBackfill
-        } else {
-            FindingKind::IncompleteCopy
-        };
-        // Each reason includes its fix.
-        self.finding =
-            (!lines.is_empty()).then(|| Finding::new(kind, Severity::Degraded, lines.join("\n"), ""));
-    }
-}
-
 /// Tables have their qualified names, without quotes. Each method updates the offset's fields.
 impl Requests {
     /// Queues a read of the whole table, which replaces every other read of it, even one in progress. A withheld table is
@@ -229,6 +109,7 @@ impl Requests {
         if self.is_withheld(table) || self.awaits_truncation(table) {
             return;
         }
+
         if !self.is_backfill_pending(table) {
             info!(table, reason, "the table is backfilled automatically");
         }
@@ -292,13 +173,8 @@ impl Requests {
             table,
             reason, "the table's changes are withheld until it can be reloaded"
         );
-        let entry = Entry {
-            reason: reason.to_owned(),
-            needs_trial: self.withheld.needs_trial(table),
-            ..Entry::default()
-        };
-        self.withheld.tables.insert(table.to_owned(), entry);
-        self.withheld.describe();
+
+        self.withheld.insert(table, reason);
         self.remove_reads(|read| read.name == table);
         self.refresh();
     }
@@ -313,9 +189,7 @@ impl Requests {
 
     /// Reports a table until its pending backfill succeeds, without withholding it.
     pub fn report_until_backfilled(&mut self, table: &str, reason: &str) {
-        let entry = self.withheld.tables.entry(table.to_owned()).or_default();
-        (entry.reason, entry.is_reloading) = (reason.to_owned(), true);
-        self.withheld.describe();
+        self.withheld.insert_reloading(table, reason);
         self.refresh();
     }
 
@@ -325,30 +199,22 @@ impl Requests {
     }
 
     pub fn withheld_reason(&self, table: &str) -> Option<&str> {
-        let entry = self.withheld.tables.get(table)?;
-        (!entry.is_reloading).then_some(&entry.reason)
+        self.withheld.reason(table)
     }
 
     pub fn withheld_tables(&self) -> Vec<String> {
-        let tables = self.withheld.tables.keys();
-        tables.filter(|name| self.is_withheld(name)).cloned().collect()
+        self.withheld.reasons().map(|(name, _)| name.clone()).collect()
     }
 
     /// Whether a withheld table may be tried again. The pause starts at `interval` and doubles with each failed read.
     pub fn is_retry_due(&self, table: &str, interval: Duration) -> bool {
-        let failures = self.withheld.tables.get(table).and_then(|entry| entry.failures);
-        failures.is_none_or(|(count, at)| {
-            at.elapsed() >= interval.saturating_mul(2_u32.saturating_pow(count - 1).min(MAX_BACKOFF))
-        })
+        self.withheld.is_retry_due(table, interval)
     }
 
     /// Like [`Self::backfill`], but also for a withheld table, whose changes then flow again. The caller emits a
     /// truncate event with the same offset.
     pub fn reload(&mut self, table: &str, reason: &str) {
-        if let Some(entry) = self.withheld.tables.get_mut(table) {
-            entry.is_reloading = true;
-            self.withheld.describe();
-        }
+        self.withheld.mark_reloading(table);
         self.backfill(table, reason);
     }
 
@@ -358,6 +224,7 @@ impl Requests {
         if self.awaits_truncation(table) {
             return;
         }
+
         self.reload(table, reason);
         if let Some(read) = self.queue.last_mut() {
             read.automatic = Some(if self.withheld.needs_trial(table) {
@@ -385,13 +252,13 @@ impl Requests {
 
     #[inline]
     pub fn awaits_truncation(&self, table: &str) -> bool {
-        self.withheld.waiting.contains_key(table)
+        self.withheld.awaits_truncation(table)
     }
 
     /// Notes that the truncate event of the current read, an [`Extent::Reload`], has been emitted.
     pub fn mark_truncated(&mut self) {
         if let Some(read) = self.queue.first_mut() {
-            read.automatic = (!self.withheld.is_disabled).then_some(Extent::Table);
+            read.automatic = (!self.withheld.is_disabled()).then_some(Extent::Table);
         }
         self.refresh();
     }
@@ -405,10 +272,7 @@ impl Requests {
 
     /// Removes the reports of all tables.
     pub fn forget_withheld(&mut self) {
-        self.withheld = Withheld {
-            is_disabled: self.withheld.is_disabled,
-            ..Withheld::default()
-        };
+        self.withheld.clear();
         self.refresh();
     }
 
@@ -418,7 +282,7 @@ impl Requests {
         let mut stale = self.withheld_tables();
         for read in &mut self.queue {
             if matches!(read.automatic, Some(Extent::Table | Extent::Reload)) {
-                self.unread.insert(read.name.clone());
+                self.unread.insert(&read.name);
             }
             match read.automatic {
                 Some(Extent::Reload) if skipped.contains(&Operation::Truncate) => {
@@ -430,64 +294,36 @@ impl Requests {
                 Some(Extent::Reload | Extent::OneRow) | None => {}
             }
         }
+
         self.report_abandoned_reloads(stale);
         self.remove_reads(|read| matches!(read.automatic, Some(Extent::OneRow | Extent::Trial)));
-        self.withheld.is_disabled = true;
-        self.forget_withheld();
+        self.withheld.disable();
+        self.refresh();
     }
 
     /// Names the tables that cannot be copied, whose copies are incomplete, or whose requested snapshot was abandoned.
     pub fn findings(&self) -> Vec<Finding> {
-        let abandoned = (!self.abandoned.is_empty()).then(|| {
-            let message = format!("the requested snapshot of {} failed", listed(&self.abandoned));
-            let fix = "find the error with `kcctl logs`, and request the snapshot again";
-            Finding::new(FindingKind::NeedsBackfill, Severity::Notice, message, fix)
-        });
-        let findings = [self.withheld.finding.clone(), self.delayed_reloads(), abandoned];
-        findings
+        let current = [
+            self.withheld.finding(),
+            self.delayed_reloads(),
+            self.gaps.failed_request(),
+            unfinished_reloads(&self.withheld, &self.queue, self.is_paused),
+        ];
+        current
             .into_iter()
-            .chain(self.gap_findings())
             .flatten()
+            .chain(self.gaps.findings())
             .collect()
     }
 
-    /// Explains in the task's trace why a reload does not start.
     fn delayed_reloads(&self) -> Option<Finding> {
-        let waiting = self.withheld.waiting.iter();
-        let delayed = waiting.filter(|(_, since)| self.is_paused || since.elapsed() >= REPORT_DELAY);
-        let delayed: Vec<_> = delayed.take(MAX_LISTED).map(|(name, _)| name.as_str()).collect();
-        let current = self.queue.first().filter(|_| !delayed.is_empty())?;
-        let (cause, fix) = if self.is_paused {
-            (
-                "incremental snapshots are paused".to_owned(),
-                "send a `resume-snapshot` signal",
-            )
-        } else if current.automatic == Some(Extent::Trial) {
-            (
-                format!("the rows of the table {} are checked first", current.name),
-                "",
-            )
-        } else {
-            (
-                format!("the table {} is read first", current.name),
-                "if that makes no progress, end the transactions that lock or write it",
-            )
-        };
-        let message = format!(
-            "the changes of {} are withheld until a reload can start, because {cause}",
-            delayed.join(", ")
-        );
-        Some(Finding::new(
-            FindingKind::NeedsBackfill,
-            Severity::Degraded,
-            message,
-            fix,
-        ))
+        self.withheld.delayed_reloads(self.queue.first(), self.is_paused)
     }
 
     pub(crate) fn remove_reads(&mut self, is_removed: impl Fn(&Collection) -> bool) {
         if self.queue.first().is_some_and(&is_removed) {
-            (self.cursor, self.is_restarted) = (Cursor::default(), true);
+            self.cursor = Cursor::default();
+            self.is_restarted = true;
         }
         self.queue.retain(|read| !is_removed(read));
         self.is_paused &= !self.queue.is_empty();

@@ -184,7 +184,7 @@ impl FilterHistory {
 
     /// Reports the unread tables that still exist, until a snapshot has read them.
     pub fn finding(&self, requests: &Requests, server: &ServerFindings) -> Option<Finding> {
-        let mut names: Vec<_> = requests.unread.iter().cloned().collect();
+        let mut names: Vec<_> = requests.unread.names().iter().cloned().collect();
         names.retain(|name| !server.lacks_table(name) && !self.undecided.contains_key(name));
         if names.is_empty() {
             return None;
@@ -197,7 +197,7 @@ impl FilterHistory {
         );
         let finding = |fix: &str| {
             Finding::new(FindingKind::NeedsBackfill, Severity::Degraded, &message, fix)
-                .with_tracked_gaps("unread", names.iter().map(|name| requests.unread_gap(name)))
+                .with_tracked_gaps("unread", names.iter().map(|name| requests.unread.gap(name)))
         };
 
         let being_read = requests.tables_being_read();

@@ -1,56 +1,44 @@
-//! The snapshots that were requested while the connector streams, and their form in an offset.
+//! The snapshots that were requested while the connector streams.
 //!
 //! A signal is part of every offset from its arrival until it has been carried out, so a restart cannot lose it.
 
 mod actions;
 mod blocking;
+mod channels;
 mod chunk;
+mod cursor;
 mod gaps;
 mod incremental;
+mod offset;
+mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
-use towpath_connect::{ConnectorError, Finding, OffsetMap, OffsetValue, Result};
+use towpath_connect::{OffsetMap, Result};
 
+use self::channels::Channels;
 pub use self::chunk::{Chunk, ChunkBuffer, ChunkReader, ChunkRows, null_in_key, too_many_ties};
+pub use self::cursor::Cursor;
+use self::gaps::Gaps;
+pub(crate) use self::gaps::unfinished_reloads;
 pub use self::incremental::Unreadable;
+use self::offset::OffsetFields;
+pub use self::offset::SIGNALS;
+pub(crate) use self::offset::{UNREAD, portable_topic_position};
+use self::unread::UnreadTables;
 use crate::auto_backfill::{BackfillCounts, Extent, Withheld};
-use crate::java_key::{self, JavaType};
 use crate::metrics::count;
 use crate::signals::topic::{Delivery, TopicPosition};
 use crate::signals::{Signal, SignalSettings};
 use crate::status::Reads;
 use crate::verify::Repairs;
-use crate::{Emitter, TableId};
+use crate::{CommonSettings, Emitter, TableId};
 
-const COLLECTIONS: &str = "incremental_snapshot_collections";
-const LAST_KEY: &str = "incremental_snapshot_primary_key";
-const MAXIMUM_KEY: &str = "incremental_snapshot_maximum_key";
-const CORRELATION_ID: &str = "incremental_snapshot_correlation_id";
-/// Replaces `COLLECTIONS` and the two keys while Debezium's task would fail on one of the names.
-const OWN_COLLECTIONS: &str = "towpath_incremental_collections";
-/// The names of the automatic reads that have not started, by extent. `COLLECTIONS` has no room for thousands.
-const AUTOMATIC: &str = "towpath_automatic_reads";
-const CURSOR: &str = "towpath_incremental_cursor";
-const PAUSED: &str = "towpath_incremental_paused";
-const BLOCKING: &str = "towpath_blocking_snapshots";
-const WITHHELD: &str = "towpath_withheld_tables";
-/// The tables whose existing rows no snapshot has read. [`crate::FilterHistory`] restores this field.
-pub(crate) const UNREAD: &str = "towpath_unread_tables";
-const MISSED_AT: &str = "towpath_unread_times";
-const REPEATED_SNAPSHOT: &str = "towpath_repeated_snapshot";
-/// `kcctl backfill` appends to this field.
-pub const SIGNALS: &str = "towpath_signals";
-/// The position in the topic of the `kafka` signal channel.
-const SIGNAL_POSITION: &str = "towpath_signal_position";
-/// How long a finished read is remembered, for a check that notices only afterwards that the table needed it.
-const READS_KEPT_FOR: Duration = Duration::from_secs(300);
-
+/// The work that a connector has to do besides streaming, in the public fields, and the reasons why copies are
+/// incomplete meanwhile.
+///
 /// Call [`Self::refresh`] after changing a field.
 #[derive(Debug, Default)]
 pub struct Requests {
@@ -65,33 +53,18 @@ pub struct Requests {
     pub blocking: Vec<Blocking>,
     /// These precede the other reads, and are not part of the offset.
     pub repairs: Repairs,
-    pub(crate) withheld: Withheld,
-    pub(crate) backfills: BackfillCounts,
-    pub(crate) reads: Arc<Reads>,
-    /// See [`Self::add_unread`].
-    pub(crate) unread: BTreeSet<String>,
-    /// See [`Self::add_missed`].
-    missed_at: BTreeMap<String, i64>,
-    /// See [`Self::mark_snapshot_repeated`].
-    is_snapshot_repeated: bool,
-    /// See [`Self::report_lost_changes`].
-    lost_changes: Option<Finding>,
-    /// The tables of [`Self::report_abandoned_reloads`], each with the time of its report.
-    abandoned_reloads: BTreeMap<String, i64>,
-    /// When a requested snapshot last finished each table. Older entries are dropped after [`READS_KEPT_FOR`].
-    read_at: BTreeMap<String, Instant>,
-    /// The tables of the last requested snapshot that was abandoned, until they are read.
-    pub(crate) abandoned: Vec<String>,
     /// See [`Self::take_restart`].
     pub(crate) is_restarted: bool,
-    fields: Vec<(&'static str, OffsetValue)>,
-    /// See [`Self::stored_bytes`].
-    bytes: usize,
-    file_read_at: Option<Instant>,
-    /// The position after the signals that were received from the signal topic.
-    topic_position: Option<TopicPosition>,
-    /// Whether the signal topic may have signals that have not been received. A run must not end before it has them.
-    pub(crate) awaits_topic: bool,
+
+    channels: Channels,
+    pub(crate) withheld: Withheld,
+    pub(crate) unread: UnreadTables,
+    pub(crate) gaps: Gaps,
+
+    // `refresh` updates these from the fields above.
+    pub(crate) backfills: BackfillCounts,
+    pub(crate) reads: Arc<Reads>,
+    fields: OffsetFields,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -135,32 +108,6 @@ impl Collection {
     }
 }
 
-/// The position in the table that is being read. Keys are the text of their columns.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Cursor {
-    /// Identifies the table and its key columns. `None` at the start, and if Debezium stored the position.
-    pub signature: Option<String>,
-    /// The last key that was emitted.
-    pub after: Option<Vec<String>>,
-    /// The greatest key when the table was started. Later rows come from the log.
-    pub maximum: Option<Vec<String>>,
-    pub rows: usize,
-    /// How many of `rows` could not be converted, if any.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    skipped_rows: Option<usize>,
-    /// `after` and `maximum` in Debezium's form.
-    #[serde(skip)]
-    serialized: Option<[String; 2]>,
-    /// The attempts at the next chunk that have failed with a transient error.
-    #[serde(skip)]
-    failures: u32,
-    /// The stream runs alone until this time.
-    #[serde(skip)]
-    retry_at: Option<Instant>,
-    #[serde(skip)]
-    lock_logged_at: Option<Instant>,
-}
-
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Blocking {
     pub tables: Vec<String>,
@@ -181,81 +128,22 @@ impl Blocking {
     }
 }
 
-impl Cursor {
-    /// Starts the table again unless the position is valid for this key. `types` is `None` if a column has no known
-    /// Java type. Returns whether a position was discarded.
-    pub fn bind(&mut self, signature: &str, types: Option<&[JavaType]>) -> bool {
-        let fits = |key: &Option<Vec<String>>| {
-            key.as_ref()
-                .zip(types)
-                .is_some_and(|(key, types)| key.len() == types.len())
-        };
-        let is_valid = match &self.signature {
-            Some(stored) => stored == signature,
-            None => fits(&self.after) && fits(&self.maximum),
-        };
-        let had_position = self.after.is_some()
-            || self
-                .serialized
-                .as_ref()
-                .is_some_and(|[after, _]| after != java_key::NULL);
-        if !is_valid {
-            *self = Self::default();
-        }
-        self.signature = Some(signature.to_owned());
-        had_position && !is_valid
-    }
-
-    /// If the key has no Java form, Debezium would start the table again.
-    pub fn advance(&mut self, after: Vec<String>, types: Option<&[JavaType]>) {
-        let encode = |key: &[String]| java_key::encode(types?, key);
-        self.serialized = encode(&after)
-            .zip(self.maximum.as_deref().and_then(encode))
-            .map(Into::into);
-        (self.after, self.failures) = (Some(after), 0);
-    }
-}
-
 impl Requests {
     /// # Errors
     /// `Config` if a field is malformed.
     pub fn from_offset(offset: &OffsetMap) -> Result<Self> {
-        let key = |name| text(offset, name).unwrap_or(java_key::NULL);
-        let mut cursor = parsed(offset, CURSOR)?.unwrap_or_else(|| Cursor {
-            after: java_key::decode(key(LAST_KEY)),
-            maximum: java_key::decode(key(MAXIMUM_KEY)),
-            ..Cursor::default()
-        });
-        cursor.serialized = Some([LAST_KEY, MAXIMUM_KEY].map(|name| key(name).to_owned()));
-        let mut queue: Vec<Collection> = parsed(offset, COLLECTIONS)?
-            .or(parsed(offset, OWN_COLLECTIONS)?)
-            .unwrap_or_default();
-        let automatic: BTreeMap<Extent, Vec<String>> = parsed(offset, AUTOMATIC)?.unwrap_or_default();
-        for (extent, names) in automatic {
-            queue.extend(names.iter().map(|name| Collection::automatic(name, extent)));
-        }
-        let mut requests = Self {
-            signals: parsed(offset, SIGNALS)?.unwrap_or_default(),
-            cursor: if queue.is_empty() {
-                Cursor::default()
-            } else {
-                cursor
-            },
-            is_paused: !queue.is_empty() && offset.get(PAUSED) == Some(&OffsetValue::Boolean(true)),
-            queue,
-            correlation_id: text(offset, CORRELATION_ID).map(str::to_owned),
-            blocking: parsed(offset, BLOCKING)?.unwrap_or_default(),
-            withheld: Withheld::new(parsed(offset, WITHHELD)?.unwrap_or_default()),
-            missed_at: parsed(offset, MISSED_AT)?.unwrap_or_default(),
-            is_snapshot_repeated: offset.get(REPEATED_SNAPSHOT).is_some(),
-            ..Self::default()
-        };
+        let mut requests = offset::decode(offset)?;
         requests.refresh();
         Ok(requests)
     }
 
+    /// The names of the withheld tables in a stored offset.
+    pub fn withheld_in(offset: &OffsetMap) -> Vec<String> {
+        offset::withheld_names(offset)
+    }
+
     pub fn has_work(&self) -> bool {
-        let is_waiting = self.is_paused || self.cursor.retry_at.is_some_and(|at| Instant::now() < at);
+        let is_waiting = self.is_paused || self.cursor.awaits_retry();
         let is_idle = self.signals.is_empty() && self.blocking.is_empty() && self.repairs.is_empty();
         !(is_idle && (self.queue.is_empty() || is_waiting))
     }
@@ -263,7 +151,7 @@ impl Requests {
     /// Like [`Self::has_work`], but also true during the delay before a failed read is retried, and until the signal
     /// topic has been read.
     pub fn has_pending_reads(&self) -> bool {
-        self.has_work() || self.awaits_topic || !(self.is_paused || self.queue.is_empty())
+        self.has_work() || self.channels.awaits_topic() || !(self.is_paused || self.queue.is_empty())
     }
 
     pub fn receive(&mut self, signals: Vec<Signal>) {
@@ -275,31 +163,28 @@ impl Requests {
 
     /// Receives the signals in `signal.file`, unless it was read within `signal.poll.interval.ms`.
     pub async fn poll_file(&mut self, settings: &SignalSettings) {
-        if settings.file.is_some()
-            && self
-                .file_read_at
-                .is_none_or(|at| at.elapsed() >= settings.poll_interval)
-        {
-            self.file_read_at = Some(Instant::now());
-            self.receive(settings.take_from_file().await);
-        }
+        let signals = self.channels.poll_file(settings).await;
+        self.receive(signals);
+    }
+
+    pub(crate) fn note_topic_opened(&mut self) {
+        self.channels.note_topic_opened();
     }
 
     /// Receives signals from the signal topic. They enter the offset together with the position after them.
     pub(crate) fn receive_from_topic(&mut self, delivery: Delivery) {
-        self.awaits_topic = delivery.has_more;
-        if delivery.position.is_some() && delivery.position != self.topic_position {
-            self.topic_position = delivery.position;
-            self.signals.extend(delivery.signals);
+        if let Some(signals) = self.channels.accept(delivery) {
+            self.signals.extend(signals);
             self.refresh();
         }
     }
 
     /// Restores the position in the signal topic, and returns it.
     pub(crate) fn restore_topic_position(&mut self, stored: &OffsetMap) -> Result<Option<TopicPosition>> {
-        self.topic_position = parsed(stored, SIGNAL_POSITION)?;
+        let position = offset::topic_position(stored)?;
+        self.channels.restore_topic_position(position.clone());
         self.refresh();
-        Ok(self.topic_position.clone())
+        Ok(position)
     }
 
     /// The names of the tables in `queue`.
@@ -312,30 +197,59 @@ impl Requests {
 
     /// Remembers tables whose existing rows are missing from the topics, until a snapshot has read them.
     pub fn add_unread(&mut self, tables: &[TableId]) {
-        let room = crate::filter_history::MAX_ADDED_TABLES.saturating_sub(self.unread.len());
-        self.unread
-            .extend(tables.iter().take(room).map(TableId::to_string));
+        self.unread.add(tables);
+        self.refresh();
+    }
+
+    /// Like [`Self::add_unread`], for a new loss. A table stays unread after its gap was acknowledged or verified, so
+    /// another loss needs another occurrence.
+    pub fn add_missed(&mut self, tables: &[TableId]) {
+        self.unread.add_missed(tables);
         self.refresh();
     }
 
     /// Forgets the unread tables whose names `is_obsolete` accepts.
     pub(crate) fn remove_unread(&mut self, is_obsolete: &dyn Fn(&str) -> bool) {
-        let count = self.unread.len();
-        self.unread.retain(|name| !is_obsolete(name));
-        if self.unread.len() < count {
+        if self.unread.remove(is_obsolete) {
             self.refresh();
         }
     }
 
-    pub(crate) fn was_read_since(&self, table: &TableId, since: Instant) -> bool {
-        self.read_at
-            .get(&table.to_string())
-            .is_some_and(|at| *at >= since)
+    /// Notes that copies may have earlier records, so that they are wrong until the initial snapshot is complete.
+    pub fn mark_snapshot_repeated(&mut self) {
+        self.gaps.set_snapshot_repeated(true);
+        self.refresh();
+    }
+
+    /// See [`Self::mark_snapshot_repeated`].
+    pub fn is_snapshot_repeated(&self) -> bool {
+        self.gaps.is_snapshot_repeated()
+    }
+
+    /// Reports that a task without an offset does not continue where the earlier records of its topics end, and sends no
+    /// truncate events. Settings that never deliver the missed changes give no report.
+    pub fn report_discontinuity(&mut self, settings: &CommonSettings) {
+        self.gaps.report_discontinuity(settings);
+    }
+
+    /// Reports that the task has skipped the log after `position`, and that no truncate events make up for that.
+    pub fn report_lost_changes(&mut self, position: String) {
+        self.gaps.report_lost_changes(position);
+    }
+
+    /// Like [`Self::report_lost_changes`], with another message.
+    pub fn report_loss_after(&mut self, position: String, message: String) {
+        self.gaps.report_loss_after(position, message);
+    }
+
+    /// Reports tables that still needed a reload when `auto.backfill` was turned off.
+    pub fn report_abandoned_reloads(&mut self, tables: Vec<String>) {
+        self.gaps.report_abandoned_reloads(tables);
     }
 
     pub(crate) fn complete_snapshot(&mut self) {
         self.unread.clear();
-        self.is_snapshot_repeated = false;
+        self.gaps.set_snapshot_repeated(false);
         self.refresh();
     }
 
@@ -351,83 +265,9 @@ impl Requests {
             .collect()
     }
 
-    /// Notes that all rows of the table have been emitted.
-    fn mark_read(&mut self, table: &str) {
-        let now = Instant::now();
-        self.read_at.retain(|_, at| now - *at < READS_KEPT_FOR);
-        self.read_at.insert(table.to_owned(), now);
-        self.unread.remove(table);
-    }
-
-    /// Notes the outcome of a requested snapshot of these tables.
-    fn note_outcome(&mut self, tables: &[String], has_succeeded: bool) {
-        if has_succeeded {
-            self.abandoned.retain(|name| !tables.contains(name));
-        } else {
-            self.abandoned = tables.to_vec();
-        }
-    }
-
     /// Serializes the offset's fields, so that [`Self::store`] only has to share them.
     pub fn refresh(&mut self) {
-        let mut fields = Vec::new();
-        let (mut tables, mut automatic) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        for table in self.queue.iter().filter(|table| !table.is_unmatched) {
-            match table.automatic.filter(|_| !tables.is_empty()) {
-                Some(extent) => automatic.entry(extent).or_default().push(&table.name),
-                None => tables.push(table),
-            }
-        }
-        fields.extend((!automatic.is_empty()).then(|| (AUTOMATIC, json(&automatic))));
-        if !tables.is_empty() {
-            if tables.iter().all(|table| table.has_name_that_debezium_parses()) {
-                let keys = self.cursor.serialized.as_ref();
-                let [after, maximum] =
-                    keys.map_or([java_key::NULL; 2], |keys| keys.each_ref().map(String::as_str));
-                fields.extend([
-                    (COLLECTIONS, json(&tables)),
-                    (LAST_KEY, after.into()),
-                    (MAXIMUM_KEY, maximum.into()),
-                ]);
-            } else {
-                fields.push((OWN_COLLECTIONS, json(&tables)));
-            }
-            fields.extend([
-                (
-                    CORRELATION_ID,
-                    self.correlation_id
-                        .as_deref()
-                        .map_or(OffsetValue::Null, Into::into),
-                ),
-                (CURSOR, json(&self.cursor)),
-            ]);
-            fields.extend(self.is_paused.then_some((PAUSED, OffsetValue::Boolean(true))));
-        }
-        fields.extend((!self.signals.is_empty()).then(|| (SIGNALS, json(&self.signals))));
-        fields.extend(
-            self.topic_position
-                .as_ref()
-                .map(|position| (SIGNAL_POSITION, json(position))),
-        );
-        fields.extend((!self.blocking.is_empty()).then(|| (BLOCKING, json(&self.blocking))));
-        fields.extend(self.withheld.stored().map(|tables| (WITHHELD, json(&tables))));
-        fields.extend((!self.unread.is_empty()).then(|| (UNREAD, json(&self.unread))));
-        fields.extend(
-            self.is_snapshot_repeated
-                .then_some((REPEATED_SNAPSHOT, OffsetValue::Boolean(true))),
-        );
-        let times = self
-            .unread
-            .iter()
-            .filter_map(|name| self.missed_at.get_key_value(name));
-        let times = BTreeMap::from_iter(times);
-        fields.extend((!times.is_empty()).then(|| (MISSED_AT, json(&times))));
-        self.fields = fields;
-        let bytes = self.fields.iter().map(|(_, value)| match value {
-            OffsetValue::String(text) => text.len() + text.matches('"').count(),
-            _ => 0,
-        });
-        self.bytes = bytes.sum();
+        self.fields = OffsetFields::encode(self);
         self.withheld.note_queue(&self.queue);
         self.backfills.note_queue(&self.queue);
         self.reads = Arc::new(self.to_reads());
@@ -445,24 +285,20 @@ impl Requests {
                 )
             });
         let blocking = self.blocking.iter().flat_map(|request| &request.tables);
-        let with_reason = |name: String| {
-            self.withheld_reason(&name)
-                .map(|reason| (name, reason.to_owned()))
-        };
+        let withheld = self.withheld.reasons();
+
         Reads {
             is_pending: !(self.signals.is_empty() && self.queue.is_empty() && self.blocking.is_empty()),
             rows: blocking.map(|name| (name.clone(), 0)).chain(queued).collect(),
-            withheld: self
-                .withheld_tables()
-                .into_iter()
-                .filter_map(with_reason)
+            withheld: withheld
+                .map(|(name, reason)| (name.clone(), reason.clone()))
                 .collect(),
         }
     }
 
     /// The approximate size of the offset's fields as JSON.
     pub fn stored_bytes(&self) -> usize {
-        self.bytes
+        self.fields.bytes()
     }
 
     /// Restores the requests and the emitter's transaction from a stored offset.
@@ -491,39 +327,6 @@ impl Requests {
 
     #[inline]
     pub(crate) fn store_fields(&self, offset: &mut OffsetMap) {
-        for (key, value) in &self.fields {
-            offset.insert_static(key, value.clone());
-        }
+        self.fields.store(offset);
     }
-}
-
-/// The position in the signal topic at which Debezium could continue from this offset. `None` while the offset has
-/// requests in a form that Debezium would discard.
-pub(crate) fn portable_topic_position(offset: &OffsetMap) -> Option<TopicPosition> {
-    let has_own_requests = [SIGNALS, BLOCKING].iter().any(|key| offset.get(key).is_some());
-    parsed(offset, SIGNAL_POSITION)
-        .ok()?
-        .filter(|_| !has_own_requests)
-}
-
-fn text<'a>(offset: &'a OffsetMap, key: &str) -> Option<&'a str> {
-    match offset.get(key) {
-        Some(OffsetValue::String(text)) => Some(text),
-        _ => None,
-    }
-}
-
-fn parsed<T: DeserializeOwned>(offset: &OffsetMap, key: &str) -> Result<Option<T>> {
-    text(offset, key)
-        .map(serde_json::from_str)
-        .transpose()
-        .map_err(|error| {
-            ConnectorError::config(format!(
-                "`{key}` in the offset is invalid: {error}; correct or remove it with `kcctl patch offsets`"
-            ))
-        })
-}
-
-fn json(value: &impl Serialize) -> OffsetValue {
-    serde_json::to_string(value).map_or(OffsetValue::Null, |text| text.as_str().into())
 }

@@ -85,7 +85,7 @@ impl CommonState {
             None => None,
         };
         self.signal_topic = Some(SignalTopic::open(topic, signals.poll_interval, &**logs, position).await?);
-        self.requests.awaits_topic = true;
+        self.requests.note_topic_opened();
 
         // The previous task may have ended between storing the offset and committing it to the consumer group.
         if let Some(stored) = stored {

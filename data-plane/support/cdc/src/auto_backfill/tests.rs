@@ -1,8 +1,11 @@
 //! Tests the queue of automatic reads, and the reports of withheld tables.
 
+use std::collections::BTreeMap;
+
 use towpath_connect::{ConnectorError, GapScope, OffsetMap};
 use towpath_testkit::cdc::missing_data;
 
+use super::withheld::REPORT_DELAY;
 use super::*;
 use crate::Notifier;
 use crate::tests::settings;
@@ -117,7 +120,7 @@ fn reload_without_auto_backfill_is_an_ordinary_backfill_after_its_truncation() {
         requests.schedule_reload("a.t", "test");
         requests.disable_auto_backfill(skipped);
         assert_eq!(requests.names(), ["a.t"]);
-        assert!(requests.unread.contains("a.t") && !requests.awaits_truncation("a.t"));
+        assert!(requests.unread.names().contains("a.t") && !requests.awaits_truncation("a.t"));
         let abandoned = gaps(&requests, "abandoned-reload");
         assert_eq!(
             (abandoned.contains_key("a.v"), abandoned.contains_key("a.t")),
@@ -205,8 +208,8 @@ fn unread_table_gets_another_occurrence_from_a_new_loss_but_not_from_a_restart()
 
     let mut restored = Requests::from_offset(&offset).unwrap();
     restored.add_unread(&tables);
-    assert_eq!(restored.unread_gap("a.t"), requests.unread_gap("a.t"));
+    assert_eq!(restored.unread.gap("a.t"), requests.unread.gap("a.t"));
 
     restored.add_missed(&tables);
-    assert_ne!(restored.unread_gap("a.t"), requests.unread_gap("a.t"));
+    assert_ne!(restored.unread.gap("a.t"), requests.unread.gap("a.t"));
 }

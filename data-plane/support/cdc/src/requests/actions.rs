@@ -58,7 +58,7 @@ impl Requests {
     }
 
     fn resync(&mut self, tables: &[String], captured: &[String]) {
-        if self.withheld.is_disabled {
+        if self.withheld.is_disabled() {
             warn!("skipped a resync, because `auto.backfill` is off");
             return;
         }
@@ -100,6 +100,7 @@ impl Requests {
         if !stopped.is_empty() {
             self.dequeue(&stopped, notifier);
         }
+
         self.blocking.retain_mut(|request| {
             request.tables.retain(|name| !cancellation.covers(name));
             if request.tables.is_empty() {
@@ -143,8 +144,10 @@ impl Requests {
     /// # Errors
     /// `Config` if a cancellation names no unfinished backfill.
     pub fn pending_backfills(&self) -> Result<Vec<Collection>> {
-        let (mut wanted, mut unfinished) = (Vec::new(), self.requested_names());
+        let mut wanted = Vec::new();
+        let mut unfinished = self.requested_names();
         unfinished.extend(self.blocking.iter().flat_map(|request| request.tables.clone()));
+
         for signal in &self.signals {
             match signal.action() {
                 Ok(Action::Backfill(backfill)) => {
@@ -173,6 +176,7 @@ impl Requests {
                             unfinished.join(", ")
                         )));
                     }
+
                     unfinished.retain(|name| !cancellation.covers(name));
                     wanted.retain(|collection| !cancellation.covers(&collection.name));
                 }

@@ -36,7 +36,8 @@ impl Requests {
         if let Some(request) = self.blocking.first_mut() {
             let progress = serde_json::to_value(progress).unwrap_or_default();
             if progress != request.progress {
-                (request.progress, request.failures) = (progress, 0);
+                request.progress = progress;
+                request.failures = 0;
                 self.refresh();
             }
         }
@@ -62,6 +63,7 @@ impl Requests {
             self.refresh();
             return outcome;
         }
+
         notifier.snapshot(if outcome.is_ok() { "COMPLETED" } else { "ABORTED" });
         let has_succeeded = outcome.is_ok();
         match outcome {
@@ -75,12 +77,13 @@ impl Requests {
                 tracing::error!(%error, cause, "the blocking snapshot failed; streaming continues");
             }
         }
+
         if !self.blocking.is_empty() {
             let request = self.blocking.remove(0);
             for table in request.whole_tables().filter(|_| has_succeeded) {
-                self.mark_read(table);
+                self.unread.mark_read(table);
             }
-            self.note_outcome(&request.tables, has_succeeded);
+            self.gaps.note_request(&request.tables, has_succeeded);
         }
         self.refresh();
         Ok(())

@@ -118,7 +118,7 @@ impl CommonState {
         {
             let (converted, bytes) = reader.convert(&row);
             if !self.emitter.emit_read(layout, converted, source.clone(), batch)? {
-                *cursor.skipped_rows.get_or_insert(0) += 1;
+                cursor.count_skipped_row();
             }
             batch.add_bytes(bytes);
             cursor.rows += 1;

@@ -2,62 +2,45 @@
 
 use std::collections::BTreeMap;
 
-use towpath_connect::{Finding, FindingKind, Gap, GapScope, OffsetMap, Severity};
+use towpath_connect::{Finding, FindingKind, Gap, GapScope, Severity};
 
-use super::{Requests, WITHHELD, parsed};
-use crate::auto_backfill::{Extent, incomplete_copy};
+use super::Collection;
+use crate::auto_backfill::{Extent, Withheld, incomplete_copy};
 use crate::validation::listed;
-use crate::{CommonSettings, Operation, SnapshotWhen, TableId};
+use crate::{CommonSettings, Operation, SnapshotWhen};
 
-fn table_gap(table: &str, occurrence: &str) -> Gap {
-    Gap::new(GapScope::Table(table.to_owned()), occurrence)
+/// The reasons why copies are incomplete, other than unread and withheld tables.
+///
+/// Invariant: only a repeated snapshot is part of the offset, and is cleared by its completion. No read clears lost
+/// changes or abandoned reloads, because it cannot replace the missed deletes.
+#[derive(Debug, Default)]
+pub(crate) struct Gaps {
+    /// Whether copies may have records from before the initial snapshot, which is not complete yet.
+    is_snapshot_repeated: bool,
+    /// The latest report of changes that the task has skipped.
+    lost_changes: Option<Finding>,
+    /// The tables that still needed a reload when `auto.backfill` was turned off, each with the time of its report.
+    abandoned_reloads: BTreeMap<String, i64>,
+    /// The tables of the last requested snapshot that failed, until they are read.
+    failed_tables: Vec<String>,
 }
 
-impl Requests {
-    /// Like [`Self::add_unread`], for a new loss. A table stays unread after its gap was acknowledged or verified, so
-    /// another loss needs another occurrence.
-    pub fn add_missed(&mut self, tables: &[TableId]) {
-        self.missed_at.retain(|name, _| self.unread.contains(name));
-        let now = towpath_clock::now_ms();
-        for table in tables {
-            let time = self.missed_at.entry(table.to_string()).or_default();
-            *time = now.max(time.saturating_add(1));
-        }
-        self.add_unread(tables);
+impl Gaps {
+    pub(super) fn set_snapshot_repeated(&mut self, is_repeated: bool) {
+        self.is_snapshot_repeated = is_repeated;
     }
 
-    pub(crate) fn unread_gap(&self, table: &str) -> Gap {
-        table_gap(
-            table,
-            &self.missed_at.get(table).map(i64::to_string).unwrap_or_default(),
-        )
-    }
-
-    /// Notes that copies may have earlier records, so that they are wrong until the initial snapshot is complete.
-    pub fn mark_snapshot_repeated(&mut self) {
-        self.is_snapshot_repeated = true;
-        self.refresh();
-    }
-
-    /// See [`Self::mark_snapshot_repeated`].
-    pub fn is_snapshot_repeated(&self) -> bool {
+    pub(super) fn is_snapshot_repeated(&self) -> bool {
         self.is_snapshot_repeated
     }
 
-    /// The names of the withheld tables in a stored offset.
-    pub fn withheld_in(offset: &OffsetMap) -> Vec<String> {
-        let tables = parsed::<BTreeMap<String, serde::de::IgnoredAny>>(offset, WITHHELD);
-        Vec::from_iter(tables.ok().flatten().unwrap_or_default().into_keys())
-    }
-
-    /// Reports that a task without an offset does not continue where the earlier records of its topics end, and sends no
-    /// truncate events. Settings that never deliver the missed changes give no report.
-    pub fn report_discontinuity(&mut self, settings: &CommonSettings) {
+    pub(super) fn report_discontinuity(&mut self, settings: &CommonSettings) {
         let missed = match settings.snapshot.mode.when {
             SnapshotWhen::Never => "changes",
             SnapshotWhen::Initially if !settings.skipped_operations.contains(&Operation::Delete) => "deletes",
             SnapshotWhen::Initially | SnapshotWhen::Always => return,
         };
+
         let message = if settings
             .previous_position
             .as_ref()
@@ -72,12 +55,12 @@ impl Requests {
                  one started without its offset"
             )
         };
+
         let gap = Gap::new(GapScope::Connector, towpath_clock::now_ms().to_string());
         self.lost_changes = Some(incomplete_copy(message, "").with_gaps("handover", [gap]));
     }
 
-    /// Reports that the task has skipped the log after `position`, and that no truncate events make up for that.
-    pub fn report_lost_changes(&mut self, position: String) {
+    pub(super) fn report_lost_changes(&mut self, position: String) {
         let message = format!(
             "the server no longer had the changes after {position}, so copies keep the rows that were deleted until the \
              task started over"
@@ -85,15 +68,13 @@ impl Requests {
         self.report_loss_after(position, message);
     }
 
-    /// Like [`Self::report_lost_changes`], with another message.
-    pub fn report_loss_after(&mut self, position: String, message: String) {
+    pub(super) fn report_loss_after(&mut self, position: String, message: String) {
         let finding = incomplete_copy(message, "");
         self.lost_changes =
             Some(finding.with_gaps("lost-changes", [Gap::new(GapScope::Connector, position)]));
     }
 
-    /// Reports tables that still needed a reload when `auto.backfill` was turned off.
-    pub fn report_abandoned_reloads(&mut self, tables: Vec<String>) {
+    pub(super) fn report_abandoned_reloads(&mut self, tables: Vec<String>) {
         if !tables.is_empty() {
             tracing::warn!(
                 ?tables,
@@ -101,48 +82,37 @@ impl Requests {
                 copies have missed changes; empty the copies and backfill the tables"
             );
         }
+
         let now = towpath_clock::now_ms();
         self.abandoned_reloads
             .extend(tables.into_iter().map(|table| (table, now)));
     }
 
-    pub(crate) fn gap_findings(&self) -> [Option<Finding>; 4] {
-        [
-            self.unfinished_reloads(),
+    /// Notes the outcome of a requested snapshot of these tables.
+    pub(super) fn note_request(&mut self, tables: &[String], has_succeeded: bool) {
+        if has_succeeded {
+            self.failed_tables.retain(|name| !tables.contains(name));
+        } else {
+            self.failed_tables = tables.to_vec();
+        }
+    }
+
+    pub(crate) fn failed_request(&self) -> Option<Finding> {
+        (!self.failed_tables.is_empty()).then(|| {
+            let message = format!("the requested snapshot of {} failed", listed(&self.failed_tables));
+            let fix = "find the error with `kcctl logs`, and request the snapshot again";
+            Finding::new(FindingKind::NeedsBackfill, Severity::Notice, message, fix)
+        })
+    }
+
+    /// The findings that have gaps.
+    pub(crate) fn findings(&self) -> impl Iterator<Item = Finding> {
+        let findings = [
             self.unfinished_snapshot(),
             self.abandoned_reload_finding(),
             self.lost_changes.clone(),
-        ]
-    }
-
-    /// A table's occurrence changes when its read begins, because a reload then empties a copy that may have been
-    /// verified. Withheld tables have another finding too, which no verification or acknowledgement clears.
-    fn unfinished_reloads(&self) -> Option<Finding> {
-        let withheld = self.withheld_tables().into_iter();
-        let mut tables: BTreeMap<_, _> = withheld.map(|table| (table, "withheld")).collect();
-        let fix = match (self.is_paused, tables.is_empty()) {
-            (true, _) => "send a `resume-snapshot` signal",
-            (false, true) => "keep the connector running; `kcctl top` shows the progress",
-            (false, false) => "keep the connector running, and apply its fixes for the withheld tables",
-        };
-        for read in &self.queue {
-            let occurrence = match read.automatic {
-                Some(Extent::Reload | Extent::Trial) => "waiting",
-                Some(Extent::Table) => "reading",
-                Some(Extent::OneRow) | None => continue,
-            };
-            tables.insert(read.name.clone(), occurrence);
-        }
-        (!tables.is_empty()).then(|| {
-            let names = listed(&Vec::from_iter(tables.keys().cloned()));
-            let message = format!("copies of {names} are incomplete until an automatic backfill has ended");
-            let gaps = tables
-                .iter()
-                .map(|(table, occurrence)| table_gap(table, occurrence));
-            Finding::new(FindingKind::NeedsBackfill, Severity::Degraded, message, fix)
-                .with_tracked_gaps("reload", gaps)
-                .being_repaired()
-        })
+        ];
+        findings.into_iter().flatten()
     }
 
     fn unfinished_snapshot(&self) -> Option<Finding> {
@@ -165,4 +135,46 @@ impl Requests {
             incomplete_copy(message, "").with_gaps("abandoned-reload", gaps)
         })
     }
+}
+
+/// A table's occurrence changes when its read begins, because a reload then empties a copy that may have been
+/// verified. Withheld tables have another finding too, which no verification or acknowledgement clears.
+pub(crate) fn unfinished_reloads(
+    withheld: &Withheld,
+    queue: &[Collection],
+    is_paused: bool,
+) -> Option<Finding> {
+    let mut tables: BTreeMap<_, _> = withheld
+        .reasons()
+        .map(|(table, _)| (table.clone(), "withheld"))
+        .collect();
+    let fix = match (is_paused, tables.is_empty()) {
+        (true, _) => "send a `resume-snapshot` signal",
+        (false, true) => "keep the connector running; `kcctl top` shows the progress",
+        (false, false) => "keep the connector running, and apply its fixes for the withheld tables",
+    };
+
+    for read in queue {
+        let occurrence = match read.automatic {
+            Some(Extent::Reload | Extent::Trial) => "waiting",
+            Some(Extent::Table) => "reading",
+            Some(Extent::OneRow) | None => continue,
+        };
+        tables.insert(read.name.clone(), occurrence);
+    }
+
+    (!tables.is_empty()).then(|| {
+        let names = listed(&Vec::from_iter(tables.keys().cloned()));
+        let message = format!("copies of {names} are incomplete until an automatic backfill has ended");
+        let gaps = tables
+            .iter()
+            .map(|(table, occurrence)| table_gap(table, occurrence));
+        Finding::new(FindingKind::NeedsBackfill, Severity::Degraded, message, fix)
+            .with_tracked_gaps("reload", gaps)
+            .being_repaired()
+    })
+}
+
+pub(super) fn table_gap(table: &str, occurrence: &str) -> Gap {
+    Gap::new(GapScope::Table(table.to_owned()), occurrence)
 }

@@ -1,8 +1,5 @@
 //! The queue of an incremental snapshot, and its notifications.
 
-use std::time::Duration;
-
-use tokio::time::Instant;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, ErrorKind, Result};
 use tracing::warn;
@@ -12,10 +9,6 @@ use crate::auto_backfill::Extent;
 use crate::filter::Filters;
 use crate::{Notifier, Table};
 
-/// The most attempts at one chunk. With the delays between them, they take about four minutes.
-const MAX_ATTEMPTS: u32 = 10;
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
-const LOCK_LOG_INTERVAL: Duration = Duration::from_secs(60);
 const NOT_FOUND: &str = "UNKNOWN_SCHEMA";
 
 /// Why a table cannot be read.
@@ -71,6 +64,7 @@ impl Collection {
             };
             return Ok(vec![index.ok_or_else(missing)?]);
         }
+
         let key = filters.key_of(table);
         if key.is_empty() {
             return Err(Unreadable {
@@ -97,18 +91,19 @@ impl Requests {
     ) -> Result<()> {
         let table = self.queue.first().map(|table| table.name.clone());
         let is_transient = error.kind() == ErrorKind::Retriable;
-        let attempts = self.cursor.failures + 1;
-        if is_transient && attempts < MAX_ATTEMPTS {
-            let delay = Duration::from_secs(1 << self.cursor.failures).min(MAX_RETRY_DELAY);
-            (self.cursor.failures, self.cursor.retry_at) = (attempts, Some(Instant::now() + delay));
+
+        let attempts = self.cursor.attempt();
+        if is_transient && let Some(delay) = self.cursor.schedule_retry() {
             let delay_ms = delay.as_millis();
             warn!(table, %error, attempts, delay_ms, "the incremental snapshot cannot read a chunk; streaming continues until the next attempt");
         } else {
             warn!(table, %error, attempts, "the incremental snapshot skips a table");
-            let automatic = self.current_extent().filter(|_| !self.withheld.is_disabled);
+
+            let automatic = self.current_extent().filter(|_| !self.withheld.is_disabled());
             let is_needed = automatic.is_some_and(|extent| extent != Extent::OneRow || status != NOT_FOUND);
             let failures = table.as_ref().map_or(0, |table| self.withheld.failures(table));
             self.end_read(status, notifier);
+
             if let Some(table) = table.filter(|_| is_needed) {
                 let reason = Chain(&error).to_string();
                 if error.kind() == ErrorKind::Data {
@@ -119,17 +114,13 @@ impl Requests {
                 self.withheld.set_failures(&table, failures.saturating_add(1));
             }
         }
+
         if is_transient { Err(error) } else { Ok(()) }
     }
 
     /// Logs, at intervals, that the first table is locked. A lock is awaited without a limit, because DDL can take hours.
     pub fn report_lock(&mut self) {
-        if self
-            .cursor
-            .lock_logged_at
-            .is_none_or(|at| at.elapsed() >= LOCK_LOG_INTERVAL)
-        {
-            self.cursor.lock_logged_at = Some(Instant::now());
+        if self.cursor.note_lock() {
             let table = self.queue.first().map(|table| table.name.as_str());
             warn!(
                 table,
@@ -161,12 +152,14 @@ impl Requests {
 
     /// Removes the first table from the queue.
     fn end_read(&mut self, status: &str, notifier: &mut Notifier) {
-        let (names, rows) = (self.names(), self.cursor.rows);
+        let names = self.names();
+        let rows = self.cursor.rows;
         let Some(table) = names.first() else { return };
+
         tracing::info!(
             table,
             rows,
-            skipped_rows = self.cursor.skipped_rows,
+            skipped_rows = self.cursor.skipped_rows(),
             status,
             "the incremental snapshot of the table has ended"
         );
@@ -177,18 +170,20 @@ impl Requests {
             ("status", status),
         ];
         notifier.incremental(self.correlation_id.as_deref(), "TABLE_SCAN_COMPLETED", &data);
+
         let read = self.queue.remove(0);
         self.backfills.note_end(&read, rows);
         let has_succeeded = matches!(status, "SUCCEEDED" | "EMPTY");
         if has_succeeded && read.covers_table() {
-            self.mark_read(table);
+            self.unread.mark_read(table);
         }
         if read.automatic.is_none() {
-            self.note_outcome(&[read.name], has_succeeded);
+            self.gaps.note_request(&[read.name], has_succeeded);
         }
         if read.automatic == Some(Extent::Table) {
             self.withheld.remove(table);
         }
+
         if self.queue.is_empty() {
             notifier.incremental(self.correlation_id.take().as_deref(), "COMPLETED", &[]);
         }
@@ -202,6 +197,7 @@ mod tests {
     use towpath_connect::OffsetMap;
 
     use super::*;
+    use crate::requests::cursor::MAX_RETRY_DELAY;
     use crate::tests::settings;
 
     #[tokio::test(start_paused = true)]

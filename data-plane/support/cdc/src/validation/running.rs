@@ -211,7 +211,7 @@ impl ServerFindings {
     ) {
         let mut late = std::mem::take(&mut self.lock().late);
         late.retain(|id, since| {
-            is_missed(id) && !self.lacks_table(&id.to_string()) && !requests.was_read_since(id, *since)
+            is_missed(id) && !self.lacks_table(&id.to_string()) && !requests.unread.was_read_since(id, *since)
         });
         if !late.is_empty() {
             requests.add_missed(&FilterHistory::reportable(late.into_keys().collect(), settings));

@@ -77,7 +77,7 @@ async fn late_table_becomes_known_to_the_offset_only_once_it_is_unread() {
 
     let mut requests = Requests::default();
     findings.report_late_tables(&mut requests, &settings(""), &|_| true);
-    assert_eq!(Vec::from_iter(requests.unread), ["a.u"]);
+    assert_eq!(Vec::from_iter(requests.unread.names().clone()), ["a.u"]);
     assert!(!findings.is_comparing());
     assert_ne!(findings.stored_tables().unwrap(), stored);
 }
