@@ -6,8 +6,10 @@ use towpath_cdc::TableId;
 use towpath_copy::messages::{self, Layout, Reference};
 use towpath_mysql_ddl::shape::{Column, ColumnType, ForeignKey, Reaction, is_same_name};
 
-use super::Schema;
+use super::catalog::Definitions;
+use super::foldings::Foldings;
 use super::state::Entry;
+use super::tables::Tables;
 
 /// What has happened to a parent row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,43 +46,48 @@ impl Event {
     }
 }
 
-impl Schema {
-    /// The tables, copied or not, whose changes can cascade into this one.
-    pub(crate) fn ancestors(&self, id: u64) -> BTreeSet<TableId> {
-        self.ancestors_of(self.key_of(id).iter())
+/// By parent, the tables with a cascading key whose changes the binlog omits.
+#[derive(Default)]
+pub(super) struct Children(BTreeMap<TableId, BTreeSet<TableId>>);
+
+impl Children {
+    pub(super) fn add(&mut self, parent: TableId, child: TableId) {
+        self.0.entry(parent).or_default().insert(child);
     }
 
-    /// The tables that some cascades make stale, each with a reason.
-    pub(crate) fn unfollowed_cascades(&self) -> BTreeMap<TableId, &'static str> {
-        let triggers = self.children.keys().flat_map(|parent| self.triggers(parent));
-        triggers.flat_map(|trigger| trigger.stale).collect()
-    }
-
-    pub(super) fn ancestors_of<'a>(&'a self, keys: impl Iterator<Item = &'a TableId>) -> BTreeSet<TableId> {
-        reachable(keys.collect(), |key| {
-            let shape = self.state.entries.get(key).map(|entry| &entry.shape);
-            shape
-                .into_iter()
-                .flat_map(|shape| self.scope.unlogged_keys(shape))
-                .map(|key| &key.parent)
-                .collect()
-        })
+    pub(super) fn is_parent(&self, key: &TableId) -> bool {
+        self.0.contains_key(key)
     }
 
     pub(super) fn descendants(&self, key: &TableId) -> BTreeSet<TableId> {
-        reachable(vec![key], |key| {
-            self.children.get(key).into_iter().flatten().collect()
-        })
+        reachable(vec![key], |key| self.0.get(key).into_iter().flatten().collect())
+    }
+}
+
+/// A read-only view of all that decides what a cascade means for the copies.
+pub(super) struct Cascades<'a> {
+    tables: &'a Tables,
+    children: &'a Children,
+    foldings: &'a Foldings,
+}
+
+impl<'a> Cascades<'a> {
+    pub(super) fn new(tables: &'a Tables, children: &'a Children, foldings: &'a Foldings) -> Self {
+        Self {
+            tables,
+            children,
+            foldings,
+        }
     }
 
-    pub(super) fn mark_stale<'a>(&mut self, keys: impl IntoIterator<Item = &'a TableId>) {
-        for key in keys {
-            if let Some(entry) = self.state.entries.get_mut(key).filter(|entry| !entry.is_stale) {
-                entry.is_stale = true;
-                self.may_have_stale = true;
-                self.stored = None;
-            }
-        }
+    /// The tables that some cascades make stale, each with a reason.
+    pub(super) fn unfollowed(&self, sent: &Definitions) -> BTreeMap<TableId, &'static str> {
+        let triggers = self
+            .children
+            .0
+            .keys()
+            .flat_map(|parent| self.triggers(parent, sent));
+        triggers.flat_map(|trigger| trigger.stale).collect()
     }
 
     pub(super) fn references(&self, child: &Entry) -> Vec<Reference> {
@@ -92,14 +99,16 @@ impl Schema {
                 };
                 Some((i32::from(reaction), self.follow(child, key, event).ok()?))
             });
+
             let ids = |entry: &Entry, names: &[String]| {
                 Vec::from_iter(names.iter().filter_map(|name| Some(entry.shape.column(name)?.id)))
             };
             let parent = self
-                .state
-                .entries
+                .tables
+                .entries()
                 .get(&key.parent)
                 .filter(|parent| parent.id != 0);
+
             Some(Reference {
                 id: key.id,
                 name: key.name.clone(),
@@ -113,19 +122,23 @@ impl Schema {
                 foldings: on_delete.or(on_update)?.1,
             })
         };
-        self.scope
+        self.tables
+            .scope()
             .unlogged_keys(&child.shape)
             .filter_map(reference)
             .collect()
     }
 
     /// In the order of the constraints' names, as in InnoDB.
-    pub(super) fn triggers(&self, parent: &TableId) -> Vec<Trigger> {
-        let Some(entry) = self.state.entries.get(parent).filter(|entry| entry.is_known()) else {
+    pub(super) fn triggers(&self, parent: &TableId, sent: &Definitions) -> Vec<Trigger> {
+        let Some(entry) = self.tables.entries().get(parent).filter(|entry| entry.is_known()) else {
             return Vec::new();
         };
-        let (mut keys, mut triggers) = (self.keys_into(parent), Vec::new());
+
+        let mut keys = self.keys_into(parent);
         keys.sort_by_key(|&(child, _, key)| (&child.namespace, &key.name));
+
+        let mut triggers = Vec::new();
         for (name, child, key) in keys {
             let positions: Option<Vec<usize>> = key
                 .parent_columns
@@ -136,8 +149,7 @@ impl Schema {
                 .into_iter()
                 .filter(|event| event.reaction(key).is_some())
             {
-                let definition = self
-                    .sent
+                let definition = sent
                     .get(&child.id)
                     .filter(|_| self.follow(child, key, event).is_ok());
                 triggers.push(Trigger {
@@ -154,10 +166,11 @@ impl Schema {
     fn keys_into(&self, parent: &TableId) -> Vec<(&TableId, &Entry, &ForeignKey)> {
         let children = self
             .children
+            .0
             .get(parent)
             .into_iter()
             .flatten()
-            .filter_map(|key| self.state.entries.get_key_value(key));
+            .filter_map(|key| self.tables.entries().get_key_value(key));
         let keys = children
             .flat_map(|(name, child)| child.shape.cascading_keys().map(move |key| (name, child, key)));
         keys.filter(|(.., key)| key.parent == *parent).collect()
@@ -169,7 +182,9 @@ impl Schema {
         first: (&TableId, &Entry, &ForeignKey),
         event: Event,
     ) -> BTreeMap<TableId, &'static str> {
-        let (mut queue, mut seen, mut found) = (vec![(first, event, None)], BTreeSet::new(), BTreeMap::new());
+        let mut queue = vec![(first, event, None)];
+        let mut seen = BTreeSet::new();
+        let mut found = BTreeMap::new();
         while let Some(((name, child, key), event, reason)) = queue.pop() {
             let Some(next) = event
                 .next(key)
@@ -177,12 +192,14 @@ impl Schema {
             else {
                 continue;
             };
+
             let reason: Option<&'static str> = reason.or_else(|| self.follow(child, key, event).err());
             found.extend(
                 reason
                     .filter(|_| child.id != 0)
                     .map(|reason| (name.clone(), reason)),
             );
+
             let is_updated = |column: &String| key.columns.iter().any(|own| is_same_name(own, column));
             let keys = self.keys_into(name).into_iter();
             let reached = keys.filter(|(.., further)| {
@@ -215,11 +232,12 @@ impl Schema {
                 return Err("changes a column that a row condition tests");
             }
         }
+
         let copies_values = event == Event::Update && key.on_update == Some(Reaction::Cascade);
         let folding = |(index, name): (usize, &String)| {
             let parent = self
-                .state
-                .entries
+                .tables
+                .entries()
                 .get(&key.parent)
                 .zip(key.parent_columns.get(index));
             let columns = child
@@ -243,7 +261,8 @@ impl Schema {
             let is_alike = child.name == parent.name && (child.widens_to(parent) || parent.widens_to(child));
             return is_alike.then(String::new).ok_or(UNLIKE);
         }
-        let folding = self.foldings.get(&child.collation).and_then(Option::as_ref);
+
+        let folding = self.foldings.get(&child.collation);
         let folding = folding.ok_or("compares text in a collation with contractions or several levels")?;
         // A `CHAR` is stored with its padding.
         if child.collation != parent.collation
@@ -263,6 +282,21 @@ impl Entry {
     fn verbatim(&self, name: &str) -> Option<&Column> {
         self.shape.column(name).filter(|column| column.hidden_by == 0)
     }
+}
+
+/// The tables, copied or not, whose changes can cascade into these.
+pub(super) fn ancestors<'a>(
+    tables: &'a Tables,
+    keys: impl Iterator<Item = &'a TableId>,
+) -> BTreeSet<TableId> {
+    reachable(keys.collect(), |key| {
+        let shape = tables.entries().get(key).map(|entry| &entry.shape);
+        shape
+            .into_iter()
+            .flat_map(|shape| tables.scope().unlogged_keys(shape))
+            .map(|key| &key.parent)
+            .collect()
+    })
 }
 
 /// The tables that one or more steps lead to.

@@ -1,16 +1,16 @@
 //! Binds a table's row condition to its columns, and prints it for MySQL.
 
-use std::collections::BTreeSet;
-
 use towpath_cdc::TableId;
 use towpath_copy::conditions::{Conditions, Dialect, Filter, Operand, OperandType};
 use towpath_mysql_ddl::shape::ColumnType;
 use towpath_mysql_wire::{quote_identifier, quote_literal};
 
 use super::definition::View;
+use super::schedule::Mentioned;
 use super::state::Entry;
 use super::surveys::{Shown, Survey};
-use super::{Definition, Reload, Schema};
+use super::tables::Tables;
+use super::{Definition, Reload};
 
 const DIALECT: Dialect = Dialect {
     quote_identifier,
@@ -46,46 +46,48 @@ impl Entry {
         });
         let name = original.unwrap_or(&self.name);
         view.filter = conditions.filter(&name.namespace, &name.name, operands);
+
         let previous = self.condition;
         let escape = conditions.update_mark(&mut self.condition, view.filter.as_ref());
         if self.condition != previous {
             self.is_muted |= self.condition.is_none();
             self.reload(Reload::Generation, "its row condition has changed");
         }
+
         if let Some(problem) = escape.or_else(|| view.filter.as_ref()?.problem().cloned()) {
             view.table.withheld = Some(problem);
         }
     }
 }
 
-impl Schema {
-    /// If a filtered table has vanished without a statement, as in a gap of the binlog, any table that has appeared
-    /// without one may have its rows.
-    pub(super) fn mark_possible_renames(&mut self, survey: &Survey, mentioned: &BTreeSet<TableId>) {
-        let mut missing = survey.tables.iter().filter(|(name, shown)| {
-            matches!(shown, Shown::Missing) && !mentioned.contains(&self.scope.key(name))
-        });
-        let Some(mark) =
-            missing.find_map(|(name, _)| self.entry(name).filter(|entry| entry.has_columns())?.condition)
-        else {
-            return;
-        };
-        for (name, shown) in &survey.tables {
-            if !matches!(shown, Shown::Missing)
-                && !self.entry(name).is_some_and(Entry::has_columns)
-                && let Some(entry) = self.touch(name)
-            {
-                entry.condition.get_or_insert(mark);
-            }
+/// If a filtered table has vanished without a statement, as in a gap of the binlog, any table that has appeared
+/// without one may have its rows.
+pub(super) fn mark_possible_renames(tables: &mut Tables, survey: &Survey, mentioned: &Mentioned) {
+    let mut missing = survey
+        .tables
+        .iter()
+        .filter(|(name, shown)| matches!(shown, Shown::Missing) && !mentioned.has_table(&tables.key(name)));
+    let Some(mark) =
+        missing.find_map(|(name, _)| tables.entry(name).filter(|entry| entry.has_columns())?.condition)
+    else {
+        return;
+    };
+
+    for (name, shown) in &survey.tables {
+        if !matches!(shown, Shown::Missing)
+            && !tables.entry(name).is_some_and(Entry::has_columns)
+            && let Some(entry) = tables.touch(name)
+        {
+            entry.condition.get_or_insert(mark);
         }
     }
+}
 
-    /// Call this once the stream has passed every rename that preceded this run's configuration.
-    pub(super) fn unmute_tables(&mut self) {
-        for entry in self.state.entries.values_mut().filter(|entry| entry.is_muted) {
-            entry.is_muted = false;
-            entry.reload(Reload::Generation, "its row condition was removed");
-        }
+/// Call this once the stream has passed every rename that preceded this run's configuration.
+pub(super) fn unmute_tables(tables: &mut Tables) {
+    for entry in tables.entries_mut().values_mut().filter(|entry| entry.is_muted) {
+        entry.is_muted = false;
+        entry.reload(Reload::Generation, "its row condition was removed");
     }
 }
 

@@ -3,7 +3,7 @@
 //! This is exact if two texts are equal whenever their characters' weights, one after another, are. That excludes collations
 //! with contractions or with several levels.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
 use towpath_connect::Result;
@@ -11,7 +11,8 @@ use towpath_copy::messages::Folding;
 use towpath_mysql_ddl::shape::charset_of;
 use towpath_mysql_wire::{Connection, Error, quote_identifier};
 
-use super::Schema;
+use super::server::Scope;
+use super::tables::Tables;
 
 /// The suitable collations of the Unicode Collation Algorithm that distinguish characters above U+FFFF.
 const FULL_UCA: [&str; 2] = ["unicode_520_ci", "0900_ai_ci"];
@@ -33,66 +34,25 @@ const MAX_CACHED: usize = 16;
 /// The latest foldings, by server, version and collation. It outlives tasks, because one can take 40,000 rows to derive.
 static CACHE: Mutex<Vec<(String, Option<Folding>)>> = Mutex::new(Vec::new());
 
-impl Schema {
-    pub(crate) fn lacks_foldings(&self) -> bool {
-        self.is_changed && !self.missing_foldings().is_empty()
+/// The foldings of the collations that cascading keys use.
+///
+/// Invariant: a collation is examined once in a run, also if it turns out to have no folding.
+#[derive(Default)]
+pub(super) struct Foldings {
+    /// `None` if no folding describes the collation.
+    by_collation: BTreeMap<String, Option<Folding>>,
+}
+
+impl Foldings {
+    pub(super) fn get(&self, collation: &str) -> Option<&Folding> {
+        self.by_collation.get(collation)?.as_ref()
     }
 
-    pub(crate) async fn read_foldings(&mut self, connection: &mut Connection) -> Result<()> {
-        for collation in self.missing_foldings() {
-            let mut folding = outline(&collation);
-            if let Some(outline) = folding.take_if(|_| !collation.ends_with("_bin")) {
-                folding = match self.complete(connection, outline).await {
-                    Ok(folding) => folding,
-                    Err(error) if error.is_transient() || error.code().is_none() => return Err(error.into()),
-                    Err(error) => {
-                        tracing::warn!(collation, %error, "cannot read a collation's weights, so its cascades cause reloads");
-                        None
-                    }
-                };
-            }
-            self.foldings.insert(collation, folding);
-            self.is_changed = true;
-        }
-        Ok(())
-    }
-
-    async fn complete(
-        &self,
-        connection: &mut Connection,
-        outline: Folding,
-    ) -> Result<Option<Folding>, Error> {
-        let cache = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = format!(
-            "{} {} {}",
-            self.scope.settings.connection, self.scope.server.version, outline.name
-        );
-        if let Some((_, folding)) = cache().iter().find(|(other, _)| *other == key) {
-            return Ok(folding.clone());
-        }
-        tracing::info!(
-            collation = outline.name,
-            "reading a collation's weights; the stream waits meanwhile"
-        );
-        let weights = read_weights(connection, &outline.name).await?;
-        let folding = derive(outline, &weights);
-        let mut cache = cache();
-        cache.insert(0, (key, folding.clone()));
-        cache.truncate(MAX_CACHED);
-        Ok(folding)
-    }
-
-    /// Decides only which collations have a folding.
-    pub(super) fn assume_foldings(&mut self) {
-        let missing = self.missing_foldings().into_iter();
-        self.foldings
-            .extend(missing.map(|collation| (collation.clone(), outline(&collation))));
-    }
-
-    fn missing_foldings(&self) -> BTreeSet<String> {
-        let columns = self.state.entries.values().flat_map(|entry| {
-            let names = self
-                .scope
+    /// The collations of cascading keys that have not been examined yet.
+    pub(super) fn missing(&self, tables: &Tables) -> BTreeSet<String> {
+        let columns = tables.entries().values().flat_map(|entry| {
+            let names = tables
+                .scope()
                 .unlogged_keys(&entry.shape)
                 .flat_map(|key| &key.columns);
             names.filter_map(|name| entry.shape.column(name))
@@ -101,10 +61,67 @@ impl Schema {
             .filter(|column| column.r#type.name.ends_with("char"))
             .map(|column| &column.r#type.collation);
         collations
-            .filter(|name| !self.foldings.contains_key(*name))
+            .filter(|name| !self.by_collation.contains_key(*name))
             .cloned()
             .collect()
     }
+
+    pub(super) async fn read(
+        &mut self,
+        connection: &mut Connection,
+        scope: &Scope,
+        collation: String,
+    ) -> Result<()> {
+        let mut folding = outline(&collation);
+        if let Some(outline) = folding.take_if(|_| !collation.ends_with("_bin")) {
+            folding = match complete(scope, connection, outline).await {
+                Ok(folding) => folding,
+                Err(error) if error.is_transient() || error.code().is_none() => return Err(error.into()),
+                Err(error) => {
+                    tracing::warn!(collation, %error, "cannot read a collation's weights, so its cascades cause reloads");
+                    None
+                }
+            };
+        }
+
+        self.by_collation.insert(collation, folding);
+        Ok(())
+    }
+
+    /// Decides only which of the missing collations have a folding.
+    pub(super) fn assume(&mut self, tables: &Tables) {
+        for collation in self.missing(tables) {
+            let folding = outline(&collation);
+            self.by_collation.insert(collation, folding);
+        }
+    }
+}
+
+async fn complete(
+    scope: &Scope,
+    connection: &mut Connection,
+    outline: Folding,
+) -> Result<Option<Folding>, Error> {
+    let cache = || CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    let key = format!(
+        "{} {} {}",
+        scope.settings.connection, scope.server.version, outline.name
+    );
+    if let Some((_, folding)) = cache().iter().find(|(other, _)| *other == key) {
+        return Ok(folding.clone());
+    }
+
+    tracing::info!(
+        collation = outline.name,
+        "reading a collation's weights; the stream waits meanwhile"
+    );
+    let weights = read_weights(connection, &outline.name).await?;
+    let folding = derive(outline, &weights);
+
+    let mut cache = cache();
+    cache.insert(0, (key, folding.clone()));
+    cache.truncate(MAX_CACHED);
+    Ok(folding)
 }
 
 /// A collation's name without its character set and its padding.
@@ -149,6 +166,7 @@ async fn read_weights(connection: &mut Connection, collation: &str) -> Result<Ve
         let code = |index: &str| format!("{block} * 4096 + {index}");
         weights.extend(query_weights(connection, collation, count, code, IS_EXPLICIT).await?);
     }
+
     let units = weights
         .iter()
         .flat_map(|(_, weight)| weight.windows(4).step_by(2));
@@ -162,6 +180,7 @@ async fn read_weights(connection: &mut Connection, collation: &str) -> Result<Ve
         let code = |index: &str| format!("CAST(ELT(1 + {index}, {}) AS UNSIGNED)", named.join(","));
         weights.extend(query_weights(connection, collation, named.len(), code, "TRUE").await?);
     }
+
     weights.sort_by_key(|(character, _)| *character);
     weights.dedup_by_key(|(character, _)| *character);
     Ok(weights)
@@ -193,6 +212,7 @@ async fn query_weights(
         "SELECT {code} code, WEIGHT_STRING(CONCAT({character}, 'a') COLLATE {name}) weight FROM ({high}) high, ({low}) low \
          WHERE HEX(CONVERT({character} USING utf32)) = LPAD(HEX({code}), 8, '0') HAVING {condition}"
     );
+
     let rows = connection.query(&sql).await?;
     let weights = rows.iter().filter_map(|row| {
         Some((
@@ -217,14 +237,17 @@ fn derive(mut folding: Folding, weights: &[(char, Box<[u8]>)]) -> Option<Folding
     let weights = weights
         .iter()
         .map(|(character, weight)| (*character, &weight[..weight.len().saturating_sub(width)]));
+
     let is_printable = |character: char| matches!(character, ' '..='~');
     let preferred = weights
         .clone()
         .filter(|(character, _)| is_printable(*character) && !character.is_ascii_uppercase());
-    let (mut representatives, mut spare) = (HashMap::new(), FIRST_SPARE..);
+    let mut representatives = HashMap::new();
     for (character, weight) in preferred.chain(weights.clone()) {
         representatives.entry(weight).or_insert(character);
     }
+
+    let mut spare = FIRST_SPARE..;
     for (character, mut weight) in weights {
         let mut folded = String::new();
         while let Some(&first) = weight.first() {
@@ -240,6 +263,7 @@ fn derive(mut folding: Folding, weights: &[(char, Box<[u8]>)]) -> Option<Folding
                     .or_insert_with(|| spare.next().unwrap_or_default()),
             );
         }
+
         if character > '\u{ffff}' && !is_full {
             folding.supplementary = folded;
         } else if folded.chars().ne([character]) {

@@ -14,17 +14,29 @@ use towpath_mysql_types::{TextCodec, ValueError};
 use towpath_mysql_wire::column_type::LONGLONG;
 use towpath_mysql_wire::{Cell, Image, Rows, RowsKind, TableMap};
 
-use super::cascades::{Event, Trigger};
+use super::Unreadable;
+use super::cascades::{Cascades, Children, Event, Trigger};
+use super::catalog::Catalogs;
 use super::definition::View;
+use super::foldings::Foldings;
+use super::server::Scope;
 use super::state::Entry;
-use super::{Schema, Unreadable};
+use super::tables::Tables;
 
 /// The most table maps that are remembered. The server assigns a new ID whenever it reopens a table.
 const MAX_MAPS: usize = 1 << 15;
 
-/// By the ID of a table map. `None` if its rows are skipped.
-pub(super) type Maps = HashMap<u64, (Arc<TableMap>, Option<Arc<Mapped>>)>;
-type Emit<'a> = &'a mut dyn FnMut(&Layout, RowChange);
+/// Remembers how the rows of each table map are read.
+///
+/// Invariant: a lookup returns only what was resolved at the current [`Tables::revision`].
+#[derive(Default)]
+pub(super) struct Maps {
+    /// By the ID of a table map. `None` if its rows are skipped.
+    by_id: HashMap<u64, (Arc<TableMap>, Option<Arc<Mapped>>)>,
+    revision: u64,
+}
+
+pub(super) type Emit<'a> = &'a mut dyn FnMut(&Layout, RowChange);
 
 /// A table whose rows are copied, or cause cascades.
 pub(super) struct Mapped {
@@ -49,183 +61,113 @@ enum RowError {
     Other(Problem),
 }
 
-impl Schema {
-    /// Whether [`Self::changes`] needs the table's rows.
-    pub(crate) fn follows(&mut self, map: &Arc<TableMap>) -> bool {
-        self.mapped(map).is_some()
-    }
-
-    /// Emits each row's change, followed by its cascades.
-    pub(crate) fn changes(
+impl Maps {
+    /// Returns `None` if the table's rows are skipped.
+    pub(super) fn get(
         &mut self,
-        rows: Rows,
-        checks_foreign_keys: bool,
-        emit: Emit<'_>,
-    ) -> Result<(), Unreadable> {
-        let Some(mapped) = self.mapped(rows.table()) else {
-            return Ok(());
-        };
-        let cascades = checks_foreign_keys && rows.kind() != RowsKind::Write;
-        match self.emit_rows(&mapped, rows, cascades, emit) {
-            Ok(()) => {}
-            Err(RowError::UnknownLabel) => {
-                self.lose(&mapped.key, "a row has a label that its definition lacks");
-            }
-            Err(RowError::Other(problem)) => {
-                if cascades {
-                    self.mark_stale(&self.descendants(&mapped.key));
-                }
-                if let Some(Layout { table, .. }) = mapped.layout {
-                    return Err(Unreadable { table, problem });
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn emit_rows(
-        &mut self,
-        mapped: &Mapped,
-        mut rows: Rows,
-        cascades: bool,
-        emit: Emit<'_>,
-    ) -> Result<(), RowError> {
-        // A table map fits only if its columns in the old temporal formats have no fractional digits.
-        rows.assume_whole_seconds();
-        let (kind, mut buffer) = (rows.kind(), Vec::new());
-        let mut next = || {
-            rows.next_image()
-                .map_err(|error| RowError::Other(Problem::new(error.to_string(), "exclude the table")))
-        };
-        while let Some(first) = next()? {
-            let (old, new) = match kind {
-                RowsKind::Write => (None, Some(first)),
-                RowsKind::Update => (Some(first), next()?),
-                RowsKind::Delete => (Some(first), None),
-            };
-            let [old, new] = [&old, &new].map(|image| mapped.cells(image.as_ref()));
-            let row = Row { old: &old, new: &new };
-            if let Some(layout) = &mapped.layout
-                && let Some(change) = mapped.change(row, &mut buffer)?
-            {
-                emit(layout, change);
-            }
-            if cascades {
-                self.emit_cascades(mapped, row, emit)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn emit_cascades(&mut self, mapped: &Mapped, row: Row<'_>, emit: Emit<'_>) -> Result<(), RowError> {
-        let event = if row.new.is_empty() {
-            Event::Delete
-        } else {
-            Event::Update
-        };
-        for trigger in mapped.triggers.iter().filter(|trigger| trigger.event == event) {
-            let positions = || trigger.positions.iter().copied();
-            let is_changed = event == Event::Delete
-                || trigger.positions.is_empty()
-                || positions().any(|position| row.changes(position));
-            if !is_changed || positions().any(|position| row.old[position] == Cell::Null) {
-                continue;
-            }
-            self.mark_stale(trigger.stale.keys());
-            if let Some((layout, reference)) = &trigger.address {
-                let encode = |row| mapped.encode(row, positions().map(Some), &mut Vec::new());
-                let (old, new) = (
-                    encode(row.before())?,
-                    (event == Event::Update).then(|| encode(row)).transpose()?,
-                );
-                emit(
-                    layout,
-                    RowChange::Cascade {
-                        reference: *reference,
-                        old,
-                        new,
-                    },
-                );
-            }
-        }
-        Ok(())
-    }
-
-    fn mapped(&mut self, map: &Arc<TableMap>) -> Option<Arc<Mapped>> {
+        map: &Arc<TableMap>,
+        tables: &mut Tables,
+        catalogs: &Catalogs,
+        foldings: &Foldings,
+    ) -> Option<Arc<Mapped>> {
+        self.drop_outdated(tables);
         if let Some((_, mapped)) = self
-            .maps
+            .by_id
             .get(&map.id)
             .filter(|(known, _)| Arc::ptr_eq(known, map))
         {
             return mapped.clone();
         }
-        let mapped = self.map(map).map(Arc::new);
-        if self.maps.len() >= MAX_MAPS {
-            self.maps.clear();
+
+        // A map that does not fit changes the tables. The result is valid for their new revision.
+        let mapped = resolve(map, tables, catalogs, foldings).map(Arc::new);
+        self.drop_outdated(tables);
+
+        if self.by_id.len() >= MAX_MAPS {
+            self.by_id.clear();
         }
-        self.maps.insert(map.id, (Arc::clone(map), mapped.clone()));
+        self.by_id.insert(map.id, (Arc::clone(map), mapped.clone()));
         mapped
     }
 
-    fn map(&mut self, map: &Arc<TableMap>) -> Option<Mapped> {
-        let name = TableId {
-            namespace: map.database.clone(),
-            name: map.table.clone(),
-        };
-        let key = self.scope.key(&name);
-        let Some(entry) = self.state.entries.get(&key) else {
-            // The table is hidden from the connector's user, or was created without a statement in the binlog.
-            if self.has_listed && self.scope.admits(&name) {
-                self.touch(&name);
-            }
-            return None;
-        };
-        let definition = self
-            .sent
-            .get(&entry.id)
-            .filter(|definition| definition.table.withheld.is_none() && !entry.is_muted);
-        if entry.is_unknown || (definition.is_none() && !self.children.contains_key(&key)) {
-            return None;
+    fn drop_outdated(&mut self, tables: &Tables) {
+        if self.revision != tables.revision() {
+            self.revision = tables.revision();
+            self.by_id.clear();
         }
-        let view = entry.view.clone().filter(|view| self.fits(entry, view, map));
-        let Some(view) = view else {
-            self.lose(&name, "its rows in the binlog do not fit its definition");
-            return None;
-        };
-        Some(Mapped {
-            layout: definition.map(|definition| definition.table.layout()),
-            triggers: self.triggers(&key),
-            map: Arc::clone(map),
-            key,
-            view,
-        })
+    }
+}
+
+/// Returns `None` if the rows are skipped.
+fn resolve(
+    map: &Arc<TableMap>,
+    tables: &mut Tables,
+    catalogs: &Catalogs,
+    foldings: &Foldings,
+) -> Option<Mapped> {
+    let name = TableId {
+        namespace: map.database.clone(),
+        name: map.table.clone(),
+    };
+    let key = tables.key(&name);
+    let Some(entry) = tables.entries().get(&key) else {
+        // The table is hidden from the connector's user, or was created without a statement in the binlog.
+        if tables.surveys().has_listed() && tables.scope().admits(&name) {
+            tables.touch(&name);
+        }
+        return None;
+    };
+
+    let definition = catalogs
+        .sent()
+        .get(&entry.id)
+        .filter(|definition| definition.table.withheld.is_none() && !entry.is_muted);
+    if entry.is_unknown || (definition.is_none() && !catalogs.children().is_parent(&key)) {
+        return None;
     }
 
-    fn fits(&self, entry: &Entry, view: &View, map: &TableMap) -> bool {
-        let columns = &entry.shape.columns;
-        // MariaDB logs a hidden hash for each unique index on a long value.
-        let hashes = entry
-            .shape
-            .indexes
+    let view = entry
+        .view
+        .clone()
+        .filter(|view| fits(tables.scope(), entry, view, map));
+    let Some(view) = view else {
+        tables.lose(&name, "its rows in the binlog do not fit its definition");
+        return None;
+    };
+
+    Some(Mapped {
+        layout: definition.map(|definition| definition.table.layout()),
+        triggers: Cascades::new(tables, catalogs.children(), foldings).triggers(&key, catalogs.sent()),
+        map: Arc::clone(map),
+        key,
+        view,
+    })
+}
+
+fn fits(scope: &Scope, entry: &Entry, view: &View, map: &TableMap) -> bool {
+    let columns = &entry.shape.columns;
+    // MariaDB logs a hidden hash for each unique index on a long value.
+    let hashes = entry
+        .shape
+        .indexes
+        .iter()
+        .filter(|index| scope.server.is_mariadb && index.kind == IndexKind::Unique);
+    let extra = map.columns.get(columns.len()..);
+    entry.is_known()
+        && extra.is_some_and(|extra| {
+            extra.len() <= hashes.count() && extra.iter().all(|column| column.kind == LONGLONG)
+        })
+        && map
+            .names
             .iter()
-            .filter(|index| self.scope.server.is_mariadb && index.kind == IndexKind::Unique);
-        let extra = map.columns.get(columns.len()..);
-        entry.is_known()
-            && extra.is_some_and(|extra| {
-                extra.len() <= hashes.count() && extra.iter().all(|column| column.kind == LONGLONG)
-            })
-            && map
-                .names
-                .iter()
-                .flatten()
-                .zip(columns)
-                .all(|(name, column)| is_same_name(name, &column.name))
-            && view
-                .fields
-                .iter()
-                .enumerate()
-                .all(|(index, field)| field.codec.fits(map.columns[index], map.attributes[index]))
-    }
+            .flatten()
+            .zip(columns)
+            .all(|(name, column)| is_same_name(name, &column.name))
+        && view
+            .fields
+            .iter()
+            .enumerate()
+            .all(|(index, field)| field.codec.fits(map.columns[index], map.attributes[index]))
 }
 
 impl Row<'_> {
@@ -243,6 +185,104 @@ impl Row<'_> {
 }
 
 impl Mapped {
+    /// Emits each row's change, followed by its cascades if `checks_foreign_keys`.
+    pub(super) fn emit(
+        &self,
+        tables: &mut Tables,
+        children: &Children,
+        rows: Rows,
+        checks_foreign_keys: bool,
+        emit: Emit<'_>,
+    ) -> Result<(), Unreadable> {
+        let cascades = checks_foreign_keys && rows.kind() != RowsKind::Write;
+        match self.emit_rows(tables, rows, cascades, emit) {
+            Ok(()) => {}
+            Err(RowError::UnknownLabel) => {
+                tables.lose(&self.key, "a row has a label that its definition lacks");
+            }
+            Err(RowError::Other(problem)) => {
+                if cascades {
+                    tables.mark_stale(&children.descendants(&self.key));
+                }
+                if let Some(Layout { table, .. }) = self.layout {
+                    return Err(Unreadable { table, problem });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn emit_rows(
+        &self,
+        tables: &mut Tables,
+        mut rows: Rows,
+        cascades: bool,
+        emit: Emit<'_>,
+    ) -> Result<(), RowError> {
+        // A table map fits only if its columns in the old temporal formats have no fractional digits.
+        rows.assume_whole_seconds();
+        let kind = rows.kind();
+        let mut buffer = Vec::new();
+        let mut next = || {
+            rows.next_image()
+                .map_err(|error| RowError::Other(Problem::new(error.to_string(), "exclude the table")))
+        };
+
+        while let Some(first) = next()? {
+            let (old, new) = match kind {
+                RowsKind::Write => (None, Some(first)),
+                RowsKind::Update => (Some(first), next()?),
+                RowsKind::Delete => (Some(first), None),
+            };
+            let [old, new] = [&old, &new].map(|image| self.cells(image.as_ref()));
+            let row = Row { old: &old, new: &new };
+
+            if let Some(layout) = &self.layout
+                && let Some(change) = self.change(row, &mut buffer)?
+            {
+                emit(layout, change);
+            }
+            if cascades {
+                self.emit_cascades(tables, row, emit)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn emit_cascades(&self, tables: &mut Tables, row: Row<'_>, emit: Emit<'_>) -> Result<(), RowError> {
+        let event = if row.new.is_empty() {
+            Event::Delete
+        } else {
+            Event::Update
+        };
+
+        for trigger in self.triggers.iter().filter(|trigger| trigger.event == event) {
+            let positions = || trigger.positions.iter().copied();
+            let is_changed = event == Event::Delete
+                || trigger.positions.is_empty()
+                || positions().any(|position| row.changes(position));
+            if !is_changed || positions().any(|position| row.old[position] == Cell::Null) {
+                continue;
+            }
+
+            tables.mark_stale(trigger.stale.keys());
+            if let Some((layout, reference)) = &trigger.address {
+                let encode = |row| self.encode(row, positions().map(Some), &mut Vec::new());
+                let old = encode(row.before())?;
+                let new = (event == Event::Update).then(|| encode(row)).transpose()?;
+                emit(
+                    layout,
+                    RowChange::Cascade {
+                        reference: *reference,
+                        old,
+                        new,
+                    },
+                );
+            }
+        }
+        Ok(())
+    }
+
     fn cells<'a>(&self, image: Option<&'a Image>) -> Vec<Cell<'a>> {
         let mut cells = Vec::with_capacity(image.map_or(0, |_| self.map.columns.len()));
         cells.extend(image.into_iter().flat_map(Image::cells));
@@ -276,15 +316,18 @@ impl Mapped {
                 .filter(|(_, field)| field.is_copied())
         };
         let identity = || copied().map(|(position, field)| field.identifies.then_some(position));
+
         let was_copied = self.admits(row.before(), buffer)?;
         if !self.admits(row, buffer)? {
             let old = was_copied.then(|| self.encode(row.before(), identity(), buffer));
             return Ok(old.transpose()?.map(RowChange::Delete));
         }
+
         let new = self.encode(row, copied().map(|(position, _)| Some(position)), buffer)?;
         if !was_copied {
             return Ok(Some(RowChange::Insert(new)));
         }
+
         let needs_old =
             self.view.table.key.is_empty() || identity().flatten().any(|position| row.changes(position));
         let old = needs_old

@@ -9,9 +9,12 @@ use std::sync::Arc;
 use towpath_cdc::TableId;
 use towpath_mysql_ddl::shape::{Column, ForeignKey, Shape};
 
+use super::Reload;
+use super::cascades::Children;
+use super::conditions::{mark_possible_renames, unmute_tables};
 use super::server::Request;
 use super::state::{Entry, Flaw};
-use super::{Reload, Schema};
+use super::tables::Tables;
 
 /// How long a dropped table's name waits for its shadow table. The tools rename that at once, unless they have failed.
 const SUCCESSOR_TIMEOUT_MS: i64 = 10_000;
@@ -32,97 +35,92 @@ pub(super) enum Shown {
     Locked,
 }
 
-impl Schema {
-    pub(crate) fn wants_survey(&self) -> bool {
-        self.wants_survey
-    }
+pub(super) fn request(tables: &mut Tables) -> Request {
+    let is_listing = tables.begin_survey();
 
-    /// Begins a survey. Without [`Self::wants_survey`], it looks for tables that have appeared or vanished.
-    pub(crate) fn request_survey(&mut self) -> Request {
-        self.mentioned = Some(BTreeSet::new());
-        let entries = &self.state.entries;
-        let wanted = entries
-            .values()
-            .filter(|entry| entry.is_unconfirmed || entry.flaw.is_some());
-        let copied = entries
-            .iter()
-            .filter(|(_, entry)| entry.id != 0)
-            .map(|(key, _)| key.clone());
-        Request {
-            scope: Arc::clone(&self.scope),
-            wanted: wanted.map(|entry| entry.name.clone()).collect(),
-            tracked: entries.keys().cloned().collect(),
-            expected: (!self.has_listed || !self.wants_survey).then(|| copied.collect()),
+    let entries = tables.entries();
+    let wanted = entries
+        .values()
+        .filter(|entry| entry.is_unconfirmed || entry.flaw.is_some());
+    let copied = entries
+        .iter()
+        .filter(|(_, entry)| entry.id != 0)
+        .map(|(key, _)| key.clone());
+
+    Request {
+        scope: Arc::clone(tables.scope()),
+        wanted: wanted.map(|entry| entry.name.clone()).collect(),
+        tracked: entries.keys().cloned().collect(),
+        expected: is_listing.then(|| copied.collect()),
+    }
+}
+
+pub(super) fn adopt(tables: &mut Tables, children: &Children, survey: Survey) {
+    let Some(mentioned) = tables.end_survey() else {
+        return;
+    };
+
+    if survey.is_listing && !tables.surveys().has_listed() {
+        tables.mark_listed();
+        unmute_tables(tables);
+    }
+    mark_possible_renames(tables, &survey, &mentioned);
+
+    for (name, shown) in survey.tables {
+        let key = tables.key(&name);
+        // A statement about a parent can change its children's foreign keys.
+        let has_new_parent = matches!(&shown, Shown::Table(shape) if shape.cascading_keys().any(|key| mentioned.has_table(&key.parent)));
+        if has_new_parent || mentioned.has_table(&key) || mentioned.has_database(&key.namespace) {
+            tables.touch(&name);
+        } else {
+            adopt_table(tables, children, name, shown, survey.time_ms);
         }
     }
+}
 
-    /// Call this once the stream has passed the position that the binlog had after the survey.
-    pub(crate) fn adopt(&mut self, survey: Survey) {
-        let Some(mentioned) = self.mentioned.take() else {
-            return;
-        };
-        if survey.is_listing && !self.has_listed {
-            (self.has_listed, self.state.is_complete, self.is_changed) = (true, true, true);
-            self.unmute_tables();
-        }
-        self.mark_possible_renames(&survey, &mentioned);
-        for (name, shown) in survey.tables {
-            let key = self.scope.key(&name);
-            let database = TableId {
-                name: String::new(),
-                ..key.clone()
-            };
-            // A statement about a parent can change its children's foreign keys.
-            let has_new_parent = matches!(&shown, Shown::Table(shape) if shape.cascading_keys().any(|key| mentioned.contains(&key.parent)));
-            if has_new_parent || mentioned.contains(&key) || mentioned.contains(&database) {
-                self.touch(&name);
-            } else {
-                self.adopt_table(name, shown, survey.time_ms);
-            }
-        }
-    }
+fn adopt_table(tables: &mut Tables, children: &Children, name: TableId, shown: Shown, time_ms: i64) {
+    let key = tables.key(&name);
+    let entry = tables
+        .entries_mut()
+        .entry(key.clone())
+        .or_insert_with(|| Entry::unknown(name));
+    let was_unconfirmed = std::mem::take(&mut entry.is_unconfirmed);
 
-    fn adopt_table(&mut self, name: TableId, shown: Shown, time_ms: i64) {
-        let key = self.scope.key(&name);
-        let entry = self
-            .state
-            .entries
-            .entry(key.clone())
-            .or_insert_with(|| Entry::unknown(name));
-        self.is_changed = true;
-        let was_unconfirmed = std::mem::take(&mut entry.is_unconfirmed);
-        match (shown, entry.vacated_at) {
-            (Shown::Table(shape), _) => {
-                if !entry.confirm(shape) {
-                    for descendant in self.descendants(&key) {
-                        self.state.entries.entry(descendant).and_modify(|entry| {
-                            entry.reload(Reload::Refresh, "cascades into it may have been missed");
-                        });
-                    }
+    match (shown, entry.vacated_at) {
+        (Shown::Table(shape), _) => {
+            if !entry.confirm(shape) {
+                for descendant in children.descendants(&key) {
+                    tables.entries_mut().entry(descendant).and_modify(|entry| {
+                        entry.reload(Reload::Refresh, "cascades into it may have been missed");
+                    });
                 }
             }
-            (Shown::Locked, _) => entry.is_unconfirmed = was_unconfirmed,
-            (Shown::Flawed(flaw), _) => {
-                // A parent's rows stay readable without a privilege.
-                entry.is_unknown |= flaw != Flaw::Denied;
-                (entry.flaw, entry.vacated_at) = (Some(flaw), None);
-            }
-            (Shown::Missing, Some(0)) => (entry.vacated_at, entry.is_unconfirmed) = (Some(time_ms), true),
-            (Shown::Missing, Some(since)) if time_ms - since < SUCCESSOR_TIMEOUT_MS => {
-                entry.is_unconfirmed = true;
-            }
-            // The copy may have the only rows that are left.
-            (Shown::Missing, _) if !was_unconfirmed && entry.id != 0 && entry.has_columns() => {
-                entry.flaw = Some(Flaw::Vanished);
-            }
-            (Shown::Missing, _) => self.remove(&key),
-            (Shown::OtherObject, _) => {
-                self.remove(&key);
-                self.state
-                    .entries
-                    .entry(key)
-                    .and_modify(|entry| entry.is_other_object = true);
-            }
+        }
+        (Shown::Locked, _) => entry.is_unconfirmed = was_unconfirmed,
+        (Shown::Flawed(flaw), _) => {
+            // A parent's rows stay readable without a privilege.
+            entry.is_unknown |= flaw != Flaw::Denied;
+            entry.flaw = Some(flaw);
+            entry.vacated_at = None;
+        }
+        (Shown::Missing, Some(0)) => {
+            entry.vacated_at = Some(time_ms);
+            entry.is_unconfirmed = true;
+        }
+        (Shown::Missing, Some(since)) if time_ms - since < SUCCESSOR_TIMEOUT_MS => {
+            entry.is_unconfirmed = true;
+        }
+        // The copy may have the only rows that are left.
+        (Shown::Missing, _) if !was_unconfirmed && entry.id != 0 && entry.has_columns() => {
+            entry.flaw = Some(Flaw::Vanished);
+        }
+        (Shown::Missing, _) => tables.remove(&key),
+        (Shown::OtherObject, _) => {
+            tables.remove(&key);
+            tables
+                .entries_mut()
+                .entry(key)
+                .and_modify(|entry| entry.is_other_object = true);
         }
     }
 }
@@ -151,6 +149,7 @@ impl Entry {
                     .is_none()
             });
         }
+
         let old = self.replace_shape(shown);
         let fits = |(old, new): (&Column, &Column)| old.id == new.id && old.r#type.widens_to(&new.r#type);
         if !was_known
@@ -160,6 +159,7 @@ impl Entry {
             self.reload(Reload::Generation, MISPREDICTED);
             return false;
         }
+
         let has_same_keys = effects(&old) == effects(&self.shape);
         if !has_same_keys {
             self.reload(Reload::Refresh, MISPREDICTED);

@@ -1,10 +1,8 @@
 //! Tests what statements, surveys and foreign keys mean for the copies, without a server.
 
-use towpath_copy::messages::{Catalog, Table};
-use towpath_mysql_ddl::Session;
+use towpath_copy::messages::Table;
 use towpath_mysql_ddl::shape::Server;
 
-use super::state::Flaw;
 use super::surveys::Shown;
 use super::*;
 use crate::keys::Class;
@@ -85,7 +83,12 @@ impl Schema {
     fn finish_survey(&mut self, tables: &str) {
         let tables = tables
             .split("; ")
-            .map(|sql| (name(sql.split(' ').nth(2).unwrap()), self.scope.parse("db", sql)))
+            .map(|sql| {
+                (
+                    name(sql.split(' ').nth(2).unwrap()),
+                    self.tables.scope().parse("db", sql),
+                )
+            })
             .collect();
         self.adopt(Survey {
             tables,
@@ -116,8 +119,8 @@ impl Schema {
 
     /// What has become of a table, and then its name and its columns with their IDs.
     fn fate(&self, old: &Table) -> String {
-        let Some(Definition { table, name, .. }) = self.sent.get(&old.id).map(Arc::as_ref) else {
-            return if self.state.dropped.contains(&old.id) {
+        let Some(Definition { table, name, .. }) = self.catalogs.sent().get(&old.id).map(Arc::as_ref) else {
+            return if self.tables.remembers_drop(old.id) {
                 "dropped"
             } else {
                 "released"
@@ -159,7 +162,7 @@ fn assert_fates(cases: &[(&str, &str)]) {
             "{sql}: {}",
             schema.fate(&old)
         );
-        assert!(schema.sent.len() <= 1, "{sql}");
+        assert!(schema.catalogs.sent().len() <= 1, "{sql}");
         assert_eq!(open(&schema.stored(), &[]).fate(&old), schema.fate(&old), "{sql}");
     }
 }
@@ -377,7 +380,7 @@ fn excluded_rows_stay_hidden_under_a_new_name_until_their_rule_is_removed() {
             schema.request_survey();
             let tables = [
                 (name("t"), Shown::Missing),
-                (name("u"), schema.scope.parse("db", TABLE)),
+                (name("u"), schema.tables.scope().parse("db", TABLE)),
             ];
             schema.adopt(Survey {
                 tables: tables.into(),
