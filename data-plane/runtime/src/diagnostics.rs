@@ -3,11 +3,12 @@
 //! unit.
 
 mod catch_up;
+mod error_log;
 mod findings;
 mod gap_queue;
 mod gaps;
-mod late_writes;
-mod notes;
+mod history;
+mod lifecycle;
 mod progress;
 mod readiness;
 mod requests;
@@ -15,13 +16,11 @@ mod runs;
 mod skips;
 mod waits;
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use towpath_clock::now;
 use towpath_connect::metrics::SourceProgress;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::{OffsetMap, Topic};
@@ -29,36 +28,22 @@ use towpath_plugin_catalog::InstalledPlugin;
 use towpath_plugin_catalog::stages::Stage;
 use towpath_types::{ConnectorName, Epoch, UnitId, UnitState};
 
-use self::catch_up::CatchUp;
 pub use self::catch_up::RunGoal;
 pub(crate) use self::findings::FINDINGS_INTERVAL;
-use self::findings::Observed;
 pub use self::findings::{UnitFinding, UnitFindings};
 pub use self::gap_queue::{GapGroup, GapQueue, GapReport};
 pub(crate) use self::gaps::Listing;
-use self::gaps::QueuedGaps;
-use self::progress::Progress;
+pub use self::history::UnitHistory;
 pub(crate) use self::progress::{NO_PROGRESS_AFTER, NoProgress};
-use self::readiness::Readiness;
 pub(crate) use self::readiness::SinkInput;
 pub use self::readiness::TaskReadiness;
-use self::requests::TaskRequests;
 pub use self::runs::RunProgress;
 pub(crate) use self::skips::SkipStreak;
-use self::skips::Skips;
-use self::waits::Wait;
 use crate::copy_reports::CopyExchange;
 use crate::limits::ThrottledBy;
 use crate::meter::{Starts, TaskMeter};
 use crate::resources::ResourceLog;
 use crate::unit::UnitSpec;
-
-/// The number of record errors kept per unit.
-const MAX_RECORD_ERRORS: usize = 100;
-/// The number of failures kept per unit.
-const MAX_FAILURES: usize = 20;
-/// The maximum size of a stored message. The end is truncated, because the cause is at the start.
-const MAX_MESSAGE_BYTES: usize = 2_000;
 
 /// The histories of the connector instances and tasks on this worker.
 #[derive(Debug, Default)]
@@ -164,61 +149,11 @@ pub enum RecordOutcome {
     Failed,
 }
 
-/// The history of one connector instance or task, written by its loop and by its supervisor.
-#[derive(Debug)]
-pub struct UnitHistory {
-    unit: UnitId,
-    state: Mutex<State>,
-    /// Notified when the status may need a trace.
-    waits: Notify,
-    pub(crate) meter: Arc<TaskMeter>,
-    pub(crate) catch_up: CatchUp,
-    pub(crate) requests: TaskRequests,
-    plugin: OnceLock<InstalledPlugin>,
-    spec: OnceLock<Arc<UnitSpec>>,
-    /// The number of tasks that the control plane last requested from a connector instance. It outlasts a restart.
-    pub(crate) requested_tasks: watch::Sender<Option<u32>>,
-    times: Mutex<StateTimes>,
-    /// Start counters, shared by all connectors or by all tasks.
-    starts: Arc<Starts>,
-    gap_queue: Arc<GapQueue>,
-}
-
-/// The time that the unit has spent in each state.
-#[derive(Debug)]
-struct StateTimes {
-    began: Instant,
-    state: UnitState,
-    entered: Instant,
-    /// When the totals were last updated.
-    since: Instant,
-    running: Duration,
-    paused: Duration,
-    /// Whether a start is in progress and has not yet succeeded or failed.
-    is_starting: bool,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    failures: VecDeque<PastFailure>,
-    next_start: Option<SystemTime>,
-    wait: Option<Wait>,
-    skips: Skips,
-    progress: Progress,
-    readiness: Readiness,
-    observed: Observed,
-    gaps: QueuedGaps,
-    /// The end of the last lease that has expired, after which another worker may run the unit.
-    lease_end: Option<Instant>,
-    record_errors: VecDeque<RecordError>,
-    record_error_count: u64,
-}
-
 impl Diagnostics {
     /// Returns the diagnostics of a connector's units on this worker, with the connector instance first.
     pub fn for_connector(&self, connector: &ConnectorName) -> Vec<UnitDiagnostics> {
         let histories = self.histories(connector);
-        let mut found: Vec<_> = histories.iter().map(|history| history.now()).collect();
+        let mut found: Vec<_> = histories.iter().map(|history| history.snapshot()).collect();
         found.sort_by_key(|unit| unit.unit.task_number());
         found
     }
@@ -233,10 +168,17 @@ impl Diagnostics {
     pub fn request_tasks(&self, connector: &ConnectorName, epoch: Epoch, tasks: u32) -> bool {
         let instance = UnitId::Connector(connector.clone());
         let history = self.lock().get(&instance).and_then(Weak::upgrade);
-        let history = history.filter(|history| history.spec.get().is_some_and(|spec| spec.epoch == epoch));
+        let history = history.filter(|history| history.epoch() == Some(epoch));
         history
             .map(|history| history.requested_tasks.send_replace(Some(tasks)))
             .is_some()
+    }
+
+    /// Records that the lease has expired, and that other workers may run the current units after `end`.
+    pub fn mark_lease_lost(&self, end: Instant) {
+        for history in self.lock().values().filter_map(Weak::upgrade) {
+            history.mark_lease_lost(end);
+        }
     }
 
     pub fn copies(&self) -> &Arc<CopyExchange> {
@@ -268,32 +210,16 @@ impl Diagnostics {
 
     /// Creates and registers the history of a starting unit.
     pub(crate) fn begin(&self, unit: &UnitId) -> Arc<UnitHistory> {
-        let now = Instant::now();
-        let history = Arc::new(UnitHistory {
-            unit: unit.clone(),
-            state: Mutex::default(),
-            waits: Notify::new(),
-            meter: Arc::default(),
-            catch_up: CatchUp::default(),
-            requests: TaskRequests::default(),
-            plugin: OnceLock::new(),
-            spec: OnceLock::new(),
-            requested_tasks: watch::Sender::new(None),
-            times: Mutex::new(StateTimes {
-                began: now,
-                state: UnitState::Unassigned,
-                entered: now,
-                since: now,
-                running: Duration::ZERO,
-                paused: Duration::ZERO,
-                is_starting: false,
-            }),
-            gap_queue: Arc::clone(&self.gap_queue),
-            starts: Arc::clone(match unit {
-                UnitId::Connector(_) => &self.connector_starts,
-                UnitId::Task(..) => &self.task_starts,
-            }),
-        });
+        let starts = match unit {
+            UnitId::Connector(_) => &self.connector_starts,
+            UnitId::Task(..) => &self.task_starts,
+        };
+        let history = Arc::new(UnitHistory::new(
+            unit,
+            Arc::clone(starts),
+            Arc::clone(&self.gap_queue),
+        ));
+
         let mut units = self.lock();
         units.retain(|_, known| known.strong_count() > 0);
         units.insert(unit.clone(), Arc::downgrade(&history));
@@ -313,161 +239,12 @@ impl Diagnostics {
     }
 }
 
-impl UnitHistory {
-    /// Records a failure. `next_start` is the delay until the automatic restart, if there is one.
-    pub(crate) fn failed(&self, message: &str, next_start: Option<Duration>) {
-        let time = now();
-        let message = truncate(message);
-        let mut state = self.lock();
-        state.wait = None;
-        state.skips.end_streak();
-        state.readiness = Readiness::new(&self.meter);
-        state.observed.clear_run();
-        state.next_start = next_start.map(|wait| time + wait);
-        push(&mut state.failures, PastFailure { time, message }, MAX_FAILURES);
-    }
-
-    /// Records a start attempt.
-    pub(crate) fn started(&self) {
-        self.times().is_starting = true;
-        let mut state = self.lock();
-        state.next_start = None;
-        state.wait = None;
-        state.skips = Skips::new(self.meter.skipped.get());
-        state.progress = Progress::default();
-        state.readiness = Readiness::new(&self.meter);
-        state.observed.clear_run();
-        self.starts.attempts.add(1);
-    }
-
-    pub(crate) fn set_spec(&self, spec: &Arc<UnitSpec>) {
-        self.spec.get_or_init(|| Arc::clone(spec));
-        if let Some(run) = &spec.run {
-            self.catch_up.expect(run.number);
-        }
-    }
-
-    pub(crate) fn record_error(&self, mut error: RecordError) {
-        self.meter.record_error();
-        match error.outcome {
-            RecordOutcome::DeadLetter => self.meter.dead_letters.add(1),
-            RecordOutcome::Failed => self.meter.failed.add(1),
-            RecordOutcome::Skipped => {}
-        }
-        error.message = truncate(&error.message);
-        let mut state = self.lock();
-        state.record_error_count += 1;
-        state.skips.note_error(&self.meter);
-        push(&mut state.record_errors, error, MAX_RECORD_ERRORS);
-    }
-
-    fn now(&self) -> UnitDiagnostics {
-        let progress = self.meter.source_progress();
-        let throttled_by = self.meter.throttled_by();
-        let state = self.lock();
-        UnitDiagnostics {
-            unit: self.unit.clone(),
-            failures: state.failures.iter().cloned().collect(),
-            next_start: state.next_start,
-            stall: state.wait.as_ref().and_then(Wait::to_stall),
-            record_errors: state.record_errors.iter().cloned().collect(),
-            record_error_count: state.record_error_count,
-            progress,
-            throttled_by,
-        }
-    }
-
-    pub(crate) fn set_plugin(&self, plugin: &InstalledPlugin) {
-        // The plugin does not change on restart, because a new configuration creates a new unit.
-        let _known = self.plugin.set(plugin.clone());
-    }
-
-    pub(crate) fn set_state(&self, state: UnitState) {
-        let was_restarting = self.times().state == UnitState::Restarting;
-        if was_restarting && state != UnitState::Restarting {
-            // The start is no longer retried.
-            self.clear_wait();
-        }
-        let (mut times, now) = (self.times(), Instant::now());
-        times.count(now);
-        if std::mem::replace(&mut times.state, state) != state {
-            times.entered = now;
-        }
-        let outcome = match state {
-            UnitState::Running | UnitState::Paused | UnitState::Stopped => &self.starts.successes,
-            UnitState::Failed => &self.starts.failures,
-            UnitState::Unassigned | UnitState::Restarting => return,
-        };
-        if std::mem::take(&mut times.is_starting) {
-            outcome.add(1);
-        }
-    }
-
-    fn activity(&self) -> UnitActivity {
-        let waited = self.waited();
-        let is_skipping = self.lock().skips.streak_trace().is_some();
-        let now = Instant::now();
-        let mut times = self.times();
-        times.count(now);
-        let all = now.duration_since(times.began).as_secs_f64();
-        let share = |part: Duration| if all > 0.0 { part.as_secs_f64() / all } else { 0.0 };
-        UnitActivity {
-            unit: self.unit.clone(),
-            plugin: self.plugin.get().cloned(),
-            state: times.state,
-            running_ratio: share(times.running),
-            paused_ratio: share(times.paused),
-            waited: if times.state == UnitState::Running {
-                waited
-            } else {
-                Duration::ZERO
-            },
-            is_skipping: is_skipping && times.state == UnitState::Running,
-            spec: self.spec.get().cloned(),
-            meter: Arc::clone(&self.meter),
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn times(&self) -> MutexGuard<'_, StateTimes> {
-        self.times.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl StateTimes {
-    /// Adds the time since the last call to the current state's total.
-    fn count(&mut self, now: Instant) {
-        let passed = now.duration_since(std::mem::replace(&mut self.since, now));
-        match self.state {
-            UnitState::Running => self.running += passed,
-            UnitState::Paused => self.paused += passed,
-            _ => {}
-        }
-    }
-}
-
-fn push<T>(list: &mut VecDeque<T>, item: T, limit: usize) {
-    if list.len() == limit {
-        list.pop_front();
-    }
-    list.push_back(item);
-}
-
-fn truncate(message: &str) -> String {
-    let mut end = message.len().min(MAX_MESSAGE_BYTES);
-    while !message.is_char_boundary(end) {
-        end -= 1;
-    }
-    message.get(..end).unwrap_or_default().to_owned()
-}
-
 #[cfg(test)]
 mod tests {
+    use towpath_clock::now;
     use towpath_connect::ConnectorError;
 
+    use super::error_log::MAX_MESSAGE_BYTES;
     use super::*;
 
     fn unit(name: &str, task: u32) -> UnitId {

@@ -8,13 +8,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_config::handling::Handling;
 use towpath_config::validation::{Warning, WarningKind};
-use towpath_connect::{ConfigMap, ConnectorError, Finding, FindingKind, GapState, Severity};
+use towpath_connect::{ConfigMap, Finding, FindingKind, GapState, Severity};
 use towpath_types::{Epoch, UnitId, UnitState};
 
-use super::gaps::{Listing, stored_gaps};
+use super::gaps::stored_gaps;
 use super::waits::UNAVAILABLE_AFTER;
-use super::{Diagnostics, GapQueue, UnitHistory};
-use crate::errors::trace;
+use super::{Diagnostics, GapQueue};
+use crate::meter::TaskMeter;
 
 /// How often a task's loop asks its plugin and its consumer for their findings.
 pub(crate) const FINDINGS_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ impl UnitFinding {
     }
 
     /// Returns `None` for a warning about the worker configuration, which the connector's owner cannot fix.
-    fn from_warning(warning: Warning) -> Option<Self> {
+    pub(super) fn from_warning(warning: Warning) -> Option<Self> {
         let (code, severity, fix) = match warning.kind {
             WarningKind::Worker => return None,
             WarningKind::Unresolved => (
@@ -103,6 +103,43 @@ pub(super) struct Observed {
 }
 
 impl Observed {
+    /// Returns whether the findings have changed.
+    pub(super) fn set_plugin_findings(&mut self, findings: Vec<Finding>) -> bool {
+        let has_changed = self.plugin != findings;
+        if has_changed {
+            self.plugin = findings;
+        }
+        has_changed
+    }
+
+    pub(super) fn has_plugin_outage(&self) -> bool {
+        self.plugin
+            .iter()
+            .any(|finding| finding.kind == FindingKind::Unavailable)
+    }
+
+    pub(super) fn set_settings(&mut self, findings: Vec<UnitFinding>) {
+        self.settings = findings;
+    }
+
+    pub(super) fn add_notice(&mut self, key: &str, message: String) {
+        let finding = Finding::new(FindingKind::Setting, Severity::Notice, message, "").with_key(key);
+        self.settings.push((&finding).into());
+    }
+
+    pub(super) fn set_missing_topics(&mut self, finding: Option<Finding>) {
+        continue_with(&mut self.missing_topics, finding);
+    }
+
+    pub(super) fn set_retried_error(&mut self, message: Option<String>) {
+        continue_with(&mut self.retried_error, message);
+    }
+
+    pub(super) fn add_loss(&mut self, finding: Finding) {
+        let cause = finding.gaps.as_ref().map_or("", |gaps| gaps.cause);
+        self.losses.insert(cause, finding);
+    }
+
     /// Clears what an ended run of the unit has reported.
     pub(super) fn clear_run(&mut self) {
         self.plugin.clear();
@@ -135,7 +172,7 @@ impl Observed {
         missing_data(self.losses.values().chain(lasting), queue)
     }
 
-    fn findings(&self, state: UnitState, queue: &GapQueue) -> Vec<UnitFinding> {
+    pub(super) fn findings(&self, state: UnitState, queue: &GapQueue) -> Vec<UnitFinding> {
         let is_current = |finding: &&Finding| match state {
             UnitState::Running => true,
             // A paused task does not retry, so it would not notice that these are fixed.
@@ -145,12 +182,14 @@ impl Observed {
             ),
             UnitState::Stopped | UnitState::Failed | UnitState::Unassigned | UnitState::Restarting => false,
         };
+
         let current = self.plugin.iter().filter(is_current).chain(self.losses.values());
         let mut findings = Vec::from_iter(
             current
                 .filter(|finding| is_shown(finding, queue))
                 .map(UnitFinding::from),
         );
+
         if let Some((since, finding)) = &self.missing_topics
             && since.elapsed() >= MISSING_AFTER
             && is_current(&finding)
@@ -163,6 +202,7 @@ impl Observed {
         {
             findings.push(UnitFinding::unavailable(error.clone()));
         }
+
         findings.extend_from_slice(&self.settings);
         findings
     }
@@ -205,112 +245,34 @@ impl Diagnostics {
     }
 }
 
-impl UnitHistory {
-    pub(crate) fn set_plugin_findings(&self, findings: Vec<Finding>) {
-        self.set_listed_findings(findings, Listing::Partial);
+/// Only for the tasks of pipelines, whose copy is stale meanwhile. Other plugins may be slow to start by design.
+pub(super) fn slow_start(
+    meter: &TaskMeter,
+    config: &ConfigMap,
+    state: UnitState,
+    time: Duration,
+) -> Option<UnitFinding> {
+    let backfills = config.get("auto.backfill").unwrap_or_default();
+    let is_copy =
+        Handling::from_config(config).exchanges_reports || backfills.trim().eq_ignore_ascii_case("true");
+    if !is_copy || time < SLOW_START_AFTER {
+        return None;
     }
 
-    pub(crate) fn set_listed_findings(&self, findings: Vec<Finding>, listing: Listing) {
-        let mut state = self.lock();
-        self.queue_plugin_gaps(&mut state.gaps, &findings, listing);
-        if state.observed.plugin != findings {
-            state.observed.plugin = findings;
-            self.waits.notify_one();
+    let is_starting = match state {
+        UnitState::Unassigned | UnitState::Restarting => true,
+        // A CDC task connects in its first polls. Until it reads, it reports no lag and a snapshot without tables.
+        UnitState::Running => {
+            let metrics = meter.source_metrics()?;
+            metrics.capture_status()?.lag.is_none() && metrics.progress().snapshot?.tables == 0
         }
-    }
-
-    pub(crate) fn set_warnings(&self, warnings: impl IntoIterator<Item = Warning>) {
-        let findings = Vec::from_iter(warnings.into_iter().filter_map(UnitFinding::from_warning));
-        self.lock().observed.settings = findings;
-    }
-
-    /// Adds a notice about a setting, which lasts until the next [`Self::set_warnings`].
-    pub(crate) fn add_notice(&self, key: &str, message: String) {
-        let finding = Finding::new(FindingKind::Setting, Severity::Notice, message, "").with_key(key);
-        self.lock().observed.settings.push((&finding).into());
-    }
-
-    pub(crate) fn set_missing_topics(&self, finding: Option<Finding>) {
-        continue_with(&mut self.lock().observed.missing_topics, finding);
-    }
-
-    /// Records a failed attempt that the unit repeats until it succeeds. `failure` says what it cannot do.
-    pub(crate) fn set_retried_error(&self, failure: &str, error: &ConnectorError) {
-        let message = format!("{failure}: {}", trace::summary(error));
-        continue_with(&mut self.lock().observed.retried_error, Some(message));
-    }
-
-    pub(crate) fn clear_retried_error(&self) {
-        self.lock().observed.retried_error = None;
-    }
-
-    /// Records a loss that the runtime has found.
-    pub(crate) fn record_gaps(&self, finding: Finding) {
-        self.queue_detected_gaps(&finding);
-        let cause = finding.gaps.as_ref().map_or("", |gaps| gaps.cause);
-        self.lock().observed.losses.insert(cause, finding);
-    }
-
-    /// Only for the tasks of pipelines, whose copy is stale meanwhile. Other plugins may be slow to start by design.
-    fn slow_start(&self, config: &ConfigMap, state: UnitState, time: Duration) -> Option<UnitFinding> {
-        let backfills = config.get("auto.backfill").unwrap_or_default();
-        let is_copy =
-            Handling::from_config(config).exchanges_reports || backfills.trim().eq_ignore_ascii_case("true");
-        if !is_copy || self.unit.task_number().is_none() || time < SLOW_START_AFTER {
-            return None;
-        }
-        let is_starting = match state {
-            UnitState::Unassigned | UnitState::Restarting => true,
-            // A CDC task connects in its first polls. Until it reads, it reports no lag and a snapshot without tables.
-            UnitState::Running => {
-                let metrics = self.meter.source_metrics()?;
-                metrics.capture_status()?.lag.is_none() && metrics.progress().snapshot?.tables == 0
-            }
-            UnitState::Paused | UnitState::Stopped | UnitState::Failed => false,
-        };
-        is_starting.then(|| {
-            let seconds = SLOW_START_AFTER.as_secs();
-            let message =
-                format!("the task is still starting after {seconds} seconds, so the copy gets no changes");
-            let fix = "check the database, and Kafka if used, for overload, locks and long transactions";
-            UnitFinding::new(FindingKind::NoProgress.code(), Severity::Degraded, message, fix)
-        })
-    }
-
-    fn findings(&self) -> Option<UnitFindings> {
-        let spec = self.spec.get()?;
-        let (unit_state, time_in_state) = {
-            let times = self.times();
-            (times.state, times.entered.elapsed())
-        };
-        let is_running = unit_state == UnitState::Running;
-        let slow_start = self.slow_start(&spec.connector_config, unit_state, time_in_state);
-        let state = self.lock();
-        // A plugin that reports its own outage knows better how severe it is.
-        let is_outage = |finding: &Finding| finding.kind == FindingKind::Unavailable;
-        let is_explained = is_running && state.observed.plugin.iter().any(is_outage);
-        let wait = state.wait.as_ref().filter(|_| !is_explained);
-        let blocked = wait
-            .filter(|_| is_running || unit_state == UnitState::Restarting)
-            .and_then(|wait| wait.to_finding(time_in_state))
-            .or_else(|| state.progress.to_finding().filter(|_| is_running));
-        let mut findings = Vec::from_iter(blocked);
-        findings.extend(
-            state
-                .skips
-                .to_finding(&state.record_errors, unit_state, &spec.connector_config),
-        );
-        findings.extend(state.observed.findings(unit_state, &self.gap_queue));
-        if findings
-            .iter()
-            .all(|finding| finding.severity == Severity::Notice)
-        {
-            findings.extend(slow_start);
-        }
-        Some(UnitFindings {
-            unit: self.unit.clone(),
-            epoch: spec.epoch,
-            findings,
-        })
-    }
+        UnitState::Paused | UnitState::Stopped | UnitState::Failed => false,
+    };
+    is_starting.then(|| {
+        let seconds = SLOW_START_AFTER.as_secs();
+        let message =
+            format!("the task is still starting after {seconds} seconds, so the copy gets no changes");
+        let fix = "check the database, and Kafka if used, for overload, locks and long transactions";
+        UnitFinding::new(FindingKind::NoProgress.code(), Severity::Degraded, message, fix)
+    })
 }

@@ -1,14 +1,17 @@
 //! Finds what has changed in the gaps of a unit's findings, and queues that for the control plane.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_config::secrets::{SecretScope, masked};
 use towpath_connect::{Finding, FindingKind, Gap, GapScope, GapState, Gaps, Severity};
+use towpath_types::{Epoch, UnitId};
 
-use super::gap_queue::MAX_REPORTED_GAPS;
-use super::{GapGroup, UnitHistory};
+use super::gap_queue::{MAX_REPORTED_GAPS, STORE_TIMEOUT};
+use super::{GapGroup, GapQueue};
+use crate::offsets::OffsetStore;
 
 /// The minimum time between two reports that add no gap and end no cause, so that a repair does not cause a Raft write
 /// for every table.
@@ -49,6 +52,7 @@ impl QueuedGaps {
                 },
             )
         });
+
         match (listing, self.listed_at) {
             (Listing::Partial, _) => has_new,
             (_, None) => true,
@@ -66,15 +70,65 @@ pub(super) fn stored_gaps(finding: &Finding) -> Option<&Gaps> {
     (finding.severity > Severity::Notice || gaps.state == GapState::Repaired).then_some(gaps)
 }
 
-impl UnitHistory {
-    /// Waits briefly until the detected gaps are in Raft, and returns whether they are. A task calls this before it
-    /// commits past a gap, so that it would find the gap again after a crash.
-    pub(crate) async fn await_gaps_stored(&self) -> bool {
+/// Queues what the control plane stores for one unit: its gaps, its late writes, and its connector's notes. Notes are
+/// what tasks remember in order to detect a loss after a restart.
+///
+/// Invariant: the texts of a queued finding have their secrets masked.
+#[derive(Debug)]
+pub(super) struct GapReporter {
+    unit: UnitId,
+    gap_queue: Arc<GapQueue>,
+}
+
+impl GapReporter {
+    pub(super) fn new(unit: UnitId, gap_queue: Arc<GapQueue>) -> Self {
+        Self { unit, gap_queue }
+    }
+
+    pub(super) fn queue(&self) -> &GapQueue {
+        &self.gap_queue
+    }
+
+    pub(super) async fn await_stored(&self) -> bool {
         self.gap_queue.await_stored(&self.unit).await
     }
 
+    pub(super) async fn read_notes(&self, store: &dyn OffsetStore) -> Option<BTreeMap<String, String>> {
+        if !self.gap_queue.is_supported() {
+            return None;
+        }
+
+        let connector = self.unit.connector_name();
+        // Taken first, because they may be confirmed and leave the queue while the response is in flight.
+        let queued = self.gap_queue.notes(connector);
+        let read = tokio::time::timeout(STORE_TIMEOUT, store.read(connector.as_str())).await;
+
+        let mut notes = read.ok()?.ok()?.notes?;
+        notes.extend(queued);
+        notes.retain(|_, value| !value.is_empty());
+        Some(notes)
+    }
+
+    pub(super) fn set_notes(&self, changes: BTreeMap<String, String>) {
+        if !changes.is_empty() {
+            self.gap_queue
+                .update(&self.unit, |report| report.notes.extend(changes));
+        }
+    }
+
+    /// Reports a source task that wrote after its lease had ended, as on a suspended or isolated worker. Its records may
+    /// have landed after those of its successor. Only the leader knows whether there is one.
+    pub(super) fn report_late_write(&self, epoch: Option<Epoch>) {
+        // A report that waits for the end of an upgrade could be mistaken for one about a later move.
+        if self.gap_queue.is_supported() {
+            self.gap_queue
+                .update(&self.unit, |report| report.late_writer_epoch = epoch);
+        }
+    }
+
     pub(super) fn queue_plugin_gaps(&self, queued: &mut QueuedGaps, findings: &[Finding], listing: Listing) {
-        let (known, mut tracked) = (std::mem::take(&mut queued.events), Groups::new());
+        let known = std::mem::take(&mut queued.events);
+        let mut tracked = Groups::new();
         for finding in findings {
             let Some(gaps) = stored_gaps(finding) else {
                 continue;
@@ -86,12 +140,14 @@ impl UnitHistory {
                 group.gaps.extend(identified(gaps));
                 continue;
             }
+
             let is_repaired = gaps.state == GapState::Repaired;
-            let mut new = BTreeMap::from_iter(identified(gaps));
+            let mut new: BTreeMap<_, _> = identified(gaps).collect();
             queued.events.extend(new.values().map(|id| (*id, is_repaired)));
             new.retain(|_, id| !known.contains(&(*id, is_repaired)));
             self.queue_events(finding, gaps, new);
         }
+
         let is_outage = findings
             .iter()
             .any(|finding| finding.kind == FindingKind::Unavailable);
@@ -102,7 +158,8 @@ impl UnitHistory {
                 report.tracked.clone_from(&tracked);
                 report.lists_all_tracked = is_complete;
             });
-            (queued.tracked, queued.listed_at) = (tracked, is_complete.then(Instant::now));
+            queued.tracked = tracked;
+            queued.listed_at = is_complete.then(Instant::now);
         }
     }
 
@@ -116,6 +173,7 @@ impl UnitHistory {
         if new.is_empty() {
             return;
         }
+
         let mut group = self.empty_group(finding);
         self.gap_queue.update(&self.unit, |report| {
             let (groups, limit) = if gaps.state == GapState::Repaired {
@@ -127,6 +185,7 @@ impl UnitHistory {
                 // The queue merges the excess, because no loss may be dropped.
                 (&mut report.detected, usize::MAX)
             };
+
             group.gaps = groups
                 .remove(gaps.cause)
                 .map(|earlier| earlier.gaps)

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_connect::{ConnectorError, Severity, Topic};
+use towpath_connect::{Severity, Topic};
 
-use super::{UnitFinding, UnitHistory};
-use crate::errors::trace;
+use super::UnitFinding;
 
 /// How long a task must make no progress before that is reported.
 pub(crate) const NO_PROGRESS_AFTER: Duration = Duration::from_secs(10);
@@ -37,6 +36,15 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    pub(super) fn observe(&mut self, kind: NoProgress, topics: Vec<Topic>) {
+        self.observation = Some((Instant::now(), kind));
+        self.topics = topics;
+    }
+
+    pub(super) fn set_flush_error(&mut self, summary: Option<String>) {
+        self.flush_error = summary;
+    }
+
     pub(super) fn clear_observation(&mut self) {
         self.observation = None;
     }
@@ -47,6 +55,7 @@ impl Progress {
         const CHECK_KAFKA: &str =
             "check that the worker can reach every broker, and the brokers' load and quotas";
         let finding = |message, fix| UnitFinding::new("no-progress", Severity::Degraded, message, fix);
+
         if let Some(error) = &self.flush_error {
             let message = format!("the sink could not flush its records, so it gets them again: {error}");
             return Some(finding(
@@ -54,6 +63,7 @@ impl Progress {
                 "fix the cause; the next commit retries the flush",
             ));
         }
+
         let (_, kind) = self.observation.filter(|(at, _)| at.elapsed() < KEPT_FOR)?;
         let (what, fix) = match kind {
             NoProgress::SlowCall(activity) => (format!("the sink has been {activity}"), CHECK_SINK),
@@ -70,6 +80,7 @@ impl Progress {
                 CHECK_KAFKA,
             ),
         };
+
         let seconds = NO_PROGRESS_AFTER.as_secs();
         let topics = match &self.topics[..] {
             [] => String::new(),
@@ -80,23 +91,5 @@ impl Progress {
             format!("{what} for more than {seconds} seconds{topics}"),
             fix,
         ))
-    }
-}
-
-impl UnitHistory {
-    /// Records that the task is not advancing. Call this regularly while that lasts, because it expires.
-    pub(crate) fn note_no_progress(&self, kind: NoProgress, topics: Vec<Topic>) {
-        let progress = &mut self.lock().progress;
-        (progress.observation, progress.topics) = (Some((Instant::now(), kind)), topics);
-    }
-
-    /// Records the outcome of a sink's `pre_commit`.
-    pub(crate) fn set_flush_error(&self, error: Option<&ConnectorError>) {
-        let summary = error.map(trace::summary);
-        let mut state = self.lock();
-        state.progress.flush_error = summary;
-        if error.is_none() {
-            state.readiness.note_flush();
-        }
     }
 }

@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use towpath_connect::source::SourceActivity;
-use towpath_plugin_catalog::InstalledPlugin;
-use towpath_types::{ConnectorName, Epoch, UnitState};
+use towpath_types::{ConnectorName, Epoch};
 
 use super::{Diagnostics, UnitHistory};
 use crate::meter::TaskMeter;
@@ -39,6 +38,7 @@ pub(crate) enum SinkInput {
     NoLag,
 }
 
+/// Invariant: each run of a task is asked to commit at most once.
 #[derive(Debug, Default)]
 pub(super) struct Readiness {
     stage: Stage,
@@ -73,6 +73,56 @@ impl Readiness {
         }
     }
 
+    /// Whether a source has neither polled records nor turned out to be idle.
+    pub(super) fn awaits_first_records(&self) -> bool {
+        matches!(self.stage, Stage::Started | Stage::Preparing(_))
+    }
+
+    /// `hosted_for` is how long the task has been in its state, if its plugin is hosted.
+    pub(super) fn note_empty_poll(&mut self, activity: SourceActivity, hosted_for: Option<Duration>) {
+        self.stage = match activity {
+            SourceActivity::Busy(activity) => Stage::Preparing(activity),
+            SourceActivity::Blocked => Stage::Started,
+            _ if hosted_for.is_some_and(|time| time < HOSTED_START_WAIT) => Stage::Started,
+            _ => Stage::Ready,
+        };
+    }
+
+    /// Whether a sink has neither put records nor turned out to be idle.
+    pub(super) fn awaits_input(&self) -> bool {
+        matches!(self.stage, Stage::Started | Stage::Consuming(_))
+    }
+
+    pub(super) fn note_input(&mut self, input: SinkInput, meter: &TaskMeter) {
+        self.stage = if input == SinkInput::NoLag && !self.has_read(meter) {
+            Stage::Ready
+        } else {
+            Stage::Consuming(input)
+        };
+    }
+
+    pub(super) fn note_put(&mut self, meter: &TaskMeter) {
+        if self.stage == Stage::Flushed {
+            self.stage = Stage::Ready;
+        } else if matches!(self.stage, Stage::Consuming(_)) && self.has_read(meter) {
+            self.stage = Stage::Put;
+        }
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.stage == Stage::Ready
+    }
+
+    pub(super) fn lacks_topics(&self) -> bool {
+        self.stage == Stage::Consuming(SinkInput::NoTopic)
+    }
+
+    /// Returns `true` once, when a commit would confirm the task's first records.
+    pub(super) fn take_commit_request(&mut self) -> bool {
+        let needs_commit = matches!(self.stage, Stage::Polled(_) | Stage::Put);
+        needs_commit && !std::mem::replace(&mut self.has_requested_commit, true)
+    }
+
     pub(super) fn note_flush(&mut self) {
         if self.stage == Stage::Put {
             self.stage = Stage::Flushed;
@@ -80,7 +130,7 @@ impl Readiness {
     }
 
     /// Returns what the task is doing, or `None` if it is ready. `is_capturing` says that a CDC source reads its log.
-    fn pending(
+    pub(super) fn pending(
         &mut self,
         meter: &TaskMeter,
         running_for: Duration,
@@ -106,8 +156,8 @@ impl Readiness {
         }
     }
 
-    fn note_polled_records(&mut self, meter: &TaskMeter) {
-        if matches!(self.stage, Stage::Started | Stage::Preparing(_)) && self.has_read(meter) {
+    pub(super) fn note_polled_records(&mut self, meter: &TaskMeter) {
+        if self.awaits_first_records() && self.has_read(meter) {
             self.stage = Stage::Polled(meter.read.get());
         }
     }
@@ -123,99 +173,12 @@ impl Diagnostics {
     pub fn check_readiness(&self, connector: &ConnectorName) -> Vec<TaskReadiness> {
         let check = |history: &UnitHistory| {
             Some(TaskReadiness {
-                task: history.unit.task_number()?.get(),
-                epoch: history.spec.get()?.epoch,
+                task: history.unit().task_number()?.get(),
+                epoch: history.epoch()?,
                 pending: history.check_readiness(),
             })
         };
         let histories = self.histories(connector);
         histories.iter().filter_map(|history| check(history)).collect()
-    }
-}
-
-impl UnitHistory {
-    /// Notes a source's poll, before its records are counted. `activity` is called only until the task is ready.
-    pub(crate) fn note_poll(&self, is_empty: bool, activity: impl FnOnce() -> SourceActivity) {
-        {
-            let readiness = &mut self.lock().readiness;
-            readiness.note_polled_records(&self.meter);
-            if !is_empty || !matches!(readiness.stage, Stage::Started | Stage::Preparing(_)) {
-                return;
-            }
-        }
-
-        let stage = match activity() {
-            SourceActivity::Busy(activity) => Stage::Preparing(activity),
-            SourceActivity::Blocked => Stage::Started,
-            _ if self.is_new_hosted_task() => Stage::Started,
-            _ => Stage::Ready,
-        };
-        self.lock().readiness.stage = stage;
-    }
-
-    fn is_new_hosted_task(&self) -> bool {
-        let is_hosted = self.plugin.get().is_some_and(InstalledPlugin::is_hosted);
-        is_hosted && self.times().entered.elapsed() < HOSTED_START_WAIT
-    }
-
-    /// Notes what a sink knows about its input. `input` is called only until the sink has put records or is ready.
-    pub(crate) fn note_sink_input(&self, input: impl FnOnce() -> SinkInput) {
-        if !matches!(self.lock().readiness.stage, Stage::Started | Stage::Consuming(_)) {
-            return;
-        }
-
-        let input = input();
-        let readiness = &mut self.lock().readiness;
-        readiness.stage = if input == SinkInput::NoLag && !readiness.has_read(&self.meter) {
-            Stage::Ready
-        } else {
-            Stage::Consuming(input)
-        };
-    }
-
-    /// Notes a successful `put`, even one without records.
-    pub(crate) fn note_put(&self) {
-        let readiness = &mut self.lock().readiness;
-        if readiness.stage == Stage::Flushed {
-            readiness.stage = Stage::Ready;
-        } else if matches!(readiness.stage, Stage::Consuming(_)) && readiness.has_read(&self.meter) {
-            readiness.stage = Stage::Put;
-        }
-    }
-
-    fn check_readiness(&self) -> Option<&'static str> {
-        let running_for = {
-            let times = self.times();
-            match times.state {
-                UnitState::Running => times.entered.elapsed(),
-                UnitState::Paused | UnitState::Stopped => return None,
-                UnitState::Unassigned | UnitState::Restarting => return Some("starting"),
-                UnitState::Failed => return Some("waiting for a restart"),
-            }
-        };
-        let capture = self
-            .meter
-            .source_metrics()
-            .and_then(|metrics| metrics.capture_status());
-        let is_capturing = capture.is_some_and(|capture| capture.lag.is_some());
-
-        let mut state = self.lock();
-        if state.wait.is_some() && state.readiness.stage != Stage::Ready {
-            return Some("retrying after an error");
-        }
-        // The topic may be created much later, so the verdict takes over from here.
-        let lacks_topics = state.readiness.stage == Stage::Consuming(SinkInput::NoTopic);
-        if lacks_topics && state.observed.has_reported_missing_topics() {
-            return None;
-        }
-
-        let readiness = &mut state.readiness;
-        let pending = readiness.pending(&self.meter, running_for, is_capturing)?;
-
-        let needs_commit = matches!(readiness.stage, Stage::Polled(_) | Stage::Put);
-        if needs_commit && !std::mem::replace(&mut readiness.has_requested_commit, true) {
-            self.requests.request_commit();
-        }
-        Some(pending)
     }
 }

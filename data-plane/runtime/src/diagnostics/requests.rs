@@ -57,10 +57,10 @@ impl Diagnostics {
     ) -> Result<oneshot::Receiver<Result<()>>> {
         let histories = self.histories(connector).into_iter();
         let history = histories
-            .filter(|history| history.unit.task_number().is_some())
-            .min_by_key(|history| history.unit.task_number())
+            .filter(|history| history.unit().task_number().is_some())
+            .min_by_key(|history| history.unit().task_number())
             .ok_or_else(|| not_running(UnitState::Unassigned))?;
-        let state = history.times().state;
+        let state = history.unit_state();
         if state != UnitState::Running {
             return Err(not_running(state));
         }

@@ -1,7 +1,6 @@
 //! Detects a task that is RUNNING but skips some or all of its records. It samples the task's counters, so it adds no
 //! per-record cost.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -9,7 +8,8 @@ use towpath_connect::{ConfigMap, ConnectorError, Severity};
 use towpath_plugin_catalog::stages::Stage;
 use towpath_types::UnitState;
 
-use super::{RecordError, RecordOutcome, RecordSource, UnitFinding, UnitHistory};
+use super::error_log::ErrorLog;
+use super::{RecordError, RecordOutcome, RecordSource, UnitFinding};
 use crate::errors::{json, trace};
 use crate::meter::TaskMeter;
 
@@ -68,7 +68,8 @@ impl SkipStreak {
         if written > self.written {
             // Exclude the newly reported errant records, which belong to the same `put` as the written ones.
             let late_reports = now.skipped_after_put - previous.skipped_after_put;
-            (self.written, self.skipped_before) = (written, previous.skipped + late_reports);
+            self.written = written;
+            self.skipped_before = previous.skipped + late_reports;
         }
         previous.skipped.saturating_sub(self.skipped_before) >= MIN_STREAK
     }
@@ -106,6 +107,11 @@ impl Skips {
         self.streak_trace.as_deref()
     }
 
+    /// Notes that the task skips every record. The latest error is the example in its status.
+    pub(super) fn begin_streak(&mut self, errors: &ErrorLog) {
+        self.streak_trace = errors.record_errors().back().map(skip_trace);
+    }
+
     pub(super) fn end_streak(&mut self) {
         self.streak_trace = None;
     }
@@ -114,7 +120,8 @@ impl Skips {
         self.at_last_error = read_and_written(meter);
     }
 
-    fn observe(&mut self, sample: Sample, (read, written): (u64, u64)) {
+    pub(super) fn observe(&mut self, sample: Sample, meter: &TaskMeter) {
+        let (read, written) = read_and_written(meter);
         if std::mem::replace(&mut self.count, sample.skipped) < sample.skipped {
             let recovered_after = match self.episode {
                 Some(episode) if !episode.has_recovered => episode.recovered_after,
@@ -136,17 +143,18 @@ impl Skips {
 
     pub(super) fn to_finding(
         &self,
-        errors: &VecDeque<RecordError>,
+        errors: &ErrorLog,
         state: UnitState,
         config: &ConfigMap,
     ) -> Option<UnitFinding> {
-        let latest = last_skipped(errors).filter(|_| self.count > 0)?;
+        let latest = errors.last_skipped().filter(|_| self.count > 0)?;
         let severity = match self.episode {
             _ if state != UnitState::Running => Severity::Notice,
             _ if self.streak_trace.is_some() => Severity::Failing,
             Some(episode) if !episode.has_recovered => Severity::Degraded,
             Some(_) | None => Severity::Notice,
         };
+
         let records = match (severity, self.count) {
             (Severity::Failing, count) => format!("every recent record ({count} in all)"),
             (_, 1) => "1 record".to_owned(),
@@ -161,6 +169,7 @@ impl Skips {
             }
             RecordOutcome::Skipped | RecordOutcome::Failed => "was not kept".to_owned(),
         };
+
         let message = format!(
             "the task has skipped {records} because of errors. The latest, {}, {fate}: {}",
             position(&latest.origin),
@@ -175,33 +184,12 @@ impl Skips {
     }
 }
 
-impl UnitHistory {
-    /// Samples the task's counters. Call this every few seconds.
-    pub(crate) fn sample_skips(&self, streak: &mut SkipStreak) {
-        let sample = Sample::from(&*self.meter);
-        let mut state = self.lock();
-        state.skips.observe(sample, read_and_written(&self.meter));
-        if !streak.observe(sample) {
-            state.skips.end_streak();
-        } else if state.skips.streak_trace.is_none() {
-            state.skips.streak_trace = state.record_errors.back().map(skip_trace);
-            self.waits.notify_one();
-        }
-    }
-}
-
 fn read_and_written(meter: &TaskMeter) -> (u64, u64) {
     let written = meter
         .delivered
         .get()
         .saturating_sub(meter.skipped_after_put.get());
     (meter.read.get(), written)
-}
-
-pub(super) fn last_skipped(errors: &VecDeque<RecordError>) -> Option<&RecordError> {
-    errors
-        .iter()
-        .rfind(|error| error.outcome != RecordOutcome::Failed)
 }
 
 fn position(origin: &RecordSource) -> String {
@@ -236,6 +224,7 @@ fn advice(error: &RecordError) -> (Option<&'static str>, String) {
             );
         }
     };
+
     let fix = match error.origin {
         RecordSource::Sink(_) => format!(
             "change `{key}` or its settings to match the topic's format, or correct the producer of these records"

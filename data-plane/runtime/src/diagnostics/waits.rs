@@ -4,11 +4,11 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 use towpath_clock::now;
-use towpath_config::secrets::masked;
 use towpath_connect::{ConnectorError, Topic};
 
+use super::error_log::truncate;
 use super::progress::NO_PROGRESS_AFTER;
-use super::{Stall, UnitFinding, UnitHistory, truncate};
+use super::{Stall, UnitFinding};
 use crate::errors::trace;
 
 /// A unit that has waited this long is reported as stalled.
@@ -26,7 +26,7 @@ pub(super) struct Wait {
 }
 
 #[derive(Debug)]
-enum Reason {
+pub(super) enum Reason {
     /// The producer cannot accept more records for this topic. It is formatted only on demand, because this is
     /// usually brief backpressure.
     Room(Topic),
@@ -34,7 +34,29 @@ enum Reason {
     Error { trace: String, summary: String },
 }
 
+impl Reason {
+    pub(super) fn from_error(error: &ConnectorError) -> Self {
+        Self::Error {
+            trace: trace::from_error(error),
+            summary: trace::summary(error),
+        }
+    }
+}
+
 impl Wait {
+    /// Another reason does not begin another wait, so the result keeps the start of the `current` one.
+    pub(super) fn continuing(current: Option<&Self>, reason: Reason) -> Self {
+        let (since, began) = match current {
+            Some(wait) => (wait.since, wait.began),
+            None => (now(), Instant::now()),
+        };
+        Self { since, began, reason }
+    }
+
+    pub(super) fn duration(&self) -> Duration {
+        self.began.elapsed()
+    }
+
     pub(super) fn to_trace(&self) -> String {
         match &self.reason {
             Reason::Room(topic) => {
@@ -73,63 +95,4 @@ const NO_ROOM_FIX: &str = "check that the topic exists and that its brokers are 
 
 fn no_room(topic: &Topic) -> String {
     format!("Kafka is not accepting records for topic \"{topic}\"")
-}
-
-impl UnitHistory {
-    /// Records that this error is blocking the unit. Called after each failed attempt.
-    pub(crate) fn set_waiting(&self, error: &ConnectorError) {
-        self.wait_for(Reason::Error {
-            trace: trace::from_error(error),
-            summary: trace::summary(error),
-        });
-    }
-
-    /// Records that the unit is waiting for the producer to accept records for this topic. This is usually brief.
-    pub(crate) fn set_waiting_for_producer(&self, topic: &Topic) {
-        self.wait_for(Reason::Room(Topic::clone(topic)));
-    }
-
-    fn wait_for(&self, reason: Reason) {
-        let mut state = self.lock();
-        let (since, began) = match &state.wait {
-            Some(wait) => (wait.since, wait.began),
-            None => (now(), Instant::now()),
-        };
-        state.wait = Some(Wait { since, began, reason });
-        drop(state);
-        self.waits.notify_one();
-    }
-
-    /// Records that the unit is no longer waiting.
-    pub(crate) fn clear_wait(&self) {
-        let mut state = self.lock();
-        let ended = state.wait.take();
-        // The outage explained the lack of progress, which must not be reported in its place now.
-        if ended.is_some_and(|wait| wait.began.elapsed() >= UNAVAILABLE_AFTER) {
-            state.progress.clear_observation();
-        }
-    }
-
-    /// Waits for the unit to become blocked, or returns at once if that happened since the last call. Cancel-safe.
-    pub(crate) async fn wait_begins(&self) {
-        self.waits.notified().await;
-    }
-
-    /// Returns a status trace that explains why the unit is blocked, skips every record, or copies only a part.
-    pub(crate) fn wait_reason(&self) -> Option<String> {
-        let state = self.lock();
-        let incomplete = || {
-            self.unit.task_number()?;
-            Some(masked(&state.observed.incomplete_copy(&self.gap_queue)?).into_owned())
-        };
-        let wait = state.wait.as_ref().map(Wait::to_trace);
-        wait.or_else(|| state.skips.streak_trace().map(str::to_owned))
-            .or_else(incomplete)
-    }
-
-    pub(super) fn waited(&self) -> Duration {
-        let state = self.lock();
-        let wait = state.wait.as_ref();
-        wait.map_or(Duration::ZERO, |wait| wait.began.elapsed())
-    }
 }
