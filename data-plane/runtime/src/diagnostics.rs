@@ -273,6 +273,7 @@ mod tests {
         let diagnostics = Diagnostics::default();
         let history = diagnostics.begin(&unit("a", 0));
         let _other = diagnostics.begin(&unit("b", 0));
+
         for n in 0..250 {
             history.record_error(RecordError {
                 time: now(),
@@ -287,12 +288,14 @@ mod tests {
                 },
             });
         }
+
         let found = diagnostics.for_connector(&ConnectorName::new("a").unwrap());
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].record_error_count, 250);
         assert_eq!(found[0].record_errors.len(), 100);
         assert!(found[0].record_errors[99].message.starts_with("249 "));
         assert!(found[0].record_errors[99].message.len() <= MAX_MESSAGE_BYTES);
+
         drop(history);
         assert!(
             diagnostics

@@ -100,7 +100,7 @@ impl TaskConsumer {
         } = translated;
         let watched = SubscriptionWatcher::new(subscription, &local)?;
         if watched.pattern.is_some() && local.metadata_max_age < LocalSettings::default().metadata_max_age {
-            // Each listing refreshes all topics. The cost of librdkafka's own refresh grows with their square.
+            // Each listing already refreshes all topics. The cost of librdkafka's own refresh is quadratic in their number.
             librdkafka.remove("topic.metadata.refresh.interval.ms");
         }
 

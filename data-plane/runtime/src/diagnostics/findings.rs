@@ -175,7 +175,7 @@ impl Observed {
     pub(super) fn findings(&self, state: UnitState, queue: &GapQueue) -> Vec<UnitFinding> {
         let is_current = |finding: &&Finding| match state {
             UnitState::Running => true,
-            // A paused task does not retry, so it would not notice that these are fixed.
+            // A paused task does not retry, so it would not notice that these problems are fixed.
             UnitState::Paused => !matches!(
                 finding.kind,
                 FindingKind::Unavailable | FindingKind::MissingInput | FindingKind::NoProgress
@@ -184,11 +184,10 @@ impl Observed {
         };
 
         let current = self.plugin.iter().filter(is_current).chain(self.losses.values());
-        let mut findings = Vec::from_iter(
-            current
-                .filter(|finding| is_shown(finding, queue))
-                .map(UnitFinding::from),
-        );
+        let mut findings: Vec<_> = current
+            .filter(|finding| is_shown(finding, queue))
+            .map(UnitFinding::from)
+            .collect();
 
         if let Some((since, finding)) = &self.missing_topics
             && since.elapsed() >= MISSING_AFTER

@@ -22,11 +22,11 @@ type Groups = BTreeMap<&'static str, GapGroup>;
 /// What a list of findings says about the tracked gaps that it omits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Listing {
-    /// Nothing, because the task is starting, paused, failing or stopping.
+    /// The list says nothing about them, because the task is starting, paused, failing or stopping.
     Partial,
-    /// They are repaired.
+    /// The omitted gaps are repaired.
     Complete,
-    /// The same at the end of a run, whose result must not wait for `PROGRESS_INTERVAL`.
+    /// Like `Complete`, at the end of a run, whose result must not wait for `PROGRESS_INTERVAL`.
     Final,
 }
 
@@ -99,7 +99,7 @@ impl GapReporter {
         }
 
         let connector = self.unit.connector_name();
-        // Taken first, because they may be confirmed and leave the queue while the response is in flight.
+        // The queued notes are read first, because they may leave the queue while the response is in flight.
         let queued = self.gap_queue.notes(connector);
         let read = tokio::time::timeout(STORE_TIMEOUT, store.read(connector.as_str())).await;
 
@@ -196,7 +196,7 @@ impl GapReporter {
         });
     }
 
-    /// Invariant 8: masks now, because the report may be sent after the unit has ended.
+    /// Invariant 8: secrets are masked here, because the report may be sent after the unit has ended.
     fn empty_group(&self, finding: &Finding) -> GapGroup {
         let scope = SecretScope::connector(self.unit.connector_name().as_str());
         let mut finding = finding.clone();

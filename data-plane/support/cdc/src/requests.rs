@@ -51,7 +51,7 @@ pub struct Requests {
     /// The id of the last signal that added to `queue`.
     pub correlation_id: Option<String>,
     pub blocking: Vec<Blocking>,
-    /// These precede the other reads, and are not part of the offset.
+    /// Repairs precede the other reads, and are not part of the offset.
     pub repairs: Repairs,
     /// See [`Self::take_restart`].
     pub(crate) is_restarted: bool,

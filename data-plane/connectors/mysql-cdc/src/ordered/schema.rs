@@ -186,7 +186,7 @@ impl Schema {
         self.tables.forget();
     }
 
-    /// The tables that the filters select, but that are taken for those of an online schema change.
+    /// The tables that the filters select, but that are treated as shadow tables of an online schema change.
     pub(crate) fn shadow_tables(&self) -> impl Iterator<Item = &TableId> {
         let entries = self
             .tables

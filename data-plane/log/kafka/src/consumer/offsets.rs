@@ -16,8 +16,8 @@ use super::ledger::StartOffsets;
 use super::{COMMITTED_TIMEOUT, TaskConsumer, from_consumer_error};
 use crate::subscription::DESCRIBE_TIMEOUT;
 
-/// How often an assigned topic is described while a broker does not know it, and the delay in between. It is either
-/// new or already deleted.
+/// How often an assigned topic is described while a broker does not know it, and the delay in between. Such a topic
+/// is either new or already deleted.
 const DESCRIBE_ATTEMPTS: usize = 10;
 const DESCRIBE_BACKOFF: Duration = Duration::from_millis(100);
 /// How long a closing consumer looks for recreated topics.

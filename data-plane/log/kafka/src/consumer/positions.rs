@@ -63,7 +63,7 @@ impl TaskConsumer {
         &mut self,
         mut partitions: Vec<TopicPartition>,
     ) -> Result<Vec<(TopicPartition, i64)>, ClientError> {
-        // A deleted topic would never answer.
+        // A query for the offsets of a deleted topic would never be answered.
         let identities = &self.watched.identities;
         partitions.retain(|partition| identities.state(&partition.topic) == TopicState::Exists);
         if partitions.is_empty() {
@@ -96,7 +96,7 @@ impl TaskConsumer {
     }
 
     pub(super) async fn find_final_positions(&mut self) -> Vec<(TopicPartition, SinkPosition)> {
-        // An expiry that is still being checked must be found again.
+        // No position is returned during an expiry check, so that the next task finds the expiry again.
         let Some(consumer) = self
             .client
             .if_open_mut()

@@ -139,12 +139,12 @@ impl UnitHistory {
     }
 
     pub(in crate::diagnostics) fn check_run(&self, goal: RunGoal) -> Option<RunProgress> {
-        // Read before the findings, which have the loss once this check has ended.
+        // This flag is read before the findings, which contain the loss once the check has ended.
         let is_checking_losses = self.catch_up.is_checking_losses();
         let loss_check =
             is_checking_losses.then(|| "checking for lost records, or reading them again".to_owned());
 
-        // Locked first, so that a failure or restart in between cannot make a temporary failure look final.
+        // The state is locked first, so that a concurrent failure or restart cannot make a temporary failure look final.
         let state = self.lock();
         let (unit_state, is_starting) = {
             let lifecycle = self.lifecycle();
@@ -169,9 +169,9 @@ impl UnitHistory {
         drop(state);
 
         let not_running = (unit_state != UnitState::Running).then(|| "starting".to_owned());
-        // Checked before the counters are read, so that they are final if the task has caught up.
+        // The goal is checked before the counters are read, so that they are final if the task has caught up.
         let source_activity = self.catch_up.check(goal, self.meter.read.get());
-        // Checked last, because the leader judges the run by the gaps that it has stored.
+        // The gap queue is checked last, because the leader judges the run by the gaps that it has stored.
         let is_storing = self.gaps.queue().is_waiting(&self.unit);
         let storing = is_storing.then(|| "reporting whether data is missing".to_owned());
 

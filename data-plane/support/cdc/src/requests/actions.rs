@@ -38,6 +38,7 @@ impl Requests {
                     if !unknown.is_empty() {
                         warn!(id, tables = ?unknown, "the blocking snapshot skips tables that do not exist or are not captured");
                     }
+
                     self.blocking.extend((!tables.is_empty()).then(|| Blocking {
                         statements: scope.filters(&tables),
                         progress: serde_json::Value::Null,
@@ -54,6 +55,7 @@ impl Requests {
                 Err(error) => warn!(id, %error, "skipped a signal"),
             }
         }
+
         self.refresh();
     }
 

@@ -43,7 +43,8 @@ impl Requests {
         }
     }
 
-    /// Ends the first request, unless it failed for a transient reason and has attempts left. A faulty request must not stop the stream.
+    /// Ends the first request, unless it failed for a transient reason and has attempts left. A faulty request must not
+    /// stop the stream.
     ///
     /// # Errors
     /// The error of `outcome`, if the request is tried again.

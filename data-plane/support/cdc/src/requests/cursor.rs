@@ -31,7 +31,7 @@ pub struct Cursor {
     /// The attempts at the next chunk that have failed with a transient error.
     #[serde(skip)]
     failures: u32,
-    /// The stream runs alone until this time.
+    /// The next attempt waits until this time. Changes are streamed meanwhile.
     #[serde(skip)]
     retry_at: Option<Instant>,
     #[serde(skip)]
@@ -64,7 +64,7 @@ impl Cursor {
         had_position && !is_valid
     }
 
-    /// If the key has no Java form, Debezium would start the table again.
+    /// Moves the position to `after`. If the key has no Java form, Debezium would start the table again.
     pub fn advance(&mut self, after: Vec<String>, types: Option<&[JavaType]>) {
         let encode = |key: &[String]| java_key::encode(types?, key);
         self.serialized = encode(&after)

@@ -21,7 +21,7 @@ pub(super) enum Event {
 /// What one event in a parent causes through one foreign key.
 pub(super) struct Trigger {
     pub(super) event: Event,
-    /// The positions of the referenced columns, or of none if one is missing.
+    /// The positions of the referenced columns. The list is empty if one of them is missing.
     pub(super) positions: Vec<usize>,
     /// The child and its reference, if the sink can follow that.
     pub(super) address: Option<(Layout, u32)>,

@@ -1,7 +1,7 @@
 //! Derives a collation's folding from the weights that the server gives its characters.
 //!
-//! This is exact if two texts are equal whenever their characters' weights, one after another, are. That excludes collations
-//! with contractions or with several levels.
+//! The folding is exact if two texts are equal whenever the sequences of their characters' weights are equal. That
+//! excludes collations with contractions or with several levels.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
@@ -28,7 +28,7 @@ const LISTED_BLOCKS: [u32; 22] = [
 ];
 /// The start of a plane without characters. They stand for the weights that only occur in expansions.
 const FIRST_SPARE: char = '\u{d0000}';
-/// A folding of the full algorithm has tens of thousands of characters.
+/// The cache is small, because a folding of the full algorithm has tens of thousands of characters.
 const MAX_CACHED: usize = 16;
 
 /// The latest foldings, by server, version and collation. It outlives tasks, because one can take 40,000 rows to derive.
@@ -88,7 +88,7 @@ impl Foldings {
         Ok(())
     }
 
-    /// Decides only which of the missing collations have a folding.
+    /// Decides which of the missing collations have a folding, without reading their characters from the server.
     pub(super) fn assume(&mut self, tables: &Tables) {
         for collation in self.missing(tables) {
             let folding = outline(&collation);
@@ -157,7 +157,7 @@ async fn read_weights(connection: &mut Connection, collation: &str) -> Result<Ve
     let blocks = if FULL_UCA.contains(&family(collation).as_str()) {
         LISTED_BLOCKS.to_vec()
     } else {
-        Vec::from_iter(0..=0x10)
+        (0..=0x10).collect()
     };
     let mut weights = Vec::new();
     for block in blocks {
@@ -170,12 +170,11 @@ async fn read_weights(connection: &mut Connection, collation: &str) -> Result<Ve
     let units = weights
         .iter()
         .flat_map(|(_, weight)| weight.windows(4).step_by(2));
-    let named = BTreeSet::from_iter(units.filter_map(implicit_character));
-    let named = Vec::from_iter(
-        named
-            .into_iter()
-            .map(|character| u32::from(character).to_string()),
-    );
+    let named: BTreeSet<_> = units.filter_map(implicit_character).collect();
+    let named: Vec<_> = named
+        .into_iter()
+        .map(|character| u32::from(character).to_string())
+        .collect();
     if !named.is_empty() {
         let code = |index: &str| format!("CAST(ELT(1 + {index}, {}) AS UNSIGNED)", named.join(","));
         weights.extend(query_weights(connection, collation, named.len(), code, "TRUE").await?);

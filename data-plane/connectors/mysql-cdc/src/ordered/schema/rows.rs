@@ -43,7 +43,7 @@ pub(super) struct Mapped {
     key: TableId,
     map: Arc<TableMap>,
     view: Arc<View>,
-    /// Absent unless its own changes are sent.
+    /// `None` unless the table's own changes are sent.
     layout: Option<Layout>,
     triggers: Vec<Trigger>,
 }
@@ -153,6 +153,7 @@ fn fits(scope: &Scope, entry: &Entry, view: &View, map: &TableMap) -> bool {
         .iter()
         .filter(|index| scope.server.is_mariadb && index.kind == IndexKind::Unique);
     let extra = map.columns.get(columns.len()..);
+
     entry.is_known()
         && extra.is_some_and(|extra| {
             extra.len() <= hashes.count() && extra.iter().all(|column| column.kind == LONGLONG)

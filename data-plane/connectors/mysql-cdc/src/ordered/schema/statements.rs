@@ -218,7 +218,7 @@ fn rename(tables: &mut Tables, pairs: &[(TableId, TableId)]) {
         holders.extend(holder.map(|entry| (key, (entry.clone(), awaits_successor))));
     }
 
-    // By its new name, the name that each table had before the statement.
+    // Maps each table's new name to its name before the statement.
     let mut origins: BTreeMap<TableId, TableId> = BTreeMap::new();
     for (from, to) in pairs {
         let old_key = tables.key(from);

@@ -22,7 +22,7 @@ const MISPREDICTED: &str = "the server has another definition than the binlog ex
 
 pub(crate) struct Survey {
     pub(super) tables: BTreeMap<TableId, Shown>,
-    /// Whether it has all tables that were not tracked yet.
+    /// Whether the survey includes all tables that were not tracked yet.
     pub(super) is_listing: bool,
     pub(super) time_ms: i64,
 }
@@ -172,8 +172,15 @@ impl Entry {
 fn effects(shape: &Shape) -> BTreeSet<impl Ord + use<>> {
     let effect = |key: &ForeignKey| {
         let columns = key.columns.iter().filter_map(|name| shape.column(name));
-        let columns = Vec::from_iter(columns.map(|column| (column.id, column.r#type.collation.clone())));
-        let referenced = Vec::from_iter(key.parent_columns.iter().map(|name| name.to_lowercase()));
+        let columns: Vec<_> = columns
+            .map(|column| (column.id, column.r#type.collation.clone()))
+            .collect();
+        let referenced: Vec<_> = key
+            .parent_columns
+            .iter()
+            .map(|name| name.to_lowercase())
+            .collect();
+
         (
             columns,
             key.parent.clone(),

@@ -15,7 +15,7 @@ use super::state::{Entry, State};
 use crate::hash::stable_hash;
 
 /// Invariants:
-/// - Whoever gets mutable access to an entry also makes a catalog due.
+/// - Every method that returns an entry as mutable also makes a catalog due.
 /// - While no catalog is due, `stored` is absent or encodes `state`, apart from the start times of deferred drops.
 /// - A table whose definition may have changed is unconfirmed, and outdates the survey in flight.
 pub(super) struct Tables {
@@ -85,7 +85,7 @@ impl Tables {
         self.scope.key(name)
     }
 
-    /// By [`Self::key`].
+    /// The entries, by [`Self::key`].
     pub(super) fn entries(&self) -> &BTreeMap<TableId, Entry> {
         &self.state.entries
     }

@@ -29,6 +29,7 @@ fn open(stored: &str, entries: &[(&str, &str)]) -> Schema {
         ("table.exclude.list", r"db\.x.*"),
     ];
     let config = ConfigMap::from_iter(base.iter().chain(entries).copied());
+
     let server = Server {
         version: 80_400,
         collation: "utf8mb4_0900_ai_ci".to_owned(),
@@ -45,6 +46,7 @@ fn open(stored: &str, entries: &[(&str, &str)]) -> Schema {
         account: "u".to_owned(),
         collations: BTreeMap::new(),
     };
+
     let mut schema = Schema::new(scope, &config, stored, 1).unwrap();
     schema.publish();
     schema
@@ -127,18 +129,19 @@ impl Schema {
             }
             .to_owned();
         };
+
         let states = [
             (table.withheld.is_some(), "withheld"),
             (self.definition(old.id).is_none(), "waiting"),
             (table.generation != old.generation, "generation"),
             (table.refresh != old.refresh, "refresh"),
         ];
-        let columns = Vec::from_iter(
-            table
-                .columns
-                .iter()
-                .map(|column| format!("{}{}", column.name, column.id)),
-        );
+        let columns: Vec<_> = table
+            .columns
+            .iter()
+            .map(|column| format!("{}{}", column.name, column.id))
+            .collect();
+
         format!(
             "{} {}({})",
             states
@@ -276,6 +279,7 @@ fn surveys_correct_predictions_unless_a_statement_overtakes_them() {
         schema.request_survey();
         schema.run(meanwhile);
         schema.finish_survey(&shown);
+
         assert!(
             schema.fate(&old).starts_with(expected),
             "{shown}: {}",
@@ -342,7 +346,9 @@ fn hidden_column_stays_hidden_under_a_new_name_until_the_rules_change() {
                 schema.request_survey();
                 schema.finish_survey(&TABLE.replace("a varchar", "c varchar"));
             }
-            let (stored, withheld) = (schema.stored(), schema.table(table));
+
+            let stored = schema.stored();
+            let withheld = schema.table(table);
             let fix = open(&stored, &[rule]).table(table).withheld.expect(sql).fix;
             for columns in [fix.split('`').nth(1).unwrap(), "none"] {
                 assert!(
@@ -389,6 +395,7 @@ fn excluded_rows_stay_hidden_under_a_new_name_until_their_rule_is_removed() {
             });
             schema.publish();
         }
+
         let stored = schema.stored();
         for (rules, is_withheld) in [
             ("t: b = 1; other: b = 1", true),
@@ -413,6 +420,7 @@ fn row_condition_makes_tables_stale_only_if_a_cascade_passes_through_or_changes_
             "CREATE TABLE p (id int); CREATE TABLE m (id int, p int, FOREIGN KEY (p) REFERENCES p (id) ON DELETE {reaction}); \
              CREATE TABLE c (m int, FOREIGN KEY (m) REFERENCES m (id) ON DELETE CASCADE)"
         );
+
         let found = surveyed(&tables, &[("copy.where", rule)]).unfollowed_cascades();
         assert_eq!(
             String::from_iter(found.into_keys().map(|table| table.name)),
@@ -436,8 +444,11 @@ fn key_is_a_unique_index_of_required_columns_that_stay_distinct() {
 
 #[test]
 fn cascades_that_a_sink_cannot_follow_make_their_descendants_stale() {
-    let (delete, update) = ("ON DELETE CASCADE", "ON UPDATE CASCADE");
-    let (varchar, padded) = ("varchar(5) CHARSET latin1", "char(5) CHARSET latin1");
+    let delete = "ON DELETE CASCADE";
+    let update = "ON UPDATE CASCADE";
+    let varchar = "varchar(5) CHARSET latin1";
+    let padded = "char(5) CHARSET latin1";
+
     for (middle, types, reaction, stale) in [
         ("m", ["int", "int"], delete, ""),
         ("xm", ["int", "int"], delete, "c"),
@@ -457,6 +468,7 @@ fn cascades_that_a_sink_cannot_follow_make_their_descendants_stale() {
             "CREATE TABLE x (a {parent}); CREATE TABLE {middle} (id int, a {child}, FOREIGN KEY (a) REFERENCES x (a) {reaction}); \
              CREATE TABLE c (m int, FOREIGN KEY (m) REFERENCES {middle} (id) {delete} {update})"
         );
+
         let found = surveyed(&tables, &[MASK]).unfollowed_cascades();
         assert_eq!(
             Vec::from_iter(found.into_keys().map(|table| table.name)).join(" "),
