@@ -8,7 +8,7 @@ use towpath_connect::{ConnectorError, Result};
 use towpath_mysql_wire::{Connection, LogPosition};
 
 use super::connect::Server;
-use super::schema::{Schema, Survey};
+use super::schema::{CatalogSnapshot, Schema};
 use crate::database::Database;
 
 /// The shortest pause before a survey, which lets one cover several statements of a migration.
@@ -19,7 +19,7 @@ const LISTING_INTERVAL: Duration = Duration::from_secs(10);
 /// Takes effect when the stream has passed `end`, which was read last.
 pub(super) struct Check {
     pub(super) time: i64,
-    pub(super) survey: Option<Survey>,
+    pub(super) survey: Option<CatalogSnapshot>,
     pub(super) end: LogPosition,
 }
 

@@ -34,7 +34,7 @@ use self::foldings::Foldings;
 use self::rows::{Emit, Mapped, Maps};
 use self::server::{Request, Scope};
 use self::state::{Flaw, State};
-pub(crate) use self::surveys::Survey;
+pub(crate) use self::surveys::CatalogSnapshot;
 use self::tables::Tables;
 use crate::row_reader::hidden::{candidates, included};
 use crate::settings::Settings;
@@ -234,7 +234,7 @@ impl Schema {
     }
 
     /// Call this once the stream has passed the position that the binlog had after the survey.
-    pub(crate) fn adopt(&mut self, survey: Survey) {
+    pub(crate) fn adopt(&mut self, survey: CatalogSnapshot) {
         surveys::adopt(&mut self.tables, self.catalogs.children(), survey);
     }
 

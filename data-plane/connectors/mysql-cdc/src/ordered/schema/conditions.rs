@@ -8,7 +8,7 @@ use towpath_mysql_wire::{quote_identifier, quote_literal};
 use super::definition::View;
 use super::schedule::Mentioned;
 use super::state::Entry;
-use super::surveys::{Shown, Survey};
+use super::surveys::{CatalogSnapshot, Shown};
 use super::tables::Tables;
 use super::{Definition, Reload};
 
@@ -62,7 +62,7 @@ impl Entry {
 
 /// If a filtered table has vanished without a statement, as in a gap of the binlog, any table that has appeared
 /// without one may have its rows.
-pub(super) fn mark_possible_renames(tables: &mut Tables, survey: &Survey, mentioned: &Mentioned) {
+pub(super) fn mark_possible_renames(tables: &mut Tables, survey: &CatalogSnapshot, mentioned: &Mentioned) {
     let mut missing = survey
         .tables
         .iter()

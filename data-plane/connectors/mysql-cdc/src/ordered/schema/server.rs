@@ -11,7 +11,7 @@ use towpath_mysql_wire::{Connection, Error, Flavor, TextRow, quote_identifier};
 
 use super::state::Flaw;
 use super::statements::shadowed;
-use super::surveys::{Shown, Survey};
+use super::surveys::{CatalogSnapshot, Shown};
 use crate::auto_backfill::cascades::logs_cascades;
 use crate::settings::Settings;
 use crate::snapshot::tables::{is_table_missing, quoted};
@@ -167,13 +167,13 @@ impl Scope {
 }
 
 impl Request {
-    pub(crate) async fn read(mut self, connection: &mut Connection) -> Result<Survey> {
+    pub(crate) async fn read(mut self, connection: &mut Connection) -> Result<CatalogSnapshot> {
         // Modes such as `ANSI` hide parts of a definition.
         connection
             .query("SET lock_wait_timeout = 1, sql_mode = ''")
             .await?;
 
-        let mut survey = Survey {
+        let mut survey = CatalogSnapshot {
             tables: BTreeMap::new(),
             is_listing: self.expected.is_some(),
             time_ms: towpath_clock::now_ms(),

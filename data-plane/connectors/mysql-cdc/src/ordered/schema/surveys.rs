@@ -20,7 +20,7 @@ use super::tables::Tables;
 const SUCCESSOR_TIMEOUT_MS: i64 = 10_000;
 const MISPREDICTED: &str = "the server has another definition than the binlog explains";
 
-pub(crate) struct Survey {
+pub(crate) struct CatalogSnapshot {
     pub(super) tables: BTreeMap<TableId, Shown>,
     /// Whether the survey includes all tables that were not tracked yet.
     pub(super) is_listing: bool,
@@ -55,7 +55,7 @@ pub(super) fn request(tables: &mut Tables) -> Request {
     }
 }
 
-pub(super) fn adopt(tables: &mut Tables, children: &Children, survey: Survey) {
+pub(super) fn adopt(tables: &mut Tables, children: &Children, survey: CatalogSnapshot) {
     let Some(mentioned) = tables.end_survey() else {
         return;
     };

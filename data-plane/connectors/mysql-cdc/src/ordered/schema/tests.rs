@@ -92,7 +92,7 @@ impl Schema {
                 )
             })
             .collect();
-        self.adopt(Survey {
+        self.adopt(CatalogSnapshot {
             tables,
             is_listing: true,
             time_ms: 1,
@@ -102,7 +102,7 @@ impl Schema {
 
     fn show(&mut self, table: &str, shown: Shown, time_ms: i64) -> Catalog {
         self.request_survey();
-        self.adopt(Survey {
+        self.adopt(CatalogSnapshot {
             tables: [(name(table), shown)].into(),
             is_listing: true,
             time_ms,
@@ -388,7 +388,7 @@ fn excluded_rows_stay_hidden_under_a_new_name_until_their_rule_is_removed() {
                 (name("t"), Shown::Missing),
                 (name("u"), schema.tables.scope().parse("db", TABLE)),
             ];
-            schema.adopt(Survey {
+            schema.adopt(CatalogSnapshot {
                 tables: tables.into(),
                 is_listing: true,
                 time_ms: 1,
