@@ -75,7 +75,7 @@ pub(crate) struct Skipped {
     pub(crate) may_hold: MayHold,
 }
 
-/// The connectors that something skipped may define. `--prune` must not delete them.
+/// The connectors that a skipped file, directory or document may define. `--prune` must not delete them.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum MayHold {
     Nothing,
@@ -195,7 +195,7 @@ impl Input {
     }
 
     fn skip_unrecognized(&mut self, origin: String, found: Found) {
-        // It could be a connector's file that was truncated or encrypted.
+        // Unless the file is hidden, it could be a connector's file that was truncated or encrypted.
         let may_hold = if found == Found::Hidden {
             MayHold::Nothing
         } else {
@@ -270,7 +270,7 @@ fn parse_values(
     syntax: Option<Syntax>,
 ) -> Result<(Vec<Value>, Option<&'static str>), DocumentError> {
     let origin = origin.to_owned();
-    // In YAML, `//` is part of a value.
+    // Do not strip comments from YAML, where `//` is part of a value.
     let json = match syntax {
         Some(Syntax::Yaml) => text.to_owned(),
         _ => json_comments::blanked(text),
@@ -285,7 +285,7 @@ fn parse_values(
         }
     }
 
-    // An indented line may be part of a YAML string, as in a ConfigMap.
+    // Ignore indented lines, because they may be part of a YAML string, as in a ConfigMap.
     let assigns_class = |line: &str| {
         line.split_once('=')
             .is_some_and(|(key, _)| key.trim_end() == CLASS)

@@ -1,5 +1,5 @@
 //! Recognizes the errors of Kafka Connect and of older Towpath releases, which send no codes. This is the only place
-//! where kcctl decides by a message's text, and it is asked only about errors without a code. The texts are those of
+//! where kcctl decides by a message's text, and it is used only for errors without a code. The texts are those of
 //! released servers, so they do not change when a message is reworded.
 
 use towpath_types::ErrorCode;

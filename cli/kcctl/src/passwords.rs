@@ -59,7 +59,7 @@ pub(crate) fn restore(url: &mut String, stored: &ConnectorConfig) {
     let password = stored
         .get("database.password")
         .or(stored.get("connection.password"));
-    // A config provider reference cannot be percent-encoded.
+    // Skip a password that is a config provider reference, because it cannot be percent-encoded.
     if let Some(password) = password.filter(|password| !password.contains("${"))
         && Login::without_password(url).is_some()
     {
@@ -67,7 +67,7 @@ pub(crate) fn restore(url: &mut String, stored: &ConnectorConfig) {
     }
 }
 
-/// Returns the password that `given`, which may be empty, or the environment has for a stored source.
+/// Returns the password for a stored source, taken from `given`, which may be empty, or from the environment.
 pub(crate) fn for_removal(printer: &Printer, given: &str, stored_url: &str, user: &str) -> Option<String> {
     let stored = format!("{stored_url}?user={}", percent_encode(user.as_bytes(), ENCODED));
     let url = if given.is_empty() { &stored } else { given };
@@ -239,7 +239,8 @@ fn find_password(file: &str, key: &[String; 4]) -> Option<String> {
     password.filter(|password| !password.is_empty())
 }
 
-/// Like libpq, this also accepts the unescaped colons of an IPv6 address.
+/// Strips a field that matches `wanted` from the start of a `.pgpass` line. Like libpq, this also accepts the unescaped
+/// colons of an IPv6 address.
 fn strip_field<'a>(mut line: &'a str, wanted: &str) -> Option<&'a str> {
     for c in wanted.chars() {
         line = line.strip_prefix('\\').unwrap_or(line).strip_prefix(c)?;

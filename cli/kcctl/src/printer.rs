@@ -227,7 +227,8 @@ impl Live {
         }
         self.frame = (self.frame + 1) % FRAMES.len();
         let frame = FRAMES[self.frame];
-        // A line that wraps could not be erased. Some terminals report a width of 0.
+        // Truncate to the terminal's width, because a line that wraps could not be erased. Some terminals report a
+        // width of 0.
         let width = crossterm::terminal::window_size().map_or(0, |size| usize::from(size.columns));
         let room = width.checked_sub(SPINNER_COLUMNS).unwrap_or(usize::MAX);
         let text: String = self.activity.chars().take(room).collect();

@@ -22,10 +22,10 @@ pub(crate) struct Session<'a> {
     pub(crate) url: String,
     /// How long to wait for an operation to complete.
     pub(crate) timeout: Duration,
-    /// Set when a command first needs to know.
+    /// Whether the cluster is Towpath. Set when a command first needs to know.
     pub(crate) is_towpath: OnceCell<bool>,
-    /// False from the start with a password or token: the operator cannot use a cluster with logins, whose audit log
-    /// would record a tenant's attempt to list the workers.
+    /// Whether to look for the operator. False from the start with a password or token, because the operator cannot use
+    /// a cluster with logins, and the audit log would record a tenant's attempt to list the workers.
     pub(crate) should_look_for_operator: Cell<bool>,
     /// The configuration warnings that the command has printed, by connector.
     pub(crate) printed_warnings: RefCell<BTreeMap<String, Vec<ConfigWarning>>>,

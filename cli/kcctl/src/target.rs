@@ -103,7 +103,7 @@ impl Target {
         std::iter::once(&self.url).chain(&self.fallbacks)
     }
 
-    /// Parses comma-separated URLs. A comma that no scheme follows belongs to a password or a path.
+    /// Parses comma-separated URLs. A comma that is not followed by a scheme belongs to a password or a path.
     pub(crate) fn parse(text: &str) -> Result<Self, TargetError> {
         let parts: Vec<_> = text.split(',').collect();
         let urls = parts.chunk_by(|_, next| !next.contains("://"));

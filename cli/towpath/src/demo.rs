@@ -191,7 +191,8 @@ impl Demo<'_> {
         }
     }
 
-    /// A task's status can reach the control plane later than its first records reach the file.
+    /// Whether the tasks are reported as running. A task's status can reach the control plane later than its first
+    /// records reach the file.
     async fn are_tasks_running(&self) -> Result<bool, DemoError> {
         for name in [SOURCE, SINK] {
             if self.api.task_states(name).await? != [UnitState::Running] {

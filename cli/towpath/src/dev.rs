@@ -115,10 +115,12 @@ pub(crate) async fn run(
 
     let mut config = worker_config(broker.bootstrap_servers());
     if broker.is_built_in() {
-        // The built-in broker takes almost the whole session timeout for each rebalance, such as after a new topic.
+        // Shorten the session timeout, because the built-in broker takes almost all of it for each rebalance, such as
+        // after a new topic.
         config.insert("consumer.session.timeout.ms", "6000");
         config.insert("consumer.heartbeat.interval.ms", "1000");
-        // It also delays an empty fetch for the whole wait, even if records arrive meanwhile.
+        // Shorten the fetch wait, because the built-in broker delays an empty fetch for all of it, even if records
+        // arrive meanwhile.
         config.insert("consumer.fetch.max.wait.ms", "50");
     }
 

@@ -99,7 +99,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Sets the name that `ps` and `pkill` use. Only Linux has this file.
+/// Sets the name that `ps` and `pkill` use. This works only on Linux.
 fn set_process_name(name: &str) {
     let _best_effort = std::fs::write("/proc/self/comm", name);
 }
@@ -206,7 +206,7 @@ fn ignores_hangup() -> bool {
     match mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()) {
         // SIGHUP is signal 1.
         Some(mask) => mask & 1 != 0,
-        // Only Linux has that file, but `nohup` never leaves standard output on a terminal.
+        // Only Linux exposes the signal mask. Elsewhere, rely on `nohup` never leaving standard output on a terminal.
         None => !std::io::stdout().is_terminal(),
     }
 }

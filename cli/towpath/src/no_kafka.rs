@@ -89,7 +89,7 @@ pub(crate) async fn open(
     // The cluster gets no identity, so that it can later move to any Kafka cluster and `group.id`.
     settings.group_id.clear();
     let log = retry_while_full(data_dir, || attach_log(data_dir, settings)).await?;
-    // The log has given up its space by now. Without space, the control plane would fail to start.
+    // Check for free space now that the log has released its own. Without space, the control plane would fail to start.
     let checked = retry_while_full(data_dir, || check_space(data_dir)).await;
     checked.map_err(|error| NoKafkaError::Directory(data_dir.to_owned(), error))?;
     Ok(log)
@@ -125,7 +125,8 @@ pub(crate) fn attach_log(
     data_dir: &Path,
     settings: &mut WorkerSettings,
 ) -> Result<Arc<dyn KafkaClients>, NoKafkaError> {
-    // The control plane stores passwords here, and restricts only a directory that it creates.
+    // Create the directory as private, because the control plane stores passwords here, and restricts access only to a
+    // directory that it creates itself.
     let created = DirBuilder::new().recursive(true).mode(0o700).create(data_dir);
     created.map_err(|error| NoKafkaError::Directory(data_dir.to_owned(), error))?;
     let limit = settings.config.get(LOG_MAX_BYTES);

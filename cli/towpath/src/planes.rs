@@ -15,11 +15,11 @@ use crate::addresses::local;
 
 /// How long the worker may take to register.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// The lease with storage on disk. No other worker could take over, so a short lease would only stop the tasks when the
-/// disk is slow.
+/// The worker lease when the control plane stores its state on disk. It is long because no other worker could take
+/// over, so a short lease would only stop the tasks when the disk is slow.
 const DISK_LEASE: Duration = Duration::from_secs(20);
-/// The drain deadline with storage on disk. The worker stops first, so checks in progress cannot finish, and would only
-/// delay Ctrl-C.
+/// The drain deadline when the control plane stores its state on disk. It is short because the worker stops first, so
+/// checks in progress cannot finish and would only delay Ctrl-C.
 const DISK_DRAIN_DEADLINE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
@@ -37,7 +37,7 @@ pub(crate) enum PlanesError {
 }
 
 pub(crate) struct PlanesOptions {
-    /// If empty, no other process can use the API.
+    /// The addresses of the REST API. If empty, no other process can use the API.
     pub(crate) rest_listeners: Vec<(String, Protection)>,
     pub(crate) grpc_address: String,
     pub(crate) settings: WorkerSettings,
@@ -64,7 +64,7 @@ pub(crate) struct Planes {
 }
 
 impl Planes {
-    /// Starts both and waits until the worker is registered.
+    /// Starts the control plane and the worker, and waits until the worker is registered.
     pub(crate) async fn start(options: PlanesOptions) -> Result<Self, PlanesError> {
         Self::start_with(options, |_, _| std::future::ready(Ok(()))).await
     }

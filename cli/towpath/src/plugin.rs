@@ -80,7 +80,8 @@ pub(crate) async fn run(
         PluginCommand::Install(args) => install(args, printer, &stop).await,
         PluginCommand::Setup => setup(printer, &stop).await,
     };
-    // Ctrl-C also reaches the child processes, whose failure would otherwise be reported as the cause.
+    // Report a cancellation as such. Ctrl-C also reaches the child processes, whose failure would otherwise be reported
+    // as the cause.
     outcome.map_err(|error| {
         if stop.is_cancelled() {
             InstallError::Interrupted
@@ -106,7 +107,8 @@ async fn install(
     let source = Source::parse(&args.source, args.repository.as_deref())?;
     let expected = args.checksum.as_deref().map(Checksum::parse).transpose()?;
     let folder = plugin_folder(args.dir)?;
-    // Declared before the host, whose staging folder must be removed first: they can share a new parent folder.
+    // Declare this before `host`, so that the host's staging folder is removed first. The two can share a newly created
+    // parent folder.
     let staging = Staging::create(&folder)?;
     let mut host = None;
     if !args.files_only {
@@ -154,7 +156,7 @@ async fn install(
     }
     let mut target = folder.join(&fetched.name);
     if target.symlink_metadata().is_ok() {
-        // Other content has this name, and its jars may be in use.
+        // Choose another name, because a different installation has this one and its jars may be in use.
         target = folder.join(format!("{}-{}", fetched.name, Checksum::abbreviate(&receipt)));
     }
     staging::publish(&staged, &target)?;
@@ -203,7 +205,8 @@ async fn fetch(
             }
             let mut published = None;
             if !has_checksum {
-                // Servers refuse an unknown file in many ways. `verify` reports that no checksum was found.
+                // Ignore errors, because servers refuse an unknown file in many ways. `verify` reports that no checksum
+                // was found.
                 published = downloader.published_checksum(&url).await.unwrap_or_default();
             }
             Ok(Fetched {

@@ -86,7 +86,7 @@ async fn serve(
     stop: CancellationToken,
 ) -> Result<ExitCode, ReplicateError> {
     towpath_worker::raise_file_limit();
-    // Opening the real directory would start its pipeline.
+    // Use a temporary directory for a dry run, because opening the real directory would start its pipeline.
     let temporary = copy.is_dry_run().then(tempfile::tempdir).transpose();
     let temporary = temporary.map_err(|error| ReplicateError::Directory(std::env::temp_dir(), error))?;
     let data_dir = match (&temporary, &args.data_dir) {
@@ -176,7 +176,8 @@ impl ProcessArgs {
     }
 }
 
-/// The image sets the variables for every command, so they alone must not open an API that has no login.
+/// Returns the listen address of an API. The address variables apply only if a port flag is given. The container image
+/// sets them for every command, so they alone must not open an API that has no login.
 fn listen_address(endpoint: Endpoint, port: Option<u16>) -> Result<String, AddressError> {
     match port {
         Some(_) => endpoint.address(port),

@@ -210,7 +210,8 @@ async fn run_worker(
     twin.map_or(Ok(()), |twin| Err(twin.into()))
 }
 
-/// Waits until the worker is registered. A starting node relaxes some checks, so its start does not wait for long.
+/// Waits until the worker is registered. The node is marked as started after at most `START_TIMEOUT`, because a node
+/// relaxes some checks while it is starting.
 async fn register(node: &Node, worker: &mut RunningWorker) {
     let registered = tokio::time::timeout(START_TIMEOUT, worker.wait_registered()).await;
     node.embedding.set_lacks_worker(registered.is_err());

@@ -149,13 +149,14 @@ fn address(listener: &Listener, settings: &WorkerSettings) -> Result<String, Add
     }
 }
 
-/// `listeners` replaces the variables of both APIs, so that several processes can share a machine.
+/// Returns the gRPC listen address. If `listeners` is set, the address variables of both APIs are ignored, so that
+/// several processes can share a machine.
 fn grpc_address(settings: &WorkerSettings) -> Result<String, AddressError> {
     if GRPC.configured().is_some() {
         if !has_listeners(settings) {
             return GRPC.address(None);
         }
-        // The container image always sets the variable, so this is no warning.
+        // Log at info level rather than warn, because the container image always sets the variable.
         tracing::info!(
             "`{}` has no effect, because `listeners` is set; remove that key to serve gRPC at the variable's address",
             GRPC.variable

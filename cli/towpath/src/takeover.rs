@@ -99,7 +99,7 @@ impl Takeover {
         takeover
     }
 
-    /// Checks nothing, for a server without Kafka.
+    /// Creates a takeover that checks nothing, for a server without Kafka.
     pub(crate) fn disabled() -> Self {
         let takeover = Self::default();
         takeover.progress.kafka_reached.cancel();
@@ -155,7 +155,8 @@ impl Takeover {
     }
 }
 
-/// A node that joins a group learns the group's ID from the first message of the leader.
+/// Waits until the cluster ID is known. A node that joins a group learns the group's ID only from the leader's first
+/// message.
 async fn wait_for(cluster_id: ClusterIdReader) -> String {
     loop {
         if let Some(id) = cluster_id() {

@@ -23,7 +23,8 @@ const KEPT_KEYS: [&str; 6] = [
     UNIQUE,
     NAMESPACES,
 ];
-/// Keeps the configuration small. The topics of further schemas get a hash.
+/// The maximum number of namespaces, which keeps the configuration small. The topic names of further schemas get a
+/// hash.
 const MAX_NAMESPACES: usize = 1_000;
 
 impl Pipeline {
@@ -49,12 +50,13 @@ impl Pipeline {
         }
     }
 
-    /// The server's engine, if validation advises another class than that of the URL.
+    /// Returns the server's engine, if validation recommends a connector class other than the one for the URL.
     pub(crate) fn detected_engine(&self, infos: &Validation) -> Option<Engine> {
         self.other_engine().filter(|_| infos.has_cause(OTHER_ENGINE))
     }
 
-    /// Returns whether the TLS mode has yet to be chosen, because MariaDB's class lacks MySQL's default, `preferred`.
+    /// Switches the source to `engine`. Returns whether the TLS mode has yet to be chosen, because MariaDB's class
+    /// lacks MySQL's default, `preferred`.
     pub(crate) fn switch_engine(&mut self, engine: Engine) -> bool {
         let config = &mut self.source.config;
         let mode = config

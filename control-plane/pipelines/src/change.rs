@@ -94,8 +94,8 @@ pub async fn change(
     report.finish(outcome)
 }
 
-/// Edits and checks the pipeline, and returns the tables that it had before. Tables and rules change together, so that an
-/// added table is never loaded without its condition.
+/// Edits and checks the pipeline, and returns the tables that it had before. Tables and rules change together, so that
+/// an added table is never loaded without its condition.
 async fn plan(
     cluster: &dyn Cluster,
     checker: &mut Checker<'_>,
@@ -212,7 +212,8 @@ impl Edit {
         }
     }
 
-    /// Whether each table is in one of the source's revisions. Its copy is then this pipeline's own.
+    /// Whether each table is selected by one of the source's revisions. If so, the table's copy belongs to this
+    /// pipeline.
     fn were_selected(&self, tables: &[Table], revisions: &[Arc<ConnectorConfig>]) -> bool {
         let selections: Vec<_> = revisions
             .iter()
@@ -228,7 +229,8 @@ impl Edit {
         tables.all(|table| selections.iter().any(|selection| selection.may_select(&table)))
     }
 
-    /// Without their parent, PostgreSQL's partitions are selected by their own names.
+    /// Reports tables that a removal would start to copy. Once their parent is removed, PostgreSQL's partitions are
+    /// selected by their own names.
     fn report_unrequested(&self, before: &[Table], report: &mut Report) {
         let before: BTreeSet<_> = before.iter().collect();
         let is_requested = |table: &Glob| self.added.iter().any(|glob| glob.covers(table));
@@ -245,7 +247,8 @@ impl Edit {
         }
     }
 
-    /// A glob may be meant for future tables, and a removal may be repeated, so most of these findings are warnings.
+    /// Reports globs that match no table. Most of these findings are only warnings, because a glob may be meant for
+    /// future tables, and a removal may be repeated.
     fn report_unmatched(&self, before: &[Table], report: &mut Report) {
         let tables: Vec<_> = report.tables.iter().chain(before).map(Glob::from_table).collect();
         let is_unmatched = |glob: &&Glob| !tables.iter().any(|table| glob.covers(table));
@@ -294,7 +297,7 @@ async fn store(
     pipeline: &Pipeline,
 ) -> Result<(), ClusterError> {
     let mut is_partial = false;
-    // Until the source has switched too, a rollback of the sink is harmless.
+    // Update the sinks first, because rolling a sink back is harmless until the source has switched too.
     for connector in pipeline.sinks.iter().chain([&pipeline.source]) {
         let patch = patch(connector, stored);
         if patch.is_empty() {
@@ -318,7 +321,7 @@ async fn store(
     Ok(())
 }
 
-/// Returns only the changed keys, so that storing them keeps a concurrent change of others.
+/// Returns only the changed keys, so that storing them does not undo a concurrent change of other keys.
 fn patch(connector: &Connector, stored: &StoredConnectors) -> ConnectorConfig {
     let (before, after) = (&stored[&connector.name].config, &connector.config);
     let changed = before

@@ -22,7 +22,7 @@ use crate::tables::{INCLUDE_LIST, Table};
 use crate::types;
 use crate::validation::Validation;
 
-/// PostgreSQL's validation recommends this key's own value if that slot exists.
+/// The slot's key. If the configured slot exists, PostgreSQL's validation returns its name as a recommended value.
 const SLOT: &str = "slot.name";
 
 /// PostgreSQL's validation recommends a script for this key if the event trigger that it requires is missing.
@@ -31,7 +31,7 @@ const TRIGGER: &str = "publication.identity.trigger";
 /// A source reports a missing or rejected password at this key. A sink reports it at its URL, with a code.
 const SOURCE_PASSWORD: &str = "database.password";
 
-/// The most topics that a source is asked to check, which keeps the request small.
+/// The maximum number of topics that a source is asked to check, which keeps the request small.
 const MAX_CHECKED_TOPICS: usize = 1_000;
 
 const BACKFILL: &str = "auto.backfill";
@@ -142,7 +142,8 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    /// With a topic per table, a sink cannot request the rows that its target lacks. `keeps_target` is `None` for a new sink.
+    /// Warns that the target may lack existing rows, because with a topic per table, a sink cannot request them.
+    /// `keeps_target` is `None` for a new sink.
     fn warn_of_missing_rows(&mut self, pipeline: &Pipeline, keeps_target: Option<bool>) {
         let source = &pipeline.source.name;
         let sink = &pipeline.sink().name;
@@ -162,7 +163,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Returns the tables that get a topic.
+    /// Checks the source, and returns the tables that get a topic.
     async fn check_source(&mut self, pipeline: &mut Pipeline) -> Result<Vec<Table>, ClusterError> {
         let Some(mut infos) = self.detect_source(pipeline).await? else {
             return Ok(Vec::new());
@@ -174,10 +175,10 @@ impl<'a> Checker<'a> {
             pipeline.adapt(&infos, &tables);
         }
 
-        // A worker without this key cannot check topics either.
+        // Check the topics only if the worker defines this key, because a worker without it cannot check topics either.
         if infos.defines(UNIQUE) && !tables.is_empty() {
             let mut config = pipeline.source.config.clone();
-            // A transform may rename the topics.
+            // Check no topics if the source has transforms, because a transform may rename them.
             let count = if config.contains_key("transforms") {
                 0
             } else {
@@ -195,7 +196,8 @@ impl<'a> Checker<'a> {
                 .unwrap_or(infos);
             self.keep_worker_settings(&mut pipeline.source, &mut infos);
 
-            // The broker can run only ordered copies. The output of a dry run may be for another cluster.
+            // These warnings mean that the broker can run only ordered copies. A dry run only warns, because its output
+            // may be for another cluster.
             for warning in infos
                 .warnings
                 .extract_if(.., |warning| warning.key == copy::ORDERED)
@@ -287,7 +289,8 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// A new source would replay the old changes in an existing slot, and take them from any pipeline that still needs them.
+    /// Reports a new source's slot if it already exists. The source would replay the slot's old changes, and take them
+    /// from any pipeline that still needs them.
     fn check_slot(&mut self, name: &str, infos: &Validation) {
         let is_reported = infos.errors().any(|(key, _)| key == SLOT)
             || infos.warnings.iter().any(|warning| warning.key == SLOT);
@@ -373,7 +376,8 @@ impl<'a> Checker<'a> {
         let sink = &mut pipeline.sinks[0];
         let mut answer = self.validate(sink, config.clone(), RELOAD, check).await?;
 
-        // The workers of earlier releases check only `topics`.
+        // Retry with the names in `topics` if the worker ignored them, because workers of earlier releases check only
+        // that key.
         if answer
             .as_ref()
             .is_some_and(|infos| infos.target.ignored_target_names)
@@ -444,7 +448,8 @@ impl<'a> Checker<'a> {
         self.report_leftover(finding.with_code(Code::OccupiedTarget).with_fix(fix));
     }
 
-    /// A dry run only warns, because its output is how a deleted pipeline is continued.
+    /// Reports something that an earlier pipeline left behind. A dry run only warns, because its output is used to
+    /// continue a deleted pipeline.
     fn report_leftover(&mut self, finding: Finding) {
         match self.occupied {
             Severity::Error => self.report.error(finding),
@@ -468,14 +473,14 @@ impl<'a> Checker<'a> {
             let answer = match self.cluster.validate(&config, check).await {
                 Ok(answer) => answer.map(|answer| Validation::from_answer(answer, check)),
                 Err(error) if error.is_transient() => return Err(error),
-                // The other end is still checked.
+                // Report the error and continue, so that the other end is still checked.
                 Err(error) => {
                     self.report.error(Finding::from_refusal(&name, error));
                     return Ok(None);
                 }
             };
 
-            // A tenant's refusal has only the common keys.
+            // Also accept a result with errors, because a refusal by the tenant's rules defines only the common keys.
             let is_usable = |infos: &Validation| infos.defines(needed) || infos.errors().next().is_some();
             let Some(mut infos) = answer.filter(is_usable) else {
                 let message = format!(
@@ -514,7 +519,7 @@ impl<'a> Checker<'a> {
 
     fn report_validation(&mut self, name: &str, infos: &Validation) {
         let stage = self.stage;
-        // These findings name keys that the user has not written.
+        // Hide the findings that no table matches, because they name keys that the user has not written.
         let is_shown = |message: &str| infos.cause_of(message) != Some(NO_TABLE);
         let keyed = |key: &str, message: &str| {
             let finding = Finding::new(name, format!("`{key}`: {message}")).with_key(key);
@@ -556,7 +561,7 @@ impl<'a> Checker<'a> {
     }
 }
 
-/// Whether a name stays the same as an entry of a list setting.
+/// Whether a name can be an entry of a list setting without being changed.
 fn is_listable(name: &str) -> bool {
     !name.contains(',') && !name.contains("${") && name.trim() == name
 }

@@ -14,7 +14,7 @@ pub type StoredConnectors = BTreeMap<String, StoredConnector>;
 
 #[derive(Debug, Clone)]
 pub struct StoredConnector {
-    /// Masked unless the caller may edit the connector.
+    /// The configuration. Its secrets are masked unless the caller may edit the connector.
     pub config: Arc<ConnectorConfig>,
     pub state: TargetState,
 }
@@ -66,7 +66,8 @@ pub trait Cluster: Sync {
     /// If the caller may not edit this connector. No other method checks a role.
     fn require_editor(&self, connector: &str) -> Result<(), ClusterError>;
 
-    /// Why these connectors together would exceed a tenant's quota, if they would. Validation counts only one.
+    /// Why these connectors together would exceed a tenant's quota, if they would. Validation counts only one connector
+    /// at a time.
     fn exceeded_quota(&self, connectors: &[(&str, &ConnectorConfig)]) -> Option<String>;
 
     /// The targets of the connected workers. After a leader change, this waits for a worker.

@@ -38,7 +38,8 @@ pub(crate) fn differences(pipeline: &Pipeline, stored: &StoredConnectors) -> Vec
     pipeline.connectors().filter_map(difference).collect()
 }
 
-/// Finds a stored connector in the other format. Only a switch may change that, because the sink must take over the target.
+/// Reports a stored connector that is in the other format. Only a switch may change the format, because the sink must
+/// take over the target.
 pub(crate) fn other_format(pipeline: &Pipeline, stored: &StoredConnectors) -> Option<Finding> {
     let mut existing = pipeline
         .connectors()
@@ -84,7 +85,8 @@ fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
         _ if ["name", SOURCE_KEY].contains(key) => false,
         _ if updates.contains_key(key) => false,
         None => wanted.config.contains_key(key) && !is_optional(key),
-        // The resources of `--strimzi` spell out this default, and have references instead of passwords.
+        // Ignore what the resources of `--strimzi` change: they spell out this default, and have references instead of
+        // passwords.
         Some("1") if *key == TASKS && !wanted.config.contains_key(key) => false,
         Some(value) if value.starts_with(SECRET_REFERENCE) && is_secret(key) => false,
         value => value != wanted.config.get(key),
@@ -109,7 +111,8 @@ pub(crate) fn updates(wanted: &Connector, stored: &StoredConnector) -> Connector
         .filter_map(|(key, value)| Some((key, value?)));
     let passwords = settings.filter(|(key, new)| {
         let old = stored.config.get(key).unwrap_or_default();
-        // A password that is kept in a config provider must not end up in the configuration.
+        // Never replace a reference with a literal, because a password that is kept in a config provider must not end
+        // up in the configuration.
         is_password(key) && old != *new && (is_reference(new) || !is_reference(old))
     });
     passwords
@@ -117,7 +120,8 @@ pub(crate) fn updates(wanted: &Connector, stored: &StoredConnector) -> Connector
         .collect()
 }
 
-/// Returns the sink's cast rules if they add to the stored ones. A forgotten rule must not retype or park a table.
+/// Returns the sink's cast rules only if they add to the stored ones, so that a rule that the user forgot to repeat
+/// does not retype or park a table.
 fn extended_casts<'a>(sink: &'a Connector, stored: &StoredConnector) -> Option<&'a str> {
     let new = sink.config.get(CASTS)?;
     let old = stored.config.get(CASTS).unwrap_or_default();

@@ -54,7 +54,8 @@ pub(crate) async fn run(
             Ok(())
         }
         StartError::Cluster(error) if left.is_empty() => Err(ClusterError { message, ..error }),
-        // A client that retried would find the stopped connectors, and report them as unchanged.
+        // Use status 500 without a code, so that the client does not retry. A retry would find the stopped connectors,
+        // and report them as unchanged.
         StartError::Cluster(_) => Err(ClusterError {
             status: 500,
             code: None,
@@ -96,7 +97,8 @@ async fn start(
     }
 
     for Connector { name, .. } in [&sinks, source.as_slice()].concat() {
-        // A connector inherits the known loss of a deleted one, but this pipeline starts with empty topics and targets.
+        // Acknowledge any known loss that the connector inherits from a deleted one, because this pipeline starts with
+        // empty topics and targets.
         cluster.apply(name, Step::AcknowledgeLoss).await?;
         cluster.apply(name, Step::Resume).await?;
     }
@@ -158,8 +160,9 @@ async fn clear_source_offset(
     Ok(())
 }
 
-/// Kafka forgets a group's offsets when their topic is deleted, but the JDBC sink's offsets table does not, and the sink
-/// would report lost records, or without topic IDs skip as many records of the new topic.
+/// Clears the offsets that an earlier sink has stored in the target. Kafka forgets a group's offsets when their topic
+/// is deleted, but the JDBC sink's offsets table does not. The sink would then report lost records or, without topic
+/// IDs, skip the new topic's records up to the old offset.
 async fn clear_sink_offsets(cluster: &dyn Cluster, sink: &Connector) -> Result<(), ClusterError> {
     if sink.config.get("offsets.table").is_none_or(str::is_empty) && !sink.config.is_ordered_copy() {
         return Ok(());

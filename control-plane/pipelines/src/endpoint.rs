@@ -100,7 +100,7 @@ impl Engine {
 }
 
 impl Endpoint {
-    /// A built-in scheme takes precedence over those of `targets`.
+    /// Parses a URL. A built-in scheme takes precedence over the schemes of `targets`.
     pub(crate) fn parse(url: &str, targets: &[DeclaredTarget]) -> Result<Self, UrlError> {
         let examples = targets.iter().map(|target| target.declaration.example.clone());
         let unknown = || UrlError::Scheme(examples.clone().collect());
@@ -114,8 +114,8 @@ impl Endpoint {
             .or_else(|| Some((Engine::Declared, declared?.declaration.clone())))
             .ok_or_else(unknown)?;
 
-        // An unencoded `/` or `?` in a password would otherwise turn its parts into the host and the database.
-        // A JDBC URL has its login in the query, where the drivers accept `@`.
+        // Reject `@` in the path or query: an unencoded `/` or `?` in a password would turn its parts into the host and
+        // the database. A JDBC URL may have `@` in its query, because its login is there and the drivers accept that.
         let has_at = |part| split_once(part, '@').is_some();
         if has_at(url.path) || (has_at(url.query) && (driver.is_none() || !url.login.is_empty())) {
             return Err(UrlError::Delimiter);
@@ -185,7 +185,8 @@ impl Endpoint {
             let (pair, after) = split_once(rest, '&').unwrap_or((rest, ""));
             rest = after;
             let (written, value) = pair.split_once('=').unwrap_or((pair, ""));
-            // Text after an unencoded `&` may be a part of the password, and text that ends in `=` a key.
+            // Do not show an unknown parameter that may be secret. Text after an unencoded `&` may be a part of the
+            // password, and text that ends in `=` may be a key.
             let is_shown = !follows_secret && !matches!(value, "" | "=");
             let name = self
                 .find_property(written)
@@ -274,7 +275,7 @@ fn decode(text: &str) -> Result<String, UrlError> {
         from = range.end;
         decoded += text.get(range).unwrap_or_default();
     }
-    // A configuration value cannot escape a reference.
+    // Reject text that decodes to a reference, because a configuration value has no way to escape one.
     if references::ranges(&decoded).len() > raw.len() {
         return Err(UrlError::EncodedReference);
     }

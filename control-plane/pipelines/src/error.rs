@@ -1,4 +1,4 @@
-//! Invalid requests. No error repeats a URL or a setting's value, which may have a password.
+//! The errors for invalid requests. No error repeats a URL or a setting's value, which may contain a password.
 
 use towpath_types::Chain;
 

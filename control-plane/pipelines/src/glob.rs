@@ -5,12 +5,13 @@ use std::fmt;
 use crate::error::{Field, RequestError};
 use crate::tables::Table;
 
-/// These limits bound the cost of comparing each glob with all others.
+/// The maximum number of globs, which bounds the cost of comparing each glob with all others.
 pub(crate) const MAX_GLOBS: usize = 5_000;
 pub(crate) const MAX_LENGTH: usize = 128;
 
 const ANY_TEXT: &str = ".*";
-/// A wildcard in the schema must not match a part of a table name that has a dot.
+/// The expression for a wildcard in the schema. It excludes dots, so that it cannot match a part of a table name that
+/// has a dot.
 const ANY_SCHEMA: &str = "[^.]*";
 
 #[derive(Debug, Clone)]
@@ -131,7 +132,7 @@ pub(crate) fn parse_lists(
             }
         }
 
-        // The last backslash has escaped the terminating comma.
+        // Reject leftover text, which means that a trailing backslash has escaped the terminating comma.
         if !part.is_empty() {
             return Err(RequestError::Glob(field));
         }
@@ -139,7 +140,7 @@ pub(crate) fn parse_lists(
     Ok(globs)
 }
 
-/// Keeps an escaped space at the end.
+/// Trims a list, but keeps an escaped space at the end.
 fn trim(list: &str) -> &str {
     let backslashes = list
         .trim()
@@ -164,7 +165,8 @@ fn is_plain(character: char) -> bool {
 fn write(tokens: &[Token], any: &str) -> String {
     let text = |token: &Token| match *token {
         Token::Literal(character) if is_plain(character) => character.to_string(),
-        // A code point has no meaning in a regular expression, in a comma-separated list, or for config providers.
+        // Write other characters as code point escapes, which have no special meaning in a regular expression, in a
+        // comma-separated list, or for config providers.
         Token::Literal(character) => format!(r"\x{{{:x}}}", u32::from(character)),
         Token::One => ".".to_owned(),
         Token::Any => any.to_owned(),

@@ -3,7 +3,7 @@
 
 use towpath_types::ErrorCode;
 
-/// The code that a current worker sends with the validation failure that an older one words like this.
+/// Maps an older worker's validation message to the code that a current worker sends for the same failure.
 pub(crate) fn error_code(message: &str) -> Option<ErrorCode> {
     message
         .contains("this connector needs Kafka")

@@ -11,9 +11,9 @@ pub struct Members {
     /// The source's `topic.prefix`.
     pub name: String,
     pub source: String,
-    /// The source's format. A sink has the other one if a switch was interrupted.
+    /// Whether the source has the ordered format. A sink can have the other format if a switch was interrupted.
     pub is_ordered: bool,
-    /// Empty if they have been deleted.
+    /// The sinks. Empty if they have been deleted.
     pub sinks: Vec<String>,
 }
 
@@ -26,7 +26,8 @@ impl Members {
     }
 }
 
-/// The `topics.regex` of a sink in the default format. Only the topics of tables have two more parts.
+/// The `topics.regex` of a sink in the default format. It matches only table topics, which alone have two more name
+/// parts after the prefix.
 pub fn table_topics(name: &str) -> String {
     format!(r"{name}\..+\..+")
 }
@@ -69,8 +70,9 @@ fn source_of(sink: &str, config: &ConnectorConfig) -> Option<String> {
     (config.get("topics.regex")?.trim() == table_topics(name)).then(|| format!("{name}-source"))
 }
 
-/// Distinguishes a pipeline that has lost its sink from an ordinary CDC source, whose topics must not be deleted. Every
-/// planned filter excludes the sink's offsets table.
+/// Whether the source was created for a pipeline, judging by its filter: every generated filter excludes the sink's
+/// offsets table. This distinguishes a pipeline that has lost its sink from an ordinary CDC source, whose topics must
+/// not be deleted.
 fn is_planned(source: &ConnectorConfig) -> bool {
     source
         .get("table.include.list")

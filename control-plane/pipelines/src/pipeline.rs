@@ -27,7 +27,7 @@ const TABLE_FORMAT: &str = "table.name.format";
 const MAX_NAME_LENGTH: usize = 64;
 /// How much of the name fits into a slot name, which PostgreSQL limits to 63 bytes.
 const SLOT_NAME_PART: usize = 40;
-/// Server IDs have this bit, to avoid the small numbers that people assign.
+/// A bit that is set in every generated server ID, to avoid the small numbers that people assign.
 const SERVER_ID_BIT: u32 = 1 << 30;
 
 pub(crate) struct Pipeline {
@@ -36,7 +36,7 @@ pub(crate) struct Pipeline {
     /// The first target's engine. `None` if the URL of a stored sink does not show it.
     pub(crate) to: Option<Engine>,
     pub(crate) source: Connector,
-    /// One for each `--to`. An existing pipeline can have more.
+    /// The sinks, one for each `--to`. An existing pipeline can have more.
     pub(crate) sinks: Vec<Connector>,
     /// Whether the request does not say which tables to include.
     pub(crate) has_default_tables: bool,
@@ -62,7 +62,7 @@ impl Pipeline {
         declared: &[DeclaredTarget],
     ) -> Result<Self, RequestError> {
         let name = request.name.as_str();
-        // Without dots in names, no pipeline's topic prefix is the start of another's.
+        // Allow no dots in the name, so that no pipeline's topic prefix is the start of another's.
         let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         let starts_well = name.starts_with(|c: char| c.is_ascii_alphanumeric());
         if !starts_well || name.len() > MAX_NAME_LENGTH || !name.chars().all(is_valid) {
@@ -254,7 +254,7 @@ impl Pipeline {
                 "topic" => &topic,
                 _ => return None,
             };
-            // A list setting would trim the name.
+            // Quote a name with a dot, or with surrounding whitespace, which a list setting would trim.
             let needs_quotes = value.contains('.') || value.trim() != value;
             let quote = match self.to? {
                 Engine::Postgres if needs_quotes && !target.ends_with('"') => "\"",
@@ -362,12 +362,12 @@ fn parse_settings(pairs: &BTreeMap<String, String>, field: Field) -> Result<Conn
         if key == copy::ORDERED {
             return Err(RequestError::OrderedSetting(field));
         }
-        // The options put these into the connectors that support them.
+        // Reject the keys of rules, because their own options put them into the connectors that support them.
         let mut kinds = [RuleKind::Condition, RuleKind::Embed].into_iter();
         if let Some(kind) = kinds.find(|kind| kind.key() == key) {
             return Err(RequestError::RuleSetting(kind, field));
         }
-        // The checks and `--wait` rely on these.
+        // Reject these keys, because the checks and `--wait` rely on their generated values.
         if [
             "name",
             "connector.class",
@@ -391,7 +391,8 @@ fn parse_settings(pairs: &BTreeMap<String, String>, field: Field) -> Result<Conn
     Ok(settings)
 }
 
-/// The sink's pattern, the checks and `--wait` rely on the default topic names.
+/// Rejects a custom topic naming strategy, because the sink's pattern, the checks and `--wait` rely on the default
+/// topic names.
 fn check_topic_naming(settings: &ConnectorConfig, engine: Engine) -> Result<(), RequestError> {
     const KEY: &str = "topic.naming.strategy";
     let kind = if engine.is_mysql() { "Default" } else { "Schema" };
@@ -416,7 +417,8 @@ fn source(
     source.add(from.source_settings().map_err(RequestError::From)?);
     source.add([("topic.prefix", name), (INCLUDE_LIST, &tables.include_list())]);
 
-    // With the target in the hash, pipelines of one name in different clusters can read the same server.
+    // Include the target in the hash, so that pipelines with the same name in different clusters can read the same
+    // server.
     let identity = format!("{name}/{}/{}:{}/{}", from.path, to.host, to.port, to.path);
     let hash = crc32fast::hash(identity.as_bytes());
     if from.engine.is_mysql() {

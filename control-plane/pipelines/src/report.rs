@@ -14,7 +14,7 @@ use crate::tables::Table;
 use crate::wording::with_globs;
 
 const SHOWN_NAMES: usize = 10;
-/// A shorter password is masked only as a whole word, because it can be a part of any other.
+/// A password shorter than this is masked only as a whole word, because it can be a part of another word.
 const DISTINCTIVE_BYTES: usize = 10;
 /// A password of at most this many letters is masked only as a value. Masking a word of a sentence would reveal it.
 const COMMON_WORD_BYTES: usize = 5;
@@ -217,8 +217,8 @@ impl Report {
         }
     }
 
-    /// Only messages are masked. Fixes and the script hold only names, and masking a name that equals a password would
-    /// break them and reveal the password.
+    /// Builds the plan. Only its messages are masked. Fixes and the script hold only names, and masking a name that
+    /// equals a password would break them and reveal the password.
     fn into_plan(self) -> v1::PipelinePlan {
         let mut findings = Vec::new();
         let mut seen = BTreeSet::new();

@@ -144,7 +144,8 @@ impl<'a> Planner<'a> {
         Ok(self.report.is_valid().then_some(switched))
     }
 
-    /// A switch has been checked only for the stored tables and target.
+    /// Reports an error if the request changes the tables or the target, because a switch has been checked only for the
+    /// stored ones.
     fn require_same_copy(&mut self, switched: &StoredConnectors, sink: &str) {
         let Pipeline { source, sinks, .. } = &self.pipeline;
         let tables = switched
@@ -197,7 +198,8 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// After `kcctl patch pipeline`, repeating the original command would undo the patch.
+    /// Warns if the request selects other tables than the stored source. After `kcctl patch pipeline`, repeating the
+    /// original command would undo the patch.
     fn warn_of_other_tables(&mut self, stored: &StoredConnectors) {
         let source = &self.pipeline.source;
         let value = |key| stored.get(&source.name)?.config.get(key);
@@ -247,7 +249,7 @@ impl<'a> Planner<'a> {
             };
             self.report.list(connector, action, |_, _| false);
         }
-        // The findings of a switch are about the stored configurations.
+        // Do not restate the findings of a switch, because they are about the stored configurations.
         if compare::other_format(&self.pipeline, self.stored).is_none() {
             self.report.restate(&self.pipeline);
         }

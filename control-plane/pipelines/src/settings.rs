@@ -1,7 +1,7 @@
 //! The fixed settings of the default format.
 
 pub(crate) const OFFSETS_TABLE: &str = "towpath_offsets";
-/// Room for large rows. Some managed Kafka services allow no more.
+/// The record size limit, which leaves room for large rows. Some managed Kafka services allow no more.
 const MAX_RECORD_BYTES: &str = "8388608";
 const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 

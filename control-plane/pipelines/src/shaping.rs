@@ -82,7 +82,8 @@ impl RuleKind {
         format!("`{}`", options.join(" "))
     }
 
-    /// Target schemas share their setting with the other cast rules.
+    /// Whether an entry of the setting is a rule of this kind. Target schemas share their setting with the other cast
+    /// rules.
     fn is_rule(self, entry: &str) -> bool {
         self != Self::TargetSchema || entry.contains(RENAME_SCHEMA)
     }
@@ -179,7 +180,7 @@ impl RuleEdit {
         if added.concat().len().max(removed.concat().len()) > MAX_RULE_BYTES {
             return Err(RequestError::LongRules(kind.field()));
         }
-        // An unset shell variable must not lead to an unfiltered copy.
+        // Reject an empty value, so that an unset shell variable does not lead to an unfiltered copy.
         if added.iter().any(|value| kind.entries(value).is_empty()) {
             return Err(RequestError::RuleForm(kind));
         }

@@ -10,10 +10,10 @@ use crate::settings::OFFSETS_TABLE;
 pub(crate) const INCLUDE_LIST: &str = "table.include.list";
 pub(crate) const EXCLUDE_LIST: &str = "table.exclude.list";
 
-/// The connectors ignore case by default.
+/// The flag that makes an expression case-sensitive. The connectors ignore case by default.
 const CASE_SENSITIVE: &str = "(?-i)";
-/// Up to this many pairs of globs, each entry of a new filter has all exclusions. A repeated request must yield the filter
-/// that an earlier release has stored.
+/// Up to this many pairs of included and excluded globs, each entry of a new filter keeps all exclusions, even
+/// irrelevant ones. A repeated request must yield the same filter that an earlier release has stored.
 const MAX_UNPRUNED_PAIRS: usize = 10_000;
 /// The limit for the exclusions of all entries together.
 const MAX_EXCLUSIONS: usize = 20_000;
@@ -162,7 +162,8 @@ impl Selection {
 
     /// Selects the glob's tables, and drops what that makes redundant.
     pub(crate) fn add(&mut self, glob: &Glob) {
-        // The entries still exclude the rest of such a glob.
+        // Drop the shared exclusions that overlap the glob. The entries' own exceptions still exclude the rest of their
+        // tables.
         self.excluded.retain(|other| !glob.may_overlap(other));
         for entry in &mut self.entries {
             entry.except.retain(|other| !glob.covers(other));

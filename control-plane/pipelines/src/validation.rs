@@ -41,7 +41,8 @@ struct KeyValue {
 }
 
 impl Validation {
-    /// An unreadable result defines no key, so it fails the checks like that of an unsuitable worker.
+    /// Converts a worker's answer. An unreadable result defines no keys, so it fails the checks in the same way as the
+    /// result of an unsuitable worker.
     pub(crate) fn from_answer(answer: v1::ValidationAnswer, check: Option<CopyCheck<'_>>) -> Self {
         let infos: ConfigInfos = serde_json::from_str(&answer.config_infos_json).unwrap_or_default();
         let mut validation = Self {
@@ -85,7 +86,7 @@ impl Validation {
             .chain(&self.target.taken_names)
     }
 
-    /// Removes those of [`Self::warning_messages`] that are known.
+    /// Removes the [`Self::warning_messages`] for which `is_known` returns true.
     pub(crate) fn remove_warnings(&mut self, is_known: impl Fn(&str) -> bool) {
         self.warnings.retain(|warning| !is_known(&warning.message));
         self.target.adoptions.retain(|message| !is_known(message));

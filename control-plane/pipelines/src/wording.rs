@@ -20,7 +20,7 @@ pub fn with_globs(text: &str) -> String {
 impl Pipeline {
     /// Adds the request's field to a finding, and names options instead of generated keys.
     pub(crate) fn restate(&self, finding: &mut Finding) {
-        // Both connectors report this, but the format is the cause.
+        // Replace the finding with a general one: both connectors report it, but the cause is the chosen format.
         if !self.is_ordered() && finding.code() == Code::NeedsKafka {
             *finding = Finding::general("a topic per table needs Kafka, but this server runs without it")
                 .with_code(Code::NeedsKafka)
@@ -69,7 +69,7 @@ impl Pipeline {
     }
 }
 
-/// The field from which a key is generated, and the words for its part of that field.
+/// Returns the request field from which a key is generated, and the words that name the key's part of that field.
 fn origin(key: &str) -> Option<(Field, &'static str)> {
     let (field, part) = match key {
         "database.hostname" => ("source_url", "the host in "),
@@ -96,7 +96,8 @@ fn origin(key: &str) -> Option<(Field, &'static str)> {
     Some((Field(field), part))
 }
 
-/// Replaces quoted texts, including their backticks. MySQL's names have backticks too, so any two may be a pair.
+/// Replaces texts in backticks, including the backticks. MySQL's names have backticks too, so any two backticks may
+/// form a pair.
 fn replace_quoted(text: &str, replace: impl Fn(&str) -> Option<String>) -> String {
     let mut replaced = text.to_owned();
     for quoted in text.split('`') {

@@ -66,8 +66,8 @@ impl Timing {
         }
     }
 
-    /// How long a leader relies on the voters' promise to elect nobody else for `promised`. The rest allows for clocks
-    /// that run at different rates.
+    /// Returns how long a leader relies on the voters' promise to elect nobody else for `promised`. The result is
+    /// shorter than `promised`, to allow for clocks that run at different rates.
     pub fn leader_lease(promised: Duration) -> Duration {
         promised * 3 / 4
     }
@@ -123,7 +123,8 @@ impl RaftConfig {
             cluster_name: "towpath".to_owned(),
             heartbeat_interval: millis(*heartbeat),
             // `election.rs` decides when to start an election. openraft uses these timeouts only for a vote request,
-            // and for how long it refuses votes after hearing from a leader. That must end before our election timeout.
+            // and for how long it refuses votes after hearing from a leader. That refusal period must end before our
+            // election timeout.
             enable_elect: false,
             election_timeout_min: millis(*election_timeout / 2),
             election_timeout_max: millis(*election_timeout * 3 / 4),

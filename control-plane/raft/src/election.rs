@@ -1,8 +1,8 @@
 //! Decides when a node starts an election.
 //!
 //! openraft's election timers are disabled, because failover with them took two to seven seconds. They wait for the old
-//! leader's lease plus a random delay that each node draws once, tick only every 1.5 heartbeats, and wait twice as long
-//! again after a node with a longer log refuses its vote.
+//! leader's lease plus a random delay that each node draws once, and tick only every 1.5 heartbeats. After a node with
+//! a longer log refuses its vote, they add a further wait of twice the lease.
 //!
 //! Instead, a node that has not heard from a leader within the election timeout holds a pre-vote: it asks the others
 //! whether they would vote for it. A node agrees if it has not heard from a leader either and its own log is not ahead.
@@ -43,7 +43,7 @@ type Metrics = RaftMetrics<u64, Member>;
 pub(crate) struct PreVote {
     pub(crate) candidate: u64,
     pub(crate) last_log_id: Option<LogId>,
-    /// Makes the message a request to renew this leader's lease. Older versions ignore the field, and refuse the
+    /// If set, the message is a request to renew this leader's lease. Older versions ignore the field, and refuse the
     /// pre-vote because it names no log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) leader: Option<Vote>,

@@ -75,7 +75,7 @@ pub(crate) async fn hand_over(
     let voters: BTreeSet<u64> = members.voter_ids().collect();
     let others = voters.into_iter().filter(|id| ![node, heir].contains(id));
     let told = others.filter_map(peer).map(async |peer| {
-        // An unreachable node cannot vote either, so the failure is harmless.
+        // Only log a failure, which is harmless because an unreachable node cannot vote either.
         if let Err(error) = peer.hand_over(&message, timing.heartbeat).await {
             tracing::debug!(%node, %error, "could not notify a node of the leadership transfer");
         }

@@ -2,8 +2,8 @@
 //! applied state, and acknowledges workers' heartbeats.
 //!
 //! openraft handles nothing, not even a heartbeat, while it waits for the disk. The leader therefore renews the lease
-//! with messages of its own, which each voter answers with a [`Promise`] from memory. The lease is held while a majority's
-//! promises run, and it is safe for these reasons:
+//! with messages of its own, which each voter answers with a [`Promise`] from memory. The lease is held while the
+//! promises of a majority are unexpired, and it is safe for these reasons:
 //!
 //! - **Elections.** Every majority includes a node that made a promise. That node had not voted for a successor before,
 //!   and votes for nobody, not even itself, until the promise ends. openraft's own refusal to vote would not suffice,
@@ -72,7 +72,7 @@ impl LeaderLease {
     /// time.
     pub(crate) fn note(&self, metrics: &Metrics, before: Instant) {
         let silent = metrics.millis_since_quorum_ack.filter(|_| leads(metrics));
-        // openraft rounds down to whole milliseconds.
+        // Add a millisecond, because openraft rounds the age down to whole milliseconds.
         let answered = silent.and_then(|millis| before.checked_sub(Duration::from_millis(millis + 1)));
         self.lock().answered = answered;
     }
@@ -88,7 +88,7 @@ impl LeaderLease {
         self.lock().is_given_up = true;
     }
 
-    /// Whether a majority's promises to this node are running.
+    /// Whether this node holds the lease: a majority has made promises to it that have not expired.
     pub(crate) fn is_held(&self, metrics: &Metrics) -> bool {
         let state = self.lock();
         let now = Instant::now();
@@ -109,8 +109,9 @@ impl LeaderLease {
         metrics.last_applied.is_some_and(is_own) && self.is_held(metrics)
     }
 
-    /// Whether this node may renew workers' leases. A recent acknowledgement suffices in place of promises: followers
-    /// wait an election timeout after it, and a new leader grants every worker a full lease and a margin from then on.
+    /// Whether this node may renew workers' leases. A recent acknowledgement by a majority is enough, even without
+    /// promises: followers wait an election timeout after acknowledging, and a new leader grants every worker a full
+    /// lease plus a margin.
     pub(crate) fn is_certain(&self, metrics: &Metrics) -> bool {
         self.was_answered_within(self.election_timeout) || self.is_held(metrics)
     }
@@ -178,7 +179,7 @@ impl Renewal {
         }
     }
 
-    /// Asks `peer` for a promise, or this node if there is none. Returns the peer if it has responded.
+    /// Asks `peer` for a promise, or asks this node if `peer` is `None`. Returns the peer if it has responded.
     async fn ask(&self, voter: u64, peer: Option<Peer>, vote: Vote) -> (u64, Option<Peer>) {
         let sent = Instant::now();
         let response = match &peer {

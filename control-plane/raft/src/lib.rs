@@ -1,5 +1,6 @@
-//! The replicated log behind the control plane: [`ClusterStore`] is all that the rest sees. [`RaftStore`] replicates by
-//! openraft over sled, [`MemoryStore`] keeps everything in memory, for tests and for single processes that need no disk.
+//! The replicated log behind the control plane. Other crates see only [`ClusterStore`]. [`RaftStore`] replicates with
+//! openraft over sled. [`MemoryStore`] keeps everything in memory, for tests and for single processes that need no
+//! disk.
 //!
 //! openraft and sled are named in this crate only.
 //!

@@ -23,8 +23,9 @@ impl LogStore {
         Self { disk, snapshot }
     }
 
-    /// Waits until a snapshot on disk includes the entry. A follower purges its log while it is still storing the
-    /// leader's snapshot, so a crash in between would leave it with neither. Any other purge does not wait.
+    /// Waits until a snapshot on disk includes the entry. Without this wait, a follower would purge its log while still
+    /// storing the leader's snapshot, and a crash could leave it with neither. For any other purge, this returns at
+    /// once.
     async fn wait_for_snapshot(&mut self, log_id: LogId) -> Result<(), StorageError> {
         let is_pending =
             |progress: &SnapshotProgress| matches!(progress, Ok(last) if *last < Some(log_id.index));

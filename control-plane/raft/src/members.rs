@@ -93,7 +93,8 @@ async fn add_learner(raft: &Raft, errors: &ErrorMapper, node: u64, member: Membe
     let entry = Some(added.map_err(|error| refused(errors, error))?.log_id);
     let wait = raft.wait(None);
     let caught_up = wait.metrics(
-        // A node that is no longer the leader has no replication metrics, and its next change fails with `NotLeader`.
+        // Also stop waiting if there are no replication metrics. This node is then no longer the leader, and its next
+        // change fails with `NotLeader`.
         |metrics| {
             let progress = metrics.replication.as_ref();
             progress.is_none_or(|progress| progress.get(&node).is_some_and(|matched| *matched >= entry))
@@ -103,9 +104,10 @@ async fn add_learner(raft: &Raft, errors: &ErrorMapper, node: u64, member: Membe
     caught_up.await.map(drop).map_err(|error| errors.stopped(&error))
 }
 
-/// Records new addresses for the group's only member, so that nodes that join later can reach it. With other members,
-/// changing an address in place could split the group, so this does nothing. It also skips a wildcard address, which
-/// no other node could reach: a node whose first start had `--initial-members` needs no advertised host later.
+/// Records new addresses for the group's only member, so that nodes that join later can reach it. Does nothing if there
+/// are other members, because changing an address in place could split the group. Also ignores a wildcard address,
+/// which no other node could reach. As a result, a node that first started with `--initial-members` needs no advertised
+/// host on later starts.
 pub(crate) async fn update_sole_member(
     raft: &Raft,
     errors: &ErrorMapper,
@@ -156,7 +158,7 @@ pub(crate) async fn remove(
     let leads = members
         .iter()
         .any(|known| known.is_leader && known.node.get() == peer_disks.node());
-    // Only the leader checks. On any other node, the change below fails with `NotLeader`.
+    // Only the leader checks that a majority remains. On any other node, the change below fails with `NotLeader`.
     if leaving.has_vote && leads {
         let remaining = members
             .iter()

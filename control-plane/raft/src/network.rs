@@ -71,8 +71,8 @@ impl RaftNetwork<TypeConfig> for Link {
                     }
                     return Ok(response);
                 }
-                // openraft renews the leader's lease from the start of this call, so it must not get a response
-                // that the follower sent earlier. A heartbeat confirms the late response instead.
+                // Confirm a late response with a heartbeat. openraft counts the leader's lease from the start of this
+                // call, so it must not get a response that the follower sent before then.
                 match transfer.expected_match() {
                     Some(expected) => {
                         let response = heartbeat(&self.peer, &rpc, Some(expected), &option).await?;
@@ -126,7 +126,7 @@ impl Transfer {
         let previous = rpc.prev_log_id;
         let mut task = JoinSet::new();
         task.spawn(async move {
-            // gRPC's own timeout does not cover connecting, or reading the response body.
+            // Add an outer timeout, because gRPC's own does not cover connecting, or reading the response body.
             let sent = tokio::time::timeout(timeout, peer.append_entries(&rpc, timeout)).await;
             sent.map_err(|elapsed| NetworkError::new(&elapsed))?
         });
@@ -138,7 +138,8 @@ impl Transfer {
         }
     }
 
-    /// Whether `rpc` starts with this transfer's entries. It has more if the log has grown since.
+    /// Whether `rpc` starts with this transfer's entries. `rpc` has further entries if the log has grown since the
+    /// transfer began.
     fn is_repeated_by(&self, rpc: &Append) -> bool {
         rpc.prev_log_id == self.previous && rpc.entries.iter().any(|entry| entry.log_id == self.last)
     }
@@ -151,7 +152,8 @@ impl Transfer {
         };
     }
 
-    /// The log ID that confirms the response. `None` after an error or a higher vote, which renew no lease.
+    /// Returns the log ID that a heartbeat must match to confirm the transfer's response. Returns `None` after an error
+    /// or a higher vote, since neither renews the lease.
     fn expected_match(&self) -> Option<LogId> {
         match &self.result {
             Some(Ok(AppendEntriesResponse::Success)) => Some(self.last),
@@ -192,10 +194,10 @@ async fn heartbeat(peer: &Peer, rpc: &Append, expected: Option<LogId>, option: &
 #[expect(clippy::result_large_err, reason = "the error that openraft asks for")]
 fn as_progress(response: AppendEntriesResponse<u64>, rpc: &Append, expected: Option<LogId>) -> AppendResult {
     let reason = match response {
-        // openraft does not accept progress without a log ID.
+        // Return an error, because openraft does not accept progress without a log ID.
         AppendEntriesResponse::Success if expected.is_none() => "the first entries are still being sent",
         AppendEntriesResponse::Success => return Ok(AppendEntriesResponse::PartialSuccess(expected)),
-        // openraft would attribute the conflict to `rpc.prev_log_id`.
+        // Return an error, because openraft would attribute the conflict to `rpc.prev_log_id`.
         AppendEntriesResponse::Conflict if expected != rpc.prev_log_id => "the follower has lost the entries",
         other => return Ok(other),
     };

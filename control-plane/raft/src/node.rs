@@ -208,7 +208,7 @@ impl RaftStore {
     }
 
     fn has_applied_inherited_log(&self, metrics: &RaftMetrics<u64, Member>) -> bool {
-        // Another leader may have truncated the log since.
+        // Cap the index at the end of the log, because another leader may have truncated the log since startup.
         metrics.last_applied.map(|last| last.index) >= self.inherited.min(metrics.last_log_index)
     }
 
@@ -414,7 +414,7 @@ impl ClusterStore for RaftStore {
             while !self.may_read_under_lease() {
                 match self.raft.ensure_linearizable().await {
                     Ok(_) => return self.inherited_log_applied().await,
-                    // A follower that is restarting or busy may respond to a retry.
+                    // Wait and retry, because a follower that is restarting or busy may respond next time.
                     Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
                         tokio::time::sleep(self.timing.heartbeat).await;
                     }
@@ -513,7 +513,8 @@ impl ClusterStore for RaftStore {
                 tracing::error!(node = %self.node, %error, "a task of the store panicked");
             }
         }
-        // openraft has tasks that cannot be joined, and they release the disk last.
+        // Wait for the disk to close, because openraft has tasks that cannot be joined, and they are the last to
+        // release it.
         if tokio::time::timeout(CLOSE_TIMEOUT, self.closed.cancelled())
             .await
             .is_err()

@@ -5,8 +5,8 @@
 //! is assumed to support events, because during an upgrade it restarts with the new version. If it restarts with the
 //! old version, it only misses some events.
 //!
-//! Later fields of the origin are handled in the same way. The steps of runs, verifications and known loss are not
-//! stripped: the leader starts none while a member lacks them.
+//! Fields that were added to the origin later are handled in the same way. The steps of runs, verifications and known
+//! loss are not stripped, because the leader creates no such step while a member lacks support for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

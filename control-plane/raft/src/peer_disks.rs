@@ -147,7 +147,7 @@ impl PeerDisks {
             return Ok(());
         }
         let mut disks = told.disks.clone();
-        // A node knows its own disk better than the leader does.
+        // Ignore the leader's entry for this node, which knows its own disk better than the leader does.
         disks.remove(&self.node);
         let group = Some(told.group.clone()).filter(|group| !group.is_empty());
         let peer_disks = self.clone();

@@ -146,7 +146,7 @@ impl Peer {
             ..self.probe_message()
         };
 
-        // gRPC's own timeout does not cover connecting, or reading the response body.
+        // Add an outer timeout, because gRPC's own does not cover connecting, or reading the response body.
         let answer = tokio::time::timeout(timeout, self.pre_vote(&message, timeout)).await;
         let answer = answer.map_err(|elapsed| NetworkError::new(&elapsed))??;
         Ok(answer.promised_ms.map(Duration::from_millis))

@@ -14,20 +14,21 @@ use crate::types::{Raft, Vote};
 pub(crate) struct Promise {
     raft: Raft,
     duration: Duration,
-    /// An async mutex: held until openraft has queued the vote, so that a later renewal sees that vote.
+    /// The state of the promise. The mutex is async because it is held until openraft has queued a vote, so that a
+    /// later renewal sees that vote.
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
-    /// The leader that openraft was last seen to follow. `None` after a vote, which may have changed that.
+    /// The leader that openraft was last seen to follow. `None` after a vote, which may have changed the leader.
     leader: Option<Vote>,
     until: Instant,
 }
 
 impl Promise {
-    /// `stored` is the vote on disk. Promises are not stored, so a node that was following a leader assumes that it
-    /// made one just before it restarted.
+    /// Creates the promise at startup. `stored` is the vote on disk. Promises are not stored, so a node that was
+    /// following a leader assumes that it made a promise just before it restarted.
     pub(crate) fn new(raft: Raft, node: u64, stored: Option<Vote>, duration: Duration) -> Self {
         let was_following =
             stored.is_some_and(|vote| vote.is_committed() && vote.leader_id().node_id != node);
@@ -48,7 +49,7 @@ impl Promise {
     }
 
     /// Renews the promise and returns its duration, or `None` if this node does not follow `leader`. Only the first
-    /// renewal for a leader waits for openraft, and so for the disk.
+    /// renewal for a leader waits for openraft, which may be waiting for the disk.
     pub(crate) async fn renew(&self, leader: Vote) -> Option<Duration> {
         let is_stored = {
             let metrics = self.raft.metrics();
@@ -60,7 +61,7 @@ impl Promise {
         }
 
         let mut state = self.state.lock().await;
-        // The metrics omit a vote that is still being written.
+        // Ask openraft for its current vote too, because the metrics omit a vote that is still being written.
         if state.leader != Some(leader) && self.current_vote().await.ok()? != leader {
             return None;
         }
@@ -82,7 +83,7 @@ impl Promise {
     }
 
     /// Ends the promise early and runs `vote`, if `has_resigned` says that the leader with the current vote has given
-    /// up its lease. Returns whether it did.
+    /// up its lease. Returns whether the promise was ended.
     pub(crate) async fn release(
         &self,
         has_resigned: impl FnOnce(Vote) -> bool,

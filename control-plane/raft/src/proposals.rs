@@ -47,7 +47,7 @@ pub(crate) struct Reply {
 
 impl Reply {
     fn send(self, answer: Result<Outcome, StoreError>) {
-        // Sending fails only if the caller has stopped waiting.
+        // Ignore a send error, which only means that the caller has stopped waiting.
         drop(self.to.send(answer));
         drop(self.room);
     }

@@ -13,7 +13,7 @@ pub(crate) async fn run(disk: Arc<Disk>, stop: CancellationToken) {
     let mut purged = disk.watch_purged();
     let purging = async {
         loop {
-            // A failed write also fails the next append, which stops the node.
+            // Only log the error: a disk that cannot be written also fails the next append, which stops the node.
             if let Err(error) = delete_purged(&disk).await {
                 tracing::warn!(error = %Chain(&error), "could not delete purged log entries; retrying after the next purge");
             }

@@ -16,7 +16,7 @@ use crate::opening::{OpenError, open_disk};
 /// client as successful. If the leader did not, the client got no result, so applying the entry is also correct.
 pub async fn recover_state(dir: &Path) -> Result<ClusterState, OpenError> {
     let no_state = || OpenError::NoState { dir: dir.to_owned() };
-    // Opening would create a database at a mistyped path.
+    // Check that the database exists first, because opening it would create a new one at a mistyped path.
     if !Disk::exists_in(dir) {
         return Err(no_state());
     }
@@ -27,7 +27,7 @@ pub async fn recover_state(dir: &Path) -> Result<ClusterState, OpenError> {
     replayed?.ok_or_else(no_state)
 }
 
-/// `None` if there is neither a snapshot nor a log entry.
+/// Rebuilds the state from the snapshot and the log. Returns `None` if there is neither a snapshot nor a log entry.
 async fn replay(dir: &Path, disk: Arc<Disk>) -> Result<Option<ClusterState>, OpenError> {
     let loading = tokio::task::spawn_blocking({
         let disk = disk.clone();

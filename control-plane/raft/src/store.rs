@@ -49,7 +49,7 @@ pub trait ClusterStore: std::fmt::Debug + Send + Sync + 'static {
         true
     }
 
-    /// Whether every reachable member records runs. False during an upgrade from a version without them.
+    /// Whether every reachable member records connector runs. False during an upgrade from a version that does not.
     fn keeps_runs(&self) -> bool {
         true
     }
@@ -189,7 +189,7 @@ pub struct StoreMetrics {
     pub role: Role,
     pub leader: Option<Leader>,
     pub term: u64,
-    /// Indexes into the log; `None` before the first entry.
+    /// The index of the last log entry, or `None` before the first entry. The next three fields are log indexes too.
     pub last_log_index: Option<u64>,
     pub applied_index: Option<u64>,
     pub snapshot_index: Option<u64>,

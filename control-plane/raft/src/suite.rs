@@ -15,7 +15,7 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for OnDisk {
         let dir = TempDir::new().unwrap();
         let disk = std::sync::Arc::new(Disk::open(dir.path()).unwrap());
         let machine = Machine::load(&disk).unwrap();
-        // The suite purges entries that no snapshot includes.
+        // Pretend that a snapshot covers the whole log, because the suite purges entries that no snapshot includes.
         let (_, snapshot) = tokio::sync::watch::channel(Ok(Some(u64::MAX)));
         Ok((dir, LogStore::new(disk, snapshot), machine))
     }

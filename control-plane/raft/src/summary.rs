@@ -20,8 +20,8 @@ pub(crate) async fn publish(
     election_timeout: Duration,
     lead: Arc<LeaderLease>,
 ) {
-    // `before` is the start of the previous iteration, which precedes the writing of the metrics that this iteration
-    // reads.
+    // `before` holds the time at which the previous iteration started. The metrics that the current iteration reads
+    // were written after that time.
     let mut before = None;
     loop {
         let begun = Instant::now();

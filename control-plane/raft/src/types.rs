@@ -12,8 +12,8 @@ use towpath_state::{Command, CommandPart, FormatVersion, Origin, Outcome};
 pub(crate) struct Batch(pub(crate) Vec<Item>);
 
 /// One element of a batch: `{"version":1,"body":…}` for a whole command, or `{"version":1,"part":…}` for a part of a
-/// large one. Either may have an `origin`; a multi-part command uses that of its last part. Versions without events
-/// ignore it.
+/// large command. Either may have an `origin`, and a multi-part command uses the origin of its last part. Older
+/// versions that have no event log ignore the origin.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(try_from = "ReadItem")]
 pub(crate) struct Item {

@@ -167,8 +167,9 @@ pub(crate) fn find_grpc(path: &str) -> Option<&'static Operation> {
         .find(|operation| operation.grpc.contains(&method))
 }
 
-/// Whether a request to the REST port is a gRPC call that this port serves too. These services have no REST routes, and
-/// serving them here lets `kcctl` use one address. A web page cannot send this content type to another origin.
+/// Whether a request to the REST port is a gRPC call that this port serves too. Those gRPC services have no REST
+/// routes, and serving them here lets `kcctl` use one address. A web page cannot send the gRPC content type to another
+/// origin.
 pub(crate) fn is_grpc_on_rest_port(path: &str, headers: &http::HeaderMap) -> bool {
     let method = path.strip_prefix('/').and_then(|path| path.strip_prefix(PACKAGE));
     let content_type = headers.get(http::header::CONTENT_TYPE);

@@ -22,7 +22,8 @@ use crate::security::{Security, TlsFlags};
 const DEFAULT_DATA_DIR: &str = "towpath-data";
 const DEFAULT_LOG: &str = "info";
 const ONLY_NODE: u64 = 1;
-/// A shorter interval holds too few of the operating system's clock ticks to measure CPU time.
+/// The minimum load measurement interval. A shorter one holds too few of the operating system's clock ticks to measure
+/// CPU time.
 const MIN_LOAD_INTERVAL_MS: u64 = 100;
 
 /// A Towpath control plane node. Stores connectors, assigns their tasks to workers, and serves the Kafka Connect REST

@@ -21,7 +21,7 @@ pub(crate) const DEFAULT_LEASE: Duration = Duration::from_secs(3);
 /// How long requests in progress may take after the node was asked to stop.
 pub(crate) const DEFAULT_DRAIN_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Why [`Config::lacks_kafka`] refuses a worker or a node.
+/// The message with which a node refuses a worker or another node if [`Config::lacks_kafka`] is set.
 pub(crate) const NEEDS_KAFKA: &str = "a server without Kafka runs alone, because its log is on one machine: for further \
     workers or nodes, start `towpath server` with `bootstrap.servers` instead of `--no-kafka`";
 

@@ -18,7 +18,8 @@ use self::conflict::{Claimant, Usage};
 pub(crate) use self::loader::{has_unknown_claims, keep_claims_loaded, load_missing_claims, may_have_claims};
 use crate::runs::settings_of;
 
-/// How long claims are cached. They can depend on a config provider, and on the identity of a server.
+/// How long claims are cached. They must expire because they can depend on a config provider, and on the identity of a
+/// server.
 const CLAIMS_TTL: Duration = Duration::from_secs(300);
 /// The delay before claims that no worker could compute are requested again.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -69,7 +70,8 @@ pub(crate) struct ReservationId(u64);
 struct Reservation {
     connector: ConnectorName,
     claims: Vec<ResourceClaim>,
-    /// A write whose request was cancelled or timed out may still be applied, so it counts until this time.
+    /// When the reservation expires. It lasts until then because a write whose request was cancelled or timed out may
+    /// still be applied.
     expires: Instant,
 }
 
@@ -83,7 +85,8 @@ pub(crate) struct Candidate<'a> {
     pub(crate) is_active: bool,
 }
 
-/// Whether a connector with this configuration would use its resources. `requested` applies if it is not `stored` yet.
+/// Whether a connector with this configuration would use its resources. `requested` applies only if the connector is
+/// not `stored` yet.
 pub(crate) fn will_be_active(
     stored: Option<&Connector>,
     config: &ConnectorConfig,
@@ -166,8 +169,9 @@ impl Claims {
         self.lock().reserved.remove(&id);
     }
 
-    /// Caches the claims of `config`, if it is still the connector's configuration. `None` means that no worker could
-    /// compute them. The previous claims of this configuration then stay, and otherwise it has none.
+    /// Caches the claims of `config`, if it is still the connector's configuration. `claims` is `None` if no worker
+    /// could compute them. In that case, any earlier claims of this configuration are kept; without earlier claims, it
+    /// counts as having none.
     pub(crate) fn record(
         &self,
         state: &ClusterState,
@@ -210,7 +214,7 @@ impl Claims {
         for (name, connector, claims) in cache.current(state) {
             for claim in claims {
                 let users = by_resource.entry(claim.digest.as_slice()).or_default();
-                // A host list can name one server twice.
+                // Count each connector only once, because its host list can name one server twice.
                 if users.last().is_none_or(|(last, _, _)| *last != name) {
                     users.push((name, connector, claim));
                 }

@@ -152,7 +152,7 @@ async fn open_storage(config: &Config, grpc_address: SocketAddr) -> Result<stora
     }
     let timing = Timing::with_election_timeout(config.election_timeout);
     let opened = storage::open(&config.storage, grpc_address, config.security.dialer(), timing).await?;
-    // The group may have grown while it used Kafka.
+    // Refuse to run without Kafka if the group has several members. It may have grown while it still used Kafka.
     if config.lacks_kafka && opened.cluster.members().len() > 1 {
         return Err(ConfigError::NeedsKafka.into());
     }
@@ -170,8 +170,8 @@ impl Running {
         Arc::clone(&self.embedding)
     }
 
-    /// Returns a bearer token with the `editor` role for the embedding process, on the first call and only with an access
-    /// file. No other node knows the token, so it works only while this node is the leader.
+    /// Returns a bearer token with the `editor` role for the embedding process. Only the first call returns one, and
+    /// only if there is an access file. No other node knows the token, so it works only while this node is the leader.
     pub fn issue_own_token(&self) -> Option<String> {
         self.guard.issue_own_token()
     }

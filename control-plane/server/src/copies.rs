@@ -26,8 +26,8 @@ type BySink = BTreeMap<ConnectorName, Arc<SinkReport>>;
 #[derive(Debug, Default)]
 pub(crate) struct CopyReports {
     latest: watch::Sender<BySink>,
-    /// The last resync that each sink has finished. It outlasts a report, so that moving or stopping the task does not
-    /// hide an unfinished resync. A std mutex: never held across an await.
+    /// The last resync that each sink has finished. It is kept after the sink's report is gone, so that moving or
+    /// stopping the task does not hide an unfinished resync. A std mutex: never held across an await.
     finished_resyncs: Mutex<BTreeMap<ConnectorName, u64>>,
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct SinkReport {
     pub(crate) loads: BTreeMap<u64, LoadStart>,
 }
 
-/// When the leader first saw a load, from which its rate is measured.
+/// The point at which the leader first saw a load. The load's rate is measured from there.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoadStart {
     at: Instant,
@@ -55,7 +55,7 @@ pub(crate) struct LoadStart {
 }
 
 impl LoadStart {
-    /// Continues `earlier`, unless the load has restarted or had no rows yet.
+    /// Keeps the start in `earlier`, or starts measuring now if the load has restarted or had no rows yet.
     pub(crate) fn new(earlier: Option<Self>, rows: u64) -> Self {
         let earlier = earlier.filter(|earlier| (1..=rows).contains(&earlier.last_rows));
         let (at, first_rows) = earlier.map_or((Instant::now(), rows), |start| (start.at, start.first_rows));
@@ -75,7 +75,7 @@ impl LoadStart {
 }
 
 impl CopyReports {
-    /// Ignores the message unless its task is assigned to the reporter in this epoch.
+    /// Stores a sink's report. Ignores the message unless its task is assigned to the reporter in this epoch.
     pub(crate) fn note(&self, state: &ClusterState, reporter: &Reporter, message: v1::SinkCopyReport) {
         let epoch = Epoch(message.epoch);
         let Some(unit) = required_unit(message.unit)
@@ -104,7 +104,8 @@ impl CopyReports {
                     None => named_source(state, &sink).and_then(|(_, source)| source.tasks_made_from),
                 };
 
-                // A load outlasts outages, which must not count towards its rate.
+                // Restart the rate measurement after a gap. A load continues across outages, which must not count
+                // towards its rate.
                 let uninterrupted = previous.as_ref().filter(|old| {
                     old.progress.run == progress.run && old.advanced_at.elapsed() < MAX_LOAD_GAP
                 });
@@ -153,7 +154,8 @@ impl CopyReports {
         self.finished_resyncs().clear();
     }
 
-    /// Returns `None` unless the sink has reported tables to this leader.
+    /// Returns the last resync that the sink has finished, or `None` if the sink has not reported tables to this
+    /// leader.
     pub(crate) fn finished_resync(&self, sink: &str) -> Option<u64> {
         self.finished_resyncs().get(sink).copied()
     }
@@ -234,7 +236,7 @@ impl SinkReport {
     }
 }
 
-/// The load state that clients see. A load is still receiving between two of its scans.
+/// Returns the load state that clients see. Between two of its scans, a load is shown as still receiving.
 pub(crate) fn shown_load(table: &v1::ReportedTable) -> Load {
     if table.load() == Load::Wanted && table.is_resumed {
         Load::Receiving

@@ -94,7 +94,7 @@ pub(crate) enum ApiError {
     NotStopped(String),
     #[error("Task {unit} has not stopped yet, so the offsets cannot be changed: try again in a moment")]
     StillStopping { unit: String },
-    /// Not a 409, which clients of Kafka Connect retry.
+    /// A pipeline could not be deleted. The status is not 409, because clients of Kafka Connect would retry that.
     #[error("Pipeline {name} was not deleted: {reason}")]
     PipelineNotDeleted { name: String, reason: String },
     /// A rejection with its own status and message, usually from a worker.

@@ -43,8 +43,9 @@ const ELECTION_GRACE: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Keepalive interval and timeout. An unreachable leader is detected within twice this time.
 const KEEPALIVE: Duration = Duration::from_secs(1);
-/// How long a forwarded request waits for a response. The leader's own timeout is shorter. Keepalive is not enough,
-/// because a request that is queued while its connection closes stays queued until the channel is used again.
+/// How long a forwarded request waits for a response. The leader's own timeout is shorter. Keepalive cannot replace
+/// this timeout, because a request that is queued while its connection closes stays queued until the channel is used
+/// again.
 const RESPONSE_TIMEOUT: Duration = REQUEST_DEADLINE.saturating_add(LEADER_WAIT_TIMEOUT);
 
 #[derive(Debug, Clone)]
@@ -133,8 +134,8 @@ impl Forward {
         }
     }
 
-    /// Forwards a request. A read is abandoned as soon as another node is the leader, because the old one may be frozen
-    /// or cut off. A write waits for its outcome, which a leader that is handing over still reports.
+    /// Forwards a request. A read is abandoned as soon as another node is the leader, because the old leader may be
+    /// frozen or cut off. A write waits for its outcome, because a leader that is handing over still reports it.
     async fn send_to(&self, leader: NodeId, channel: Channel, request: Request<tonic::body::Body>) -> Sent {
         let is_read = request.method().is_safe();
         let mut metrics = self.store.metrics();

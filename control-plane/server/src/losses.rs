@@ -53,7 +53,8 @@ fn was_reported_by(run: &Run, gap: &Gap) -> bool {
     }
 }
 
-/// Returns the trace of a task that copies only a part. Records that Kafka has deleted are no fault of the task.
+/// Returns the trace of a task whose copy is incomplete. Records that Kafka has deleted are omitted, because the task
+/// is not at fault.
 pub(crate) fn task_trace(connector: &Connector, task: TaskNumber) -> Option<String> {
     let is_shown = |loss: &&Loss| {
         loss.text.code != RECORDS_LOST
@@ -84,8 +85,8 @@ fn summary(loss: &Loss) -> String {
     }
 }
 
-/// The reported message, with the open gaps unless it describes exactly those. A task describes all its tracked gaps,
-/// but of the others only the latest.
+/// Returns the reported message, and adds the list of open gaps unless the message describes exactly those. A task's
+/// message describes all of its tracked gaps, but only the latest untracked one.
 fn message(loss: &Loss) -> String {
     let message = &loss.text.message;
     let is_exact = match loss.gaps.first_key_value() {

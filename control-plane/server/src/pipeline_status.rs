@@ -59,7 +59,7 @@ impl SinkProgress {
 }
 
 impl Link {
-    /// Takes the verdicts of the source and the sink.
+    /// Creates a link. `ends` holds the verdicts of the source and the sink.
     pub(crate) fn new(
         state: &ClusterState,
         directory: &Directory,
@@ -125,7 +125,7 @@ impl Link {
         if self.with_progress(directory, |progress| progress.take_turn(interval)) {
             request_commit(directory, &self.sink_name, &self.sink).await;
             if capture.has_withheld {
-                // A reload may be waiting for the source's commit.
+                // Make the source commit too, because a reload may be waiting for that commit.
                 request_commit(directory, &self.source_name, &self.source).await;
             }
             self.read_offsets(directory).await;
@@ -205,7 +205,7 @@ impl Link {
             capture: capture.clone(),
         };
 
-        // A sink that keeps failing reads the same records again.
+        // Ignore the positions of a blocked link, because a sink that keeps failing reads the same records again.
         let sinks = take_current(&mut tasks, &self.sink_name, &self.sink).filter(|_| !self.is_blocked);
         self.with_progress(directory, |progress| {
             progress.note_positions(positions, sinks.as_deref());
@@ -214,7 +214,8 @@ impl Link {
     }
 
     async fn read_offsets(&self, directory: &Directory) {
-        // In this order, the end offsets include the source's settled records.
+        // Take the source's positions before reading the offsets, so that the end offsets include the source's settled
+        // records.
         let positions = self.with_progress(directory, |progress| progress.positions(self.version()).cloned());
         let Some(positions) = positions else { return };
         let request = Request::CheckBacklog(v1::CheckBacklog {

@@ -77,7 +77,7 @@ pub fn run() -> ExitCode {
     }
 
     let outcome = run_until_signal(chosen);
-    // Export failures have already been logged.
+    // Ignore the result, because export failures have already been logged.
     traces.end(TRACES_DEADLINE);
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

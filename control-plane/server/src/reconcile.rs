@@ -48,7 +48,7 @@ impl Reconciler {
             is_leader: false,
             planned: None,
         };
-        // A node that is already the leader accepts workers immediately.
+        // Check leadership now, so that a node that is already the leader accepts workers immediately.
         reconciler.notice_leadership();
         reconciler
     }

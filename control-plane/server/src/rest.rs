@@ -68,7 +68,8 @@ pub(crate) async fn read_body(
         .and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
     let is_too_long = declared.is_some_and(|length| length > limit as u64);
     if is_too_long && headers.contains_key(EXPECT) {
-        // A client that sent `Expect: 100-continue` has not sent the body yet.
+        // Reject at once without draining the body, because a client that sent `Expect: 100-continue` has not sent it
+        // yet.
         return Err(RestError::TooLarge(limit));
     }
 

@@ -104,7 +104,7 @@ impl RestApi {
             return Err(RestError::NoSuchPath);
         }
 
-        // Otherwise the body of a `DELETE` is not read.
+        // Treat a strict route as a `POST`, because the body of a `DELETE` would otherwise not be read.
         let method = if route.is_strict {
             &Method::POST
         } else {

@@ -1,6 +1,6 @@
-//! Starts and stops runs. Each node runs the loop as one task until its token is cancelled, but it acts only on the
-//! leader. Every decision is made from a linearizable read and logged together with the change of the target state, so
-//! a new leader neither repeats nor loses one.
+//! Starts and stops runs. Each node runs the loop as one task until its token is cancelled, but the loop acts only on
+//! the leader. Every decision is made from a linearizable read and logged together with the change of the target state,
+//! so a new leader neither repeats nor loses a decision.
 
 mod decide;
 mod follow;
@@ -39,8 +39,9 @@ const MAX_PROPOSALS: usize = 64;
 pub(crate) struct RunController {
     store: Arc<dyn ClusterStore>,
     directory: Arc<Directory>,
-    /// Held exclusively from reading a connector's target state until the decision is logged, and shared by users who
-    /// change one. The command cannot carry a precondition, because an older node would ignore it.
+    /// Guards target states. The controller holds it exclusively from reading a connector's target state until its
+    /// decision is logged. User requests that change a target state hold it shared. A precondition in the command
+    /// cannot replace the lock, because an older node would ignore it.
     pub(crate) target_changes: RwLock<()>,
     /// The runs in progress. Dropping an entry ends its follower. A std mutex: never held across an await.
     followed: Mutex<BTreeMap<ConnectorName, Followed>>,
@@ -48,7 +49,8 @@ pub(crate) struct RunController {
 
 #[derive(Debug)]
 struct Followed {
-    /// Identifies the run. Its number does not, because a connector can be deleted and recreated.
+    /// The run's start time, which identifies it. The run's number is not unique, because a connector can be deleted
+    /// and recreated.
     started_ms: u64,
     progress: watch::Receiver<Progress>,
 }
@@ -151,7 +153,7 @@ impl RunController {
     async fn propose(&self, decision: Decision) -> Result<(), StoreError> {
         tracing::debug!(?decision, "changing a connector's runs");
         let (command, origin) = decision.into_command(automatic_origin());
-        // A command is rejected only if its connector has been deleted.
+        // Ignore the outcome, because a command is rejected only if its connector has been deleted.
         self.store.propose_from(command, origin).await.map(drop)
     }
 

@@ -103,7 +103,8 @@ impl VerificationController {
         propose(&*self.store, changes, Vec::new()).await
     }
 
-    /// A follower outlives its verification in the state, because it must tell the worker to stop.
+    /// Spawns a follower for each verification in progress that has none. A follower outlives its verification in the
+    /// state, because it must tell the worker to stop.
     fn spawn_followers(&self, followers: &mut JoinSet<()>) {
         self.lock().retain(|_, progress| progress.has_changed().is_ok());
         let running: Vec<(ConnectorName, String)> = self.store.read_local(|state| {

@@ -1,7 +1,8 @@
 //! Decides how many tasks an autoscaled sink should have. The caller supplies the samples and their times.
 //!
-//! A low lag does not show that fewer tasks would do, so scaling on lag alone flaps. The autoscaler therefore remembers
-//! what a task delivered while the sink was last behind, and keeps enough tasks for the current input at that rate.
+//! A low lag does not show that fewer tasks would be enough, so scaling on lag alone flaps. The autoscaler therefore
+//! remembers the throughput of one task while the sink was last behind, and keeps enough tasks for the current input at
+//! that throughput.
 
 use std::collections::VecDeque;
 
@@ -16,11 +17,13 @@ const WINDOW_MS: &str = "autoscale.window.ms";
 const DEFAULT_MAX_LAG: u64 = 10_000;
 const DEFAULT_WINDOW_MS: u32 = 60_000;
 
-/// The windows within which a backlog should be gone, and for which the lag must be low before tasks are removed.
+/// The number of windows within which a backlog should be drained. The lag must also stay low for this many windows
+/// before tasks are removed.
 const LONG_WINDOWS: u32 = 5;
-/// The windows for which a measured capacity is trusted. The external system may have become faster since.
+/// The number of windows for which a measured capacity is trusted. A measurement expires because the external system
+/// may become faster.
 const CAPACITY_WINDOWS: u64 = 360;
-/// The share of their capacity that the remaining tasks may need after scaling down.
+/// The highest fraction of their capacity that the remaining tasks may use after scaling down.
 const MAX_UTILIZATION: f64 = 0.75;
 
 /// The autoscaling settings of a sink.
@@ -78,7 +81,7 @@ pub struct Scaling {
     pub reason: String,
 }
 
-/// What one task delivered while the sink was behind.
+/// The throughput of one task, measured while the sink was behind.
 #[derive(Debug, Clone, Copy)]
 struct Capacity {
     records_per_second: f64,
@@ -132,7 +135,7 @@ impl Autoscaler {
     }
 }
 
-/// The decision function. `capacity` is the records per second of one task, if known.
+/// Decides whether to change the number of tasks. `capacity` is the records per second of one task, if known.
 fn decide(settings: Autoscaling, samples: &[LagSample], capacity: Option<f64>) -> Option<Scaling> {
     let window = u64::from(settings.window_ms);
     let recent = Period::last(samples, window)?;
@@ -171,7 +174,7 @@ fn more_tasks(settings: Autoscaling, recent: &Period<'_>) -> Option<(u32, String
     let output = recent.output();
     let drain_seconds = f64::from(settings.window_ms) * f64::from(LONG_WINDOWS) / 1_000.0;
     let needed = input + (lag - settings.max_lag) as f64 / drain_seconds;
-    // A sink that delivers nothing is stuck, and more tasks would not help.
+    // Add no tasks to a sink that delivers nothing, because it is stuck and more tasks would not help.
     if output <= 0.0 || needed <= output {
         return None;
     }

@@ -161,7 +161,7 @@ impl Command {
     }
 
     /// Returns the connectors whose source offsets this command may change. A store that persists offsets separately
-    /// must write those.
+    /// must write the offsets of these connectors.
     pub fn changes_offsets_of(&self) -> BTreeSet<&ConnectorName> {
         match self {
             Self::CommitOffsets { from: _, commits } => commits
@@ -295,7 +295,7 @@ pub struct Revocation {
     pub worker: WorkerId,
     /// The worker that should get the unit next.
     pub to: Option<WorkerId>,
-    /// Why the unit moves, for its event.
+    /// The reason for the move, which is shown in the event log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Arc<str>>,
 }

@@ -63,7 +63,8 @@ pub struct Origin {
     /// Changes to the known loss of connectors, applied if the command is accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<LossChange>,
-    /// The request for which a `SetTargetState` stops its connector. Dropped while a node of an older version is a member.
+    /// The backfill request for which a `SetTargetState` stops its connector. Dropped while a node of an older version
+    /// is a member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfill: Option<Arc<PendingBackfill>>,
     /// The behavior version of a connector that a `PutConnector` creates. Dropped like `backfill`.

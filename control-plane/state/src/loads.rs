@@ -1,5 +1,6 @@
-//! The smoothed load of each task, and the pace at which it may cause moves. Both are inputs of the planner that the
-//! leader keeps in memory. They are not replicated: a new leader measures again before it moves anything.
+//! Tracks the smoothed load of each task, and limits how often load may cause tasks to move. Both are inputs of the
+//! planner, which the leader keeps in memory. They are not replicated: a new leader measures again before it moves
+//! anything.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,8 @@ use towpath_types::{ConnectorName, TaskNumber, UnitId};
 
 use crate::{ClusterState, Tolerance};
 
-/// The load points of one core. [`BYTES_PER_CORE`] and [`MEMORY_PER_CORE`] are each worth as many points.
+/// The load points for using one CPU core fully. [`BYTES_PER_CORE`] of throughput and [`MEMORY_PER_CORE`] of memory
+/// each count as the same number of points.
 const POINTS_PER_CORE: f64 = 1_000.0;
 /// The bytes per second that one core moves through a typical native task.
 const BYTES_PER_CORE: f64 = 100e6;
@@ -26,10 +28,10 @@ const MAX_MISSED: u32 = 6;
 const ROUNDS_PER_CHECK: u32 = 6;
 /// The rounds without moves that follow a rebalance.
 const COOLDOWN_ROUNDS: u32 = 30;
-/// The checks that one rebalance may take. The later ones correct for loads that changed with the move.
+/// The maximum number of checks in one rebalance. The later checks correct for loads that changed when tasks moved.
 const MAX_STEPS: u32 = 3;
 
-/// What a task uses.
+/// The resource usage of a task.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Usage {
     pub cpu_cores: f64,
@@ -91,7 +93,7 @@ impl Loads {
         for (name, connector) in &state.tables.connectors {
             let tasks = self.connectors.entry(name.clone()).or_default();
             if tasks.len() != connector.tasks.len() {
-                // The work is divided differently among another number of tasks.
+                // Discard the measured loads, because a different number of tasks divides the work differently.
                 *tasks = vec![Smoothed::default(); connector.tasks.len()];
             }
             for task in tasks {
@@ -156,10 +158,11 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Counts a round in which `workers` workers took units. Returns the tolerance if a check is due.
+    /// Counts one round of measurement, in which `workers` workers could accept units. Returns the tolerance if a
+    /// balance check is due.
     pub fn next_round(&mut self, workers: usize) -> Option<Tolerance> {
         if workers > std::mem::replace(&mut self.workers, workers) {
-            // A new worker does not wait for the end of a cooldown.
+            // A worker has joined, so shorten any cooldown to the normal interval between checks.
             self.wait = self.wait.min(ROUNDS_PER_CHECK);
         }
         self.wait -= 1;

@@ -1,5 +1,6 @@
-//! Known loss: the tables and partitions in which a connector's output lacks data. Like runs, its changes are logged as
-//! steps in a command's `Origin`, and no revision or outcome depends on them. It holds names, never keys or values.
+//! Tracks known data loss: the tables and partitions in which a connector's output lacks data. As with runs, changes
+//! are logged as steps in a command's `Origin`, and no revision or outcome depends on them. Only names are stored,
+//! never record keys or values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,12 +11,12 @@ use towpath_types::{ConnectorKind, ConnectorName, TaskNumber};
 
 use crate::{ClusterState, Command, Connector, Origin, persisted};
 
-/// The most gaps of a connector. Further ones are merged into one gap that covers the whole connector.
+/// The maximum number of gaps per connector. Further gaps are merged into one that covers the whole connector.
 pub const MAX_GAPS: usize = 10_000;
-/// The most causes of a connector. Further ones are merged into [`OTHER_CAUSE`].
+/// The maximum number of causes per connector. Further causes are merged into [`OTHER_CAUSE`].
 const MAX_CAUSES: usize = 16;
 const OTHER_CAUSE: &str = "other";
-/// The most deleted connectors whose losses are kept.
+/// The maximum number of deleted connectors whose losses are kept.
 const MAX_DELETED: usize = 100;
 
 /// A connector's losses by cause. Each is in an `Arc` because the state is cloned for each snapshot.
@@ -23,7 +24,8 @@ const MAX_DELETED: usize = 100;
 #[serde(transparent)]
 pub struct Losses(BTreeMap<String, Arc<Loss>>);
 
-/// The losses of a deleted connector. A new one of that name inherits them, because it continues from the same offsets.
+/// The losses of a deleted connector. A new connector with the same name inherits them, because it continues from the
+/// same offsets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DeletedLosses {
     name: ConnectorName,
@@ -65,9 +67,9 @@ pub struct GapScope {
 pub struct Gap {
     /// Identifies the cause, the scope and the occurrence.
     pub id: u64,
-    /// The task that reported it. `None` for the connector instance.
+    /// The task that reported the gap. `None` for the connector instance.
     pub task: Option<TaskNumber>,
-    /// Whether the task reports it for as long as it exists.
+    /// Whether the task keeps reporting the gap for as long as the gap exists.
     pub is_tracked: bool,
     /// When the gap was stored. This is never before the start of a verification that was then in progress.
     pub since_ms: u64,
@@ -86,7 +88,7 @@ pub struct LossChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LossStep {
-    /// Replaces the text, and opens each gap unless its scope already has that ID.
+    /// Replaces the loss's text, and opens each gap unless its scope already has a gap with the same ID.
     Open {
         cause: String,
         text: LossText,
@@ -103,7 +105,7 @@ pub enum LossStep {
         /// The verification that ends in the same log entry. If it has been interrupted, the step has no effect.
         verification: Option<String>,
     },
-    /// Keys and values. An empty value removes the note.
+    /// Sets notes, given as keys and values. An empty value removes the note.
     SetNotes(Vec<(String, String)>),
     RemoveNotes {
         prefix: String,
@@ -166,14 +168,16 @@ impl Losses {
         loss.text.clone_from(text);
 
         for (scope, mut gap) in gaps {
-            // The task's repair of this occurrence would not cover an earlier one that it no longer tracks.
+            // Mark the gap as untracked if its scope already has an open, untracked gap, because the task's repair of
+            // the new gap would not cover the earlier one.
             gap.is_tracked &= loss
                 .gaps
                 .get(scope)
                 .is_none_or(|known| known.is_tracked || known.is_cleared);
             let known = loss.gaps.get(scope).map(|known| known.id);
             if !fits || (known.is_none() && room == 0) {
-                // The repair of one merged gap must not clear the others.
+                // Merge the gap into one for the whole connector. Mark that gap as untracked, so that repairing one of
+                // the merged gaps does not clear the others.
                 loss.gaps.insert(
                     GapScope::default(),
                     Gap {
@@ -282,7 +286,8 @@ impl ClusterState {
             self.inherit_losses(name);
         }
 
-        // The task may forget its gaps now, although it cannot remove deleted rows from a copy.
+        // After a new configuration or an offset reset, the task may forget its gaps. If it cannot remove deleted rows
+        // from a copy, mark the gaps that need a resync as untracked.
         if let Command::PutConnector { name, .. } | Command::ResetOffsets { connector: name, .. } = command
             && let Some(connector) = self.tables.connectors.get_mut(name)
             && !connector.reloads_tables()
@@ -308,7 +313,8 @@ impl ClusterState {
                 continue;
             }
 
-            // A verification may have been started by a leader whose clock is ahead.
+            // Date new gaps no earlier than the start of any running verification, which a leader whose clock is ahead
+            // may have started.
             let starts = running().map(|verification| verification.started_ms);
             let since_ms = starts.fold(origin.at_ms, u64::max);
             if let Some(connector) = self.tables.connectors.get_mut(connector) {

@@ -28,8 +28,8 @@ pub struct Connector {
     /// The state that the workers are told to reach. Users set it, and so do runs.
     pub target: TargetState,
     /// The state that a user last requested, while a schedule or a run sets `target`. Every change of `target` replaces
-    /// it, so a leader that does not know it clears it. No command's outcome may depend on it, because older nodes do
-    /// not keep it.
+    /// this field, so an older leader that does not know the field clears it. No command's outcome may depend on the
+    /// field, because older nodes do not keep it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recorded_user_state: Option<TargetState>,
     /// The connector instance.
@@ -37,8 +37,8 @@ pub struct Connector {
     pub tasks: Vec<Task>,
     /// The `config_revision` from which `tasks` were generated. `None` if there have never been any.
     pub tasks_made_from: Option<Revision>,
-    /// The oldest `config_revision` since which only rate limits have changed. `None` if the last change was another
-    /// one. No command's outcome may depend on it, because older nodes do not keep it.
+    /// The oldest `config_revision` since which only rate limits have changed. `None` if the last change affected
+    /// anything else. No command's outcome may depend on this field, because older nodes do not keep it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub only_limits_changed_since: Option<Revision>,
     /// Identifies the current task set by its first epoch.
@@ -75,13 +75,15 @@ pub struct Connector {
     pub(crate) predecessor: Option<Arc<Predecessor>>,
 }
 
-/// A backfill request for which the connector is stopped. The leader stores it in the offset and restores `target`.
+/// A backfill request for which the connector has been stopped. The leader stores the request in the source offset and
+/// then restores `target`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingBackfill {
     pub tables: Vec<String>,
     pub condition: Option<String>,
     pub cancel: bool,
-    /// Whether it is a resync in the default format. An earlier release finishes it as a backfill of `tables`.
+    /// Whether the request is a resync of a source that is not an ordered copy. An earlier release completes the
+    /// request as a backfill of `tables`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_reload: bool,
     /// The target state before the request.
@@ -263,7 +265,8 @@ impl Worker {
         })
     }
 
-    /// Whether the worker can run this class as an ordered copy. An older one would ignore the keys that it lacks.
+    /// Whether the worker can run this class as an ordered copy. An older worker cannot, because it would ignore the
+    /// configuration keys that it does not support.
     pub fn can_copy(&self, class: &str, config: &ConnectorConfig) -> bool {
         let is_shaped = shaping_key(config).is_some();
         self.plugins.iter().any(|plugin| {

@@ -1,12 +1,12 @@
-//! Notes: what a connector's tasks remember in order to detect a loss after a restart, such as a topic's ID. The control
-//! plane does not interpret them.
+//! Stores notes: values that a connector's tasks save in order to detect data loss after a restart, such as a topic's
+//! ID. The control plane does not interpret them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum size of a connector's keys and values. Further notes are dropped.
+/// The maximum total size of the keys and values of a connector's notes. Further notes are dropped.
 const MAX_BYTES: usize = 4 << 20;
 
 /// A connector's notes by key. They are in an `Arc` because the state is cloned for each snapshot.
@@ -19,7 +19,7 @@ impl Notes {
         self.0.is_empty()
     }
 
-    /// Returns an empty text if there is no such note.
+    /// Returns the note for `key`, or an empty string if there is none.
     pub fn get(&self, key: &str) -> &str {
         self.0.get(key).map_or("", String::as_str)
     }

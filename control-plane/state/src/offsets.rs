@@ -10,7 +10,7 @@ use serde_json::{Number, Value};
 /// Offsets by partition. As in Kafka Connect, inserting under an equal partition keeps the original text of the key.
 pub type SourceOffsets = BTreeMap<SourcePartition, SourceOffset>;
 
-/// A text is not a valid source partition or offset.
+/// The error for text that is not a valid source partition or offset.
 #[derive(Debug, thiserror::Error)]
 pub enum JsonTextError {
     #[error("could not read a source {what}: it is not JSON")]

@@ -1,5 +1,6 @@
 //! Remembers that a CDC source's topics have earlier records, because its offset was reset or it replaces another
-//! connector. A task without an offset cannot tell that from a first start. It decides itself whether it has missed changes.
+//! connector. A task without an offset cannot otherwise distinguish these cases from a first start. The task itself
+//! decides whether it has missed changes.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
 
 use crate::{ClusterState, Connector, SourceOffset, SourcePartition, Task};
 
-/// The fields of an offset that name a position in a server's log. The others can be large.
+/// The fields of an offset that name a position in a server's log. Only these are kept, because the other fields can be
+/// large.
 const POSITION_FIELDS: [&str; 9] = [
     "file",
     "pos",
@@ -32,7 +34,8 @@ pub(crate) struct Predecessor {
 }
 
 impl Connector {
-    /// Returns a task's configuration as workers get it. The stored one lacks the added key, because the REST API shows it.
+    /// Returns a task's configuration as workers get it, with `PREVIOUS_POSITION` added if the source has a
+    /// predecessor. That key is not in the stored configuration, which the REST API shows.
     pub(crate) fn task_config_for_workers(&self, task: &Task) -> Arc<ConnectorConfig> {
         let mut config = Arc::clone(&task.config);
         if let Some(predecessor) = self.current_predecessor().filter(|_| !self.runs_in_java()) {
@@ -51,7 +54,8 @@ impl Connector {
         self.config.get("topic.prefix").map(str::trim)
     }
 
-    /// Several sources can divide the tables of one prefix among them.
+    /// Whether `new` may be this source's replacement: this source is stopped, has no schedule, and shares tables with
+    /// `new`. The same prefix is not enough, because several sources can divide its tables among them.
     fn can_be_replaced_by(&self, new: &Self) -> bool {
         let [own, others, schedule] = [
             (self, "table.include.list"),
@@ -67,7 +71,7 @@ impl Connector {
 }
 
 impl ClusterState {
-    /// Call this before the offsets are changed.
+    /// Remembers the position of a CDC source whose offset is being removed. Call this before the offsets are changed.
     pub(crate) fn note_removed_offset(
         &mut self,
         name: &ConnectorName,
@@ -76,7 +80,8 @@ impl ClusterState {
         let Some((connector, prefix, partition)) = self.cdc_source(name) else {
             return;
         };
-        // A new connector can inherit the offset of a deleted one whose whole pipeline is gone.
+        // Require earlier tasks or an active topic, because a new connector can inherit the offset of a deleted
+        // connector whose whole pipeline is gone.
         if let Some(offset) = self.tables.offsets.get(name).and_then(|own| own.get(&partition))
             && is_removed(&partition)
             && (connector.most_tasks > 0 || self.has_active_topic(prefix))
@@ -85,7 +90,8 @@ impl ClusterState {
         }
     }
 
-    /// Call this when a connector gets new tasks. Offsets outlive their connector, so they also show a deleted one.
+    /// Remembers that a CDC source replaces another one with the same prefix. Call this when a connector gets new
+    /// tasks. Offsets outlive their connector, so they also reveal a deleted source.
     pub(crate) fn note_replaced_source(&mut self, name: &ConnectorName) {
         let Some((connector, prefix, partition)) = self.cdc_source(name) else {
             return;
@@ -145,6 +151,6 @@ impl ClusterState {
 fn position(offset: &SourceOffset) -> String {
     let mut fields: Map<String, Value> = serde_json::from_str(offset.as_str()).unwrap_or_default();
     fields.retain(|key, _| POSITION_FIELDS.contains(&key.as_str()));
-    // Users can alter offsets, and a worker would resolve a config provider reference in this text.
+    // Escape `$`, because users can alter offsets, and a worker would resolve a config provider reference in this text.
     Value::Object(fields).to_string().replace('$', r"\u0024")
 }

@@ -146,8 +146,8 @@ impl ClusterState {
         self.tables.in_kafka.get(name)
     }
 
-    /// Checks that the connector is fully stopped. A task that is still stopping could overwrite the user's change with
-    /// its last commit.
+    /// Checks that the connector is fully stopped, so that its offsets may be changed. A task that is still stopping
+    /// could overwrite the user's change with its last commit.
     ///
     /// # Errors
     /// When the offsets cannot be altered or reset now.
@@ -175,7 +175,7 @@ impl ClusterState {
     /// Returns how many task numbers to fence: any task with a lower number may still run on a disconnected worker.
     pub fn task_numbers_in_use(&self, name: &str) -> u32 {
         let of_connector = self.connector(name).map_or(0, |connector| {
-            // Snapshots written before `most_tasks` existed know only the current tasks.
+            // Count the current tasks too, because snapshots written before `most_tasks` existed lack that field.
             let present = u32::try_from(connector.tasks.len()).expect("task numbers are 32 bits wide");
             connector.most_tasks.max(present)
         });

@@ -1,5 +1,6 @@
 //! The runs of a connector, and the position of its schedule. The leader makes the decisions and logs them as steps in
-//! a command's `Origin`. No revision, epoch or outcome depends on them, so a node that ignores them agrees on those.
+//! a command's `Origin`. Revisions, epochs and outcomes do not depend on these steps, so they are the same on a node
+//! that ignores the steps.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

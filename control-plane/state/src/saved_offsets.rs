@@ -11,8 +11,9 @@ use crate::{ClusterState, Command, Origin};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SavedOffsets {
-    /// The time of the latest alteration or start of a run that the copy reflects. A copy never replaces a later one.
-    /// A counter would differ between replicas, because a node of an earlier release records no alterations.
+    /// The time of the latest offset alteration or run start that the copy reflects. A copy never replaces a newer
+    /// copy. This is a time because a counter would differ between replicas: a node of an earlier release records no
+    /// alterations.
     pub as_of_ms: u64,
     /// The value of `consumer.override.group.id` that the offsets belong to.
     pub group: Option<String>,
@@ -27,7 +28,7 @@ pub struct SavedTopic {
     pub offsets: Vec<(i32, i64)>,
 }
 
-/// Replaces the copy of a connector that has had a run.
+/// A request to replace the saved offsets of a connector that has had a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SaveOffsets {
     pub connector: ConnectorName,
@@ -35,7 +36,8 @@ pub struct SaveOffsets {
 }
 
 impl ClusterState {
-    /// Call this after the command has been applied.
+    /// Stores the offsets that `origin` carries, and clears the saved offsets if the command altered the connector's
+    /// offsets. Call this after the command has been applied.
     pub(crate) fn record_saved_offsets(&mut self, command: &Command, origin: &Origin) {
         if let Command::AlterOffsets { connector, .. } = command
             && let Some(saved) = self.saved_offsets_mut(connector)

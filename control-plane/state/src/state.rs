@@ -102,8 +102,8 @@ impl ClusterState {
         self.tables.revision
     }
 
-    /// Returns the revision of the last change that could affect the result of [`plan`](crate::plan()). Offsets, topics
-    /// and states do not.
+    /// Returns the revision of the last change that could affect the result of [`plan`](crate::plan()). Changes to
+    /// offsets, topics and states cannot affect it.
     pub fn layout_revision(&self) -> Revision {
         self.index.layout
     }
@@ -113,8 +113,8 @@ impl ClusterState {
         self.index.pin_changes
     }
 
-    /// Counts the reports, since this state was loaded, that a unit has failed or has recovered. They do not raise the
-    /// layout revision.
+    /// Returns how many reports of a unit's failure or recovery have been applied since this state was loaded. These
+    /// reports do not raise the layout revision.
     pub fn failure_changes(&self) -> u64 {
         self.index.failure_changes
     }

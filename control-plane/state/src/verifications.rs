@@ -17,7 +17,8 @@ const MAX_VERIFICATIONS: usize = 10;
 pub struct Verifications {
     /// The latest verifications, oldest first. Only the last one can be in progress.
     pub recent: VecDeque<Verification>,
-    /// Verifications that found differences in tables that no later one has compared with the same sink. Oldest first.
+    /// Verifications that found differences in tables that have not been compared with the same sink since. Oldest
+    /// first.
     pub unresolved: VecDeque<Verification>,
     pub cursor: Option<ScheduleCursor>,
 }
@@ -26,7 +27,8 @@ pub struct Verifications {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verification {
     pub number: u64,
-    /// Unique in the cluster. The number is not, because a connector can be deleted and recreated.
+    /// An ID that is unique in the cluster. The verification's number is not unique, because a connector can be deleted
+    /// and recreated.
     pub id: String,
     pub request: Arc<VerificationRequest>,
     /// The caller who requested it. `None` if the schedule started it.
@@ -60,8 +62,8 @@ pub struct VerificationResult {
     pub tables: VerifiedTables,
 }
 
-/// The per-table results that determine which earlier differences are resolved. The outcome cannot, because one table
-/// with a permanent gap makes every verification inconclusive.
+/// The per-table results that determine which earlier differences are resolved. The overall outcome cannot be used for
+/// that, because one table with a permanent gap makes every verification inconclusive.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct VerifiedTables {
@@ -226,7 +228,8 @@ impl Verifications {
         }
     }
 
-    /// Ends the verification in progress, whose connectors' offsets the restored state no longer matches.
+    /// Ends the verification in progress after a restore, because the restored state no longer matches its connectors'
+    /// offsets.
     pub(crate) fn end_for_restore(&mut self) {
         if let Some(running) = self.in_progress().cloned() {
             let result = VerificationResult::interrupted("the cluster was restored from a backup taken");
@@ -286,7 +289,8 @@ impl Verifications {
 
         let number = ended.number;
         let is_different = result.outcome == VerificationOutcome::Different;
-        // A reason may describe the sink, which the readers of the source's events may not be allowed to view.
+        // Omit the reason if a sink was verified: it may describe the sink, which readers of the source's events may
+        // not be allowed to view.
         let reason = match result.reason.as_ref().filter(|_| ended.request.sink.is_none()) {
             _ if is_different => format!(
                 "verification {number}, differing keys: {}",

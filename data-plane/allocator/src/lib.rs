@@ -33,7 +33,8 @@ pub fn release_at_once(is_enabled: bool) {
     let default = *DEFAULT_DELAY;
     let delay = if is_enabled { 0 } else { default };
     if mi_option_get(PURGE_DELAY) != delay {
-        // Without a delay, mimalloc no longer looks at the memory that is waiting for one.
+        // Release the waiting memory first, because once the delay is zero, mimalloc no longer looks at memory that is
+        // waiting for its delay to expire.
         mi_collect(true);
         mi_option_set(PURGE_DELAY, delay);
     }

@@ -85,8 +85,8 @@ struct Setting {
     value: String,
 }
 
-/// Completes `file` from the variables; the file takes precedence. Returns `None` if they follow no image's
-/// conventions, and then the file must be used as it is.
+/// Completes `file` from the variables; the file takes precedence. Returns `None` if the variables follow neither
+/// image's conventions, in which case the file must be used as it is.
 pub fn merge(file: &ConfigMap, variables: &Variables) -> Option<Merged> {
     merge_with_mounted(file, variables, &ConfigMap::default())
 }
@@ -94,7 +94,8 @@ pub fn merge(file: &ConfigMap, variables: &Variables) -> Option<Merged> {
 /// Like [`merge`]. Under Debezium's conventions, the variables apply on top of `mounted`, the keys of [`DEBEZIUM_FILE`].
 pub fn merge_with_mounted(file: &ConfigMap, variables: &Variables, mounted: &ConfigMap) -> Option<Merged> {
     let has_defaults = !file.contains_key(BOOTSTRAP_SERVERS);
-    // A complete file may use any name in a `${env:NAME}` reference, with a meaning of its own.
+    // Ignore the variables that a complete file refers to with `${env:NAME}`, because the file may give any name its
+    // own meaning.
     let is_own = |name: &str| !has_defaults && is_referenced(file, name);
     let mut usable = variables.clone();
     usable.retain(|name, _| !is_service_link(variables, name) && !is_own(name));
@@ -201,7 +202,8 @@ impl Merged {
             if let Some(log_key) = key.strip_prefix("log4j.") {
                 self.read_log_setting(variable, log_key, value);
             } else if key.starts_with("cub.kafka.") {
-                // These configure the wait for Kafka in Confluent's start script.
+                // These variables are not needed, because they only configure how Confluent's start script waits for
+                // Kafka.
                 self.unneeded.push(variable.clone());
             } else {
                 settings.insert(key, Setting::from_variable(variable, value));
@@ -254,8 +256,9 @@ impl Merged {
 }
 
 impl Setting {
-    /// Both images paste the value into a properties file, so its escapes and continuation lines apply. A value that
-    /// would not be one property there, such as a PEM certificate, is kept as it is.
+    /// Creates a setting from a variable. Both images paste the value into a properties file, so that format's escapes
+    /// and continuation lines apply. A value that would not parse as one property, such as a PEM certificate, is kept
+    /// as it is.
     fn from_variable(variable: &str, value: &str) -> Self {
         let pasted = properties::parse(&format!("key={value}")).ok();
         let pasted = pasted.filter(|pasted| pasted.len() == 1);
@@ -335,7 +338,8 @@ fn is_service_link(variables: &Variables, name: &str) -> bool {
 
 fn jvm_variables(variables: &Variables) -> Vec<String> {
     let is_reported = |name: &str, value: &str| {
-        // The worker reads the JAAS file and the trust store from these options.
+        // Do not report `KAFKA_OPTS` as ineffective if it names a JAAS file or a trust store, because the worker reads
+        // those options.
         let is_read =
             name == "KAFKA_OPTS" && (value.contains("auth.login.config") || value.contains("ssl.trustStore"));
         let is_off = matches!(value, "" | "false");

@@ -1,5 +1,5 @@
-//! The ways in which the runtime treats a task differently from Kafka Connect. Only ordered copies need any of them. The
-//! runtime reads the property that it depends on, and does not ask which kind of connector it runs.
+//! The ways in which the runtime treats a task differently from Kafka Connect. Only ordered copies need any of them.
+//! The runtime checks the specific property that it depends on, rather than the kind of connector.
 
 use towpath_connect::ConfigMap;
 

@@ -25,7 +25,7 @@ const IMPLIED_FOR_SOURCE: &[(&str, &str)] = &[
     ("topic.creation.default.partitions", "1"),
     ("topic.creation.default.replication.factor", "-1"),
     ("topic.creation.default.cleanup.policy", "delete"),
-    // A lost or reordered record would make the sinks load every table again.
+    // Require idempotence and `acks=all`, because a lost or reordered record would make the sinks reload every table.
     ("producer.override.enable.idempotence", "true"),
     ("producer.override.acks", "all"),
     ("producer.override.retries", "2147483647"),
@@ -38,12 +38,14 @@ const IMPLIED_FOR_SOURCE: &[(&str, &str)] = &[
 
 const IMPLIED_FOR_SINK: &[(&str, &str)] = &[
     ("consumer.override.auto.offset.reset", "earliest"),
-    // The source creates the topic, with its settings.
+    // Do not let a sink auto-create the topic, because the source creates it with the right settings.
     ("consumer.override.allow.auto.create.topics", "false"),
-    // A response is decompressed as a whole, and lz4 expands up to 255 times. Brokers still return a larger batch.
+    // Keep fetches small, because a response is decompressed as a whole, and lz4 expands up to 255 times. Brokers still
+    // return a batch that exceeds this limit.
     ("consumer.override.max.partition.fetch.bytes", "32768"),
     ("consumer.override.fetch.min.bytes", "1"),
-    // A poll is one target transaction. A source that keeps up with its log writes small records.
+    // Allow large polls, because each poll becomes one target transaction, and a source that keeps up with its log
+    // writes small records.
     ("consumer.override.max.poll.bytes", "4194304"),
     ("consumer.override.max.poll.records", "10000"),
 ];
@@ -54,7 +56,8 @@ const ONE_PARTITION: &str = "the stream is one partition of one topic, which one
 const NO_TRANSACTIONS: &str = "the sink applies each change exactly once without Kafka transactions";
 const EVERY_RECORD: &str = "the sink needs every record";
 
-/// The keys that may be unset, empty or have one of the listed values, with the reason.
+/// The restricted keys, each with its allowed values and the reason for the restriction. A key may also be unset or
+/// empty.
 const RESTRICTED: &[(&str, &[&str], &str)] = &[
     (TRANSFORMS, &[], BATCHES),
     (PREDICATES, &[], BATCHES),
@@ -93,8 +96,8 @@ pub fn inherit_broker_limits(config: &mut ConfigMap, worker: &ConfigMap) {
     }
 }
 
-/// Lowers a source's defaults for a small log. A load that overtook its sink would be repeated endlessly, and one record
-/// must not fill the log.
+/// Lowers a source's default load window and record size to fit a small log. A load that overtook its sink would be
+/// repeated endlessly, and one record must not fill the log.
 pub fn fit_log(config: &mut ConfigMap, capacity_bytes: u64) {
     for (key, default, fitting) in [
         ("copy.load.window.bytes", 32 << 20, capacity_bytes / 4),
@@ -106,8 +109,9 @@ pub fn fit_log(config: &mut ConfigMap, capacity_bytes: u64) {
     }
 }
 
-/// Adds the implied settings that an ordered copy's configuration lacks. They take precedence over the worker's. Call this
-/// after the override policy and the tenant's allowlists have been checked, which restrict only the user's settings.
+/// Adds the implied settings that an ordered copy's configuration lacks. They take precedence over the worker's
+/// settings. Call this after checking the override policy and the tenant's allowlists, because those restrict only the
+/// user's settings.
 pub fn add_implied(config: &mut ConfigMap, kind: PluginKind) {
     if !config.is_ordered_copy() {
         return;
@@ -138,12 +142,12 @@ pub fn topic_claim(config: &ConfigMap) -> Option<Claim> {
     Some(Claim::exclusive("topic", identity, TOPIC_PREFIX, consequence))
 }
 
-/// Whether the source creates its topic only because that is implied.
+/// Whether topic creation is enabled for the source only by the implied settings.
 pub fn has_implied_topic_creation(raw: &ConfigMap) -> bool {
     raw.is_ordered_copy() && raw.with_prefix(TOPIC_CREATION_PREFIX).is_empty()
 }
 
-/// Finds the settings with which `plugin` cannot be one end of an ordered copy, if `resolved` asks for that.
+/// If `resolved` asks for an ordered copy, finds the settings that prevent `plugin` from being its source or sink.
 pub fn violations(raw: &ConfigMap, resolved: &ConfigMap, plugin: &InstalledPlugin) -> Vec<Violation> {
     let mut found = Vec::new();
     if !resolved.is_ordered_copy() {

@@ -89,13 +89,14 @@ impl Tenant {
             .map_or(Ok(()), |reason| Err(ConnectorError::config(reason)))
     }
 
-    /// Narrows a pattern to the topics that the tenant may read. Other topics are invisible to it, as they are to a
-    /// principal without Kafka's DESCRIBE permission, so another team cannot fail a sink by creating a topic.
+    /// Narrows a pattern to the topics that the tenant may read. Other topics are invisible to the tenant, as they are
+    /// to a principal without Kafka's DESCRIBE permission, so another team cannot fail a sink by creating a topic.
     pub fn narrow(&self, subscription: Subscription) -> Subscription {
         let Subscription::Pattern(pattern) = subscription else {
             return subscription;
         };
-        // The control plane admits only the characters of topic names, of which only the dot is special in a regex.
+        // Only dots need escaping. The control plane admits only the characters of topic names, and no other of those
+        // is special in a regex.
         let readable = self.allow.topics.iter().chain(&self.allow.read_only_topics);
         let readable: Vec<_> = readable
             .map(|topic| topic.replace('.', r"\.").replace('*', ".*"))
@@ -104,7 +105,7 @@ impl Tenant {
     }
 
     /// Finds the config provider references in `raw` that the tenant may not resolve. `worker` is the worker
-    /// configuration. A reference to a provider that it does not declare is literal text.
+    /// configuration. A reference to a provider that `worker` does not declare is literal text.
     pub fn reference_violations(&self, raw: &ConfigMap, worker: &ConfigMap) -> Vec<Violation> {
         let providers = config_providers(worker);
         let is_declared = |name: &str| {

@@ -71,8 +71,8 @@ pub struct Request<'a> {
 /// Validation inputs that come from a stored connector of the same name and from the running worker.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options<'a> {
-    /// The implementation (native or Java) that the stored connector uses. Kept unless the configuration selects the
-    /// other.
+    /// The implementation (native or Java) that the stored connector uses. It is kept unless the configuration selects
+    /// the other implementation.
     pub kept: Option<Implementation>,
     /// The keys for which the stored connector already has a blocking warning. A blocking warning normally fails
     /// validation, but for these keys it remains only a warning.

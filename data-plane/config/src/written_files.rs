@@ -1,5 +1,5 @@
-//! Keeps the files that connectors write out of the plugin folders, whose content the worker runs. It checks settings
-//! instead of writes, so that it also covers the Java implementations of these connectors.
+//! Keeps the files that connectors write out of the plugin folders, from which the worker runs code. This module checks
+//! settings instead of intercepting writes, so that it also covers the Java implementations of these connectors.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
@@ -23,7 +23,8 @@ pub fn violations(config: &ConfigMap, kind: PluginKind) -> Vec<Violation> {
     .collect()
 }
 
-/// Finds the other files in plugin folders. They do no harm yet, so a stored connector keeps running.
+/// Finds the settings with which a connector would write a file other than code into a plugin folder. Such files do no
+/// harm yet, so an existing connector keeps running.
 pub(crate) fn warnings(config: &ConfigMap, kind: PluginKind) -> Vec<Warning> {
     let data = in_plugin_folders(config, kind).filter(|(_, location)| !location.is_code);
     data.map(|(key, location)| Warning {
@@ -44,7 +45,8 @@ fn reason(location: &Location) -> String {
 fn in_plugin_folders(config: &ConfigMap, kind: PluginKind) -> impl Iterator<Item = (&str, Location)> {
     let folders = PluginFolders::current();
     config.iter().filter_map(move |(key, value)| {
-        // Plugins use a value as it is, or trim it as Java does, and then perhaps as Rust does.
+        // Check three spellings, because a plugin may use the value unchanged, trim it as Java does, or also trim it as
+        // Rust does.
         let trimmed = value?.trim_matches(|c| c <= ' ');
         let spellings = [value?, trimmed, trimmed.trim()].into_iter();
         let files = spellings
@@ -67,7 +69,8 @@ fn written_files(key: &str, value: &str, kind: PluginKind) -> Vec<PathBuf> {
         return Vec::new();
     };
     let name = url.split('?').next().unwrap_or_default();
-    // The Java driver passes the name to SQLite as it is. The native one first removes a `file:`.
+    // Check both names: the Java driver passes the name to SQLite unchanged, and the native driver first removes a
+    // `file:` prefix.
     let names = [name, name.strip_prefix("file:").unwrap_or(name)];
     names.map(sqlite_file).into()
 }

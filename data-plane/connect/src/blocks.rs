@@ -21,10 +21,10 @@ impl Blocks {
     pub fn bytes(&mut self, record: &mut Vec<u8>) -> Bytes {
         let length = record.len();
         if length >= LARGE_BYTES {
-            // The next record is probably of a similar size.
+            // Size the replacement buffer like this record, because the next record is probably of a similar size.
             let next = Vec::with_capacity((length + length / 8).min(RESERVED_BYTES));
             let mut record = std::mem::replace(record, next);
-            // The producer's buffer limit counts only the length.
+            // Copy a record that has much spare capacity, because the producer's buffer limit counts only the length.
             if record.capacity() > length + length / 2 {
                 record = record.as_slice().to_vec();
             }

@@ -23,8 +23,9 @@ impl ConfigMap {
         self.entries.get(key).and_then(Option::as_deref)
     }
 
-    /// The behavior version in a connector's or task's configuration. A default that a release changes applies only from
-    /// that release's version on. It is 1 without [`BEHAVIOR_VERSION`], which the runtime adds for newer connectors.
+    /// Returns the behavior version in a connector's or task's configuration. When a release changes a default, the new
+    /// default applies only to that release's behavior version and later ones. Returns 1 if [`BEHAVIOR_VERSION`] is
+    /// absent; the runtime adds that key for newer connectors.
     pub fn behavior_version(&self) -> u32 {
         let version = self.get(BEHAVIOR_VERSION);
         version

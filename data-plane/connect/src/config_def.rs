@@ -44,7 +44,7 @@ impl ConfigDef {
     /// Adds a key. An existing key with the same name is replaced and keeps its position.
     pub fn define(mut self, key: ConfigKey) -> Self {
         if let Some(ignored) = &key.ignored {
-            // A plugin that embeds another one's keys renames them.
+            // Use the key's current name, because a plugin that embeds another plugin's keys renames them.
             self.unsupported.push(ignored.with_name(&key.name));
         }
 
@@ -74,7 +74,8 @@ impl ConfigDef {
         self
     }
 
-    /// Adds claims to those of [`Self::claim_with`], which detect a conflict between two addresses of one system.
+    /// Sets a function that asks the external system for more claims, in addition to those of [`Self::claim_with`].
+    /// These claims detect a conflict between connectors that reach one system through different addresses.
     pub fn probe_claims_with(mut self, probe: ClaimProbe) -> Self {
         self.claim_probe = Some(probe);
         self

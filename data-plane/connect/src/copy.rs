@@ -1,5 +1,5 @@
-//! The reports with which the sink of an ordered copy tells its source what it has and what it lacks. A report describes
-//! a state, so any one may be lost, late or repeated.
+//! The reports with which the sink of an ordered copy tells its source what it has and what it lacks. A report
+//! describes the sink's current state, so it can safely be lost, late or repeated.
 //!
 //! This module serves the built-in connectors, and later releases may add fields to its types.
 
@@ -12,33 +12,34 @@ use async_trait::async_trait;
 pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
 #[doc(hidden)]
 pub use towpath_types::copy::{check, legacy_check};
-/// The names of the default format's topics, by which a sink with [`REPLACES`] recognizes its predecessor's tables.
+/// Topic names in the default (Debezium) format. A sink with [`REPLACES`] uses them to recognize the tables of the sink
+/// that it replaces.
 pub use towpath_types::debezium::topics;
 
 pub(crate) use self::extension::NoExtension;
 #[doc(hidden)]
 pub use self::extension::{CopyExtension, CopyReader, target_check};
 
-/// The state of a sink. Cheap to clone. Its texts must not contain a secret, or a row's value other than its key.
+/// The state of a sink. Cheap to clone. Its strings must contain no secrets, and no row values other than keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopyReport {
     /// The highest run of the source that the sink has seen, or 0.
     pub run: u64,
-    /// The number of that run's records that the sink has processed.
+    /// The number of records of `run` that the sink has processed.
     pub sequence: u64,
-    /// Whether the sink ignores the rest of that run.
+    /// Whether records of `run` are missing, so that the sink ignores everything until a later run starts.
     pub wants_start: bool,
     /// The source position that the target has reached.
     pub position: u64,
-    /// When the source had that state, in microseconds since 1970, or 0 if that is unknown.
+    /// When the source was at `position`, in microseconds since 1970, or 0 if unknown.
     pub commit_time: i64,
-    /// Whether `tables` reflects a complete catalog of that run.
+    /// Whether `tables` reflects a complete catalog of `run`.
     pub has_catalog: bool,
-    /// The ID of the last resync request that the source had accepted when that run started, or 0.
+    /// The ID of the last resync request that the source had accepted when `run` started, or 0.
     pub request: u64,
     /// A step in progress that may take long, such as `building the indexes of table "public.orders"`.
     pub activity: Option<String>,
-    /// The tables. Keep the same allocation while they do not change.
+    /// The state of each table. Reuse the same `Arc` while the tables do not change.
     pub tables: Arc<[TableReport]>,
 }
 
@@ -63,7 +64,7 @@ pub struct TableReport {
     pub is_resumed: bool,
     /// The number of rows that the latest load has delivered.
     pub loaded_rows: u64,
-    /// The source's estimate of that load's rows, or 0.
+    /// The source's estimate of the number of rows in the latest load, or 0.
     pub estimated_rows: u64,
     /// The `refresh` of the table's definition that its visible rows satisfy.
     pub refresh: u64,
@@ -76,7 +77,7 @@ pub struct TableReport {
 pub struct ChangedValues {
     /// The column's name in the source.
     pub column: String,
-    /// The rule that changed them.
+    /// The cast rule that changed the values.
     pub rule: String,
     /// The number of changed values that the sink has written.
     pub count: u64,
@@ -97,12 +98,12 @@ pub enum TableState {
 /// Whether a sink needs a load of a table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LoadState {
-    /// It needs none now.
+    /// The sink needs no load now.
     #[default]
     None,
-    /// It waits for a load to begin.
+    /// The sink is waiting for a load to begin.
     Wanted,
-    /// It is receiving one.
+    /// The sink is receiving a load.
     Receiving,
 }
 

@@ -14,11 +14,11 @@ pub struct Finding {
     pub severity: Severity,
     /// What is wrong.
     pub message: String,
-    /// What the user should do. Empty if `message` already says so.
+    /// What the user should do. Empty if `message` already includes that advice.
     pub fix: String,
     /// The configuration key that the finding is about.
     pub key: Option<String>,
-    /// The missing data that the cluster remembers.
+    /// The gaps (missing data) that the cluster should remember for this finding.
     pub gaps: Option<Gaps>,
     /// See [`Self::being_repaired`].
     pub is_being_repaired: bool,
@@ -26,8 +26,9 @@ pub struct Finding {
     pub needs_resync: bool,
 }
 
-/// Data that is known to be missing or wrong for one cause. The cluster stores each gap until it is repaired, a later
-/// verification finds the data equal, or an operator acknowledges it. The gaps of a notice are not stored.
+/// Data that is known to be missing or wrong, all for the same cause. The cluster stores each gap until it is repaired,
+/// a later verification finds that the data matches, or an operator acknowledges it. Gaps are not stored if the
+/// finding's severity is `Notice`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Gaps {
@@ -57,7 +58,7 @@ pub struct Gap {
     /// Where the data is missing.
     pub scope: GapScope,
     /// Distinguishes this gap from an earlier one with the same cause and scope, for example by a log position. A gap
-    /// that was acknowledged or verified stays cleared until it is reported with another occurrence.
+    /// that was acknowledged or verified stays cleared until it is reported with a different `occurrence` value.
     pub occurrence: String,
 }
 
@@ -70,12 +71,13 @@ pub enum GapScope {
     Table(String),
     /// The data of a topic that a sink reads, by its name in Kafka.
     Topic(String),
-    /// The data of one partition of such a topic.
+    /// The data of one partition of a topic that a sink reads.
     Partition(String, i32),
 }
 
 impl GapScope {
-    /// Returns the table or topic, which is empty for the whole connector, and the partition.
+    /// Returns the table or topic name and the partition, if any. The name is empty if the scope is the whole
+    /// connector.
     pub fn parts(&self) -> (&str, Option<i32>) {
         match self {
             Self::Connector => ("", None),
@@ -103,9 +105,9 @@ pub enum FindingKind {
     MissingInput,
     /// Existing rows of a table have not been copied, or have changed without events.
     NeedsBackfill,
-    /// Some changes or values cannot be copied, while the rest continues.
+    /// Some changes or values cannot be copied, but the others are still copied.
     IncompleteCopy,
-    /// The source system retains much log for this connector.
+    /// The source system retains a large amount of log for this connector.
     RetainedLog,
     /// The external system is unavailable, and the plugin retries internally.
     Unavailable,
@@ -170,21 +172,23 @@ impl Finding {
         self.with_gap_state(cause, GapState::Tracked, gaps)
     }
 
-    /// Marks gaps that a backfill cannot repair, because deletes may be missing. The verdict prints the commands that
-    /// repair the copy before the finding's own fix, and only a verification with the copy's sink clears them.
+    /// Marks gaps that a backfill cannot repair, because deletes may be missing. The verdict lists the commands that
+    /// repair the copy, followed by the finding's own `fix`. Only a verification against the copy's sink clears these
+    /// gaps.
     pub fn needing_resync(mut self) -> Self {
         self.needs_resync = true;
         self
     }
 
-    /// Marks a problem that the task is repairing. The task's trace omits it, because clients treat a trace as a stall.
+    /// Marks a problem that the task is already repairing. It is omitted from the `trace` in the task's status, because
+    /// clients take a trace to mean that the task has stalled.
     pub fn being_repaired(mut self) -> Self {
         self.is_being_repaired = true;
         self
     }
 
-    /// Reports that the gaps with this cause and these scopes are repaired, whatever their occurrences. It takes effect
-    /// once for each occurrence given here, and the verdict does not show it.
+    /// Creates a finding that marks the gaps with this cause and these scopes as repaired, whatever their stored
+    /// `occurrence`. The finding takes effect once for each `occurrence` in `gaps`, and does not appear in the verdict.
     pub fn repaired(cause: &'static str, gaps: impl IntoIterator<Item = Gap>) -> Self {
         let finding = Self::new(FindingKind::NeedsBackfill, Severity::Notice, "", "");
         finding.with_gap_state(cause, GapState::Repaired, gaps)
@@ -201,7 +205,8 @@ impl Finding {
         self
     }
 
-    /// Whether the connector's output lacks data of its source. Such a finding fails a run that has caught up.
+    /// Whether this finding means that the connector's output lacks some of the source's data. Such a finding fails a
+    /// run even if the run has caught up.
     pub fn means_missing_data(&self) -> bool {
         use FindingKind::{IncompleteCopy, MissingInput, NeedsBackfill, RecordsLost};
         self.severity > Severity::Notice
@@ -222,7 +227,7 @@ impl std::fmt::Display for Finding {
 }
 
 impl FindingKind {
-    /// The `code` of the reason in the API.
+    /// Returns the `code` that the API shows for a verdict reason of this kind.
     pub fn code(self) -> &'static str {
         match self {
             Self::MissingInput => "missing-input",

@@ -67,8 +67,8 @@ impl ForbiddenHost {
 /// without DNS resolution.
 ///
 /// # Errors
-/// If the worker or the connector's tenant has an allowlist, and the address is not on it. The tenant is known only in
-/// a call from the runtime, so check addresses when reading the configuration, not in a spawned task or thread.
+/// If the worker or the connector's tenant has an allowlist, and the address is not on it. The tenant is known only
+/// during a call from the runtime, so check addresses when reading the configuration, not in a spawned task or thread.
 pub fn check(host: Option<&str>, port: Option<u16>) -> Result<(), ForbiddenHost> {
     let host = host.unwrap_or_default();
     let port = port.unwrap_or_default();
@@ -82,7 +82,7 @@ pub fn check(host: Option<&str>, port: Option<u16>) -> Result<(), ForbiddenHost>
     })
 }
 
-/// Checks that the URL of a declared target has the declared form, and passes its host to [`check`].
+/// Checks that the URL in `config` has the form that `target` declares, and passes the URL's host to [`check`].
 #[doc(hidden)]
 pub fn check_target(target: &TargetDeclaration, config: &ConfigMap) -> crate::Result<()> {
     let text = config.get(URL).unwrap_or_default().trim();

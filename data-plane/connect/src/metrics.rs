@@ -16,7 +16,7 @@ pub trait SourceMetrics: Send + Sync {
         SourceProgress::default()
     }
 
-    /// Returns the status of a CDC source, from which that of its pipeline is derived.
+    /// Returns the status of a CDC source. The status of the source's pipeline is derived from it.
     fn capture_status(&self) -> Option<CaptureStatus> {
         None
     }
@@ -30,13 +30,13 @@ pub trait SourceMetrics: Send + Sync {
 /// The status of a CDC source. A position is the number of records that the task's polls have returned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CaptureStatus {
-    /// The task has read all changes that are older than this.
+    /// The capture lag: the task has read all changes that are older than this duration.
     pub lag: Option<Duration>,
     /// The position after the last snapshot or backfill. `None` while one is pending or may be pending.
     pub loaded_at: Option<u64>,
-    /// Whether the changes of a table are withheld.
+    /// Whether the changes of at least one table are withheld.
     pub has_withheld: bool,
-    /// Whether [`SourceMetrics::captured_tables`] also has the tables that this task has not read.
+    /// Whether [`SourceMetrics::captured_tables`] also lists the tables that this task has not read.
     pub has_all_tables: bool,
 }
 
@@ -45,11 +45,11 @@ pub struct CaptureStatus {
 pub struct CapturedTable {
     /// The name, as `schema.table`.
     pub name: String,
-    /// The rows that its snapshot or running backfill has read.
+    /// The number of rows that the table's snapshot or running backfill has read.
     pub rows: u64,
     /// Like [`CaptureStatus::loaded_at`], for this table.
     pub loaded_at: Option<u64>,
-    /// Why its changes are withheld, and what to do.
+    /// If the table's changes are withheld, the reason and what the user should do.
     pub withheld: Option<String>,
 }
 
@@ -58,13 +58,14 @@ pub struct CapturedTable {
 pub struct MBean {
     /// The domain of the MBean's name, such as `debezium.postgres`.
     pub domain: String,
-    /// The key properties of the MBean's name. They become labels, and must distinguish it from those of other tasks.
+    /// The key properties of the MBean's name. They become metric labels, and must distinguish this MBean from those of
+    /// other tasks.
     pub properties: BTreeMap<String, String>,
-    /// The name of each attribute, the entry's key if the attribute is a map, and the value.
+    /// The attributes, as `(name, key, value)`. `key` is the entry's key if the attribute is a map.
     pub attributes: Vec<(&'static str, Option<String>, f64)>,
 }
 
-/// How far a source is behind its system. A field is `None` if it is unknown or does not apply.
+/// How far a source lags behind the system that it reads. A field is `None` if it is unknown or does not apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SourceProgress {
     /// The bytes of the system's log after the position that the task has confirmed, such as a replication slot's lag.
@@ -80,10 +81,10 @@ pub struct SourceProgress {
 pub struct SnapshotProgress {
     /// The tables that have been read completely.
     pub tables_done: u64,
-    /// All tables of the snapshot.
+    /// The total number of tables in the snapshot.
     pub tables: u64,
     /// The rows that have been read.
     pub rows_done: u64,
-    /// An estimate of all rows, which `rows_done` may exceed.
+    /// The estimated total number of rows. `rows_done` may exceed it.
     pub estimated_rows: u64,
 }

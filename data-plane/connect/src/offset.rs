@@ -37,7 +37,7 @@ pub struct OffsetMap {
 #[derive(Clone)]
 enum Entries {
     Owned(SmallVec<[(Key, OffsetValue); 2]>),
-    /// Copied on write.
+    /// Entries that are shared between clones and copied on write.
     Shared(Arc<[(Key, OffsetValue)]>),
 }
 
@@ -121,7 +121,7 @@ impl OffsetMap {
         }
     }
 
-    /// Returns an equal map that can be cloned without allocating, for an offset that many records have.
+    /// Returns an equal map that can be cloned without allocating. Use it for an offset that many records share.
     pub fn to_shared(&self) -> Self {
         Self {
             entries: Entries::Shared(Arc::from(&*self.entries)),

@@ -1,5 +1,5 @@
-//! Source and sink records. Each holds a [`ConnectRecord`], which transforms may change, and its source position or
-//! Kafka position, which transforms cannot change.
+//! Source and sink records. Each has two parts: a [`ConnectRecord`], which transforms may change, and a position in the
+//! source or in Kafka, which they cannot change.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ pub struct Header {
 /// The headers of a record, as an ordered multimap.
 #[derive(Clone, Default)]
 pub struct Headers {
-    /// Copied on write, because a source often gives all of its records the same headers.
+    /// The headers. They are shared and copied on write, because a source often gives all of its records the same
+    /// headers.
     headers: Option<Arc<Vec<Header>>>,
 }
 
@@ -103,7 +104,8 @@ impl Headers {
         self.headers.as_deref().map_or(&[][..], Vec::as_slice).iter()
     }
 
-    /// Whether `other` and this collection are unchanged clones. Unlike `==`, this does not compare the headers.
+    /// Whether `other` and this collection share their storage, as unmodified clones do. Unlike `==`, this does not
+    /// compare the headers.
     #[inline]
     pub fn is_shared_with(&self, other: &Self) -> bool {
         self.headers.as_ref().map(Arc::as_ptr) == other.headers.as_ref().map(Arc::as_ptr)

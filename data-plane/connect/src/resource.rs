@@ -2,7 +2,8 @@
 //!
 //! This module serves the built-in connectors, and is not part of the stable API.
 
-/// A resource that a task has created. It is plain data, so it can be stored, and dropped by another process.
+/// A resource that a task has created. This description is plain data, so it can be stored, and another process can use
+/// it to drop the resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedResource {
     /// What it is, such as `replication slot`.

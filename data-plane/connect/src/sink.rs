@@ -137,7 +137,7 @@ pub trait SinkTask: Send {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()>;
 
     /// Returns the offsets that are safe to commit, because every record before them is durably written. Called
-    /// periodically, and before partitions are closed, when the task should first flush what it can.
+    /// periodically, and before partitions are closed. In the latter case, the task should first flush what it can.
     ///
     /// # Errors
     /// On any error, the commit is skipped and the consumer rewinds to the last committed offsets.
@@ -161,7 +161,8 @@ pub trait SinkTask: Send {
         Ok(())
     }
 
-    /// The rules by which the task is called. Called once, after `start` succeeds. Not part of the stable API.
+    /// Returns the rules by which the runtime calls this task: Towpath's or Kafka Connect's. Called once, after `start`
+    /// succeeds. Not part of the stable API.
     #[doc(hidden)]
     fn calls(&self) -> SinkCalls {
         SinkCalls::Native
@@ -185,7 +186,7 @@ pub struct SinkRequests {
 #[derive(Debug, Default)]
 struct TargetNotes {
     all: BTreeMap<TopicPartition, String>,
-    /// The changes that the runtime has not taken yet.
+    /// The changed notes that the runtime has not collected yet.
     changed: BTreeMap<TopicPartition, String>,
 }
 
@@ -259,16 +260,16 @@ impl SinkTaskContext {
         self
     }
 
-    /// Replaces the state of an ordered copy that its source and clients see. It is sent promptly, also during a `put`,
-    /// and an unchanged report costs little.
+    /// Publishes the current state of an ordered copy to its source and to clients, replacing the previous report. The
+    /// report is sent promptly, even during a `put`. Repeating an unchanged report is cheap.
     pub fn report_copy(&self, report: CopyReport) {
         if let Some(reporter) = &self.copy_reporter {
             reporter.report(report);
         }
     }
 
-    /// Counts rows that the target of an ordered copy has committed. Its records are batches and heartbeats, so their
-    /// rate does not show the throughput.
+    /// Counts rows that the target of an ordered copy has committed. The copy's Kafka records are batches and
+    /// heartbeats, so the record rate does not show the throughput.
     pub fn count_copied_rows(&self, rows: u32) {
         if let Some(reporter) = &self.copy_reporter {
             reporter.count_rows(rows);
@@ -311,8 +312,8 @@ impl SinkTaskContext {
     /// The ID of an assigned topic, as `TOPIC_ID/CLUSTER_ID`. Store it with any offset that is kept outside Kafka, and
     /// compare it with [`TopicChange::between`].
     ///
-    /// It is known from `open` on, without a request, and never changes: the runtime restarts the task if the topic is
-    /// recreated. `None` if the brokers report no IDs, as before Kafka 2.8.
+    /// The ID is available without a request once `open` is called. It never changes, because the runtime restarts the
+    /// task if the topic is recreated. `None` if the brokers report no IDs, as before Kafka 2.8.
     pub fn topic_id(&self, topic: &str) -> Option<String> {
         self.consumer_group()?.topic_id(topic)
     }
@@ -356,8 +357,9 @@ impl SinkTaskContext {
         self.tracer.get()?.find(&mut records.into_iter())
     }
 
-    /// Ends the `write` spans of the traced records among `records`, which otherwise last until `pre_commit` confirms
-    /// them. A record that was reported before this call keeps its error. This has no effect on offsets.
+    /// Ends the `write` spans of the traced records among `records`. Without this call, the spans last until
+    /// `pre_commit` confirms the records. If a record was reported before this call, its span keeps the error. This has
+    /// no effect on offsets.
     pub fn mark_written<'a>(&self, records: impl IntoIterator<Item = &'a SinkPlace>) {
         if let Some(trace) = self.trace(records) {
             trace.mark_written();
@@ -410,16 +412,17 @@ impl SinkTaskContext {
         });
     }
 
-    /// Moves the consumer to these offsets, forwards or backwards. A batch that awaits redelivery loses its records of
-    /// these partitions. If Kafka has deleted an offset, the runtime reports the lost records.
+    /// Moves the consumer to these offsets, forwards or backwards. The records of these partitions are removed from any
+    /// batch that awaits redelivery. If Kafka has already deleted the record at an offset, the runtime reports the lost
+    /// records.
     #[doc(alias = "SinkTaskContext#offset")]
     pub fn seek(&self, offsets: &TopicPartitionOffsets) {
         self.with(|requests| requests.seek.extend(offsets.iter().map(|(p, o)| (p.clone(), *o))));
     }
 
-    /// Moves the consumer to the beginning of these partitions, because their `stored` offsets have another
-    /// [topic ID](SinkTaskContext::topic_id). Call it in `open`. The runtime reports that the deleted topic may have had
-    /// later records, unless a task saw how it ended.
+    /// Moves the consumer to the beginning of partitions whose `stored` offsets belong to a different [topic
+    /// ID](SinkTaskContext::topic_id). Call it in `open`. The runtime reports that the deleted topic may have had
+    /// records after those offsets, unless a task saw where that topic ended.
     pub fn seek_recreated(&self, stored: &TopicPartitionOffsets) {
         self.seek(&stored.keys().map(|partition| (partition.clone(), 0)).collect());
         let mut recreated = self.recreated.lock().unwrap_or_else(PoisonError::into_inner);
@@ -442,16 +445,16 @@ impl SinkTaskContext {
         self.keeps_copy.get().is_some()
     }
 
-    /// Returns the last note that any task has set for this partition. It is known from `open` on, unless the control
-    /// plane is unavailable or too old.
+    /// Returns the last note that any task has set for this partition. The note is available once `open` is called,
+    /// unless the control plane is unavailable or its version is too old.
     pub fn target_note(&self, partition: &TopicPartition) -> Option<String> {
         let notes = self.target_notes.lock().unwrap_or_else(PoisonError::into_inner);
         notes.all.get(partition).cloned()
     }
 
-    /// Stores a note of up to 2 kB about an assigned partition's target, for later tasks. The control plane stores each
-    /// change shortly after the task's current gaps, so change it rarely, and include no secret. An offset reset
-    /// deletes it.
+    /// Stores a note of up to 2 kB about an assigned partition's target, for later tasks to read. The control plane
+    /// stores every change, shortly after it stores the task's current gaps. So change the note rarely, and include no
+    /// secret. An offset reset deletes the note.
     pub fn set_target_note(&self, partition: &TopicPartition, note: String) {
         let mut notes = self.target_notes.lock().unwrap_or_else(PoisonError::into_inner);
         if notes.all.get(partition) != Some(&note) {

@@ -65,8 +65,8 @@ pub trait SourceConnector: Send + Sync {
         Vec::new()
     }
 
-    /// Returns the values to suggest for keys, such as the tables that validation has found. They replace those of the
-    /// `ConfigDef` in the response. Called after validation, on the same instance.
+    /// Returns the values to suggest for keys, such as the tables that validation has found. They replace the
+    /// `ConfigDef`'s recommended values in the response. Called after validation, on the same instance.
     fn recommended_values(&self) -> Vec<(String, Vec<String>)> {
         Vec::new()
     }
@@ -373,7 +373,8 @@ impl SourceTaskContext {
         reports.map(|reports| reports.latest()).unwrap_or_default()
     }
 
-    /// Waits until the reports have changed since this last returned. Cancel-safe. Only one caller may wait at a time.
+    /// Waits until the reports differ from when this method last returned. Cancel-safe. Only one caller may wait at a
+    /// time.
     pub async fn copy_reports_changed(&self) {
         match &self.copy_reports {
             Some(reports) => reports.changed().await,

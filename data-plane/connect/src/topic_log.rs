@@ -27,8 +27,8 @@ pub trait TopicLogs: Send + Sync {
     /// `Config` if a client setting is invalid.
     async fn open(&self, settings: &TopicLogSettings) -> Result<Box<dyn TopicLog>>;
 
-    /// Opens partition 0 of a topic that others write. `consumer` has the client's settings under their Java names,
-    /// including `bootstrap.servers` and `group.id`. Does not wait for a broker, and the topic need not exist.
+    /// Opens partition 0 of a topic that other clients write to. `consumer` has the client's settings under their Java
+    /// names, including `bootstrap.servers` and `group.id`. Does not wait for a broker, and the topic need not exist.
     ///
     /// # Errors
     /// `Config` if a client setting is invalid, or the connector may not use the topic.
@@ -56,8 +56,8 @@ pub trait TopicLog: Send + Sync {
 /// `Retriable` if Kafka is unavailable.
 #[async_trait]
 pub trait TopicInbox: Send + Sync {
-    /// Returns the first of the records that exist from the offset `position` on, or `None` if the topic does not exist.
-    /// Without a position, reading starts at the group's committed offset, or else follows `auto.offset.reset`.
+    /// Returns the next batch of records from the offset `position` on, or `None` if the topic does not exist. Without
+    /// a position, reading starts at the group's committed offset, or else follows `auto.offset.reset`.
     async fn read(&mut self, position: Option<i64>) -> Result<Option<InboxBatch>>;
 
     /// The ID of the topic that the last read's position belongs to, if the brokers report one. Store it with the position.

@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::offset::OffsetMap;
 use crate::record::{ConnectRecord, SinkRecord};
 
-/// The text of a row's key columns, in a form that the reader which returned it accepts again.
+/// A row's key columns as text, in a form that can be passed back to the reader that returned it.
 pub type RowKey = Vec<String>;
 
 /// A current row of a source table.
@@ -25,8 +25,8 @@ pub struct SourceRow {
     pub event: ConnectRecord,
 }
 
-/// Example events of one row of a table, which show where the pipelines send it and which fields depend on more than
-/// the row. An empty table has examples with invented values.
+/// Example events for one row of a table. They show where the pipelines send the row, and which fields depend on more
+/// than the row's contents. For an empty table, the examples have invented values.
 #[derive(Clone, Debug)]
 pub struct SourceTable {
     /// The row as a snapshot event, and then as each kind of write that the connector emits. Their times, log positions
@@ -58,17 +58,17 @@ pub struct Doubt {
 
 /// Reads the tables that a source connector captures.
 ///
-/// `scan`, `fetch` and `deletion` take only tables that were opened. The first two fail if the table's definition has
-/// changed since then. After an error, the reader must still work for other tables.
+/// `scan`, `fetch` and `deletion` take only tables that were opened. `scan` and `fetch` fail if the table's definition
+/// has changed since it was opened. After an error, the reader must still work for other tables.
 #[async_trait]
 pub trait RowReader: Send {
     /// Lists the captured tables, as the connector's messages name them. Omits the connector's own tables, such as the
     /// signal table.
     async fn tables(&mut self) -> Result<Vec<String>>;
 
-    /// Lists what may be captured although [`Self::tables`] cannot see it, each with the reason and the fix. A name is
-    /// that of a table, or ends with `.*` if such tables are merely possible. Kafka's topics and the source's offset can
-    /// show that they exist.
+    /// Lists the tables that the connector may capture although [`Self::tables`] cannot see them, each with the reason
+    /// and the fix. Each entry names a table, or ends with `.*` if hidden tables are only a possibility. The arguments,
+    /// Kafka's topics and the source's offset, can reveal that hidden tables exist.
     async fn hidden_tables(
         &mut self,
         _topics: &[String],
@@ -77,7 +77,7 @@ pub trait RowReader: Send {
         Ok(Vec::new())
     }
 
-    /// The values that events have in place of an unchanged one, besides Debezium's default placeholders.
+    /// Returns the placeholders that events carry in place of an unchanged value, other than Debezium's default ones.
     fn placeholders(&self) -> Vec<Value> {
         Vec::new()
     }
@@ -88,7 +88,7 @@ pub trait RowReader: Send {
         false
     }
 
-    /// The doubts that the calls so far have raised about a table.
+    /// Returns the reasons found so far why a table may appear to differ although it was copied as configured.
     fn doubts(&self, _table: &str) -> Vec<Doubt> {
         Vec::new()
     }
@@ -100,14 +100,16 @@ pub trait RowReader: Send {
     async fn open(&mut self, table: &str) -> Result<SourceTable>;
 
     /// Returns the next rows, about 8 MB at most, or none at the end. Each table is scanned once, and one at a time.
-    /// The scan must end although rows are added, and must return each row that exists throughout exactly once.
+    /// The scan must end even if rows keep being added, and must return exactly once each row that exists for the whole
+    /// scan.
     async fn scan(&mut self, table: &str) -> Result<Vec<SourceRow>>;
 
     /// Returns the rows that have these keys now, in any order. With no keys, it only checks the definition.
     async fn fetch(&mut self, table: &str, keys: &[RowKey]) -> Result<Vec<SourceRow>>;
 
-    /// Interprets `values` as the key columns of a table, in order. Each is a value as in an event's key, or text.
-    /// Returns `None` if that is not possible. The caller checks that the events have the key that it wants.
+    /// Returns what the source would emit for deleting the row whose key columns have `values`, in order. Each value is
+    /// text, or has the same form as in an event's key. Returns `None` if the values cannot be interpreted as a key.
+    /// The caller checks that the events have the key that it wants.
     async fn deletion(&mut self, table: &str, values: &[Value]) -> Result<Option<Deletion>>;
 
     /// Waits, for a few seconds at most, until queries see the commits that the connector may already have emitted.
@@ -146,13 +148,13 @@ pub struct Repair {
 pub struct TargetRow {
     /// The key. Its text is the same whether it comes from a record or from the target.
     pub key: RowKey,
-    /// The columns and their values. A value that the sink has stored correctly is equal, whether it comes from a record
-    /// or from the target. Numbers may differ in width and scale, and maps in order. A column that is absent counts as
-    /// null. `None` means that the record leaves the stored value unchanged.
+    /// The columns and their values. If the sink has stored a value correctly, the value from the record equals the
+    /// value from the target. Numbers may differ in width and scale, and maps in order. A column that is absent counts
+    /// as null. `None` means that the record leaves the stored value unchanged.
     pub cells: Vec<(Arc<str>, Option<Value>)>,
 }
 
-/// What a sink would do with a record. Each variant's name is that of the table or index.
+/// What a sink would do with a record. The `Arc<str>` in a variant is the name of the table or index.
 #[derive(Clone, Debug)]
 pub enum TargetChange {
     /// Inserts or replaces a row.
@@ -191,7 +193,8 @@ pub trait TargetReader: Send {
     }
 
     /// Returns the next rows, about 8 MB at most, or none at the end. Each target is scanned once, and one at a time.
-    /// The scan must end although rows are added, and must return each row that exists throughout exactly once.
+    /// The scan must end even if rows keep being added, and must return exactly once each row that exists for the whole
+    /// scan.
     async fn scan(&mut self, target: &str) -> Result<Vec<TargetRow>>;
 
     /// Returns the rows that have these keys now, in any order. It must see every write that the sink has committed.

@@ -43,7 +43,7 @@ pub async fn find_own<E>(
     };
 
     let mut copies = BTreeSet::new();
-    // A table without an ID is left from an earlier source.
+    // Skip tables without an ID, which are left over from an earlier source.
     for table in state.tables.iter().filter(|table| table.progress.id.is_some()) {
         let source = table
             .translation

@@ -15,8 +15,8 @@ use crate::messages::{Problem, Table};
 const SUPPORTED: &str = "write `TABLE: CONDITION`, where the condition tests columns with `=`, `<>`, `[NOT] IN (…)` or \
     `IS [NOT] NULL`, joined by `AND`. Values are integers, `true`, `false` or 'text'";
 
-/// What an offset stores of a table's filter: the checksums of the schema and the name that matched a rule, and of the
-/// bound condition. A table whose mark changes must be reloaded.
+/// A table's filter as an offset stores it: the checksums of the schema and the name that matched a rule, and the
+/// checksum of the bound condition. A table whose mark changes must be reloaded.
 pub type Mark = [u32; 3];
 
 /// The rules of one source. At most one applies to any table.
@@ -62,8 +62,8 @@ impl Conditions {
         Some(Filter::bind(rule, schema, &columns))
     }
 
-    /// Updates a table's stored mark. Returns a problem if the table has no filter only because it was renamed: it then
-    /// keeps the mark, until it gets a rule or the rule for its former name is removed.
+    /// Updates a table's stored mark. Returns a problem if the table has lost its filter only because it was renamed.
+    /// The table then keeps its mark, until it gets a rule or the rule for its former name is removed.
     pub fn update_mark(&self, mark: &mut Option<Mark>, filter: Option<&Filter>) -> Option<Problem> {
         let escaped = mark.filter(|_| filter.is_none()).and_then(|[schema, table, _]| {
             self.rules.iter().find(|rule| {

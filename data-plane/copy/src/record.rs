@@ -176,7 +176,8 @@ pub fn encode(run: u64, sequence: u64, batch: &Batch, max_record_bytes: usize) -
 /// If the value has another format or a wrong checksum.
 pub fn decode(value: Bytes) -> Result<Record, DecodeError> {
     let mut record = Record::default();
-    // The format comes first, so it is known even if a later version has changed the other fields.
+    // Check the format even if decoding fails. It is the first field, so it is known even if a later version has
+    // changed the others.
     let outcome = record.merge(value);
     if record.format > FORMAT {
         return Err(DecodeError::UnknownFormat(record.format));

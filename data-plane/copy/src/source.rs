@@ -36,9 +36,9 @@ use crate::messages::{Catalog, Change, Commit, Layout, Operation, Prune, Start, 
 
 /// How often an idle source sends a commit, from which a sink knows its lag.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The unsent bytes at which the source should stop reading.
+/// The number of unsent bytes at which the source should stop reading.
 const FULL_BYTES: usize = 1 << 20;
-/// The bytes at which a poll ends, even inside a batch.
+/// The number of bytes after which a poll ends, even in the middle of a batch.
 const MAX_POLL_BYTES: usize = 4 << 20;
 
 /// A change of a table. Each row has one cell for each column of the layout.
@@ -104,7 +104,8 @@ pub struct Writer {
     idle_at: Option<Instant>,
 }
 
-/// When a load can next end or a scan can begin. Earlier commits skip checking the loads. Earlier values sort first.
+/// When a load can next end or a scan can begin. Commits before that point skip checking the loads. The variants are
+/// ordered from earliest to latest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum LoadsDue {
     AtNextCommit,
@@ -270,7 +271,8 @@ impl Writer {
     pub fn catalog(&mut self, mut catalog: Catalog) {
         // Never let the position go back: a sink would treat the catalog as outdated, and reload the changed tables.
         catalog.position = catalog.position.max(self.position()).max(self.tables.position());
-        // Start a new batch. A sink may apply the catalog before the rest of its batch, and must not overtake earlier entries.
+        // Start a new batch, because a sink may apply a catalog before the rest of its batch, and the catalog must not
+        // overtake earlier entries.
         self.batcher.seal_earlier_entries();
         self.tables.keep_new_foldings(&mut catalog.foldings);
         let before = self.load_dependencies();
@@ -377,7 +379,8 @@ impl Writer {
         self.catalog(catalog);
     }
 
-    /// The tables that a sink has but the source does not copy. The source sends each as dropped or as released.
+    /// Returns the tables that a sink has but the source does not copy. The source then sends each of them as dropped
+    /// or as released.
     pub fn unknown_tables(&self) -> Vec<u64> {
         self.sinks.unknown().collect()
     }

@@ -70,7 +70,7 @@ pub trait RowConsumer: Send {
 #[inline]
 pub fn recycle(mut cells: Vec<Option<&[u8]>>) -> Vec<Option<&'static [u8]>> {
     cells.clear();
-    // The standard library collects in place.
+    // This reuses the allocation, because the standard library collects in place.
     cells.into_iter().map(|_| None).collect()
 }
 

@@ -1,5 +1,5 @@
-//! Holds the latest reports of ordered copies between this worker's tasks and its session. Even two tasks on one worker
-//! communicate through the leader, which decides who may receive a report.
+//! Holds the latest reports of ordered copies, which pass between this worker's tasks and its session with the leader.
+//! Even two tasks on one worker communicate through the leader, which decides who may receive a report.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,12 +13,13 @@ use towpath_types::{Epoch, UnitId};
 
 use crate::meter::Window;
 
-/// Its mutexes are never held across an await.
+/// The reports that this worker's sink tasks send and its source tasks receive. The mutexes are never held across an
+/// await.
 #[derive(Debug, Default)]
 pub struct CopyExchange {
     outboxes: Mutex<HashMap<UnitId, Weak<Outbox>>>,
     has_news: Arc<Notify>,
-    /// By source connector. Reports can arrive before its task has started.
+    /// The received reports, by source connector. Reports can arrive before the source's task has started.
     inboxes: Mutex<HashMap<String, Arc<Inbox>>>,
     is_leader_too_old: AtomicBool,
 }
@@ -41,7 +42,7 @@ struct Inbox {
 }
 
 impl CopyExchange {
-    /// Returns the reports of this worker's sink tasks. Unchanged tables keep their allocation.
+    /// Returns the reports of this worker's sink tasks. A report's `tables` keeps the same `Arc` while it is unchanged.
     pub fn outgoing(&self) -> HashMap<UnitId, (Epoch, CopyReport)> {
         let report = |(unit, outbox): (&UnitId, &Weak<Outbox>)| {
             let outbox = outbox.upgrade()?;
@@ -70,13 +71,13 @@ impl CopyExchange {
         inbox.has_news.notify_one();
     }
 
-    /// Makes the outgoing reports due, because the leader keeps them for only one session.
+    /// Triggers a resend of the outgoing reports, because the leader keeps reports for only one session.
     pub fn begin_session(&self, takes_reports: bool) {
         self.is_leader_too_old.store(!takes_reports, Ordering::Relaxed);
         self.has_news.notify_one();
     }
 
-    /// Forgets the received reports, which nobody would update or withdraw.
+    /// Discards the received reports, because they cannot be updated or withdrawn once the session has ended.
     pub fn end_session(&self) {
         for inbox in lock(&self.inboxes).values() {
             lock(&inbox.reports).clear();
@@ -168,7 +169,8 @@ impl CopyReports for Inbox {
     }
 }
 
-/// Returns the report without its tables. `==` would compare each of them, even in a shared allocation.
+/// Returns the report without its tables, for a cheap comparison. `==` would compare every table, even if both reports
+/// share one `Arc`.
 fn progress(report: &CopyReport) -> CopyReport {
     CopyReport {
         tables: Arc::default(),

@@ -1,4 +1,5 @@
-//! Finds the Debezium release whose format a native CDC connector keeps if its configuration names none.
+//! Finds the Debezium release whose format a native CDC connector continues to use if its configuration names no
+//! release.
 
 mod records;
 
@@ -20,7 +21,7 @@ pub(crate) fn keeps_format(environment: &Environment, config: &ConfigMap) -> boo
         && (is_standalone || config.behavior_version() >= 2)
 }
 
-/// Returns the source partition whose offset determines the format, or `None` if the configuration does.
+/// Returns the source partition whose offset determines the format, or `None` if the configuration determines it.
 pub fn format_partition(environment: &Environment, config: &ConfigMap) -> Option<OffsetMap> {
     let prefix = setting(config, "topic.prefix")?;
     (setting(config, DEBEZIUM_VERSION).is_none() && keeps_format(environment, config))
@@ -35,7 +36,7 @@ pub fn version_in_offset(offset: &OffsetMap) -> Option<&str> {
     }
 }
 
-/// Whether `version` is the default release. That one is never added to a configuration, because transforms would
+/// Whether `version` is the default release. The default is never added to a configuration, because transforms would
 /// then ignore their deprecated keys.
 pub fn is_default(version: &str) -> bool {
     release_of(version) == Some(DEFAULT_RELEASE)

@@ -33,7 +33,8 @@ pub enum ThrottledBy {
 
 impl fmt::Display for ThrottledBy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The control plane sends only the lower of the two, so the worker cannot tell which one applies.
+        // Name both possible causes, because the control plane sends only the lower of the two limits, and the worker
+        // cannot tell which one it is.
         const CAUSES: &str = "the connector's own, or its share of a tenant's quota";
         match self {
             Self::Records(limit) => write!(f, "a rate limit of {limit} records/s ({CAUSES})"),

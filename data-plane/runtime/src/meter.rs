@@ -1,5 +1,5 @@
-//! Per-task counters and timings for metrics. Every possible outcome of a record has a counter. The task loops only add
-//! to them, once per batch where possible.
+//! Per-task counters and timings for metrics. Every possible outcome of a record has a counter. The task loops only
+//! increment the counters, once per batch where possible.
 
 mod window;
 
@@ -15,7 +15,7 @@ pub use window::{Window, WindowStats};
 
 use crate::limits::ThrottledBy;
 
-/// A task counts as throttled for this long after it has waited.
+/// How long a task still counts as throttled after it has waited for a limit.
 const THROTTLED_FOR: Duration = Duration::from_secs(3);
 
 /// The measurements of one task since it started on this worker. They survive restarts after failures.

@@ -31,7 +31,7 @@ pub struct OffsetCommit {
     pub offsets: Vec<(Arc<OffsetMap>, Option<OffsetMap>)>,
     /// The Kafka topics that also hold these offsets, with the connector's own topic first.
     pub in_kafka: Vec<String>,
-    /// Whether the task writes without transactions, and so leaves no producer that must be fenced.
+    /// Whether the task writes without transactions. Such a task leaves no transactional producer to fence.
     pub without_transactions: bool,
 }
 

@@ -32,7 +32,7 @@ pub struct Failure {
     pub class: &'static str,
     /// The error.
     pub error: ConnectorError,
-    /// Where a retry resumes, so that no transform sees the record twice. `None` means the first stage.
+    /// The point at which a retry resumes, so that no transform sees the record twice. `None` means the first stage.
     pub reached: Option<Box<Reached>>,
 }
 

@@ -19,7 +19,7 @@ use crate::unit::Environment;
 pub struct SourceResources {
     /// The configuration that created them, with secrets unresolved.
     pub config: ConfigMap,
-    /// In order of creation.
+    /// The resources, in order of creation.
     pub resources: Vec<CreatedResource>,
 }
 
@@ -65,8 +65,8 @@ impl ResourceLog {
     }
 }
 
-/// Drops the resources of sources whose tasks have stopped, within `timeout`. It can be repeated after a failure. The
-/// returned resources have their secrets masked.
+/// Drops the resources of sources whose tasks have stopped, within `timeout`. The call can be repeated after a failure.
+/// The returned resources have their secrets masked.
 pub async fn drop_all(
     environment: &Environment,
     sources: &[SourceResources],
@@ -79,7 +79,8 @@ pub async fn drop_all(
     join_all(attempts).await.into_iter().flatten().collect()
 }
 
-/// Drops a resource that a stopped source's resolved configuration names. Returns whether it existed.
+/// Drops a resource that is named in the resolved configuration of a stopped source. Returns whether the resource
+/// existed.
 ///
 /// # Errors
 /// If the connector has no such resource, or cannot drop it.
@@ -138,7 +139,8 @@ impl SourceResources {
         for resource in self.resources.iter().rev() {
             let outcome = match (&resolved, outcomes.last()) {
                 (Err(error), _) => failure(error),
-                // For example, another reader of the slot still needs the publication.
+                // Keep this resource, because a later one that may need it could not be dropped. For example, another
+                // reader of a replication slot still needs the publication.
                 (Ok(_), Some((later, DropOutcome::Failed(_)))) => {
                     DropOutcome::Failed(format!("the {} must be dropped first", later.kind))
                 }

@@ -12,7 +12,7 @@ use crate::unit::{Environment, client_error};
 
 const PREFIX: &str = "topic.creation.";
 const GROUPS: &str = "topic.creation.groups";
-/// A worker setting that connector configurations often contain, where it has no effect.
+/// A worker setting that users often put in connector configurations, where it has no effect.
 const ENABLE: &str = "topic.creation.enable";
 const DEFAULT_GROUP: &str = "default";
 /// The keys of a topic creation group that Towpath interprets. All others are passed to Kafka as topic settings.
@@ -40,7 +40,7 @@ struct Group {
     configs: ConfigMap,
 }
 
-/// Returns a message for each of the topics that the source's tasks would fail to create. Creates none.
+/// Returns an error message for each topic that the source's tasks would fail to create. Does not create any topic.
 ///
 /// # Errors
 /// If the settings are invalid, or the brokers cannot be asked.
@@ -78,7 +78,7 @@ pub async fn refusals(environment: &Environment, config: &ConfigMap, topics: &[&
 }
 
 impl Group {
-    /// Lists what a request contains, because a broker's message does not name the connector's keys.
+    /// Formats the group's settings for an error message, because a broker's error does not name the connector's keys.
     fn settings(&self) -> String {
         let setting = |key: &str, value: &str| format!("`{PREFIX}{}.{key}={value}`", self.name);
         let mut all = vec![
@@ -112,7 +112,8 @@ impl Group {
 }
 
 impl TopicCreation {
-    /// Returns `None` if the connector has no `topic.creation.*` keys, and implies none.
+    /// Parses the topic creation rules. Returns `None` if the configuration neither sets nor implies any
+    /// `topic.creation.*` key.
     ///
     /// # Errors
     /// `Config`, listing every missing or invalid key.

@@ -1,8 +1,8 @@
-//! The topics in which source tasks keep their own state. Their clients use only the settings that the task passes. As
-//! in Kafka Connect, the worker's override policy does not apply to a connector's own clients.
+//! The topics in which source tasks keep their own state. The Kafka clients for these topics use only the settings that
+//! the task passes. As in Kafka Connect, the worker's override policy does not apply to a connector's own clients.
 //!
-//! A task that passes no settings gets the cluster and the login of its records. The two are never mixed, because that
-//! could send the worker's credentials to another server.
+//! A task that passes no settings uses the same cluster and credentials as for its records. A task's settings are never
+//! merged with the worker's, because that could send the worker's credentials to another server.
 
 mod inbox;
 
@@ -38,13 +38,14 @@ pub struct TaskTopicLogs {
     connector: Arc<str>,
     task: u32,
     tenant: Option<Arc<Tenant>>,
-    /// The connector's `producer.override.*`. The override policy does not check a source's `admin.override.*` unless it
-    /// creates topics, so those must not be used here.
+    /// The connector's `producer.override.*` settings. Its `admin.override.*` settings must not be used here, because
+    /// the override policy checks them only for a source that creates topics.
     overrides: ConfigMap,
 }
 
 impl TaskTopicLogs {
-    /// `clients` are the worker's. A task that passes settings uses only their [`KafkaClients::isolated_clients`].
+    /// Creates the opener for one task. `clients` are the worker's Kafka clients. A task that passes its own settings
+    /// uses only [`KafkaClients::isolated_clients`].
     pub fn new(clients: Arc<dyn KafkaClients>, connector: Arc<str>, task: u32) -> Self {
         Self {
             clients,
@@ -124,7 +125,8 @@ impl TopicLogs for TaskTopicLogs {
             producer: Mutex::new(None),
         };
 
-        // Report invalid consumer settings now. The first read may be at a restart, months later.
+        // Create a reader to report invalid consumer settings now, because the first read may happen at a restart
+        // months later.
         log.with_reader(|_| Ok(())).await?;
         *log.producer.get_mut() = Some(log.new_producer().await?);
         Ok(Box::new(log))
@@ -144,12 +146,13 @@ struct KafkaLog {
     /// Admin clients that create the topic with the writer's settings, and look it up with the reader's.
     admins: Arc<dyn KafkaClients>,
     topic: Topic,
-    /// Whether the settings are the task's, rather than the connector's overrides of the worker's.
+    /// Whether the task passed its own client settings. Otherwise the worker's settings apply, with the connector's
+    /// overrides.
     is_isolated: bool,
     writer: ClientOwner,
     reader: ClientOwner,
-    /// `None` after a failed or cancelled append, whose queued records were dropped with the producer. The mutex is
-    /// never locked; it makes the log `Sync`.
+    /// The producer. `None` after a failed or cancelled append, whose queued records were dropped with the producer.
+    /// The mutex is never locked; it makes the log `Sync`.
     producer: Mutex<Option<Box<dyn RecordProducer>>>,
 }
 
@@ -157,7 +160,7 @@ impl KafkaLog {
     fn error(&self, action: &str, error: ClientError) -> ConnectorError {
         let error = match error {
             ClientError::RestartTask(what) => ConnectorError::retriable(what),
-            // Not a `Data` error, which `errors.tolerance` might skip.
+            // Do not report this as a `Data` error, because `errors.tolerance` might skip it.
             ClientError::Refused(what) => ConnectorError::external(format!(
                 "{what}; the topic needs `cleanup.policy=delete` and a sufficient `max.message.bytes`"
             )),
@@ -165,7 +168,8 @@ impl KafkaLog {
         };
         let mut cause = error.message().replace("`admin.override.", "`producer.override.");
         if self.is_isolated {
-            // The settings reach the clients as overrides, but the user did not write them as such.
+            // Remove `override.` from the keys in the message. The settings reach the clients as overrides, but the
+            // user did not write them that way.
             cause = cause.replace("er.override.", "er.");
         }
         ConnectorError::new(
@@ -217,7 +221,8 @@ impl TopicLog for KafkaLog {
     }
 
     async fn read(&mut self, take: &mut (dyn FnMut(Bytes) -> Result<()> + Send)) -> Result<()> {
-        // Unlike the reader, an admin client reports why a login or a TLS handshake fails.
+        // Look the topic up with an admin client first, because it reports why a login or a TLS handshake fails, and
+        // the reader does not.
         let exists = self.admins.topic_exists(&self.reader, &self.topic).await;
         if !exists.map_err(|error| self.error("read", error))? {
             return Ok(());
@@ -292,7 +297,8 @@ fn read_all(
         unread = rest;
     }
 
-    // A consumer silently skips the records that are deleted before it reaches them.
+    // Fail if the start offset has moved, because a consumer silently skips records that are deleted before it reaches
+    // them.
     if sender.blocking_send(batch).is_ok() && offset(Mark::Start)? != start {
         return Err(retriable("its oldest records were deleted during the read"));
     }

@@ -127,8 +127,8 @@ impl TaskTraces {
         self.message_attributes = client::message_attributes(&self.task_attributes, operation, client);
     }
 
-    /// Returns `true` and counts the next record if it is not sampled. This is the fast path for records without
-    /// headers. After `false`, the caller must call [`Self::begin_trace`] for the record.
+    /// If the next record is not sampled, counts it and returns `true`. This is the fast path for records without
+    /// headers. If it returns `false`, the caller must call [`Self::begin_trace`] for the record.
     #[inline]
     pub(crate) fn skips_next(&mut self) -> bool {
         self.sampling.skips_next()
@@ -227,7 +227,7 @@ impl TaskTraces {
     }
 
     /// Records the spans of a record's transforms and converters. A stage that failed gets a span even if it was not
-    /// timed, as in a JVM.
+    /// timed, which is the case for stages in a JVM.
     pub(crate) fn stages(&mut self, parent: &TraceContext, times: StageTimes, failed: Option<&StageFailure>) {
         for (name, period, is_transform) in [
             ("transform", times.transforms, true),

@@ -31,8 +31,8 @@ pub struct Tracker {
     free: Vec<usize>,
     /// The index of each partition's queue.
     by_value: HashMap<PartitionKey, usize>,
-    /// Committable offsets that were moved out of their queue. If the partition's queue has an offset too, that is
-    /// newer.
+    /// Committable offsets that were moved out of their queue. If the partition's queue also has a committable offset,
+    /// the queue's offset is the newer one.
     settled: IndexMap<PartitionKey, OffsetMap>,
     /// Queue indexes by the address of the partition's `Arc`. Sources reuse one `Arc` per partition, so this usually
     /// hits.
@@ -41,7 +41,8 @@ pub struct Tracker {
     last: Option<(usize, usize)>,
     /// The number of unacknowledged slots, including those of `barriers`.
     in_flight: usize,
-    /// The offsets without a record that wait for records of other source partitions, oldest first.
+    /// Offsets that have no record and are waiting for other source partitions' records to be acknowledged, oldest
+    /// first.
     barriers: VecDeque<Barrier>,
 }
 
@@ -146,8 +147,8 @@ impl Tracker {
         self.release_barriers();
     }
 
-    /// Acknowledges the offsets without a record whose earlier records have all been acknowledged. Call this after each
-    /// batch of acknowledgements, because later records of the partition stay queued behind such an offset.
+    /// Acknowledges each [`Barrier`] whose earlier records have all been acknowledged. Call this after each batch of
+    /// acknowledgements, because a barrier keeps its partition's later records queued.
     pub(crate) fn release_barriers(&mut self) {
         while let Some(first) = self.barriers.front()
             && first.after.iter().all(|token| self.slot_of(*token).is_none())
@@ -184,14 +185,14 @@ impl Tracker {
         }
     }
 
-    /// Queue and slot of a record that is in flight.
+    /// Returns the queue index and slot index of a record that is in flight.
     #[inline]
     fn position_of(&self, token: u64) -> Option<(usize, usize)> {
         self.slot_of(token)
             .filter(|&(index, position)| !self.queues[index].slots[position].done)
     }
 
-    /// Queue and slot of a record that is not yet part of the acknowledged prefix.
+    /// Returns the queue index and slot index of a record that is not yet part of the acknowledged prefix.
     #[inline]
     fn slot_of(&self, token: u64) -> Option<(usize, usize)> {
         let index = usize::try_from(token >> SEQUENCE_BITS).ok()?;
@@ -206,7 +207,8 @@ impl Tracker {
         self.in_flight - self.barriers.len()
     }
 
-    /// The number of slots after the acknowledged prefix. `None` for several source partitions, which share no order.
+    /// Returns the number of slots after the acknowledged prefix. Returns `None` if records are in flight and there are
+    /// several source partitions, because their records have no common order.
     pub(crate) fn unsettled(&self) -> Option<usize> {
         match self.queues.as_slice() {
             [] => Some(0),

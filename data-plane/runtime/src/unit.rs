@@ -103,7 +103,8 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Resolves a task's configuration, or one that is being validated. Of a tenant's allowlists, only `secrets` applies.
+    /// Resolves the config provider references in a task's configuration, or in a configuration that is being
+    /// validated. The only tenant allowlist that is checked is `secrets`.
     ///
     /// # Errors
     /// When a config provider cannot read a referenced value.
@@ -160,7 +161,7 @@ pub struct UnitSpec {
     pub run: Option<AssignedRun>,
 }
 
-/// A run, in which a connector catches up and then stops.
+/// The run that a task takes part in. In a run, a connector catches up and then stops.
 #[derive(Clone, Debug)]
 pub struct AssignedRun {
     pub number: u64,

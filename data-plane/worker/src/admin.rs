@@ -59,7 +59,7 @@ pub(crate) async fn serve(
 }
 
 /// Returns 200 when the worker is healthy, and 500 while Kafka is unavailable. Returns 503 without a control plane
-/// session or before Kafka has first responded, when the worker starts no new connectors or tasks.
+/// session or before Kafka has first responded; in both cases the worker starts no new connectors or tasks.
 async fn health(State(state): State<Metrics>) -> (StatusCode, Json<Value>) {
     let mut answer = json!({ "status": "healthy", "worker_id": state.worker_id.as_ref() });
     let (code, status, message) = if !*state.registered.borrow() {

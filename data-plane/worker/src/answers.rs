@@ -276,7 +276,7 @@ fn secret_scope(question: Option<&Question>) -> SecretScope {
         Some(Question::GroupOffsets(question)) => SecretScope::connector(&question.connector),
         Some(Question::ChangeOffsets(question)) => SecretScope::connector(&question.connector),
         Some(Question::Records(question)) => SecretScope::connector(&question.connector),
-        // Only the source, which comes first, reports text.
+        // Use the secrets of the source, which comes first, because only the source reports text.
         Some(Question::CheckPositions(question)) => {
             SecretScope::connector(question.connectors.first().map_or("", String::as_str))
         }
@@ -311,7 +311,7 @@ fn error(status: u32, message: String) -> Answer {
     })
 }
 
-/// A rejected request that the control plane or its client acts on.
+/// Builds the answer to a rejected request, with an error code that the control plane or its client acts on.
 fn rejection(code: ErrorCode, message: &str) -> Answer {
     Answer::Error(v1::AnswerError {
         status: 400,

@@ -176,7 +176,7 @@ fn failed(
     Outcome::Failed(format!("{} in {class}: {}", stage.name(), Chain(error)))
 }
 
-/// Returns the error for a converter that needs a schema registry. A test must not register schemas in a real one.
+/// Returns the error for a converter that needs a schema registry. A test must not register schemas in a real registry.
 fn registry_required_error(failure: &Failure) -> ConnectorError {
     ConnectorError::config(format!(
         "{} needs a schema registry, and a test contacts none; replace it with JsonConverter under `config`",

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 const LISTENERS: &str = "listeners";
 const ADVERTISED_PORT: &str = "rest.advertised.port";
 const PLUGIN_PATH: &str = "plugin.path";
-/// Confluent's image keeps connectors in this directory, and Debian its own Java libraries.
+/// The directory in which Confluent's image keeps connectors, and in which Debian keeps its own Java libraries.
 const SYSTEM_JARS: &str = "/usr/share/java";
 /// The lists of the files that Debian packages have installed.
 const PACKAGE_LISTS: &str = "/var/lib/dpkg/info";
@@ -50,7 +50,7 @@ pub(crate) fn complete(
     let merged = merge_with_mounted(config, &variables(), mounted);
     if let Some(merged) = &merged {
         report(merged, role);
-        // Up to release 7da595d5, the mounted file was ignored.
+        // Warn about converter keys in the mounted file, because releases up to 7da595d5 ignored that file.
         let keys = mounted_converter_keys(mounted, &variables()).join(", ");
         if !keys.is_empty() {
             warn!(
@@ -152,7 +152,8 @@ fn report(merged: &Merged, role: Role) {
         "using worker settings from the environment"
     );
 
-    // Up to release 688b69c, a worker read only its file, so these variables may be leftovers.
+    // Warn about variables that add keys to a complete file. Releases up to 688b69c read only the file, so these
+    // variables may be leftovers.
     if role == Role::Worker && !merged.has_defaults && !merged.from_variables.is_empty() {
         warn!(
             keys = merged.from_variables.join(", "),

@@ -92,7 +92,8 @@ impl KafkaWatch {
             match self.clients.ensure_topic(&worker, topic).await {
                 Ok(()) => {}
                 Err(error @ ClientError::Retriable(_)) => return Err(error),
-                // Sinks do not need the topic, so the worker stays usable. Source tasks fail with this error.
+                // Only log the error, because sinks do not need the topic and the worker stays usable. Source tasks
+                // fail with the same error.
                 Err(error) => self.offsets_warning.call_once(|| {
                     warn!(error = %Chain(&error), "the offsets topic cannot be used, so source tasks cannot start");
                 }),

@@ -28,7 +28,8 @@ struct Levels {
 pub(crate) struct Log4jFile {
     path: PathBuf,
     control: LogControl,
-    /// The result of the last read. Only a change is applied, so levels that were set over REST last until then.
+    /// The result of the last read. The file is applied only when it changes, so levels that were set over REST last
+    /// until its next change.
     last_read: Option<Result<Levels, String>>,
 }
 
@@ -84,7 +85,8 @@ impl Levels {
         })
     }
 
-    /// Sets the root level first, which also resets the loggers that are no longer in the file.
+    /// Applies the file's levels. The root level is set first, which also resets the loggers that are no longer in the
+    /// file.
     fn apply(&self, control: &LogControl) {
         set_level(control, ROOT, &self.root);
         for (logger, level) in &self.loggers {

@@ -1,5 +1,5 @@
-//! Finds the worker's memory budget, and keeps it informed of the process's resident memory. The loop runs on the
-//! session thread, so that busy tasks cannot delay it, until the worker stops.
+//! Finds the worker's memory budget, and runs a loop that reports the process's resident memory to the budget until the
+//! worker stops. The loop runs on the session thread, so that busy tasks cannot delay it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -51,7 +51,8 @@ fn cgroup_limit(membership: &str, read: impl Fn(&Path) -> Option<String>) -> Opt
             limits.extend(texts.filter_map(|text| text.trim().parse::<u64>().ok()));
         }
 
-        // cgroup v1 also shows the limits of ancestors that a container cannot see, such as an ECS task's.
+        // Also read `memory.stat`, where cgroup v1 shows the limits of ancestors that a container cannot see, such as
+        // an ECS task's.
         let statistics = read(&Path::new(mount).join("memory.stat")).unwrap_or_default();
         limits.extend(statistics.lines().find_map(|line| {
             let bytes = line.strip_prefix("hierarchical_memory_limit ")?;

@@ -51,7 +51,8 @@ struct State {
 impl State {
     fn ask(&mut self, connector: &str, answer: ReadAnswer) {
         let waiting = self.reads.entry(connector.to_owned()).or_default();
-        // Reads time out and are repeated while there is no session.
+        // Drop the waiters that have given up. They would accumulate while there is no session, because reads then time
+        // out and are repeated.
         waiting.retain(|answer| !answer.is_closed());
         waiting.push(answer);
     }

@@ -94,7 +94,8 @@ pub fn run(plugins: Vec<Plugin>) -> ExitCode {
         }
     };
 
-    // The settings come first, because they determine whether the worker has Java loggers.
+    // Apply the log levels only after the settings have been read, because the settings determine whether the worker
+    // has Java loggers.
     if args.log.is_none() {
         settings.apply_log_levels();
     }
@@ -151,7 +152,7 @@ fn run_until_signal(
         Ok(())
     });
 
-    // librdkafka calls that are still waiting for a broker must not delay the exit.
+    // Shut down in the background, so that librdkafka calls that are still waiting for a broker do not delay the exit.
     runtime.shutdown_background();
     outcome
 }

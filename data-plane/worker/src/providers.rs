@@ -28,7 +28,7 @@ fn other_provider(
         return hosted.config_provider(class, params);
     };
     let settings = ApiSettings::from_environment(variable);
-    // Strimzi's own JAR can also find the API server in a kubeconfig file.
+    // If no API server is configured, prefer Strimzi's own JAR, which can also find the server in a kubeconfig file.
     if !settings.has_server()
         && let Some(original) = hosted.config_provider(class, params)?
     {
@@ -39,7 +39,7 @@ fn other_provider(
     ))))
 }
 
-/// Only config providers may read environment variables with user-chosen names.
+/// Reads an environment variable. Only config providers may read variables with user-chosen names.
 fn variable(name: &str) -> Option<String> {
     std::env::var_os(name)?.into_string().ok()
 }

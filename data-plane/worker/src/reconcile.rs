@@ -26,7 +26,8 @@ use crate::session::Term;
 
 /// How long a stopping worker waits to commit the offsets that ended tasks left uncommitted.
 const LAST_COMMITS_TIMEOUT: Duration = Duration::from_secs(1);
-/// The extra time for the final commit of a source task that cannot replay. Its last poll may take the graceful timeout.
+/// The extra time for the final commit of a source task that cannot replay. It is needed because the task's last poll
+/// may use up the whole graceful timeout.
 const FINAL_COMMIT_TIME: Duration = Duration::from_secs(1);
 
 /// A connector instance or task that is assigned to this worker.
@@ -40,7 +41,7 @@ pub(crate) struct Desired {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Wanted {
     pub(crate) units: HashMap<UnitId, Arc<Desired>>,
-    /// The units that this worker must give up, each with the epoch to send when it has.
+    /// The units that this worker must give up, each with the epoch to report once the unit is released.
     pub(crate) releases: HashMap<UnitId, Epoch>,
     /// The assignment's revision, which increases with each assignment.
     pub(crate) revision: u64,
@@ -267,7 +268,7 @@ impl Reconciler {
     fn stop_deadline(&self, unit: &UnitId) -> Instant {
         let graceful = Instant::now() + self.graceful;
         if self.units.loses_unsent_records(unit) {
-            // This applies also without a lease, because late records are better than lost ones.
+            // Allow the extra time even if the lease has expired, because late records are better than lost ones.
             return graceful + FINAL_COMMIT_TIME;
         }
 

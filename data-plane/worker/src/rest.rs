@@ -158,7 +158,8 @@ async fn forward(
 
         let sent = tokio::select! {
             sent = channel.oneshot(request) => sent,
-            // The previous leader may be frozen or cut off.
+            // Retry a read-only request as soon as there is a new session, because the previous leader may be frozen or
+            // cut off.
             Ok(()) = await_new_session(proxy.control_plane.clone()), if head.method.is_safe() => continue,
         };
         let error = match sent {

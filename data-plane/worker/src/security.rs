@@ -36,7 +36,7 @@ impl WorkerSecurity {
         let dialer = dialer(config.file())?;
         match Self::for_listeners(config) {
             Ok(security) => Ok(Self { dialer, ..security }),
-            // A worker in a cluster can still run tasks without its own REST API.
+            // Only log the error in a cluster, where a worker can still run tasks without its own REST API.
             Err(error) if matches!(config.membership, Membership::Cluster(_)) => {
                 tracing::error!(%error, "this worker's `listeners` stay closed; the control plane's REST API has its own settings");
                 Ok(Self {

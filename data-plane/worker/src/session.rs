@@ -425,7 +425,8 @@ impl Session {
         }
     }
 
-    /// Takes the pending messages. The gaps are sent first, so that they are stored before the offsets past them.
+    /// Takes the pending messages. The gaps are sent first, so that each gap is stored before any offset that moves
+    /// past it.
     fn take_news(&self, stream: &mut Stream, gaps: Vec<FromWorker>) {
         stream.enqueue_each(gaps);
         stream.enqueue_all(self.outbox.take(stream.has_commit_in_flight()));

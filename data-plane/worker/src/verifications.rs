@@ -88,7 +88,7 @@ struct State {
 }
 
 impl Verifications {
-    /// Plugins will do their I/O on the caller's Tokio runtime.
+    /// Creates an empty set of verifications. Plugins will do their I/O on the caller's Tokio runtime.
     pub(crate) fn new(environment: Environment, engine: Engine) -> Self {
         Self {
             environment,
@@ -184,7 +184,8 @@ impl Verifications {
             });
         };
 
-        // `Verification::ended` stands in for joining the thread, which could block for as long as a plugin does.
+        // The thread is not joined, because that could block for as long as a plugin does. `Verification::ended`
+        // signals its end instead.
         let thread = std::thread::Builder::new().name("verify".to_owned());
         thread.spawn(work).map_err(VerifyError::Thread)?;
         Ok(verification)

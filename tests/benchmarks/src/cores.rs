@@ -50,7 +50,8 @@ pub(crate) async fn run(args: &Args) -> Outcome<()> {
     Ok(())
 }
 
-/// A process counts its cores once, so each run has its own.
+/// Measures one run in a new process that is pinned to `cores`. Each run needs its own process, because a process
+/// counts its cores only once.
 fn pinned(cores: &str, columns: usize) -> Outcome<f64> {
     let mut command = Command::new("taskset");
     command.args(["--cpu-list", cores]).arg(std::env::current_exe()?);

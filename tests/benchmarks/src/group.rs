@@ -232,7 +232,7 @@ impl Group {
         format!("http://127.0.0.1:{}", self.nodes[node].ports[1])
     }
 
-    /// Where Prometheus scrapes a worker.
+    /// The URL at which Prometheus scrapes a control plane node.
     pub(crate) fn node_metrics_url(&self, node: usize) -> String {
         format!("http://127.0.0.1:{}/metrics", self.nodes[node].ports[0])
     }

@@ -15,7 +15,7 @@ use cases::{CASES, Case};
 use runs::Site;
 use table::{Measured, Table};
 
-/// After a single run, the JVM is still compiling.
+/// The number of warm-up runs. After a single run, the JVM is still compiling.
 const WARM_UP_RUNS: usize = 2;
 
 #[derive(Debug, clap::Args)]

@@ -107,7 +107,7 @@ impl Rest {
         let tasks = status["tasks"].as_array()?.clone();
         tasks
             .iter()
-            // A running task has a trace too while it waits for Kafka.
+            // Check the state, because a running task also has a trace while it waits for Kafka.
             .filter(|task| task["state"] == "FAILED")
             .find_map(|task| task["trace"].as_str().map(str::to_owned))
     }

@@ -340,7 +340,7 @@ struct Database {
 impl Database {
     fn create(path: &Path) -> Outcome<Self> {
         let connection = Connection::open(path)?;
-        // Readers do not wait for the writer.
+        // Use WAL mode, so that readers do not wait for the writer.
         connection.execute_batch("PRAGMA journal_mode=WAL")?;
         for table in TABLES {
             connection.execute_batch(&format!(

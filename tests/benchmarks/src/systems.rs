@@ -57,7 +57,7 @@ pub(crate) struct Towpath {
     pub(crate) worker: Process,
     pub(crate) control_plane: Process,
     pub(crate) rest: Rest,
-    /// Has the configuration and the logs.
+    /// The folder with the configuration and the logs.
     folder: PathBuf,
 }
 
@@ -171,7 +171,7 @@ impl Towpath {
 pub(crate) struct LocalServer {
     pub(crate) process: Process,
     pub(crate) rest: Rest,
-    /// On the same disk as the brokers' files, and removed after the process has ended.
+    /// The data folder. It is on the same disk as the brokers' files, and is removed after the process has ended.
     _data: TempDir,
 }
 

@@ -296,7 +296,8 @@ pub fn clean_up(cleanup: impl Future + Send) {
     });
 }
 
-/// Asserts that the last record of each key gives `rows`, which are `ID=V` for the integer columns `id` and `v`, by `id`.
+/// Asserts that keeping the last record of each key gives `rows`. Each row is written as `ID=V`, from the integer
+/// columns `id` and `v`, and rows are sorted by `id`.
 pub fn assert_folds_to(records: &[SourceRecord], rows: &[String]) {
     let mut folded = BTreeMap::new();
     for record in records {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use towpath_connect::ConnectorError;
 
-/// Long enough for a real server on a busy machine.
+/// The time limit for each wait. It is long enough for a real server on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(90);
 /// The name of the connector under test.
 const NAME: &str = "conformance";

@@ -130,7 +130,8 @@ impl Drop for Mock {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.running.take() {
             drop(stop);
-            // A second panic during unwinding would abort the process.
+            // Resume the handler's panic only if this thread is not already panicking, because a second panic during
+            // unwinding would abort the process.
             if let Ok(Some(panic)) | Err(panic) = thread.join()
                 && !std::thread::panicking()
             {
@@ -285,7 +286,7 @@ impl<R: Reply, H: FnMut(Request) -> R + Send + 'static> Server<H> {
         panics.into_iter().next()
     }
 
-    /// Ignores connection errors, which many tests provoke.
+    /// Serves one connection. Ignores connection errors, which many tests provoke.
     async fn serve(self: Arc<Self>, stream: TcpStream) -> Option<()> {
         stream.set_nodelay(true).ok()?;
         let tls = self.options.tls.clone();
@@ -300,7 +301,8 @@ impl<R: Reply, H: FnMut(Request) -> R + Send + 'static> Server<H> {
             .await
         {
             Ok(stream) => http.serve_connection(TokioIo::new(stream), service).await.ok(),
-            // Closing with unread bytes would reset the connection before the client has read the alert.
+            // Read the remaining input, because closing with unread bytes would reset the connection before the client
+            // has read the TLS alert.
             Err((_, mut stream)) => stream.read_to_end(&mut Vec::new()).await.map(drop).ok(),
         }
     }

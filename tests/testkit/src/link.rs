@@ -45,7 +45,7 @@ impl Link {
     pub async fn delay(&self, round_trip: Duration) -> Result<(), reqwest::Error> {
         let latency = u64::try_from(round_trip.as_millis() / 2).unwrap_or(u64::MAX);
         for stream in ["upstream", "downstream"] {
-            // The status is 404 if there is no earlier delay.
+            // Ignore the status, which is 404 if there is no earlier delay.
             self.http
                 .delete(format!("{}/toxics/{stream}", self.url))
                 .send()

@@ -172,7 +172,8 @@ impl Process {
         wait_until(&what, deadline, || std::future::ready(self.look_for_line(text))).await?
     }
 
-    /// `Ok` ends the wait, with the line or the reason why it will never come. `Err` describes the output so far.
+    /// Checks the output once. `Ok` ends the wait, with the line or the reason why it will never come. `Err` describes
+    /// the output so far.
     fn look_for_line(&mut self, text: &str) -> Result<Result<String, ProcessError>, String> {
         // Check for an exit before reading, so that output printed just before the exit is not missed.
         let ended = self.ended();

@@ -204,7 +204,8 @@ impl Replay {
         }
     }
 
-    /// Waits for any earlier restart to finish, because the response to a restart shows the states before it.
+    /// Waits for any earlier restart to finish, because the response to a restart shows the states from before that
+    /// restart.
     async fn settle(&self, line: &Line) {
         let path = line.request.split(' ').nth(1).unwrap_or_default();
         let status = path.split("/restart").next().unwrap_or_default();

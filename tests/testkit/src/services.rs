@@ -39,11 +39,11 @@ pub enum Service {
     /// The Java Kafka Connect runtime.
     Connect,
     MariaDb,
-    /// A replica of `MariaDb`, which it starts too. For [private](Services::private) servers.
+    /// A replica of `MariaDb`. Starting it starts `MariaDb` too. For [private](Services::private) servers.
     MariaDbReplica,
     /// MySQL with GTIDs.
     MySql,
-    /// A replica of `MySql`, which it starts too. For [private](Services::private) servers.
+    /// A replica of `MySql`. Starting it starts `MySql` too. For [private](Services::private) servers.
     MySqlReplica,
     /// A replica set of one node. Its tool runs Python with a PyMongo `client`.
     MongoDb,
@@ -177,7 +177,7 @@ impl Services {
             && Self::shared().folder.join(INSTALLED).is_dir()
             && !Self::available(&test.to_string_lossy(), needed).await?
         {
-            // No destructor runs, so the test's processes would outlive it.
+            // Kill the test's processes first, because no destructor runs, and they would outlive the test.
             crate::process::kill_children();
             #[expect(
                 clippy::disallowed_methods,
@@ -299,7 +299,8 @@ impl Services {
 
     async fn up(&mut self, needed: &[Service]) -> Result<(), ServicesError> {
         let names = needed.iter().map(|service| service.name());
-        // Hundreds of tests come here, and the script takes longer than many of them.
+        // Skip the script if the servers are ready. Hundreds of tests call this, and the script takes longer than many
+        // of them.
         if !names.clone().all(|name| is_ready(&self.folder.join(name))) {
             Self::install(needed).await?;
             let arguments: Vec<&str> = std::iter::once("up").chain(names).collect();

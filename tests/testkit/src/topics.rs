@@ -14,7 +14,7 @@ use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
 use crate::{TimedOut, wait_until};
 
-/// Longer than a transaction may stay open by default.
+/// The timeout. It is longer than a transaction may stay open by default.
 const TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
@@ -173,7 +173,8 @@ impl Topics {
             .collect())
     }
 
-    /// A topic that was just created appears in the metadata before its partitions have leaders.
+    /// Waits until the partitions' offsets can be read. A topic that was just created appears in the metadata before
+    /// its partitions have leaders.
     async fn await_extents(&self, topics: Vec<String>) -> Result<Vec<Extent>, TimedOut> {
         let extents = || {
             let this = self.clone();
@@ -246,7 +247,8 @@ impl Topics {
                 if Instant::now() > deadline {
                     return Err(ReadError::TimedOut { topic, end });
                 }
-                // Asking for the positions costs more than a record does.
+                // Read many records between position checks, because asking for the positions costs more than reading a
+                // record.
                 for record in std::iter::from_fn(|| consumer.poll(POLL_TIMEOUT)).take(1000) {
                     records.push(record?.detach());
                 }

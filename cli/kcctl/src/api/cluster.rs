@@ -31,8 +31,9 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Returns the index of the first address that answers a read, so that no write has to be repeated. Failing that,
-    /// a node without a leader can still answer some commands, and a slow one gets the full timeout.
+    /// Returns the index of the first address that answers a read, so that no write has to be repeated. If none does,
+    /// falls back to a node without a leader, which can still answer some commands, or to a slow node, which then gets
+    /// the full timeout.
     async fn find_available(&self, target: &Target, policy: &RetryPolicy) -> Result<usize, ApiError> {
         let mut failing = None;
         let mut slow = None;

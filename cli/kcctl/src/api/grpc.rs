@@ -13,7 +13,7 @@ pub(super) use super::traced::TracedChannel;
 use super::{ApiError, CONNECT_TIMEOUT, USER_AGENT};
 use crate::target::Target;
 
-/// A response that lists thousands of connectors exceeds gRPC's default message size limit.
+/// The message size limit. It is raised because a response that lists thousands of connectors exceeds gRPC's default.
 pub(super) const MAX_ANSWER_BYTES: usize = 256 << 20;
 
 /// The generated client of a gRPC service.
@@ -91,7 +91,7 @@ impl Grpc {
         Box::pin(attempts).await
     }
 
-    /// Calls a method for which the server takes several steps.
+    /// Calls a method with a longer timeout, because the server takes several steps to answer it.
     pub(super) async fn ask_long<C: Client, Q: Clone, A>(
         &self,
         method: impl AsyncFn(&mut C, Request<Q>) -> Result<Response<A>, Status>,

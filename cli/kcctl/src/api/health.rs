@@ -40,7 +40,7 @@ impl Cluster {
         })
     }
 
-    /// Returns `None` if the server cannot tell.
+    /// Returns a connector's readiness, or `None` if the server does not report it.
     pub(crate) async fn readiness(&self, name: &str) -> Result<Option<ConnectorReadiness>, ApiError> {
         default_if_unsupported(match self {
             Self::Rest(rest) => rest.get(&connector_path(name, "/readiness")).await,
@@ -52,7 +52,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the number of losses that were cleared.
+    /// Acknowledges a connector's known losses, and returns how many were cleared.
     pub(crate) async fn acknowledge_loss(&self, name: &str, inputs: Vec<String>) -> Result<u64, ApiError> {
         const WHAT: &str = "acknowledging a loss";
         match self {
@@ -99,8 +99,8 @@ async fn list(rest: &Rest) -> Result<Vec<ConnectorHealth>, ApiError> {
     Ok(expanded.into_values().filter_map(|entry| entry.health).collect())
 }
 
-/// Returns the default if the server lacks the request. A proxy in front of Kafka Connect may forbid the paths that it
-/// does not know.
+/// Returns the default if the server does not support the request. A forbidden request counts as unsupported, because a
+/// proxy in front of Kafka Connect may forbid the paths that it does not know.
 fn default_if_unsupported<T: Default>(answer: Result<T, ApiError>) -> Result<T, ApiError> {
     match answer {
         Err(ApiError::NoSuchMethod { .. }) => Ok(T::default()),

@@ -60,7 +60,7 @@ impl Cluster {
             group_id: change.group_id.unwrap_or_default(),
             kafka_cluster_id: change.kafka_cluster_id.unwrap_or_default(),
         };
-        // Reading the identity needs fewer permissions than setting it.
+        // Only read the identity if nothing changes, because that needs fewer permissions than setting it.
         let identity = if change == v1::ClusterIdentity::default() {
             grpc.ask(MembersClient::get_identity, v1::GetIdentityRequest {})
                 .await?

@@ -162,7 +162,7 @@ impl ConfigInfos {
                 self.error_codes.get(&value.name, error) == Some(ErrorCode::ResourceInUse)
             };
             for error in errors.extract_if(.., is_conflict) {
-                // The warning names the key itself.
+                // Strip the key from the message, because the warning already names it.
                 let reason = error
                     .strip_prefix(&format!("`{}` is in use: ", value.name))
                     .unwrap_or(&error);

@@ -59,7 +59,7 @@ impl Cluster {
         }
     }
 
-    /// Has the server store a backfill request, and returns the connector's target state. Returns `None` if the
+    /// Asks the server to store a backfill request, and returns the connector's target state. Returns `None` if the
     /// server is too old for that.
     pub(crate) async fn backfill(
         &self,

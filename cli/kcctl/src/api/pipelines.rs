@@ -155,7 +155,7 @@ impl Cluster {
                 code: None, message, ..
             } if lacks_shaping(&message) => ApiError::NoShaping,
             ApiError::NeedsTowpath { url, .. } => ApiError::NoPipelines { url },
-            // The message may quote a database's names and errors.
+            // Sanitize the message, because it may quote a database's names and errors.
             ApiError::Refused {
                 status,
                 code,

@@ -62,7 +62,7 @@ impl Cluster {
         }
     }
 
-    /// `balance` is `count`, `load`, or empty for the cluster's setting.
+    /// Returns the moves that a rebalance would make. `balance` is `count`, `load`, or empty for the cluster's setting.
     pub(crate) async fn dry_run_rebalance(&self, balance: &str) -> Result<v1::RebalancePlan, ApiError> {
         match self {
             Self::Rest(rest) => {

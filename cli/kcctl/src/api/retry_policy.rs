@@ -9,15 +9,16 @@ use tokio::time::{Instant, sleep, timeout};
 use super::ApiError;
 use crate::target::Target;
 
-/// Applies to every request, because one that is rejected during a rebalance has no effect.
+/// Retries during a rebalance. It applies to every request, because a request that is rejected during a rebalance has
+/// no effect.
 const AWAIT_REBALANCE: Retry = Retry {
     is_retriable: ApiError::is_rebalancing,
     interval: Duration::from_millis(100),
     limit: Duration::from_secs(30),
 };
 
-/// Applies only to requests that are safe to repeat after the loss of their worker. The limit is long enough for a
-/// restart, and short enough to report a cluster without workers soon.
+/// Retries while no worker is available. It applies only to requests that are safe to repeat after the loss of their
+/// worker. The limit is long enough for a restart, and short enough to report a cluster without workers soon.
 pub(crate) const AWAIT_WORKER: Retry = Retry {
     is_retriable: ApiError::lacks_worker,
     interval: Duration::from_millis(250),
@@ -27,7 +28,7 @@ pub(crate) const AWAIT_WORKER: Retry = Retry {
 /// How long a retry that starts just before the timeout may take. Canceling it would leave its outcome unknown.
 const MIN_ATTEMPT_TIME: Duration = Duration::from_secs(1);
 
-/// How many timeouts a request gets for which the server takes several steps, such as checking two databases.
+/// The timeout multiplier for a request that takes the server several steps, such as checking two databases.
 const LONG_REQUEST_STEPS: u32 = 5;
 
 /// Which errors are retried, how often and for how long.
@@ -99,8 +100,8 @@ impl RetryPolicy {
         }
     }
 
-    /// Runs `attempt`, retrying while the cluster rebalances. If the node is unavailable, only later requests go to the
-    /// next address, because this one may have been applied.
+    /// Runs `attempt`, retrying while the cluster rebalances. If the node is unavailable, later requests go to the next
+    /// address. This request is not repeated there, because it may already have been applied.
     pub(super) async fn run<T>(&self, attempt: impl AsyncFn() -> Result<T, ApiError>) -> Result<T, ApiError> {
         let used = self.current();
         let began = Instant::now();
@@ -116,7 +117,8 @@ impl RetryPolicy {
         };
         let mut result = AWAIT_REBALANCE.run(self.timeout, timed_attempt).await;
         if let Err(ApiError::Connect { url, .. } | ApiError::Lost { url, .. }) = &mut result {
-            // A concurrent request may have selected another address meanwhile.
+            // Report the address that this request used, because a concurrent request may have selected another one
+            // meanwhile.
             url.clone_from(&self.urls[used]);
         }
         if result.as_ref().is_err_and(ApiError::is_node_unavailable) && self.current() == used {

@@ -33,7 +33,8 @@ impl SamePortGrpc {
     async fn connect(&self, what: &'static str) -> Result<Grpc, ApiError> {
         let mut target = self.target.clone();
         let url = self.target.shown.clone();
-        // gRPC has no path prefix, so the call would reach another service of the same gateway.
+        // Reject a URL with a path. gRPC has no path prefix, so the call would reach another service of the same
+        // gateway.
         if target.url.path() != "/" {
             return Err(ApiError::NeedsGrpc { url, what });
         }

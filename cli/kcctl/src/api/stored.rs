@@ -85,7 +85,7 @@ impl Cluster {
 }
 
 impl StoredConnector {
-    /// The server sends `user_state` only if it differs from `state`.
+    /// Creates the entry from a response, in which `user_state` is present only if it differs from `state`.
     fn new(config: ConnectorConfig, state: Option<TargetState>, user_state: Option<TargetState>) -> Self {
         Self {
             config,

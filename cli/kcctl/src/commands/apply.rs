@@ -106,7 +106,8 @@ fn check_names(session: &Session<'_>, documents: &[Document], args: &ApplyArgs) 
     Ok(())
 }
 
-/// Prunes last, unless connectors that are otherwise valid need the quota that pruning frees.
+/// Applies the plans, and then deletes the obsolete connectors. Connectors that were rejected only for a quota are
+/// applied again afterwards, if pruning frees enough of it.
 async fn apply_and_prune(
     session: &Session<'_>,
     plans: &[Plan<'_>],
@@ -118,7 +119,7 @@ async fn apply_and_prune(
     let mut over_quota = apply_all(session, &all, batch).await;
     let waiting: Vec<_> = over_quota.iter().map(|(plan, _)| *plan).collect();
 
-    // A connector that failed may be the replacement of an obsolete one.
+    // Do not prune after a failure, because the failed connector may be the replacement of an obsolete one.
     let may_prune = !batch.has_failures();
     let pruned = if may_prune { obsolete } else { &[] };
     // Without a forecast nothing is deleted, and the server's errors are reported.
@@ -143,7 +144,8 @@ async fn apply_and_prune(
     }
 }
 
-/// Reports the results, except for the connectors that exceed a quota. Those are returned with their errors.
+/// Applies the plans and reports the results. Connectors that exceed a quota are not reported, but returned with their
+/// errors.
 async fn apply_all<'a>(
     session: &Session<'_>,
     plans: &[&'a Plan<'a>],

@@ -93,7 +93,8 @@ pub(super) fn warn_of_unknown_outcome(session: &Session<'_>, name: &str, error: 
     }
 }
 
-/// Takes the server's steps one request at a time. Returns whether the connector was resumed.
+/// Stops the connector, stores the signal and restores the connector's state, with one request for each step. Returns
+/// whether the connector was resumed.
 async fn signal_while_stopped(
     session: &Session<'_>,
     args: &BackfillArgs,
@@ -102,7 +103,8 @@ async fn signal_while_stopped(
 ) -> Result<bool, CommandError> {
     let cluster = &session.cluster;
     let name = args.name.as_str();
-    // The status does not show that a failed or unassigned connector is paused, and it lags behind a recent change.
+    // Use the stored target state, because the status does not show that a failed or unassigned connector is paused,
+    // and it lags behind a recent change.
     let stored = cluster.stored(true).await?.remove(name);
     let restore = match stored.and_then(|connector| connector.state) {
         Some(TargetState::Stopped) => None,

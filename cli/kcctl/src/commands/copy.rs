@@ -111,7 +111,7 @@ fn remaining(millis: u64) -> String {
     }
 }
 
-/// Such as `3 of 5 live, 1 parked`.
+/// Summarizes the tables' states, such as `3 of 5 live, 1 parked`.
 fn summary(status: &CopyStatus) -> String {
     if !status.is_reported {
         return "unknown until the sink runs".to_owned();
@@ -136,7 +136,7 @@ fn progress(status: &CopyStatus) -> String {
 fn table_copied_line(table: &CopyTable, place: &str) -> String {
     let name = sanitize_line(&table.name);
     match table.loaded_rows {
-        // A sink that has restarted no longer knows the number.
+        // Omit a row count of 0, because a sink that has restarted no longer knows the count.
         0 => format!("Copied table {name}{place}"),
         rows => format!("Copied table {name}{place} ({rows} rows)"),
     }
@@ -158,7 +158,7 @@ fn rows(table: &CopyTable) -> Option<String> {
     })
 }
 
-/// Such as `changed values: 3 in born (null)`.
+/// Describes the values that casts have changed, such as `changed values: 3 in born (null)`.
 fn changes(table: &CopyTable) -> Option<String> {
     let counts = table.changed_values.iter();
     let counts: Vec<_> = counts

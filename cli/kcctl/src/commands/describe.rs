@@ -106,7 +106,8 @@ pub(super) async fn describe(
                 .any(|(_, value)| value == Some(HIDDEN))
                 && !shown.secrets
             {
-                // Scripts that export configurations would otherwise lose their passwords unnoticed.
+                // Warn that secrets are hidden, because scripts that export configurations would otherwise lose their
+                // passwords unnoticed.
                 let name = sanitize_line(&description.info.name);
                 session.printer.warning(&format!(
                     "{name}: secrets are hidden; add `--show-secrets` to export them"
@@ -204,8 +205,8 @@ async fn not_found(session: &Session<'_>, name: &str, error: ApiError) -> Comman
 }
 
 impl Description {
-    /// Masks secrets. If the class cannot be described, as when its workers are down, only the heuristics apply, because
-    /// the configuration is then needed to find the cause.
+    /// Masks secrets. If the connector's class cannot be described, as when its workers are down, only the values that
+    /// look like secrets are masked, because the user then needs the configuration to find the cause.
     async fn hide_secrets(&mut self, session: &Session<'_>) {
         let of_tasks = self.task_configs.iter().flatten().map(|task| &task.config);
         let mut secrets = Secrets::guess(&of_tasks.chain([&self.info.config]).collect::<Vec<_>>());

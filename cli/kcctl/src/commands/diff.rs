@@ -106,7 +106,7 @@ async fn between_revisions(
     })
 }
 
-/// Reads the files. Each document has a name, and one of them has the name in `args`, if there is one.
+/// Reads the files. Every document must have a name, and if `args` names a connector, one document must have that name.
 fn in_files(session: &Session<'_>, args: &DiffArgs) -> Result<Input, CommandError> {
     let mut input = input::read(session.printer, &args.files, &args.strimzi)?;
     for document in &mut input.documents {

@@ -134,7 +134,7 @@ fn running_task_warning(status: &ConnectorStatus) -> Option<String> {
     )))
 }
 
-/// Without verdicts, the table has the columns of the Java kcctl.
+/// Formats the table of connectors. Without verdicts, it has the columns of the Java kcctl.
 pub(super) fn connector_table(statuses: &[ConnectorStatus], verdicts: &Verdicts, style: Style) -> String {
     let mut columns = vec![
         Column::new("NAME"),

@@ -30,8 +30,8 @@ impl Session<'_> {
         })
     }
 
-    /// Returns a line with the verdict for each reason that affects it. A reason that this command has already printed as
-    /// a warning only refers to that warning.
+    /// Returns a line with the verdict for each reason that affects the verdict. If this command has already printed a
+    /// reason as a warning, the line only refers to that warning.
     pub(super) fn reason_lines(&self, health: &ConnectorHealth) -> Vec<String> {
         let printed = self.printed_warnings.borrow();
         let printed = printed.get(&health.name).map_or(&[][..], Vec::as_slice);

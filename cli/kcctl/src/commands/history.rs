@@ -127,7 +127,7 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
     let revision = wanted.revision;
 
     let mut undone = changes(&current.config, &wanted.config);
-    // Keep the current source, because an earlier one would prune the connector.
+    // Keep the current `kcctl.source`, because restoring an earlier value would let that source prune the connector.
     undone.retain(|change| change.key != SOURCE_KEY);
 
     // Submitting an identical configuration would restart the connector needlessly.

@@ -199,8 +199,9 @@ pub(super) async fn await_stopped(session: &Session<'_>, name: &str) -> Result<(
         }
     }
 
-    // Towpath's status can list no tasks while the last ones are still committing. It answers both of these
-    // requests only after they have finished, but the offsets may need Kafka, and earlier releases have no readiness.
+    // Towpath's status can list no tasks while the last ones are still committing, but it answers readiness and offsets
+    // requests only after they have finished. Try readiness first, because reading offsets may need Kafka. Fall back to
+    // offsets for earlier releases, which have no readiness.
     if session.cluster.readiness(name).await?.is_some() {
         return Ok(());
     }

@@ -6,11 +6,12 @@ use crate::api::Worker;
 use crate::session::Session;
 use crate::untrusted_text::sanitize_line;
 
-/// A proxy that does not pass gRPC on must not hold up the command.
+/// The timeout for listing workers, so that a proxy that does not forward gRPC cannot hold up the command.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Session<'_> {
-    /// Finds a worker at most once, and none if they cannot be listed. Their start script sets the labels.
+    /// Returns a worker that Strimzi manages, recognized by a label that its start script sets. Only the first call
+    /// looks for one. Returns `None` if the workers cannot be listed.
     async fn strimzi_worker(&self) -> Option<Worker> {
         if !self.should_look_for_operator.take() || !self.has_warnings().await {
             return None;

@@ -11,21 +11,21 @@ use towpath_wire::v1::Pipeline;
 use crate::api::ApiError;
 use crate::session::Session;
 
-/// The source, and then the sinks.
+/// Returns the names of the pipeline's connectors: the source, and then the sinks.
 pub(super) fn connectors_of(pipeline: Pipeline) -> Vec<String> {
     let sinks = pipeline.targets.into_iter().map(|target| target.sink);
     std::iter::once(pipeline.source).chain(sinks).collect()
 }
 
 impl Session<'_> {
-    /// Returns the pipeline with this name, unless a connector has it. Only lists are read, because they omit what the
-    /// caller may not see, whereas a request by name would be denied and audited.
+    /// Returns the pipeline with this name, unless a connector has the name. Only lists are read, because they omit
+    /// what the caller may not see, whereas a request by name would be denied and audited.
     pub(super) async fn resolve_pipeline(&self, name: &str) -> Result<Option<Pipeline>, ApiError> {
         let mut pipelines = match self.cluster.pipelines().await {
             Err(error) if error.is_transient() || matches!(error, ApiError::Unauthorized) => {
                 return Err(error);
             }
-            // An older server or a gateway may lack the route.
+            // Treat other errors as an empty list, because an older server or a gateway may lack the route.
             listed => listed.unwrap_or_default(),
         };
         pipelines.retain(|pipeline| pipeline.name == name);

@@ -121,7 +121,8 @@ pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(
     };
 
     let mut plan = Box::pin(submit(&request)).await?;
-    // A cluster must not store a local password that it does not need.
+    // Add local passwords only after a login has failed without one, because a cluster must not store a password that
+    // it does not need.
     if add_passwords(printer, &mut request, |field| lacks_password(&plan, field)) {
         plan = Box::pin(submit(&request)).await?;
     }
@@ -212,7 +213,8 @@ async fn unless_interrupted<T>(
 }
 
 fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateError> {
-    // The server checks this too, but logs the name, which may be a misplaced URL with a password.
+    // Check the name here although the server checks it too, because the server logs the name, which may be a misplaced
+    // URL with a password.
     let name = args.name.clone();
     let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     if name.is_empty() || name.len() > MAX_NAME_LENGTH || !name.chars().all(is_valid) {

@@ -39,7 +39,8 @@ pub(super) async fn run(session: &Session<'_>, args: &ResyncArgs) -> Result<(), 
     }
 }
 
-/// Addresses the source connector, which also works with an older server.
+/// Requests the resync of an ordered copy. The request goes to the source connector, which also works with an older
+/// server.
 async fn resync_ordered(
     session: &Session<'_>,
     args: &ResyncArgs,
@@ -152,7 +153,7 @@ fn report<'a>(
     outcomes
 }
 
-/// A pipeline's name is its source's `topic.prefix`.
+/// Finds the source connector of an ordered copy by name. A pipeline's name is its source's `topic.prefix`.
 fn find_ordered_source<'a>(stored: &'a StoredConnectors, name: &str) -> Option<&'a str> {
     let by_prefix = stored
         .iter()

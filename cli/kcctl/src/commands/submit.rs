@@ -1,7 +1,8 @@
 //! Submits a configuration for `apply`, `patch` and `rollback`, and prints what `apply --dry-run` would find.
 //!
-//! The response to a change has no warnings, and those of a stored connector lack the checks of its external system. A
-//! rejected configuration is not stored at all, although a warning often explains its error. So it is validated first.
+//! A configuration is validated before it is submitted, because that is the only way to get all of its warnings. The
+//! response to a change has no warnings, and the warnings of a stored connector lack the checks of its external system.
+//! A rejected configuration is not stored at all, although a warning often explains its error.
 
 use towpath_types::ConnectorConfig;
 
@@ -73,7 +74,8 @@ impl Session<'_> {
         Vec::new()
     }
 
-    /// Whether validation returns warnings. Kafka Connect's does not, so it is spared a second, possibly slow validation.
+    /// Whether the server's validation returns warnings. Kafka Connect's does not, so it is spared a second, possibly
+    /// slow validation.
     pub(super) async fn has_warnings(&self) -> bool {
         let is_towpath = || async {
             match &self.cluster {

@@ -166,7 +166,7 @@ impl Live {
                             return Ok(());
                         }
                     }
-                    // For example a resize. The next iteration redraws the screen.
+                    // Ignore other events, such as a resize. The next iteration redraws the screen.
                     Some(Ok(_)) => {}
                     Some(Err(error)) => return Err(error),
                     None => return Ok(()),

@@ -21,7 +21,7 @@ use crate::printer::Printer;
 use crate::session::Session;
 use crate::untrusted_text::sanitize_line;
 
-/// The control plane polls the worker at about the same interval.
+/// The interval between polls. The control plane polls the worker at about the same interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The options of a new verification.
@@ -90,7 +90,8 @@ pub(crate) struct VerifyArgs {
 }
 
 impl VerifyArgs {
-    /// Replaces the pipeline's name with its connectors. A source runs one verification at a time.
+    /// Returns the arguments for each of the pipeline's targets, with connector names in place of the pipeline's name.
+    /// A source runs one verification at a time.
     fn for_targets(&self, pipeline: &v1::Pipeline) -> Vec<Self> {
         let mut args = self.clone();
         args.name.clone_from(&pipeline.source);
@@ -144,7 +145,7 @@ pub(super) async fn run(session: &Session<'_>, args: &VerifyArgs) -> Result<(), 
             .as_ref()
             .is_none_or(|ended| !args.last && ended.as_ref().is_ok_and(is_cancelled));
         if let (None, Some(number)) = (&ended, own_number) {
-            // The handler stays installed, so a second Ctrl-C has to be awaited too.
+            // Watch for a second Ctrl-C too, because the signal handler stays installed.
             ended = unless_interrupted(cancel(session, &target.name, number)).await;
         }
 
@@ -185,7 +186,7 @@ fn is_cancelled(verification: &v1::Verification) -> bool {
     matches!(&verification.result, Some(result) if result.state == "CANCELLED")
 }
 
-/// Returns `None` after Ctrl-C.
+/// Awaits `work`, or returns `None` if the user presses Ctrl-C first.
 async fn unless_interrupted<T>(work: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         biased;
@@ -239,7 +240,7 @@ async fn verify(
     follow(session, &args.name, &started).await
 }
 
-/// Fails with the command for each sink, if the connector is the source of an ordered copy.
+/// Fails if the connector is the source of an ordered copy. The error lists the command to run for each sink.
 async fn require_sink(
     session: &Session<'_>,
     request: &v1::StartVerificationRequest,
@@ -268,7 +269,7 @@ async fn cancel(session: &Session<'_>, name: &str, number: u64) -> Result<v1::Ve
     follow(session, name, &cancelled).await
 }
 
-/// Waits for as long as the verification takes. `--timeout` limits only an outage of the cluster.
+/// Follows a verification until it ends, however long that takes. `--timeout` limits only an outage of the cluster.
 async fn follow(
     session: &Session<'_>,
     name: &str,

@@ -20,7 +20,8 @@ impl Session<'_> {
         let mut printed = self.printed_warnings.borrow_mut();
         for warning in warnings {
             let printed = printed.entry(name.to_owned()).or_default();
-            // The warning of a stored connector may add a fix, or the names of the workers that report it.
+            // Match by substring, because the warning of a stored connector may add a fix, or the names of the workers
+            // that report it.
             let is_same =
                 |old: &ConfigWarning| old.key == warning.key && warning.message.contains(&old.message);
             if printed.iter().any(is_same) {

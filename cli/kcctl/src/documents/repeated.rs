@@ -17,7 +17,7 @@ pub(super) fn among<'a>(keys: impl Iterator<Item = &'a String>) -> Option<&'stat
         .find(|key| !seen.insert(*key))
 }
 
-/// Searches every object of a valid JSON text.
+/// Returns the first repeated key in any object of a valid JSON text.
 pub(super) fn in_json(text: &str) -> Option<&'static str> {
     let values = serde_json::Deserializer::from_str(text).into_iter::<Repeated>();
     values.map_while(Result::ok).find_map(|repeated| repeated.0)

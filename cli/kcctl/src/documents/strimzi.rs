@@ -23,7 +23,8 @@ type Members = Map<String, Value>;
 pub(super) fn add(input: &mut Input, members: &Members, origin: String) -> Result<(), DocumentError> {
     let kind = fields::text(members, "kind", &origin)?.unwrap_or_default();
     if kind != KIND {
-        // Skipping a misspelled `KafkaConnector` would let `--prune` delete its connector.
+        // Do not skip a resource that looks like a misspelled `KafkaConnector`, because `--prune` would then delete its
+        // connector.
         if members
             .get("spec")
             .is_some_and(|spec| spec.get("class").is_some())

@@ -10,7 +10,7 @@ use super::{CLASS, DocumentError, Found, Input, MayHold, Syntax, read_text};
 
 /// The file that names a directory as the source of its connectors, for `--prune`.
 pub(crate) const SOURCE_FILE: &str = ".kcctl-source";
-/// A larger file with an unknown extension is not searched for connectors.
+/// The maximum size of a file with an unknown extension that is searched for connectors.
 const MAX_SEARCHED_BYTES: u64 = 16 << 20;
 
 pub(super) fn read_directory(input: &mut Input, root: &Path) -> Result<(), DocumentError> {
@@ -82,8 +82,9 @@ impl Walk<'_> {
             }
         }
 
-        // A Git submodule that was not checked out is empty, and a directory whose files were not generated has only a
-        // placeholder such as `.gitkeep`. The connectors of another source are not at stake.
+        // Detect a directory whose content may be missing: a Git submodule that was not checked out is empty, and a
+        // directory whose files were not generated has only a placeholder such as `.gitkeep`. Ignore a directory that
+        // names its own source, because its connectors are not at risk.
         let is_empty = self.input.documents.len() == before && paths.iter().all(|path| is_hidden(path));
         if is_empty && directory != self.root && own.is_none() {
             let reason = if paths.is_empty() {

@@ -67,7 +67,7 @@ pub(crate) enum ReplicateError {
     NoTerminal { planned: Vec<String> },
     #[error("interrupted; the connectors continue to run")]
     Interrupted,
-    /// Has another exit code than `Interrupted`, and scripts may depend on both.
+    /// An interruption with a different exit code from `Interrupted`. Scripts may depend on both codes.
     #[error("{}", Self::Interrupted)]
     InterruptedOrdered,
     #[error("interrupted; the server may still create the pipeline")]

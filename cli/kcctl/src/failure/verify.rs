@@ -2,7 +2,7 @@
 
 use towpath_rest::shell_word;
 
-/// The fields are sanitized.
+/// Why a verification has no result. The fields are sanitized.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum VerifyError {
     #[error("connector \"{name}\" has no verification")]
@@ -17,7 +17,7 @@ pub(crate) enum VerifyError {
     NoneForSink { sink: String, command: String },
     #[error("stopped before all targets were compared")]
     TargetsSkipped,
-    /// Has the command for each sink.
+    /// A sink must be named. Holds the command for each sink.
     #[error("an ordered copy is compared only with a target, so `--sink` is required")]
     NeedsSink(Vec<String>),
     /// `outcome` completes the sentence, such as "was cancelled".

@@ -33,7 +33,7 @@ fn is_plain(key: &str) -> bool {
         && !KEYWORDS.iter().any(|word| word.eq_ignore_ascii_case(key))
 }
 
-/// JSON is valid YAML, except for a few characters that YAML forbids or reads as line breaks.
+/// Formats a value as JSON, which is valid YAML except for a few characters that YAML forbids or reads as line breaks.
 fn inline(value: &Value) -> String {
     let escape = |c: char| match c {
         '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {

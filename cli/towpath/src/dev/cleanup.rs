@@ -11,7 +11,7 @@ use crate::printer::Printer;
 /// The limit for all pipelines together, so that an unreachable database does not prevent the exit.
 const DROP_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Call this after the worker has stopped.
+/// Drops the pipelines' slots and publications. Call this after the worker has stopped.
 pub(super) async fn run(environment: &Environment, printer: &mut Printer) {
     let sources = environment.diagnostics.resources().take();
     let mut seen: Vec<_> = sources

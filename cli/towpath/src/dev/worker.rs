@@ -9,8 +9,8 @@ use towpath_worker::{SettingsError, read_properties};
 pub(super) const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 /// The prefixes of the keys that configure ports and the control plane, which `towpath dev` sets up by itself.
 const UNUSED_PREFIXES: [&str; 4] = ["listeners", "admin.listeners", "rest.", "control.plane."];
-/// The config provider that resolves the passwords in the output of `kcctl replicate --dry-run`. The API has no login,
-/// so it gets no other variable.
+/// The config provider that resolves the passwords in the output of `kcctl replicate --dry-run`. The provider can read
+/// no other variable, because the API has no login.
 const DEFAULT_PROVIDER: [(&str, &str); 3] = [
     ("config.providers", "env"),
     (

@@ -163,12 +163,12 @@ impl Extractor<'_> {
                 EntryType::XGlobalHeader => {}
                 _ => return Err(ArchiveError::Special(name)),
             }
-            // The content of a skipped entry is not part of the next header.
+            // Consume the rest of a skipped entry now, so that it does not count towards the next header's size limit.
             io::copy(&mut entry.take(MAX_PADDING_BYTES), &mut io::sink())?;
             remaining.set(MAX_HEADER_BYTES);
         }
 
-        // gzip verifies its checksum only at the end of the stream.
+        // Read to the end, because gzip verifies its checksum only at the end of the stream.
         io::copy(
             &mut tar.into_inner().reader.take(MAX_PADDING_BYTES),
             &mut io::sink(),
@@ -184,7 +184,7 @@ impl Extractor<'_> {
         Ok(())
     }
 
-    /// Of `mode`, only the owner's execute bit is kept.
+    /// Writes one file. Of `mode`, only the owner's execute bit is kept.
     fn add_file(&mut self, name: &Path, mode: u32, mut content: impl Read) -> Result<(), ArchiveError> {
         let path = self.admit(name)?;
         if is_macos_metadata(name) {
@@ -239,13 +239,15 @@ impl Extractor<'_> {
     }
 }
 
-/// macOS adds such entries to archives. They would hide a single top folder, and `._NAME.jar` would be loaded as a jar.
+/// Whether the entry is metadata that macOS adds to archives. Such entries would hide a single top folder, and
+/// `._NAME.jar` would be loaded as a jar.
 fn is_macos_metadata(name: &Path) -> bool {
     name.iter()
         .any(|part| part == "__MACOSX" || part == ".DS_Store" || part.as_encoded_bytes().starts_with(b"._"))
 }
 
-/// A jar has classes. An archive of jars can have a stray class, but then has no jar manifest.
+/// Whether a ZIP file is itself a jar, rather than an archive of jars. A jar has classes. An archive of jars can have a
+/// stray class too, but it has no jar manifest.
 fn is_jar(zip: &ZipArchive<File>) -> bool {
     let has = |suffix: &str| zip.file_names().flatten().any(|name| name.ends_with(suffix));
     has(".class") && (!has(".jar") || zip.index_for_name("META-INF/MANIFEST.MF").is_some())

@@ -25,7 +25,7 @@ pub(crate) struct Checksum {
 }
 
 impl Algorithm {
-    /// The strongest comes first.
+    /// All algorithms, strongest first.
     pub(super) const ALL: [Self; 3] = [Self::Sha512, Self::Sha256, Self::Sha1];
 
     /// The name, which is also the extension of a checksum file.
@@ -87,7 +87,7 @@ impl Checksum {
         self.algorithm
     }
 
-    /// `origin` says where this checksum comes from.
+    /// Checks that the file has this checksum. `origin` says where the checksum comes from.
     pub(super) fn verify(&self, file: &Path, origin: &'static str) -> Result<(), InstallError> {
         let actual = Self::from_file(self.algorithm, file)?;
         if actual == *self {
@@ -116,7 +116,8 @@ impl fmt::Display for Checksum {
     }
 }
 
-/// Takes `update` as a function, because `sha1` and `sha2` implement different versions of the `Digest` trait.
+/// Hashes a file. It takes `update` as a function, because `sha1` and `sha2` implement different versions of the
+/// `Digest` trait.
 fn digest<H>(file: &Path, mut hash: H, update: fn(&mut H, &[u8])) -> io::Result<H> {
     let mut reader = BufReader::new(File::open(file)?);
     loop {

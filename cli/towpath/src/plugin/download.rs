@@ -33,7 +33,8 @@ impl Downloader {
             .read_timeout(READ_TIMEOUT)
             .redirect(Policy::custom(redirect))
             .referer(false)
-            // Some servers declare a tarball's compression as its content encoding. Decoding would change the checksum.
+            // Disable gzip decoding, which would change the checksum. Some servers declare a tarball's compression as
+            // its content encoding.
             .no_gzip();
         builder.build().map(Self).map_err(InstallError::Client)
     }
@@ -71,7 +72,8 @@ impl Downloader {
         Ok(Some(String::from_utf8_lossy(&body).into_owned()))
     }
 
-    /// Returns the strongest checksum in a file next to `url`. Fails only if a request failed and no other found one.
+    /// Returns the strongest checksum that is published in a file next to `url`. Fails only if a request failed and no
+    /// other request found a checksum.
     pub(super) async fn published_checksum(&self, url: &Url) -> Result<Option<Checksum>, InstallError> {
         let mut outcome = Ok(None);
         for algorithm in Algorithm::ALL {

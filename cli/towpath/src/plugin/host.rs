@@ -1,5 +1,5 @@
-//! Finds the Java host as a worker does, and builds it from the embedded sources if necessary. The recipe is the pom,
-//! which `data-plane/java-host/build` also runs.
+//! Finds the Java host as a worker does, and builds it from the embedded sources if necessary. The build uses the same
+//! pom as `data-plane/java-host/build`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,8 @@ pub(super) struct JavaHost {
 }
 
 impl JavaHost {
-    /// Fails unless the tools are installed that are needed to run the host, and to build it if it is missing.
+    /// Locates the Java host. Fails if a tool is missing that is needed to run the host, or to build it if it is not
+    /// installed.
     pub(super) async fn locate(printer: &mut Printer) -> Result<Self, InstallError> {
         let own = installation::user_host().filter(|_| !is_system_wide());
         let packaged = installation::packaged_host();

@@ -36,11 +36,13 @@ const PROVIDED: [(&str, &str); 6] = [
 ];
 /// The plugin with Debezium's scripted transforms. Its pom names no script engine.
 const SCRIPTING: (&str, &str) = ("io.debezium", "debezium-scripting");
-/// Debezium's library must use the Java host's Jackson, because it passes Jackson's types to Kafka's JsonConverter.
+/// A dependency to exclude. Debezium's library must use the Java host's Jackson, because it passes Jackson's types to
+/// Kafka's JsonConverter.
 const JACKSON: (&str, &str) = ("com.fasterxml.jackson.core", "*");
 /// Debezium is built against Groovy 4.
 const GROOVY_VERSION: &str = "4.0.32";
-/// The version matches the Java host's pom, so that Maven downloads its plugin only once.
+/// The Maven goal that copies dependencies. Its version matches the Java host's pom, so that Maven downloads the plugin
+/// only once.
 const COPY_GOAL: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
 
 pub(super) struct Repository(Url);
@@ -50,7 +52,8 @@ impl Repository {
         Self(url)
     }
 
-    /// Downloads the file that the coordinates name to `file`. Without a type, a self-contained one is preferred.
+    /// Downloads the file that the coordinates name to `file`. If they name no type, a file that includes its
+    /// dependencies is preferred.
     pub(super) async fn fetch(
         self,
         mut coordinates: Coordinates,
@@ -129,7 +132,7 @@ impl Repository {
         let pom = scratch.join("pom.xml");
         fs::write(&pom, self.pom(coordinates)).on_path("write", &pom)?;
         let output = format!("-DoutputDirectory={}", folder.display());
-        // Jars of different groups can have the same name.
+        // Prefix file names with the group ID, because jars of different groups can have the same name.
         let arguments = [
             COPY_GOAL,
             "-DincludeScope=runtime",
@@ -138,7 +141,8 @@ impl Repository {
         ];
         tools::run_maven("resolve the plugin's dependencies", scratch, &arguments, stop).await?;
 
-        // Maven may have taken its copy from a cache or a mirror.
+        // Replace Maven's copy of the jar with the verified one, because Maven may have taken its copy from a cache or
+        // a mirror.
         let Coordinates { group, artifact, .. } = coordinates;
         let version = coordinates.version.as_deref().unwrap_or_default();
         let copy = folder.join(format!("{group}.{artifact}-{version}.jar"));
@@ -161,7 +165,7 @@ impl Repository {
         Ok(version.to_owned())
     }
 
-    /// `path` is relative to the artifact's folder.
+    /// Returns the URL of an artifact's file. `path` is relative to the artifact's folder.
     fn url(&self, coordinates: &Coordinates, path: &str) -> Url {
         let base = self.0.path().trim_end_matches('/');
         let group = coordinates.group.replace('.', "/");
@@ -177,7 +181,8 @@ impl Repository {
         }
     }
 
-    /// The repository has no credentials here, because Maven prints its URL. Maven reads them from `settings.xml`.
+    /// Builds the pom that resolves the plugin's dependencies. It omits the repository's credentials, because Maven
+    /// prints the URL. Maven reads them from `settings.xml` instead.
     fn pom(&self, coordinates: &Coordinates) -> String {
         let url = shown(&self.0).replace('&', "&amp;");
         let id = if url == CENTRAL { "central" } else { "towpath" };

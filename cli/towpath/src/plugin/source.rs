@@ -18,7 +18,7 @@ pub(super) enum Source {
     Maven(Repository, Coordinates),
 }
 
-/// Every part satisfies [`is_name`].
+/// Maven coordinates. Every part satisfies [`is_name`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Coordinates {
     pub(super) group: String,
@@ -31,7 +31,7 @@ pub(super) struct Coordinates {
 }
 
 impl Source {
-    /// Errors repeat `text` only if it cannot be a URL with credentials.
+    /// Parses the source of a plugin. Errors quote `text` only if it cannot be a URL with credentials.
     pub(super) fn parse(text: &str, repository: Option<&str>) -> Result<Self, InstallError> {
         let source = if text.contains("://") {
             Self::Url(http_url(text).ok_or(InstallError::Source)?)
@@ -65,8 +65,8 @@ impl Source {
 }
 
 impl Coordinates {
-    /// Accepts both of Maven's orders: that of `dependency:get`, with the version third, and that of its output, with
-    /// the version last.
+    /// Parses coordinates in either of Maven's orders: that of `dependency:get`, with the version third, or that of
+    /// Maven's output, with the version last.
     fn parse(text: &str) -> Option<Self> {
         let parts: Vec<&str> = text.split(':').collect();
         let is_type = |part: &str| TYPES.contains(&part);

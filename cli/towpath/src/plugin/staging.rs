@@ -13,7 +13,8 @@ use super::error::{InstallError, OnPath as _};
 const EXECUTABLE: u32 = 0o755;
 const READABLE: u32 = 0o644;
 
-/// Dropping it removes the folder, and then the parents that it created, unless something was published in them.
+/// A staging folder. Dropping it removes the folder, and then any parent folders that it created, unless something was
+/// published in them.
 pub(super) struct Staging {
     folder: TempDir,
     _parents: CreatedFolders,

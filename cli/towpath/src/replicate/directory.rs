@@ -1,4 +1,4 @@
-//! Finds, prepares and removes the data directory of `towpath replicate`, and spares the user's files in it.
+//! Finds, prepares and removes the data directory of `towpath replicate`, without touching the user's own files in it.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -19,7 +19,8 @@ pub(super) fn default(name: &str, printer: &mut Printer) -> Option<PathBuf> {
     };
     let in_data_dir = data_dir.join("pipelines").join(name);
 
-    // An empty directory would copy everything again, and abandon the existing pipeline's replication slot.
+    // Prefer an existing directory in the user's state folder. Starting in an empty directory would copy everything
+    // again, and abandon the existing pipeline's replication slot.
     match in_user_state(name).filter(|existing| existing.is_dir() && !in_data_dir.exists()) {
         Some(existing) => {
             printer.error(&format!(
@@ -39,7 +40,7 @@ fn in_user_state(name: &str) -> Option<PathBuf> {
     Some(state.join("towpath").join(name))
 }
 
-/// Makes the directory private. Refuses one that has another purpose, such as a home directory.
+/// Makes the directory private. Refuses a directory that has another purpose, such as a home directory.
 pub(super) fn prepare(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     // An interrupted first start or removal leaves some of the files, without `durable`.
@@ -62,11 +63,11 @@ pub(super) fn prepare(dir: &Path) -> io::Result<()> {
 
 /// Removes the files of the stopped control plane while `log` still locks the directory, and then the log.
 pub(super) fn remove(dir: &Path, log: Arc<dyn KafkaClients>) -> io::Result<()> {
-    // These two come first, because without `db` they would make the next start report lost data.
+    // Remove `durable` and the snapshots first, because without `db` they would make the next start report lost data.
     remove_files(dir, |name| name == "durable" || is_snapshot(name))?;
     remove_files(dir, |name| name == "db" || name == "conf")?;
     remove_files(&dir.join("blobs"), |name| name.parse::<u64>().is_ok())?;
-    // An open log would recreate its files.
+    // Close the log before removing it, because an open log would recreate its files.
     drop(log);
     remove_files(&dir.join("log"), |name| {
         ["log.db", "log.db-wal", "log.db-shm", "reserve"].contains(&name)

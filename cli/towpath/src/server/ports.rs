@@ -40,7 +40,8 @@ pub(super) fn configure(
     let protection = |listener: &Listener| worker.security.protection(listener.scheme);
     config.rest_listeners = listeners.iter().map(|at| (address(at), protection(at))).collect();
     if listeners.is_empty() {
-        // `listeners` has its default here, which may still need a login or CORS.
+        // Apply the protection of the default `listeners` value to the node's REST address, because it may still need a
+        // login or CORS.
         let login = worker.listeners.first().map(protection);
         let login = login.filter(|login| !login.is_open() || login.cors.is_some());
         config
@@ -145,7 +146,8 @@ fn use_plain_text(config: &Config, worker: &mut WorkerSettings) -> Result<(), Se
             "turns on TLS for the worker, but this server's node has none: set `--tls-cert` and `--tls-ca`",
         ));
     }
-    // Whoever can use the open REST API may also scrape the worker's metrics.
+    // If the REST API listens on all interfaces, so does the admin port by default, because anyone who can use the API
+    // may also scrape the worker's metrics.
     let rest = config.rest_listeners.first();
     let rest = rest.map_or(&config.rest_address, |(address, _)| address);
     let is_on_all_interfaces = rest.parse().is_ok_and(|at: SocketAddr| at.ip().is_unspecified());

@@ -59,8 +59,9 @@ pub(super) fn parse(records: &BTreeMap<&str, &[u8]>) -> BTreeMap<String, Connect
     records.iter().filter_map(connector).collect()
 }
 
-/// Returns the records that stop a connector, in Kafka Connect's order. Workers run the tasks of the last commit
-/// whatever the target state, so the first record commits none. Workers before 3.5 read only `state`.
+/// Returns the records that stop a connector, in Kafka Connect's order. The first record commits an empty task set,
+/// because Kafka Connect's workers run the last committed tasks whatever the target state. Workers before 3.5 read only
+/// the `state` field.
 pub(super) fn stop_records(name: &str, marker: &Marker) -> [(String, String); 2] {
     let target = json!({
         "state": "PAUSED",

@@ -11,9 +11,10 @@ use super::CheckError;
 use super::kafka::Kafka;
 use super::local::Local;
 
-/// Each check asks for the config topic's end offset. The topic is read only when that changes.
+/// The interval between checks. Each check asks for the config topic's end offset, and reads the topic only if that has
+/// changed.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The interval after a permanent error, each of which the broker logs.
+/// The interval between checks after a permanent error. It is long because the broker logs every such error.
 const DENIED_INTERVAL: Duration = Duration::from_secs(300);
 
 pub(super) struct Guard<'a> {
@@ -38,7 +39,7 @@ impl<'a> Guard<'a> {
     /// Checks regularly, and cancels `checked` after the first attempt.
     pub(super) async fn watch(mut self, checked: &CancellationToken) {
         let topic = self.kafka.config_topic.as_deref();
-        // The worker reports invalid client settings.
+        // Give up silently if the client cannot be created, because the worker reports invalid client settings.
         let Some((topic, Ok(group))) = topic.map(|topic| (topic, self.kafka.connect_group(topic))) else {
             return checked.cancel();
         };

@@ -1,5 +1,6 @@
-//! Imports the connectors of Kafka Connect's config topic. Each is stopped there, created here, given its target state,
-//! and then marked as done. The marker holds all progress, so a restart continues after any step.
+//! Imports the connectors of Kafka Connect's config topic. Each connector is stopped in Kafka Connect, created in
+//! Towpath, given its target state, and then marked as done. The marker in the config topic holds all progress, so a
+//! restart can continue after any step.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -92,7 +93,7 @@ impl<'a> Importer<'a> {
             match outcome {
                 Ok(0) => return,
                 Ok(_) => {}
-                // The guard warns of a config topic that may not be read.
+                // Return silently, because the guard already warns if the config topic may not be read.
                 Err(CheckError::Kafka(ClientError::Fatal(_))) if !self.args.import => return,
                 Err(error) if self.args.import && error.to_string() != logged => {
                     logged = error.to_string();
@@ -219,7 +220,8 @@ impl<'a> Importer<'a> {
             if existing.is_source && self.would_start_over(round, name, connector).await? {
                 state = TargetState::Stopped;
             }
-            // A worker that joined before the connector was marked may have started it.
+            // Check again that Kafka Connect has no workers, because one that joined before the connector was marked
+            // may have started it.
             require_empty(&round.group).await?;
             self.local.set_state(name, state).await?;
         }
@@ -247,7 +249,8 @@ impl<'a> Importer<'a> {
     ) -> Result<Existing, ImportError> {
         let config = connector.config.as_ref().ok_or(ImportError::Malformed)?;
         let (config, lacks_release) = self.with_release(round, name, config).await?;
-        // A connector that Towpath rejects must stay active in Kafka Connect.
+        // Validate before stopping the connector, because a connector that Towpath rejects must stay active in Kafka
+        // Connect.
         if marker.state != TargetState::Stopped {
             self.local.validate(&config).await?;
         }

@@ -128,7 +128,7 @@ impl Kafka {
         Ok(())
     }
 
-    /// A missing topic counts as empty, and is not created.
+    /// Reads a compacted topic. A missing topic counts as empty, and is not created.
     async fn read(
         &self,
         topic: &str,

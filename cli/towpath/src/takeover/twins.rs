@@ -1,8 +1,9 @@
 //! Detects an independent server with the same `group.id`. Every server joins a small consumer group, with its
-//! cluster's ID in its client ID. Kafka Connect's own group would not do: a consumer there locks its workers out.
+//! cluster's ID in its client ID. Kafka Connect's own group cannot be used, because a consumer in that group locks
+//! Kafka Connect's workers out.
 //!
-//! A server starts only after it has seen itself in the group, and no other cluster. Of two that start together, at
-//! least one therefore sees the other.
+//! A server starts only after it has seen itself in the group, and has seen no other cluster there. So if two servers
+//! start together, at least one of them sees the other.
 
 use std::time::Duration;
 
@@ -18,14 +19,15 @@ const ADMISSION_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long this server may take to appear in a group whose coordinator responds.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
-/// A member that stays this long is alive. No session expires during a group's first rebalance, so the margin covers
-/// the brokers' default `group.initial.rebalance.delay.ms` twice: this server's join extends that delay.
+/// A member that stays in the group for this long is considered alive. No session expires during a group's first
+/// rebalance, so this adds a margin of twice the brokers' default `group.initial.rebalance.delay.ms`. Twice, because
+/// this server's own join extends that delay.
 const ALIVE_AFTER: Duration = Group::SESSION_TIMEOUT.saturating_add(Duration::from_secs(7));
 /// How much longer the cluster with the lower ID waits, so that only one of two simultaneous servers gives up.
 const TIE_BREAK: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval between checks. It is longer than a server that gives up stays in the group, so that a member seen in
-/// two checks is one that runs connectors.
+/// The interval between checks. A server that gives up leaves the group within this time, so a member seen in two
+/// consecutive checks must be running connectors.
 const WATCH_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
@@ -120,7 +122,8 @@ impl<'a> Presence<'a> {
 
         let began = Instant::now();
         let own = self.client_id();
-        // The member's own requests wait behind its join, which lasts until the rebalance ends.
+        // List the members with a second client, because the member's own requests wait behind its join, which lasts
+        // until the rebalance ends.
         let observer = self.client(self.topic()?)?;
         let mut suspect: Option<(GroupMember, Instant)> = None;
 
@@ -189,7 +192,8 @@ impl<'a> Presence<'a> {
         clients.group(&self.group_name(), &self.client_id(), &topic.name)
     }
 
-    /// Returns the same member each time, for as long as it stays.
+    /// Returns a member of another cluster, if any. It picks the lowest member ID, so that repeated calls return the
+    /// same member for as long as it stays.
     fn other_cluster(&self, members: Vec<GroupMember>) -> Option<GroupMember> {
         let is_other = |member: &GroupMember| {
             let cluster = member.client_id.split_once('@').map(|(cluster, _)| cluster);

@@ -1,4 +1,5 @@
-//! The checks for a change of a stored pipeline. The warnings that it already has do not prevent a change of its tables.
+//! The checks for a change of a stored pipeline. Warnings that the pipeline already has do not prevent a change of its
+//! tables.
 
 use std::collections::BTreeSet;
 
@@ -104,8 +105,8 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// An ordered sink cannot tell the copy of a removed table from that of a deleted pipeline with the same name, which
-    /// may be all that is left of another source.
+    /// Turns the warnings about earlier copies into errors. An ordered sink cannot tell the copy of a removed table
+    /// from the copy of a deleted pipeline with the same name, which may be all that is left of another source.
     pub(crate) fn refuse_earlier_copies(&mut self) {
         let fix = "add `--adopt` to overwrite that copy, or drop it first";
         self.report.escalate(OWN_COPY, Code::TakenName, fix);
@@ -132,7 +133,8 @@ impl Checker<'_> {
             self.report.warning(Finding::new(source, message));
         }
 
-        // The sink has read the topic of a table that was removed. Its target may still be the pipeline's own copy.
+        // Find the added tables whose topics the sink has read before. They were removed earlier, so their targets may
+        // still hold the pipeline's own copy.
         let topics = BTreeSet::from_iter(self.cluster.active_topics(sink).await?);
         let returning =
             Vec::from_iter(added.extract_if(.., |table| topics.contains(&pipeline.topic_of(table))));

@@ -27,7 +27,8 @@ impl Checker<'_> {
         for sink in &mut pipeline.sinks {
             (self.stage, self.occupied) = match self.stored.get(&sink.name) {
                 None => (Stage::New, if_occupied),
-                // An existing target may be down while another is added. A dry run can lead to a change of any sink.
+                // Skip an unchanged sink, because its target may be down while another is added. A dry run checks it
+                // anyway, because its output can lead to a change of any sink.
                 Some(old) if compare::is_unchanged(sink, old) && if_occupied == Severity::Error => continue,
                 // The tables move, so their new names must be free.
                 Some(_) if !self.new_target_schemas(sink).is_empty() => (Stage::Loading, if_occupied),
@@ -123,7 +124,8 @@ impl Checker<'_> {
         rules
     }
 
-    /// With a misspelled source schema, the tables would be copied to the place that the user wants to avoid.
+    /// Checks that each new target schema rule names a source schema. If the name were misspelled, the tables would be
+    /// copied to the place that the user wants to avoid.
     fn check_target_schemas(&mut self, sink: &Connector) {
         let kind = RuleKind::TargetSchema;
         let schemas: BTreeSet<_> = self

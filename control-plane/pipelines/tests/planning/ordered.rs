@@ -191,7 +191,7 @@ fn missing_kafka_is_blamed_on_the_format_by_its_code_or_an_older_workers_text() 
 #[test]
 fn findings_do_not_blame_a_generated_publication() {
     let cluster = Memory::new().on(SOURCE, |answer| {
-        answer.warn("publication.name", "updates can fail")
+        answer.warn("publication.name", "updates can fail");
     });
     let findings = cluster.create(json!({})).findings;
     assert_eq!(findings[0].message, "updates can fail", "{findings:?}");

@@ -37,7 +37,7 @@ impl Disk {
     pub(crate) fn reopen(self) -> Result<Self, DiskError> {
         let file = self.file_name.clone();
         drop(self);
-        // sled's threads keep the lock for a moment.
+        // Wait for the file lock, because sled's threads keep it for a moment.
         let lock = std::fs::File::open(&file).unwrap();
         lock.lock().and_then(|()| lock.unlock()).unwrap();
         Self::open(file.parent().unwrap())

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::{DATA_FILE, DiskError};
 
-/// sled writes this file in two steps, before it writes any data.
+/// The name of sled's configuration file. sled writes it in two steps, before it writes any data.
 const CONFIG_FILE: &str = "conf";
 
 pub(super) fn remove(dir: &Path) -> Result<(), DiskError> {
@@ -30,7 +30,8 @@ fn remove_unfinished(dir: &Path, data: &File) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        // sled's snapshot is an index of the data file. The previous one stays until the new one has been renamed.
+        // An unfinished sled snapshot is safe to remove: it is only an index of the data file, and the previous
+        // snapshot stays until the new one has been renamed.
         let is_unfinished_index = name.starts_with("snap.") && name.ends_with(".generating");
         if is_unfinished_index || (is_new && name == CONFIG_FILE) {
             std::fs::remove_file(entry.path())?;

@@ -16,7 +16,7 @@ use crate::types::Vote;
 
 const NAME: &str = "durable";
 
-/// The file is padded with spaces to one sector and written in a single call.
+/// The size of the marker file, which is padded with spaces to one sector and written in a single call.
 const MARK_BYTES: usize = 512;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

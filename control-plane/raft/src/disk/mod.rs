@@ -89,7 +89,8 @@ impl Disk {
 
     pub(crate) fn open(dir: &Path) -> Result<Self, DiskError> {
         let unusable = |source| DiskError::from_directory_error(dir, source);
-        // Stored configurations contain passwords, and sled makes its files world-readable.
+        // Restrict the directory to its owner, because stored configurations contain passwords, and sled makes its
+        // files world-readable.
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -123,7 +124,7 @@ impl Disk {
         };
 
         disk.sync()?;
-        // The directory entries must be durable too.
+        // Sync the directory and its parent, because the directory entries must be durable too.
         let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
         for name in std::iter::once(dir).chain(parent) {
             File::open(name)

@@ -35,7 +35,7 @@ impl Disk {
         {
             return Ok(());
         }
-        // A crash may have left an unfinished snapshot.
+        // Remove any unfinished snapshot that a crash has left behind.
         self.remove_all_but(current.as_ref().map(|current| current.number))?;
         let number = current.map_or(0, |current| current.number + 1);
         self.write_in_steps(&key::snapshot(number), &snapshot.bytes)?;

@@ -176,7 +176,8 @@ impl Operation {
         self.with_route(|route| route.is_extension = true)
     }
 
-    /// Rejects an undeclared parameter or body, which Kafka Connect would ignore. It may be a misplaced `dry_run`.
+    /// Rejects an undeclared parameter or body, which Kafka Connect would ignore, because it may be a misplaced
+    /// `dry_run`.
     pub(super) fn strict(self) -> Self {
         self.with_route(|route| route.is_strict = true)
     }

@@ -74,7 +74,8 @@ pub(super) fn operations() -> Vec<Operation> {
 /// Serves an embedded file, or `index.html` if the path names none.
 async fn file(call: Call) -> Answer {
     if call.name.is_empty() {
-        // The UI's links are relative to `/ui`, so that it also works behind a proxy with a path prefix.
+        // Redirect `/ui/` to `/ui`, because the UI's links are relative to `/ui`, which lets it work behind a proxy
+        // with a path prefix.
         if call.path.ends_with('/') {
             return Ok(Redirect::temporary("../ui").into_response());
         }
@@ -96,7 +97,7 @@ fn serve(media_type: &'static str, content: impl IntoResponse) -> Response {
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (REFERRER_POLICY, "no-referrer"),
-        // The files are small, and a cached copy must not survive an upgrade.
+        // Make browsers revalidate, because a cached copy must not survive an upgrade, and the files are small.
         (CACHE_CONTROL, "no-cache"),
     ];
     (headers, content).into_response()

@@ -1,5 +1,5 @@
 //! The operations on pipelines. Includes the `towpath.v1.Pipelines` service. Roles are granted for connectors, so the
-//! application layer checks them once it knows the pipeline's.
+//! application layer checks them once it knows the pipeline's connectors.
 
 use http::StatusCode;
 use serde::de::DeserializeOwned;
@@ -18,7 +18,8 @@ use crate::rest::reply;
 
 const NO_PIPELINE: &str = "The pipeline does not exist.";
 const FAILED_CHECK: &str = "The body is invalid, or a check failed.";
-/// A gRPC error travels in a header, which clients limit to 8 KB after percent-encoding.
+/// The maximum size of an error message. A gRPC error travels in a header, which clients limit to 8 KB after
+/// percent-encoding.
 const MAX_ERROR_BYTES: usize = 2_000;
 
 pub(super) fn operations() -> Vec<Operation> {
@@ -134,7 +135,8 @@ async fn post_resync(call: Call) -> Answer {
 }
 
 async fn delete(call: Call) -> Answer {
-    // Other routes read an invalid flag as false, as Kafka Connect does. Here, `dry_run=1` would delete the pipeline.
+    // Reject an invalid flag. Other routes read it as false, as Kafka Connect does, but here `dry_run=1` would then
+    // delete the pipeline.
     let flag = |name| match call.query.all(name).next() {
         None => Ok(false),
         Some(value) => value
@@ -155,7 +157,8 @@ fn parse<T: Default + DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
         return Ok(T::default());
     }
     serde_json::from_slice(body).map_err(|error| {
-        // The parser quotes a string of the wrong type, which can be a URL with a password.
+        // Remove quoted text from the error, because the parser quotes a string of the wrong type, which can be a URL
+        // with a password.
         let mut reason = error.to_string();
         if let Some((start, end)) = reason.find(" \"").zip(reason.rfind('"')) {
             reason.replace_range(start..=end, "");

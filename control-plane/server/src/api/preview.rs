@@ -12,7 +12,7 @@ use crate::guard::Role::Editor;
 use crate::rest::query::bad_query;
 use crate::rest::{body, reply};
 
-/// Enough for twenty change events with their schemas.
+/// The size limit of a request, which is enough for twenty change events with their schemas.
 const MAX_BODY_BYTES: usize = 256 * 1024;
 
 pub(super) fn operations() -> Vec<Operation> {

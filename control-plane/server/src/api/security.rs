@@ -19,7 +19,7 @@ const MAX_JOIN_REQUEST_BYTES: usize = 16 * 1024;
 
 pub(super) fn operations() -> Vec<Operation> {
     vec![
-        // The web UI needs the permissions even when there is no leader.
+        // Answer on the receiving node, because the web UI needs the permissions even when there is no leader.
         Operation::new("info", Need::Anywhere(Viewer))
             .runs_on(Executor::Receiver)
             .rest("GET /permissions", "getPermissions", permissions)

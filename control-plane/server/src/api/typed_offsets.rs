@@ -103,7 +103,7 @@ fn kind_of(value: Value) -> Option<Kind> {
             .map(Kind::IntValue)
             .or_else(|| number.as_f64().map(Kind::DoubleValue)),
         Value::String(text) => Some(Kind::StringValue(text)),
-        // Workers commit only primitive values.
+        // Pass a nested value as JSON text. This is only a fallback, because workers commit only primitive values.
         nested @ (Value::Array(_) | Value::Object(_)) => Some(Kind::StringValue(nested.to_string())),
     }
 }

@@ -132,8 +132,8 @@ async fn get_logger(call: Call) -> Answer {
     Ok(reply::ok(&logger))
 }
 
-/// Any scope other than `cluster` means the worker that received the request. A request sent directly to the
-/// control plane applies to all workers.
+/// Sets a log level. Any scope other than `cluster` means the worker that received the request. A request sent directly
+/// to the control plane applies to all workers.
 async fn set_log_level(call: Call) -> Answer {
     let level = body::log_level(&call.body)?;
     let scope = call.query.text("scope").unwrap_or_default();

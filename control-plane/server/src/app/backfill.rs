@@ -74,7 +74,8 @@ impl Backfills {
             });
         }
         if connectors.contains_key(name) {
-            // A second request would mistake the first request's stop for a user's, and could overwrite its signal.
+            // Reject a second request, because it would mistake the first request's stop for a user's, and could
+            // overwrite its signal.
             return Err(ApiError::BackfillInProgress(name.to_owned()));
         }
         connectors.insert(name.to_owned(), false);
@@ -264,7 +265,7 @@ impl App {
                     error = message,
                     "the connector rejected an interrupted backfill request"
                 );
-                // Viewers can read events, and the error may quote the condition.
+                // Use a fixed reason, because viewers can read events, and the error may quote the condition.
                 let reason = "the connector rejected an interrupted request; repeat the request".to_owned();
                 Some(Notice::for_connector("BACKFILL_FAILED", &known, reason))
             }
@@ -299,8 +300,8 @@ impl App {
             .is_some_and(|keys| keys.iter().any(|key| key["name"] == NATIVE_KEY)))
     }
 
-    /// Asks the connector whether it accepts the request, without stopping it. If it has not committed an offset yet, or
-    /// the workers are too old, only [`Self::store_signal`] checks that.
+    /// Asks the connector whether it accepts the request, without stopping the connector. If the connector has not
+    /// committed an offset yet, or the workers are too old, the check is left to [`Self::store_signal`].
     async fn check_signal(&self, name: &str, connector: &Connector, signal: &Signal) -> Result<(), ApiError> {
         let mut workers = self.workers_with(connector.class()).await?;
         workers.retain(|worker| worker.offer.supports(features::CHECK_OFFSETS));
@@ -308,7 +309,7 @@ impl App {
         let Some((partition, mut offset)) = current.filter(|_| !workers.is_empty()) else {
             return Ok(());
         };
-        // The task may have carried out these signals since its last commit.
+        // Remove the stored signals, because the task may have carried them out since its last commit.
         offset.remove(SIGNALS);
         let changes = vec![with_signal(name, (partition, offset), signal)?];
         let question = Request::ChangeOffsets(v1::ChangeOffsets {
@@ -324,7 +325,8 @@ impl App {
         }
     }
 
-    /// Stores the signal, after the connector has checked the tables and the condition. Idempotent while it is stopped.
+    /// Stores the signal, after the connector has checked the tables and the condition. Idempotent while the connector
+    /// is stopped.
     async fn store_signal(
         &self,
         name: &str,
@@ -370,7 +372,8 @@ impl App {
         if let Err(error) = &restored
             && error.status() == StatusCode::BAD_REQUEST
         {
-            // Another connector has taken over its resources, so a later attempt must not start it either.
+            // Another connector has taken over this connector's resources. Leave it stopped, so that a later attempt
+            // does not start it either.
             self.restore_target(name, (TargetState::Stopped, None), None)
                 .await?;
         }
@@ -390,7 +393,8 @@ impl App {
             Err(ApiError::ConnectorNotFound(_)) => return Ok(TargetState::Stopped),
             found => found?,
         };
-        // The stored request cannot show a user's change, because it is not logged while an older node is a member.
+        // Look up a user's change in memory, because the stored request is not logged while an older node is a member,
+        // and so cannot show the change.
         let is_changed_by_user = self.node.backfills.connectors().get(name) == Some(&true);
         if is_changed_by_user || connector.target != TargetState::Stopped {
             return Ok(connector.target);

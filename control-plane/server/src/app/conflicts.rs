@@ -15,8 +15,8 @@ use crate::conflicts::{
 };
 use crate::error::ApiError;
 
-/// How long a request waits for the claims of stored connectors. After that it is decided with provisional ones,
-/// so that a hanging config provider blocks no other connector.
+/// How long a request waits for the claims of stored connectors. After that, the request is decided with provisional
+/// claims, so that a hanging config provider blocks no other connector.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(15);
 /// The delay before a busy or disconnected worker is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -31,7 +31,7 @@ impl App {
     }
 
     async fn load_claims(&self) -> Result<(), ApiError> {
-        // A new leader may not have applied its whole log yet.
+        // Do a linearizable read first, because a new leader may not have applied its whole log yet.
         self.read(|_| ()).await?;
         let load = async {
             while !load_missing_claims(&*self.node.store, &self.node.directory).await {
@@ -64,7 +64,8 @@ impl App {
     ) -> Result<(), ApiError> {
         let claims = answer.claims.take().unwrap_or_default().claims;
         self.load_claims_for(Some(claims.as_slice())).await?;
-        // Any editor may validate under any name, and must not learn the claims of a connector that it may not view.
+        // Ignore the name of a connector that the caller may not view, because any editor may validate under any name,
+        // and must not learn that connector's claims.
         let name = if self.permit.may_view(name) { name } else { "" };
 
         let conflicts = self.node.store.read_local(|state| {
@@ -169,7 +170,8 @@ impl App {
     ) -> Result<Option<ReservationId>, ApiError> {
         let cache = &self.node.directory.claims;
         let store = &self.node.store;
-        // A new leader learns which classes have claims only when the workers reconnect. No built-in sink has any.
+        // Wait for a source's workers, because a new leader learns which classes have claims only when they reconnect.
+        // No built-in sink has claims.
         if kind == ConnectorKind::Source {
             self.await_workers(|worker| worker.connector_plugin(class).is_some())
                 .await?;

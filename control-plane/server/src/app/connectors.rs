@@ -255,7 +255,7 @@ impl App {
     }
 }
 
-/// An update keeps the connector's states, and at first its tasks.
+/// Returns the view of an updated connector. An update keeps the connector's states, and initially its tasks.
 fn updated(before: &ConnectorView, stored: ConnectorView) -> ConnectorView {
     ConnectorView {
         target: before.target,

@@ -79,7 +79,7 @@ impl App {
         let tenants = directory.tenants.current();
         let (id, sinks) = self.node.store.read_local(|state| {
             let sinks = sinks_of(state, &tenants, (&known, &source));
-            // An earlier leader's clock may have been ahead.
+            // Take the earlier request IDs into account, because an earlier leader's clock may have been ahead.
             let reports = sinks
                 .iter()
                 .filter_map(|sink| directory.copies.get(state, sink.as_str()));
@@ -130,7 +130,7 @@ impl App {
                     .is_some_and(|old| old.config.is_ordered_copy())
             })
         };
-        // The same release added known loss and ordered copies.
+        // Use `keeps_losses` as the version check, because the same release added known loss and ordered copies.
         if config.is_ordered_copy() && !store.keeps_losses() && !exists() {
             let message = format!(
                 "`{ORDERED}` needs every node of the control plane to be upgraded; finish the upgrade first"

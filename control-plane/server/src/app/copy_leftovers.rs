@@ -1,5 +1,5 @@
-//! Describes what a deleted connector of an ordered copy leaves behind, apart from a slot. It reads only the
-//! configuration. Nothing is removed, because a recreated connector resumes from it.
+//! Describes what a deleted connector of an ordered copy leaves behind, apart from a slot. This module reads only the
+//! configuration. Nothing is removed, because a recreated connector resumes from what is left.
 
 use towpath_pipelines::DeclaredTarget;
 use towpath_state::ClusterState;
@@ -9,7 +9,8 @@ use towpath_types::{ConnectorConfig, ConnectorKind, copy};
 /// PostgreSQL's limit for names. The sink shortens its schema's name if it is longer.
 const MAX_NAME_BYTES: usize = 63;
 
-/// Returns `None` for other connectors, and for one that has never started.
+/// Describes what the connector leaves behind. Returns `None` if it is not part of an ordered copy, or has never
+/// started.
 pub(super) fn retained_copy(state: &ClusterState, name: &str, targets: &[DeclaredTarget]) -> Option<String> {
     let connector = state.connector(name)?;
     let has_started = connector.tasks_made_from.is_some() || !connector.topics.is_empty();
@@ -32,7 +33,7 @@ pub(super) fn retained_copy(state: &ClusterState, name: &str, targets: &[Declare
 
 fn source_removal(config: &ConnectorConfig) -> Option<String> {
     let mut text = format!("delete topic \"{}\"", copy::topic(config.get("topic.prefix")?));
-    // A publication that `kcctl replicate` has not named may have other subscribers.
+    // Mention the publication only if `kcctl replicate` has named it, because any other may have other subscribers.
     if let Some(name) = config
         .get("publication.name")
         .filter(|name| name.starts_with("towpath_"))

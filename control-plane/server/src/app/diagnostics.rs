@@ -33,7 +33,7 @@ impl App {
         let runs = self.read(|state| runs(state, name)).await?;
         let runs = runs.ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
         if !runs.workers.is_empty() {
-            // After a leader change, the workers reconnect within moments.
+            // Wait for the workers, which reconnect within moments after a leader change.
             self.await_workers(|_| true).await?;
         }
         let asked = self.connected(&runs);

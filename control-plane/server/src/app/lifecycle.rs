@@ -70,7 +70,8 @@ impl App {
         match self.propose_from(command, origin).await? {
             // A failed instance reports nothing, so it must restart to reach STOPPED.
             Ok(_) if is_stop => self.restart_instance(name, RestartFilter::OnlyFailed).await,
-            // The stop has removed the tasks. An instance that never learns of it would not generate them again.
+            // Restart the instance, because the stop has removed the tasks, and an instance that never learns of the
+            // stop would not generate them again.
             Ok(_) if is_stop_unconfirmed => self.restart_instance(name, RestartFilter::All).await,
             Ok(_) => Ok(()),
             Err(ApplyError::ConnectorNotFound { .. }) => Err(ApiError::UnknownConnector(name.into())),
@@ -123,7 +124,8 @@ impl App {
             if let Detail::Restarting(units) = &detail {
                 status.show_restarting(units);
             }
-            // Strimzi's operator takes the resource's readiness from this response after an automatic restart.
+            // Apply the overlay here too, because Strimzi's operator takes the resource's readiness from this response
+            // after an automatic restart.
             let overlay = self.node.directory.overlay();
             self.node.store.read_local(|state| overlay.apply(status, state))
         }))

@@ -22,12 +22,13 @@ use crate::clock::now_ms;
 use crate::error::ApiError;
 use crate::pipeline_status::links;
 
-/// Rates are averages over about a minute, so a sample every 30 seconds (with the default load interval) is enough.
+/// The number of load intervals between samples. Rates are averages over about a minute, so a sample every 30 seconds
+/// (with the default load interval) is enough.
 const LOAD_INTERVALS_PER_SAMPLE: u32 = 3;
 /// How long after a client's load request the samples include the lag of sinks without a running task.
 const IDLE_SINK_PERIOD: Duration = Duration::from_secs(600);
 
-/// A std mutex: never held across an await, and never while the cluster state is being read.
+/// The recorded load samples. The std mutex is never held across an await, or while the cluster state is being read.
 #[derive(Debug, Default)]
 pub(super) struct LoadHistory(Mutex<Recorded>);
 
@@ -84,8 +85,9 @@ impl Node {
 
     /// Returns the responses of the workers that answered.
     async fn measure_workers(&self) -> Vec<(WorkerId, v1::LoadMeasured)> {
-        // Measuring an idle sink's lag opens Kafka clients, which an unwatched cluster should not pay for. While clients
-        // do watch, the request must name the idle sinks, or the workers would evict their cached lags.
+        // Name the idle sinks only while clients are watching. Measuring an idle sink's lag opens Kafka clients, which
+        // an unwatched cluster should not pay for. While clients do watch, omitting the idle sinks would make the
+        // workers evict their cached lags.
         let last_request = self.load_history.lock().last_request;
         let mut idle_sinks = if last_request.is_some_and(|at| at.elapsed() < IDLE_SINK_PERIOD) {
             self.store.read_local(idle_sinks_by_worker)

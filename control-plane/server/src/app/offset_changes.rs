@@ -23,8 +23,8 @@ use crate::sessions::{kafka_offsets_of, offset_change, offsets_of};
 
 /// How long to wait for stopping tasks. Most stop quickly, and a worker aborts a hung task sooner than this.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The prefix of a sink's notes about its target, which it refills after a reset. Its topics' IDs stay, because a replay
-/// cannot bring back the records of a deleted topic.
+/// The prefix of a sink's notes about its target. A reset removes these notes, because the sink then refills the
+/// target. The notes with its topics' IDs are kept, because a replay cannot bring back the records of a deleted topic.
 const TARGET_NOTES: &str = "target/";
 
 /// The requested offset change.
@@ -33,8 +33,8 @@ pub(crate) enum OffsetRequest {
     /// Sets the given offsets. A partition without an offset has its offset removed.
     Alter(Vec<v1::Offset>),
     Reset,
-    /// Resets a sink whose consumer group has no offsets. The group is not deleted, so no ACL for that is needed. To the
-    /// connector, an empty alteration is the same as such a reset.
+    /// Resets a sink whose consumer group has no offsets. The group is not deleted, so no ACL for deleting it is
+    /// needed. The connector treats an empty alteration the same as this reset.
     ResetTarget,
 }
 
@@ -106,8 +106,8 @@ impl App {
 
     /// Records the event for a sink's offset change, since sink offsets are not stored in the control plane. Proposes
     /// an empty `AlterOffsets` instead of a reset, to preserve any offsets left by an earlier source with the same
-    /// name. The command also replaces the `saved` offsets with the `unchanged` ones, and carries `step`, so it must not
-    /// fail if there is either.
+    /// name. The command also replaces the `saved` offsets with the `unchanged` ones, and carries `step`. If it does
+    /// either, it must not fail.
     async fn note_change(
         &self,
         connector: ConnectorName,
@@ -235,7 +235,8 @@ fn stopped(state: &ClusterState, name: &ConnectorName) -> Result<Stopped, ApplyE
     })
 }
 
-/// Removes the partitions that a request names, so that the copy cannot undo the request.
+/// Removes the partitions that a request names from the saved offsets, so that the saved offsets cannot undo the
+/// request.
 fn without_partitions(mut saved: SavedOffsets, changes: &[v1::Offset]) -> SavedOffsets {
     let named: BTreeSet<(String, i32)> = changes.iter().filter_map(sink_partition).collect();
     saved.topics.retain_mut(|topic| {

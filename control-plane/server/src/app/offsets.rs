@@ -26,7 +26,7 @@ enum OffsetLocation {
     InTopics {
         request: Box<ChangeOffsets>,
         owner: Option<WorkerId>,
-        /// The state's copy, which lags behind the topics and can go back.
+        /// The state's copy of the offsets, which lags behind the topics and can move backwards.
         copy: Vec<Offset>,
     },
 }
@@ -60,8 +60,8 @@ impl App {
         }
     }
 
-    /// Returns `None` if all workers are too old. Any other failure is an error, because the copy may be older than an
-    /// earlier response.
+    /// Reads the offsets from the offsets topics, through a worker. Returns `None` if all workers are too old. Any
+    /// other failure is an error, because the state's copy may be older than an earlier response.
     async fn read_offsets_topics(
         &self,
         request: ChangeOffsets,

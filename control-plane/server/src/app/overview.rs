@@ -62,7 +62,8 @@ fn topics(connector: &Connector) -> BTreeSet<String> {
     let configured = if connector.kind == ConnectorKind::Sink {
         literal(connector, "topics")
     } else {
-        // A transform may route a source's records to another topic.
+        // Use `topic` only if there are no transforms, because a transform may route a source's records to another
+        // topic.
         literal(connector, "topic")
             .filter(|_| connector.topics.is_empty() && literal(connector, "transforms").is_none())
     };

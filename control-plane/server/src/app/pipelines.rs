@@ -81,7 +81,7 @@ impl App {
         found.retain(|pipeline| pipeline.name == name && self.permit.may_view(&pipeline.source));
 
         let Some(members) = found.pop() else {
-            // The response must not reveal whether another user has such a pipeline.
+            // Check the role first, because the response must not reveal whether another user has such a pipeline.
             self.permit.require_role(role, &format!("{name}-source"))?;
             return Err(ApiError::Refused {
                 status: StatusCode::NOT_FOUND,

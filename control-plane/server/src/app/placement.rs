@@ -68,7 +68,8 @@ impl App {
         });
 
         self.propose(Command::pin(unit, pin)).await?.map_err(unexpected)?;
-        // A pin raises no revision, so the reconcile loop would notice it only in its next round.
+        // Wake the reconcile loop. A pin raises no revision, so the loop would otherwise notice it only in its next
+        // round.
         self.node.directory.notify();
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Previews transforms. Only workers have plugins, so a worker that has the connector's plugin runs them.
+//! Previews transforms. Only workers have plugins, so the transforms run on a worker that has the connector's plugin.
 
 use http::StatusCode;
 use towpath_types::ConnectorConfig;

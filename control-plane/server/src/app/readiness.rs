@@ -48,7 +48,8 @@ impl Tasks {
 }
 
 impl App {
-    /// If the connector was just stopped, first waits for its tasks' final commits.
+    /// Returns the readiness of the connector's tasks. If the connector was just stopped, first waits for its tasks'
+    /// final commits.
     pub(crate) async fn readiness(&self, name: &str) -> Result<v1::ConnectorReadiness, ApiError> {
         self.leader_only()?;
         match self.await_stopped(name).await {
@@ -74,7 +75,8 @@ impl App {
         });
         let answers = join_all(able.iter().map(|session| session.ask(request.clone(), DEADLINE))).await;
 
-        // The epoch identifies a run, so the report of a task that is being replaced matches nothing.
+        // Key the reports by epoch, which identifies a run, so that the report of a task that is being replaced matches
+        // nothing.
         let mut reports = HashMap::new();
         for answer in answers {
             if let Ok(Answer::ReadinessChecked(checked)) = answer {

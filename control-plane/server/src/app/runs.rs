@@ -49,7 +49,7 @@ impl App {
             Err(other) => return Err(unexpected(other)),
         }
 
-        // A local read, because an error about leadership would make the forwarding node repeat the request.
+        // Read locally, because a leadership error here would make the forwarding node repeat the request.
         let listed = self.node.store.read_local(|state| self.listed_runs(state, name));
         listed
             .and_then(|mut listed| listed.runs.pop())
@@ -106,7 +106,7 @@ impl App {
     }
 }
 
-/// Checks the `run.*` keys, which a worker of an earlier release accepts without knowing them.
+/// Validates the `run.*` keys here, because a worker of an earlier release accepts them without knowing them.
 pub(super) fn check_settings(config: &ConnectorConfig) -> Result<(), ApiError> {
     settings_of(config)
         .map(drop)

@@ -43,7 +43,8 @@ pub(crate) fn stopped_slot(state: &ClusterState, name: &str) -> Option<HealthRea
     })
 }
 
-/// Returns `None` if the connector has never started, or if another one has taken over its slot.
+/// Returns the connector's slot, or `None` if the connector has never started or another connector has taken over the
+/// slot.
 fn own_slot<'a>(state: &'a ClusterState, name: &str) -> Option<Slot<'a>> {
     let connector = state.connector(name)?;
     let slot = Slot::from_config(&connector.config)?;

@@ -19,7 +19,8 @@ impl App {
         let tenants = self.node.directory.tenants.current();
         let may_view = |tenant: &&Tenant| {
             let mut patterns = tenant.connectors.iter();
-            // As a name, a pattern matches only those grants that cover all of its connectors.
+            // Check each pattern as if it were a connector name. It then matches only the grants that cover all of the
+            // pattern's connectors.
             patterns.all(|pattern| self.permit.may_view(pattern))
         };
         let listed = self.read(|state| {
@@ -49,7 +50,7 @@ impl App {
             return Ok(None);
         };
 
-        // A new leader may not have applied its whole log yet.
+        // Do a consistent read first, because a new leader may not have applied its whole log yet.
         self.read(|_| ()).await?;
         let reserved =
             tenants
@@ -89,8 +90,8 @@ impl App {
         }
     }
 
-    /// Returns those of `workers` that may answer `request`, and the allowlists to send with it. An older worker would
-    /// ignore them, and `copy.ordered` too.
+    /// Returns the workers in `workers` that may answer `request`, and the allowlists to send with it. Older workers
+    /// are excluded if they would ignore the allowlists or `copy.ordered`.
     pub(super) fn restrict<'w>(
         &self,
         workers: &'w [Arc<LiveSession>],

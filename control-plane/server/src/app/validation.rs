@@ -59,7 +59,8 @@ impl App {
 
         let answer = self.ask_for_validation(name, &config, None).await?;
         if answer.error_count > 0 {
-            // A missing secret looks like a wrong password, and Strimzi's operator shows only this message.
+            // Add unresolved references as possible causes, because a missing secret looks like a wrong password, and
+            // Strimzi's operator shows only this message.
             let unresolved = answer
                 .warnings
                 .iter()
@@ -152,8 +153,9 @@ impl App {
         Ok(answer)
     }
 
-    /// The behavior version that the connector has, or would be created with. `towpath standalone` creates the connectors
-    /// from its files on every start, so they get none: an upgrade must not change them.
+    /// Returns the behavior version that the connector has, or would be created with. The connectors of `towpath
+    /// standalone` get no version: it creates them from its files on every start, and an upgrade must not change their
+    /// behavior.
     pub(super) fn behavior_version(&self, name: &str) -> Option<u32> {
         let store = &self.node.store;
         let stored = store.read_local(|state| Some(state.connector(name)?.behavior_version));

@@ -33,7 +33,8 @@ impl App {
         .await
     }
 
-    /// Clears the open gaps of these tables or topics, or of all if `inputs` is empty. Returns their number.
+    /// Clears the open gaps of these tables or topics, or all open gaps if `inputs` is empty. Returns the number of
+    /// gaps cleared.
     pub(crate) async fn acknowledge_loss(&self, name: &str, inputs: &[String]) -> Result<u64, ApiError> {
         let found = self.read(|state| {
             Some((

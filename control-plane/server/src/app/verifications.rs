@@ -61,7 +61,7 @@ impl App {
         .await?;
         self.node.verifications.started.notify_one();
 
-        // A local read, because an error about leadership would make the forwarding node repeat the request.
+        // Read locally, because a leadership error here would make the forwarding node repeat the request.
         let recent = self.node.store.read_local(|state| recent(state, &name))?;
         match recent.iter().find(|started| started.id == id) {
             Some(started) => Ok(self.verification_summary(&name, started)),
@@ -75,7 +75,8 @@ impl App {
         }
     }
 
-    /// Includes the tables, the differences and a worker's error only for an operator of both connectors.
+    /// Returns a verification. The tables, the differences and a worker's error are included only for an operator of
+    /// both connectors.
     pub(crate) async fn verification(&self, name: &str, number: u64) -> Result<v1::Verification, ApiError> {
         let stored = self.read(|state| numbered(state, name, number)).await??;
         let mut shown = self.verification_summary(name, &stored);
@@ -124,7 +125,8 @@ impl App {
         })
     }
 
-    /// Stores the end at once. The verification's follower then tells the worker to stop.
+    /// Cancels a verification by storing its end immediately. The background task that follows the verification then
+    /// tells the worker to stop.
     pub(crate) async fn cancel_verification(
         &self,
         name: &str,
@@ -154,8 +156,8 @@ impl App {
         Ok(self.verification_summary(name, &stored))
     }
 
-    /// Checks the `verify.*` keys of a configuration that is about to be stored. The schedule acts for the
-    /// configuration's author, who therefore needs the same role for the sink as for a request.
+    /// Checks the `verify.*` keys of a configuration that is about to be stored. Scheduled verifications run on behalf
+    /// of the configuration's author, so the author needs the same role for the sink as for requesting a verification.
     pub(super) fn check_verify_settings(&self, config: &ConnectorConfig) -> Result<(), ApiError> {
         let invalid = |line: String| ApiError::InvalidConfig {
             count: 1,

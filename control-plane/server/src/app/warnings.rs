@@ -27,7 +27,8 @@ impl App {
         let mut warnings = self.config_warnings(name).await?;
         warnings.extend(self.conflict_warnings(name));
         let health = self.verdict(name).await?;
-        // Right after an update, the findings may still be about the setting that it has corrected.
+        // Omit the verdict's reasons while it is partial. Right after an update, the findings may still be about the
+        // setting that the update has corrected.
         if health.is_partial {
             return Ok(warnings);
         }

@@ -32,7 +32,8 @@ struct Lookup {
     config: Arc<ConnectorConfig>,
     workers: Vec<Arc<LiveSession>>,
     tenant: Option<v1::TenantRules>,
-    /// A connector that is stopped or between runs must not wake its database.
+    /// Whether the worker may connect to the external system. False for a connector that is stopped or between runs,
+    /// which must not wake its database.
     may_connect: bool,
 }
 
@@ -69,7 +70,8 @@ pub(crate) async fn load_missing_claims(store: &dyn ClusterStore, directory: &Di
         return true;
     }
     let _loading = directory.claims.loading.lock().await;
-    // Usually only a password is a reference, so these claims are right even if a config provider then hangs or fails.
+    // Start with provisional claims from the unresolved configuration. Usually only a password is a reference, so these
+    // claims are right even if a config provider later hangs or fails.
     let mut unknown = lookups(store, directory, |entry| entry.is_none());
     unknown.retain(|lookup| {
         lookup
@@ -208,7 +210,8 @@ async fn load(store: &dyn ClusterStore, directory: &Directory, lookup: Lookup, s
             }
             Ok(Answer::Error(v1::AnswerError { status: 503, .. })) | Err(AskError::Gone | AskError::Busy) => {
             }
-            // The connector's status reports a reference that cannot be resolved. It must not block other connectors.
+            // Count an unresolvable reference as answered, so that it does not block other connectors. The connector's
+            // status reports it.
             Ok(_) => is_answered = true,
             Err(AskError::TimedOut) => {
                 is_answered = true;

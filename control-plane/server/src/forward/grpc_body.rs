@@ -8,8 +8,8 @@ use http::HeaderMap;
 use http_body::{Body, Frame};
 use tonic::Status;
 
-/// Ends with UNAVAILABLE if the connection to the leader breaks. A body error would reset the stream, which clients
-/// report as INTERNAL and do not retry.
+/// A response body that ends with UNAVAILABLE if the connection to the leader breaks. A body error would instead reset
+/// the stream, which clients report as INTERNAL and do not retry.
 pub(super) struct GrpcBody(pub(super) tonic::body::Body);
 
 impl Body for GrpcBody {

@@ -101,7 +101,7 @@ impl Access {
 
     /// Parses the file's text. Relative paths are resolved against `folder`.
     fn parse(text: &str, folder: &Path) -> Result<Self, String> {
-        // Only this untyped pass detects a user that is listed twice.
+        // Parse as untyped YAML first, because only that pass detects a user that is listed twice.
         serde_yaml_ng::from_str::<serde_yaml_ng::Value>(text).map_err(without_value)?;
         let file: AccessFile = serde_yaml_ng::from_str(text).map_err(without_value)?;
         if file.users.is_empty() && file.oidc.is_none() {

@@ -79,7 +79,8 @@ impl SessionKey {
         tag.is_ok_and(|tag| hmac::verify(&self.0, json!(parts).to_string().as_bytes(), &tag).is_ok())
     }
 
-    /// The name depends on the key, so that clusters on one host do not overwrite each other's cookies.
+    /// Returns the cookie's name. It depends on the signing key, so that clusters on one host do not overwrite each
+    /// other's cookies.
     fn cookie_name(&self) -> String {
         let suffix: String = self.sign(&["name"]).chars().take(8).collect();
         format!("__Host-Http-towpath-{suffix}")
@@ -145,7 +146,8 @@ impl Cookies {
     }
 }
 
-/// Splits bytes rather than text, because the cookies of other applications on the host need not be ASCII.
+/// Returns the value of the named cookie. It splits the header as bytes rather than text, because the cookies of other
+/// applications on the host need not be ASCII.
 fn find_cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let lines = headers.get_all(COOKIE).into_iter();
     lines

@@ -104,7 +104,8 @@ impl Denial {
             headers.insert(ErrorCode::HEADER, HeaderValue::from_static(code.as_str()));
         }
         if status == StatusCode::UNAUTHORIZED {
-            // The Basic challenge would make a browser cover the web UI's login form with its own dialog.
+            // Omit the Basic challenge when a session has ended, because a browser would cover the web UI's login form
+            // with its own dialog.
             if !matches!(self, Self::SessionEnded) {
                 headers.append(WWW_AUTHENTICATE, HeaderValue::from_static(BasicLogin::CHALLENGE));
             }

@@ -11,7 +11,7 @@ use ring::signature::{
 use serde::Deserialize;
 use serde_json::Value;
 
-/// The size limit of a bearer token, which anyone can send.
+/// The size limit of a bearer token. A limit is needed because anyone can send one.
 pub(super) const MAX_TOKEN_BYTES: usize = 16 * 1024;
 
 #[derive(Debug, Default, Deserialize)]

@@ -202,7 +202,7 @@ fn resume_account(access: &Access, identity: &Identity) -> Option<User> {
     let users = ["password", "token"].map(|login| account_user(access, &identity.user, login));
     let mut users = users.into_iter().flatten();
     let user = users.find(|user| user.fingerprint.as_ref() == Some(&identity.fingerprint))?;
-    // Without a fingerprint, the session cannot be exchanged for a new one that expires later.
+    // Omit the fingerprint, so that the session cannot be exchanged for a new one that expires later.
     Some(User {
         fingerprint: None,
         ..user

@@ -123,7 +123,7 @@ impl Oidc {
             sso.check_recipient(&claims, key, callback)?;
             self.identity(sso, &tokens, claims).await
         };
-        // Only users of the provider get this far, so anonymous clients cannot flood the log.
+        // Logging here is safe: only the provider's users get this far, so anonymous clients cannot flood the log.
         let log = |error: &SessionError| tracing::warn!(%error, "a single sign-on login failed");
         identity.await.inspect_err(log)
     }
@@ -132,7 +132,7 @@ impl Oidc {
         let jwt = Jwt::parse(token).ok_or(SessionError::IdToken("it is not a signed JWT"))?;
         let claims = self.keys.verify(&jwt).await?;
         self.check_issuer(&claims)?;
-        // The provider has only just issued the token.
+        // The provider has only just issued the token, so a time error points to a wrong clock.
         check_time(&claims).map_err(|_| {
             SessionError::IdToken(
                 "it has expired or is not valid yet; check the clocks of the node and the identity provider",
@@ -165,7 +165,8 @@ impl Oidc {
         })
     }
 
-    /// Says what the provider sent, because neither the user nor the administrator can see the ID token.
+    /// Explains why a login has no role. The text says what the provider sent, because neither the user nor the
+    /// administrator can see the ID token.
     fn explain_no_role(&self, claims: &Value) -> String {
         let groups: Vec<&str> = self.claimed_groups(claims).collect();
         if !groups.is_empty() {
@@ -244,7 +245,7 @@ impl Oidc {
 
     fn user(&self, claims: &Value) -> Result<User, Denial> {
         let settings = &self.settings;
-        // Tokens of service accounts often lack the claims that name a person.
+        // Fall back to other claims, because tokens of service accounts often lack those that name a person.
         let name = names(settings.user_claim.as_ref())
             .chain(["sub"])
             .find_map(|name| claim(claims, name)?.as_str())

@@ -39,7 +39,7 @@ impl Origin {
         let stated = |name| headers.get(name).filter(|_| is_relayed)?.to_str().ok();
 
         let subject = if is_relayed {
-            // A worker runs third-party code, so it may not assert a client's identity.
+            // Accept a client's identity only from a node, because a worker runs third-party code.
             let name = stated(SUBJECT).filter(|_| is_node);
             name.map(|name| Subject::from_name(&percent_decode_str(name).decode_utf8_lossy()))
         } else {

@@ -40,18 +40,18 @@ struct Notes {
     /// The user that a single sign-on request has authenticated.
     sso_user: Option<String>,
     difference: Difference,
-    /// Whether the request changes several connectors, so that its differences add up.
+    /// Whether the request changes several connectors, so that their configuration diffs are accumulated.
     is_compound: bool,
     effect: Effect,
 }
 
-/// What a request has done, where its status does not show that.
+/// What a request has done, in cases where its response status does not show that.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Effect {
     #[default]
     AsStatusSays,
     Failed,
-    /// Like a read, it is audited only if it is denied.
+    /// A dry run. Like a read, it is audited only if it is denied.
     DryRun,
 }
 
@@ -404,7 +404,8 @@ impl AuditTrail {
 impl Drop for AuditTrail {
     fn drop(&mut self) {
         let Some(permit) = self.take() else { return };
-        // The target is set only after the join token has been verified.
+        // Skip the audit entry of an anonymous request that has no target. The target is set only after the join token
+        // has been verified.
         let is_stranger = permit.asked.rule.need == Need::NoLogin && permit.notes().target.is_none();
         if !is_stranger {
             permit.audit.record(permit.entry(Outcome::Unknown, None));

@@ -19,7 +19,8 @@ pub(crate) enum Need {
     Connector(Role),
     /// Like `Connector`, but a request that names no connector gets a list restricted to the caller's connectors.
     ConnectorOrList(Role),
-    /// Requires the role for each connector of the named pipeline. Only the operation knows them, so it checks that.
+    /// Requires the role for each connector of the named pipeline. Only the operation knows those connectors, so it
+    /// performs the check.
     Pipeline(Role),
     /// Requires the role for the whole cluster, without a pattern.
     Cluster(Role),

@@ -65,7 +65,8 @@ pub(super) fn fingerprint(bytes: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(digest::digest(&digest::SHA256, bytes))
 }
 
-/// Reads the secret in the file that `setting` names, without surrounding whitespace, and again whenever it changes.
+/// Reads the secret in the file that `setting` names, without surrounding whitespace, and rereads it whenever the file
+/// changes.
 pub(super) fn watch_secret_file<T: 'static>(
     setting: &'static str,
     file: PathBuf,
@@ -81,7 +82,8 @@ pub(super) fn watch_secret_file<T: 'static>(
 }
 
 impl PasswordHash {
-    /// The fingerprint cannot be used to guess the password, because it does not reveal the salt.
+    /// Returns a fingerprint of this hash. It cannot be used to guess the password, because it does not reveal the
+    /// salt.
     pub(super) fn fingerprint(&self) -> String {
         fingerprint(&self.hash)
     }

@@ -1,4 +1,4 @@
-//! The reasons that concern the other end of an ordered copy, which a task cannot know.
+//! The health reasons that concern the other connector of an ordered copy, which a task cannot know.
 
 use std::time::Duration;
 
@@ -43,7 +43,8 @@ impl Resync {
 }
 
 impl Verdicts<'_> {
-    /// The operator has said that the copy is wrong, but the task learns that only after its backlog.
+    /// Returns what the source's last resync adds to the sink's verdict. A resync means that the operator considers the
+    /// copy wrong, but the task learns of it only after its backlog.
     pub(super) fn resync(&self, own: Named<'_>) -> Resync {
         let (name, sink) = own;
         let copies = &self.directory.copies;
@@ -67,7 +68,8 @@ impl Verdicts<'_> {
         }
     }
 
-    /// A sink's `copy.source` is visible to its viewers. The source's state is shown only if `may_view` allows it.
+    /// Returns a health reason that concerns the other connector of the copy. A sink's `copy.source` is visible to its
+    /// viewers, but the source's state is shown only if `may_view` allows it.
     pub(super) fn copy_reason(
         &self,
         own: Named<'_>,
@@ -146,7 +148,7 @@ impl Verdicts<'_> {
             return None;
         }
 
-        // Under a low limit, one record can take minutes.
+        // Name the rate limit as the cause, because under a low limit one record can take minutes.
         if let Some(limited) = [sink, source].into_iter().find(|name| is_limited(name)) {
             let message =
                 format!("the sink is waiting for its next record, and \"{limited}\" has a rate limit");
@@ -176,7 +178,8 @@ impl Verdicts<'_> {
     }
 }
 
-/// A connector of another tenant is reported like a missing one.
+/// Returns the reason for a sink whose `copy.source` does not write its topic. A connector of another tenant is
+/// reported like a missing one.
 fn wrong_source((name, sink): Named<'_>, writer: Option<&ConnectorName>) -> HealthReason {
     let named = source_name(sink).unwrap_or_default();
     let topic = topic_of(sink);
@@ -200,11 +203,13 @@ fn wrong_source((name, sink): Named<'_>, writer: Option<&ConnectorName>) -> Heal
     }
 }
 
-/// A source that does not run is what its user asked for, unless that leaves the copy incomplete.
+/// Returns the reason for a source that is not running. That state is what its user asked for, so it is a problem only
+/// if it leaves the copy incomplete.
 fn idle_source((name, source): Named<'_>, report: Option<&SinkReport>) -> Option<HealthReason> {
     let is_needed = report.is_some_and(SinkReport::needs_source);
     let (state, command) = match source.target {
-        // The source restarts in a moment, and reports it if it does not.
+        // Ignore a source that is stopped for a backfill request. It restarts in a moment, and its own verdict reports
+        // it if it does not.
         _ if source.backfill.is_some() => return None,
         TargetState::Paused => ("paused", "resume connector"),
         _ if source.config.contains_key(towpath_schedule::SCHEDULE) => {

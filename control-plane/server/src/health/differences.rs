@@ -1,5 +1,5 @@
-//! The reasons that verifications cause: `copy-differs` for the source and the sink of an unresolved one, and
-//! `unverified` for a source whose scheduled one had no result.
+//! The health reasons that verifications cause: `copy-differs` for the source and the sink of an unresolved
+//! verification, and `unverified` for a source whose scheduled verification had no result.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use towpath_wire::v1::{HealthReason, Severity};
 
 use crate::verifications::{scheduled_request, settings_of};
 
-/// The most tables in a suggested command. With more, it names none and so compares all.
+/// The maximum number of tables in a suggested command. With more, the command names no table, and so compares all of
+/// them.
 const MAX_TABLES: usize = 10;
 
 #[derive(Clone, Copy)]
@@ -37,7 +38,7 @@ pub(super) fn by_connector(state: &ClusterState) -> BTreeMap<&str, Vec<Unresolve
 }
 
 impl Unresolved<'_> {
-    /// Names the connectors and tables only if `may_view` allows both connectors.
+    /// Returns the health reason. It names the connectors and tables only if `may_view` allows both connectors.
     pub(super) fn reason(&self, may_view: impl Fn(&str) -> bool) -> Option<HealthReason> {
         let counts = self.verification.result.as_ref()?.counts;
         let sink = self.verification.request.sink.as_deref();
@@ -88,8 +89,9 @@ impl Unresolved<'_> {
     }
 }
 
-/// Reports the last scheduled verification if it failed or was inconclusive, until another one has compared what the
-/// schedule names. Nothing can be verified while a connector is paused or stopped, so it is only a notice then.
+/// Reports the last scheduled verification if it failed or was inconclusive, until another verification has compared
+/// what the schedule names. The reason is only a notice while a connector is paused or stopped, because nothing can be
+/// verified then.
 pub(super) fn unverified(
     state: &ClusterState,
     source: &str,

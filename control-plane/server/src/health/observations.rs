@@ -33,7 +33,7 @@ pub(crate) struct Observations(Mutex<HashMap<UnitId, (Epoch, Observed)>>);
 /// What a worker has reported about one unit in one epoch.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Observed {
-    /// `None` until the worker has reported them. An older worker never does.
+    /// The unit's findings, or `None` until the worker has reported them. An older worker never does.
     pub(super) findings: Option<Arc<[v1::HealthReason]>>,
     /// The last reported state, and since when the unit has had it.
     pub(super) state: Option<(UnitState, Instant)>,
@@ -91,7 +91,7 @@ impl Observations {
         Some(observed.clone())
     }
 
-    /// Ignores a report unless the unit is assigned to `worker` in this epoch.
+    /// Updates a unit's observations. Ignores the report unless the unit is assigned to `worker` in this epoch.
     fn update(
         &self,
         state: &ClusterState,
@@ -153,7 +153,7 @@ fn bounded(findings: Vec<v1::HealthReason>) -> Arc<[v1::HealthReason]> {
     let bound = |finding: v1::HealthReason| v1::HealthReason {
         code: truncated(&finding.code, MAX_NAME_BYTES),
         severity: match finding.severity() {
-            // A severity of a later release must not read as healthy.
+            // Treat an unknown severity from a later release as degraded, so that it does not read as healthy.
             v1::Severity::Unspecified => v1::Severity::Degraded.into(),
             known => known.into(),
         },

@@ -18,7 +18,8 @@ pub(crate) struct Overlay {
     /// Whether `status.failed.after.ms` applies.
     pub(super) is_enabled: bool,
     pub(super) failures: BTreeMap<ConnectorName, Failure>,
-    /// The instances that are shown as RUNNING even without that setting, because their restart waits for an outage.
+    /// The instances that are shown as RUNNING even without `status.failed.after.ms`, because their restart is waiting
+    /// for an outage to end.
     pub(super) waiting: BTreeMap<ConnectorName, Epoch>,
     /// The message for each worker that has the setting.
     pub(crate) workers: BTreeMap<WorkerId, v1::WorkerVerdicts>,
@@ -100,7 +101,7 @@ impl Overlay {
                 ..unit.clone()
             };
             match status.tasks.binary_search_by_key(&number, |(task, _)| task.get()) {
-                // The task's own trace has more detail.
+                // Keep the status of a task that has really failed, because its own trace has more detail.
                 Ok(index) if status.tasks[index].1.state == UnitState::Failed => {}
                 Ok(index) => status.tasks[index].1 = failed(&status.tasks[index].1),
                 Err(index) => status

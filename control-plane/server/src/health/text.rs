@@ -19,7 +19,8 @@ pub(super) fn causes(trace: &str) -> String {
     while let Some(line) = heading {
         let mut cause = without_packages(line.trim());
 
-        // A line that ends with a colon introduces the real message. Other lines can quote the values of a row.
+        // Include the next line only after a colon, which introduces the real message. Other lines can quote the values
+        // of a row.
         let is_text = |next: &&str| !next.starts_with('\t') && !next.starts_with(CAUSED_BY);
         if cause.ends_with(':')
             && let Some(next) = lines.next_if(is_text)

@@ -19,7 +19,7 @@ use super::overlay::{Failure, Overlay, intent};
 use crate::copies::connectors;
 use crate::sessions::Directory;
 
-/// Workers collect their findings at the same interval.
+/// The interval between updates. Workers collect their findings at the same interval.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long an instance with tasks is shown as RESTARTING during an outage. Clients expect that state to be brief.
 const MAX_RESTARTING: Duration = Duration::from_secs(30);
@@ -140,7 +140,8 @@ impl Outage {
     ) -> Option<Self> {
         match connector.user_state() {
             TargetState::Running => {}
-            // The operator would not resume a FAILED instance.
+            // Also cover a paused connector whose instance has failed, because Strimzi's operator would not resume a
+            // FAILED instance.
             TargetState::Paused if connector.unit.is_failed() => {}
             TargetState::Paused | TargetState::Stopped => return None,
         }
@@ -168,8 +169,8 @@ fn is_failing(health: &v1::ConnectorHealth) -> bool {
     health.verdict() == v1::Verdict::Failing
 }
 
-/// Gives the verdict to one worker, preferably the instance's, and each failed task to its own. The instance stands in
-/// for a task that has no worker.
+/// Assigns the verdict's metric to one worker, preferably the instance's, and each failed task's metric to that task's
+/// worker. The instance's worker stands in for a task that has none.
 fn assign_metrics(
     overlay: &mut Overlay,
     state: &ClusterState,

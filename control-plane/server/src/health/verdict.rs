@@ -109,7 +109,8 @@ impl UnitEvidence<'_> {
         self.unit.status.as_ref()?.trace.as_deref()
     }
 
-    /// How long the worker has reported this state. `None` if it has reported another state last, or none.
+    /// How long the worker has been reporting this state. `None` if its last report had another state, or there is no
+    /// report.
     fn time_in(&self, state: UnitState, now: Instant) -> Option<Duration> {
         let (reported, since) = self.observed.state?;
         (reported == state).then(|| now.saturating_duration_since(since))
@@ -191,9 +192,11 @@ impl Evidence<'_> {
         })
     }
 
-    /// Without findings, as from an older worker, only the trace says why a unit makes no progress.
+    /// Returns a reason from the trace of a waiting unit. Without findings, as from an older worker, only the trace
+    /// says why a unit makes no progress.
     fn waiting(&self, unit: &UnitEvidence<'_>) -> Option<HealthReason> {
-        // After a restart request, the status keeps the previous epoch's trace until the worker reports.
+        // Require that the worker has reported RESTARTING, because after a restart request the status keeps the
+        // previous epoch's trace until the worker reports.
         let retries_start =
             unit.state() == UnitState::Restarting && unit.time_in(UnitState::Restarting, self.now).is_some();
         let is_waiting = self.should_run() && (unit.state() == UnitState::Running || retries_start);
@@ -301,8 +304,8 @@ pub(super) fn has_problem(reasons: &[HealthReason]) -> bool {
     reasons.iter().any(|reason| reason.severity() != Severity::Notice)
 }
 
-/// An unresolved reference is the likely cause of a failure or an outage, such as a rejected password. It takes their
-/// severity, so that it is listed first.
+/// Raises an unresolved reference to the severity of a failure or an outage, so that it is listed first. It is the
+/// likely cause of such a problem, for example a rejected password.
 fn promote_unresolved_references(reasons: &mut [HealthReason]) {
     let is_effect = |reason: &HealthReason| {
         reason.severity() == Severity::Failing

@@ -103,14 +103,15 @@ impl<'a> Pipelines<'a> {
         let writers = sources
             .iter()
             .filter(|(name, source)| writes_topic(source, topic) && may_view(name.as_str()));
-        // A source that was replaced may still exist, without tasks.
+        // Prefer a source that has tasks, because a source that was replaced may still exist without any.
         let source =
             writers.min_by_key(|(_, source)| (source.tasks.is_empty(), !source.topics.contains(topic)))?;
         Some(repair_commands(*source, &[name]))
     }
 }
 
-/// An ordered copy records no losses, so it has this one from its time in the default format.
+/// The fix for a loss on an ordered copy. An ordered copy records no losses, so the loss dates from when it used the
+/// default format.
 const SWITCHED_FIX: &str = "the switch to the ordered format reloads every table; once all are live, clear the loss \
     with `kcctl verify SOURCE --sink SINK`";
 

@@ -42,11 +42,12 @@ pub(crate) fn origins_for_report(
         .or_else(leaving)
         .is_some_and(|owner| owner != worker)
     {
-        // The task's new worker may already have sent newer lists.
+        // Ignore the previous worker's lists, because the task's new worker may already have sent newer ones.
         report.tracked = Vec::new();
         report.lists_all_tracked = false;
         report.notes.clear();
-        // Other sources promise only at-least-once delivery, and no verification could clear their gap.
+        // Record late writes only for CDC sources. Other sources promise only at-least-once delivery, and no
+        // verification could clear their gap.
         let epoch = report.late_writer_epoch.filter(|_| is_cdc_source(connector));
         report
             .detected
@@ -85,7 +86,8 @@ pub(crate) fn origins_for_report(
     steps.into_iter().map(origin).collect()
 }
 
-/// Kafka does not fence a source without exactly-once, and nothing shows in which order it appended the two runs' records.
+/// Returns the gap for records that a task's previous run may have written late. Kafka does not fence a source without
+/// exactly-once, and nothing shows in which order it appended the two runs' records.
 fn late_writes(worker: &WorkerId, epoch: u64) -> v1::GapGroup {
     v1::GapGroup {
         cause: "late-writes".to_owned(),

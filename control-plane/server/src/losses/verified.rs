@@ -57,7 +57,8 @@ pub(crate) fn cleared_by_verification(
         })
     };
 
-    // A row whose delete was missed stays in a copy even after it has expired from the topic.
+    // Keep a gap that needs a resync if no sink was compared, because a row whose delete was missed stays in a copy
+    // even after it has expired from the topic.
     let omits_copy = request.sink.is_none() && copy_sinks(state, source).next().is_some();
     let of_source = change(source_name.as_str(), &|scope, loss| {
         !(loss.text.needs_resync && omits_copy) && *tables.get(scope.name.as_str()).unwrap_or(&is_all_equal)

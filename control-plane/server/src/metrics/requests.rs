@@ -89,7 +89,7 @@ pub(super) fn rest_labels(asked: &Asked, response: &Response<Body>) -> Option<(S
 
 /// Labels a gRPC request with its service and method. A stream is counted when it opens.
 pub(super) fn grpc_labels(asked: &Asked, response: &Response<Body>) -> Option<(String, String)> {
-    // The forwarding node has already counted this request.
+    // Skip a forwarded REST request, because the forwarding node has already counted it.
     if asked.path.starts_with(REST_PREFIX) {
         return None;
     }

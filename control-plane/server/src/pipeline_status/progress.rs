@@ -14,7 +14,7 @@ use towpath_wire::v1;
 use crate::copies::LoadStart;
 
 const MAX_GOALS: usize = 16;
-/// A greater lag is checked against Kafka's offsets, because a consumer may not know its backlog.
+/// A lag above this is checked against Kafka's offsets, because a consumer may not know its backlog.
 const DOUBTFUL_LAG: Duration = Duration::from_secs(60);
 
 /// The source task's epoch and the sink's task set. A new configuration, a resync and altered offsets all change it.
@@ -61,7 +61,8 @@ impl<T> Default for Goals<T> {
 }
 
 impl<T> Goals<T> {
-    /// Makes room where the goals are densest. Dropping the oldest would keep a slow sink from ever reaching one.
+    /// Adds a goal. If the list is full, drops a goal where they are densest, because dropping the oldest would keep a
+    /// slow sink from ever reaching one.
     fn push(&mut self, at: Instant, goal: T) {
         self.0.push((at, goal));
         let gap = |index: &usize| self.0[index + 1].0 - self.0[index - 1].0;
@@ -152,7 +153,7 @@ impl Progress {
         self.latest = Some(source);
     }
 
-    /// `source` must have been sampled before the offsets were read.
+    /// Records Kafka's offsets. `source` must have been sampled before the offsets were read.
     pub(super) fn note_offsets(&mut self, source: Positions, partitions: Vec<v1::PartitionBacklog>) {
         if self.positions(Some(source.version)).is_none() {
             return;
@@ -169,7 +170,8 @@ impl Progress {
 
         self.offset_goals.push(source.at, (source, self.ends.clone()));
         let reached = self.offset_goals.take_reached(|(_, ends)| {
-            // A deleted or recreated topic never reaches its former end.
+            // Cap each goal at the current end offset, because a deleted or recreated topic never reaches its former
+            // end.
             ends.iter().all(|(partition, end)| {
                 self.committed.get(partition) >= self.ends.get(partition).min(Some(end))
             })
@@ -189,14 +191,14 @@ impl Progress {
 
     fn follow_tasks(&mut self, source: &Positions, sinks: &[v1::TaskPosition]) {
         let goal = |task: &v1::TaskPosition| Some((task.epoch, task.settled + task.backlog?));
-        // A consumer without partitions sees no backlog.
+        // Set no goal unless the sink is consuming, because a consumer without partitions sees no backlog.
         let is_consuming = sinks.iter().any(|task| task.partitions > 0)
             || (self.confirmed.is_some() && self.ends.is_empty());
         if is_consuming
             && let Some(lag) = source.capture.lag_ms
             && let Some(goals) = sinks.iter().map(goal).collect()
         {
-            // A task that hangs keeps its last backlog.
+            // Count the age of the tasks' reports as lag, because a task that hangs keeps reporting its last backlog.
             let age = sinks.iter().map(|task| task.age_ms).max().unwrap_or(0);
             self.task_goals
                 .push(source.at, (Duration::from_millis(lag.max(age)), goals));
@@ -210,7 +212,8 @@ impl Progress {
         }
     }
 
-    /// The newest sample counts even if its lag is greater, because a source can mistake a slow server for an idle one.
+    /// Updates the lag. The newest sample wins even if its lag is greater, because a source can mistake a slow server
+    /// for an idle one.
     fn set_lag(&mut self, at: Instant, lag: Duration) {
         if self.lag.is_none_or(|(known_at, _)| known_at <= at) {
             self.lag = Some((at, lag));

@@ -19,7 +19,8 @@ pub(super) fn describe(
     for (topic, entry) in records.iter_mut().filter(|(_, entry)| entry.names.is_empty()) {
         let name = topic.split_once('.').unwrap_or_default().1.to_owned();
         entry.names.push(name.clone());
-        // Otherwise the topic is that of a dropped or removed table.
+        // Add a table for the topic only if the source's list is incomplete. If it is complete, the topic belongs to a
+        // dropped or removed table.
         if !capture.has_all_tables {
             capture.tables.push(v1::CapturedTable {
                 name,
@@ -110,7 +111,7 @@ fn by_topic(
     let is_unique = value(topics::UNIQUE).eq_ignore_ascii_case("true");
     let namespaces: Vec<_> = value(topics::NAMESPACES).split(',').map(str::trim).collect();
     for v1::CapturedTable { name, .. } in tables {
-        // Both parts of a name can contain dots.
+        // Try splitting the name at every dot, because both of its parts can contain dots.
         let splits = name
             .match_indices('.')
             .filter_map(|(at, _)| Some([name.get(..at)?, name.get(at + 1..)?]));

@@ -16,7 +16,8 @@ pub(super) struct ScaleOrder {
     pub(super) adds_tasks: bool,
 }
 
-/// Each autoscaler is for one revision of the configuration, because another may change what a task can deliver.
+/// The autoscaler of each sink. Each belongs to one revision of the configuration, because another revision may change
+/// what a task can deliver.
 #[derive(Debug, Default)]
 pub(super) struct Autoscalers(BTreeMap<ConnectorName, (Revision, Autoscaler)>);
 
@@ -54,8 +55,8 @@ impl Autoscalers {
     }
 }
 
-/// Returns `None` unless every task is running freely. A failed, paused, waiting or throttled sink falls behind with any
-/// number of tasks.
+/// Returns a sample of the sink's usage, or `None` unless every task is running freely. A failed, paused, waiting or
+/// throttled sink falls behind with any number of tasks.
 fn sample(
     name: &ConnectorName,
     connector: &Connector,
@@ -86,7 +87,8 @@ fn sample(
         sample.records_per_second += usage.records_per_second;
     }
 
-    // The range assignor divides each topic separately, so further tasks would get no partitions either.
+    // Cap the partition count if a task is idle. The range assignor divides each topic separately, so further tasks
+    // would get no partitions either.
     if has_idle_task {
         sample.partitions = sample.partitions.min(sample.tasks);
     }

@@ -96,7 +96,8 @@ async fn measure(session: &LiveSession) -> Vec<v1::TaskUsage> {
     }
 }
 
-/// Keeps only what each task's holder reported, because a worker may still be stopping a reassigned task.
+/// Keeps only the usage that each task's assigned worker reported, because another worker may still be stopping a
+/// reassigned task.
 fn current_tasks(
     state: &ClusterState,
     sessions: &[Arc<LiveSession>],

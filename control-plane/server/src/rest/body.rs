@@ -55,7 +55,7 @@ type Object = IndexMap<String, Box<RawValue>>;
 
 /// Replaces the comments in a JSON body with spaces. The length stays the same, so the request can still be forwarded.
 pub(crate) fn without_comments(body: Bytes) -> Result<Bytes, BodyError> {
-    // The parser reports invalid UTF-8.
+    // Pass invalid UTF-8 through unchanged, because the parser reports it.
     let Some(text) = str::from_utf8(&body).ok().filter(|text| text.contains('/')) else {
         return Ok(body);
     };
@@ -213,7 +213,7 @@ impl Kind {
     }
 }
 
-/// The value is valid JSON, so its first character determines its type.
+/// Returns the type of a value. The value is valid JSON, so its first character determines the type.
 fn kind(value: &RawValue) -> Kind {
     match value.get().as_bytes().first() {
         Some(b'{') => Kind::Object,

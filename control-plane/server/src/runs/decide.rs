@@ -24,7 +24,7 @@ pub(crate) struct Progress {
     pub(crate) records_read: u64,
     pub(crate) records_written: u64,
     pub(crate) records_skipped: u64,
-    /// Set once a stopped sink's offsets have been saved, or that has failed.
+    /// Set once the attempt to save a stopped sink's offsets has ended, even if it failed.
     pub(crate) is_saved: bool,
 }
 
@@ -71,7 +71,7 @@ fn cursor_of(connector: &Connector) -> Option<&ScheduleCursor> {
     connector.runs()?.cursor.as_ref()
 }
 
-/// Returns `None` if the schedule is new or has changed.
+/// Returns the time up to which the schedule has been handled, or `None` if the schedule is new or has changed.
 pub(crate) fn handled_until(cursor: Option<&ScheduleCursor>, schedule: &Schedule) -> Option<u64> {
     let cursor = cursor.filter(|cursor| cursor.schedule == schedule.to_string());
     cursor.map(|cursor| cursor.until_ms)
@@ -84,7 +84,8 @@ pub(super) fn decide(
     now_ms: u64,
 ) -> Option<Decision> {
     let connector = state.connector(name.as_str())?;
-    // Only an earlier release can have stored invalid settings. The list of runs reports them.
+    // Use the defaults in place of invalid settings, which only an earlier release can have stored. The list of runs
+    // reports them.
     let settings = settings_of(&connector.config).unwrap_or_default();
     let schedule = || follow_schedule(connector, settings.schedule.as_ref(), now_ms);
     let (target, steps) = match connector.run_in_progress() {
@@ -178,7 +179,7 @@ fn follow_schedule(connector: &Connector, schedule: Option<&Schedule>, now_ms: u
     let due: Vec<u64> = times.take_while(|time| *time <= now_ms).take(MAX_DUE).collect();
     let start = |scheduled_ms| RunStep::Start { scheduled_ms };
     let Some((latest, earlier)) = due.split_last() else {
-        // A connector with a schedule never runs indefinitely: if it was resumed, that is a run.
+        // Start a run if the connector was resumed, because a connector with a schedule never runs indefinitely.
         let is_resumed = connector.target == TargetState::Running && connector.run_in_progress().is_none();
         return is_resumed.then(|| (None, vec![start(None)]));
     };

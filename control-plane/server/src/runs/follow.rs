@@ -1,5 +1,6 @@
-//! Follows one run by asking the workers about it. Runs as a task of the run controller until the run has stopped or
-//! nobody watches its progress. Its memory may be lost at any time: a new leader starts over with later end offsets.
+//! Follows one run by asking the workers about it. The follower is a task of the run controller, and ends when the run
+//! has stopped or nobody watches its progress. Its state is only in memory and may be lost at any time: a new leader
+//! starts over with later end offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,7 +54,8 @@ struct Follower {
     /// The partitions that a sink has yet to commit, and the configuration that they belong to.
     backlog: Option<(Revision, v1::SinkBacklog)>,
     last_read: Option<BacklogRead>,
-    /// The run of an ordered copy's source that this run waits for. It waits for only one source run, so that it ends.
+    /// The run of an ordered copy's source that this run waits for. A sink's run waits for only one source run, so that
+    /// it is certain to end.
     source_run: Option<u64>,
 }
 
@@ -125,7 +127,8 @@ pub(super) async fn follow(
     };
 
     let follow_and_save = async {
-        // A check can be waiting for Kafka when the run is cancelled or times out.
+        // Abandon the checks once the run has stopped, because a check can be waiting for Kafka when the run is
+        // cancelled or times out.
         tokio::select! { () = checks => {}, _ = stopped_sink(&*store, &name) => {} }
         if let Some(sink) = stopped_sink(&*store, &name).await {
             save(&*store, &directory, &name, &sink).await;
@@ -151,8 +154,8 @@ async fn stopped_sink(store: &dyn ClusterStore, name: &ConnectorName) -> Option<
     }
 }
 
-/// Asks the worker of the connector instance, which matches the selector and can resolve the secrets. The error is
-/// the text of its cause.
+/// Sends a request to the worker that runs the connector instance, because that worker matches the selector and can
+/// resolve the secrets. On failure, returns the text of the cause.
 pub(crate) async fn ask_instance_worker(
     directory: &Directory,
     name: &ConnectorName,
@@ -193,7 +196,7 @@ impl Follower {
                 awaited = self.note_source(connector);
             }
             if let Some(reason) = awaited {
-                // The end offsets count only once the source has written its records.
+                // Discard the backlog, because its end offsets are valid only once the source has written its records.
                 self.backlog = None;
                 self.last_read = None;
                 backlog = Err(Unfinished::Waiting(reason));
@@ -204,7 +207,7 @@ impl Follower {
             }
         }
 
-        // A missing topic can keep a task waiting, so it does not matter here what the tasks are doing.
+        // Fail for a missing topic whatever the tasks are doing, because a missing topic can keep a task waiting.
         let missing_topic = self
             .backlog
             .as_ref()
@@ -277,7 +280,8 @@ impl Follower {
         let lacking = match report.loading().next() {
             Some(table) => format!("table \"{}\" is not loaded yet", table.name),
             None if !report.has_all_tables() => "the sink does not know the source's tables yet".to_owned(),
-            // Stopping the sink would cancel the index build or merge of a parked table.
+            // Wait for any activity to end, because stopping the sink would cancel the index build or merge of a parked
+            // table.
             None => match &report.progress.activity {
                 Some(activity) => format!("task 0: {activity}"),
                 None => return Ok(()),
@@ -351,7 +355,7 @@ impl Follower {
                     self.reports
                         .extend(reports.map(|unit| ((unit.task, Epoch(unit.epoch)), unit)));
                 }
-                // This is how a worker answers an unknown request. A busy worker answers with 503.
+                // A worker answers an unknown request with 500. A busy worker answers with 503.
                 Ok(Answer::Error(error)) if error.status == 500 => {
                     let worker = &session.reporter.worker;
                     let reason = format!("worker \"{worker}\" does not support runs: upgrade it");
@@ -364,7 +368,8 @@ impl Follower {
         Ok(())
     }
 
-    /// `read_before` is the number of records that the tasks had read at the previous check.
+    /// Checks whether the sink has committed its backlog. `read_before` is the number of records that the tasks had
+    /// read at the previous check.
     async fn check_backlog(
         &mut self,
         connector: &Connector,
@@ -414,7 +419,8 @@ impl Follower {
         if partitions.is_some_and(Vec::is_empty) {
             return false;
         }
-        // No commit follows if only transaction markers remain, which the next read finds out.
+        // The sink may be finished without a further commit, if only transaction markers remain. The next read of the
+        // backlog detects that.
         let may_be_finished = self.total(|unit| unit.records_read) == read_before
             && partitions.into_iter().flatten().all(|entry| !entry.has_record);
         let is_outdated = |last: &BacklogRead| last.is_outdated(self.commits(), may_be_finished);

@@ -17,7 +17,7 @@ use crate::clock::automatic_origin;
 use crate::sessions::Directory;
 
 const GROUP_ID: &str = "consumer.override.group.id";
-/// The deadline for reading the offsets. A run does not end before that.
+/// The deadline for reading the offsets. A run does not end until the read has finished or timed out.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
@@ -70,8 +70,8 @@ fn stored(connector: &Connector) -> Option<&SavedOffsets> {
     connector.runs()?.saved_offsets.as_deref()
 }
 
-/// Returns the `as_of_ms` of a copy that is read now. The current time would not do: an alteration that has been proposed
-/// but not yet applied is earlier, and the copy would undo it.
+/// Returns the `as_of_ms` for a copy that is read now. The current time would be wrong: an alteration that has been
+/// proposed but not yet applied has an earlier time, so the copy would undo it.
 pub(super) fn as_of_ms(connector: &Connector) -> u64 {
     let last_run = connector.runs().and_then(|runs| runs.recent.back());
     let started_ms = last_run.map_or(0, |run| run.started_ms);

@@ -1,4 +1,4 @@
-//! Keeps the state that a user wants apart from the target state that schedules and runs set. Tools that enforce a
+//! Separates the state that a user wants from the target state that schedules and runs set. Tools that enforce a
 //! declared state can then do so without starting or cancelling runs.
 
 use towpath_state::{Command, Connector, Origin};
@@ -16,15 +16,16 @@ pub(crate) struct TargetChange {
 /// Whether a request that repeats the user's state overrules the connector's schedule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repetition {
-    /// As `Forced`, unless the connector has `run.ignore.repeated.requests`. The server cannot tell a script that
-    /// wants a run from Strimzi's operator, which repeats its request whenever the status differs from its resource.
+    /// Like `Forced`, unless the connector has `run.ignore.repeated.requests`. The setting is needed because the server
+    /// cannot distinguish a script that wants a run from Strimzi's operator, which repeats its request whenever the
+    /// status differs from its resource.
     AsConfigured,
     /// `stop` cancels the scheduled run, and `resume` starts a run.
     Forced,
 }
 
 impl TargetChange {
-    /// A new connector with a schedule waits for its first scheduled time.
+    /// Returns the state of a new connector. A connector with a schedule waits for its first scheduled time.
     pub(crate) fn at_creation(config: &ConnectorConfig, requested: TargetState) -> Self {
         let user_state = has_schedule(config).then_some(requested);
         let target = match user_state {

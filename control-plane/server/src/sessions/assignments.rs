@@ -156,8 +156,8 @@ fn look(
     }
 
     let revision = state.assignment_revision(worker);
-    // An older worker would run a tenant's connector unchecked, and an ordered copy in the other format or
-    // unfiltered. It stops such a unit now, and the planner moves it.
+    // Omit the units that this worker is too old for. It would run a tenant's connector unchecked, or an ordered copy
+    // in the wrong format or unfiltered. The worker then stops such a unit, and the planner moves it.
     let may_run = |desired: &DesiredUnit| {
         let class = || desired.config.get("connector.class").unwrap_or_default().trim();
         let is_checked = session.offer.supports(features::TENANTS)

@@ -37,7 +37,8 @@ pub(super) async fn relay(sessions: &Sessions, session: &LiveSession) -> Session
 
         let due: Relayed = sessions.store.read_local(|state| {
             let own = all.into_iter().filter_map(|(name, report)| {
-                // A paused sink would hold up the loads of the others.
+                // Relay only the reports of running sinks, because a paused sink would hold up the loads of the other
+                // sinks.
                 let sink = state
                     .connector(name.as_str())
                     .filter(|sink| sink.target == TargetState::Running)?;

@@ -26,7 +26,7 @@ pub(crate) type Outbound = mpsc::Sender<Result<v1::ControlMessage, Status>>;
 const MAX_RUN_CHECKS: usize = 64;
 /// The most pending background requests for which the worker opens Kafka clients.
 const MAX_KAFKA_CHECKS: usize = 16;
-/// How long a worker counts as scraped. Prometheus's default interval is one minute.
+/// How long after a metrics scrape a worker still counts as being scraped. Prometheus's default interval is one minute.
 const SCRAPED_FOR: Duration = Duration::from_secs(90);
 
 #[derive(Debug)]

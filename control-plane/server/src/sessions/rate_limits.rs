@@ -128,7 +128,8 @@ impl RateLimits {
     }
 }
 
-/// Counts a connector's tasks on each worker. Stopping tasks count too, or they would end with a burst.
+/// Counts a connector's tasks on each worker. Stopping tasks count too, because they would otherwise lose their limit
+/// and end with a burst.
 fn tasks_by_worker(state: &ClusterState, name: &ConnectorName) -> BTreeMap<WorkerId, u32> {
     let tasks = state
         .connector(name.as_str())

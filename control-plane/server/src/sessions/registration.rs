@@ -164,7 +164,7 @@ pub(crate) fn read(
     })
 }
 
-/// Returns `None` for an unknown plugin kind, which a newer worker may send.
+/// Converts a registered plugin. Returns `None` for an unknown plugin kind, which a newer worker may send.
 fn offered(plugin: v1::RegisteredPlugin) -> Option<Result<OfferedPlugin, RegistrationError>> {
     let Ok(kind) = plugin.r#type.parse() else {
         tracing::warn!(
@@ -191,7 +191,7 @@ fn offered(plugin: v1::RegisteredPlugin) -> Option<Result<OfferedPlugin, Registr
         version: Some(plugin.version).filter(|version| !version.is_empty() && version != "undefined"),
         implementation: plugin.implementation.parse().ok(),
         has_claims: plugin.has_claims,
-        // A newer worker must be able to register even if this release cannot read its declaration.
+        // Ignore an unreadable declaration, because a newer worker must still be able to register.
         target: plugin
             .target_json
             .and_then(|json| serde_json::from_str(&json).ok()),

@@ -82,7 +82,7 @@ async fn write_all(log: SessionLog<'_>, reports: impl Iterator<Item = Report>) -
 }
 
 async fn write_gathered(log: SessionLog<'_>, gathered: Gathered) -> Result<(), SessionEnd> {
-    // Concurrently, so that the notes of many starting or stopping sinks share a disk write.
+    // Store the gaps concurrently, so that the notes of many starting or stopping sinks share a disk write.
     futures::future::try_join_all(gathered.gaps.into_iter().map(|report| store_gaps(log, report))).await?;
     let bytes_of = |report: &UnitReport| FRAME_BYTES + report.trace.as_ref().map_or(0, String::len);
     for reports in parts(gathered.units, bytes_of) {
@@ -126,7 +126,7 @@ async fn store_gaps(log: SessionLog<'_>, mut report: v1::GapReport) -> Result<()
             log.write_from(Command::no_op(), origin).await?;
         }
     }
-    // The reports that follow must be written even if the worker has disconnected.
+    // Ignore a failure to send, because the reports that follow must be written even if the worker has disconnected.
     let _disconnected = send(
         log,
         Message::GapReportHandled(v1::GapReportHandled { unit, is_stored }),
@@ -166,7 +166,8 @@ async fn write_offsets(
                     return Ok(not_committed(request_id, "the commit was refused".to_owned()));
                 }
             },
-            // A retry could never succeed, and would block the other commits forever.
+            // Reject the offsets permanently, because a retry could never succeed, and would block the other commits
+            // forever.
             Err(error @ StoreError::TooLarge { .. }) => {
                 let worker = &log.session.reporter.worker;
                 tracing::warn!(%worker, error = %Chain(&error), "a source offset is too large to store");

@@ -105,7 +105,7 @@ async fn begin(
         return Err(SessionEnd::Taken { worker });
     }
 
-    // The lease must not expire while the registration is being written.
+    // Renew the lease first, so that it does not expire while the registration is being written.
     sessions.directory.heard(&reporter.worker);
     register(sessions, &registered.registration).await?;
 

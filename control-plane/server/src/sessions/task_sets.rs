@@ -115,7 +115,8 @@ impl TaskSet {
     fn extend(&mut self, configs: Vec<v1::Config>) {
         self.count += configs.len();
         for mut config in configs.into_iter().map(ConnectorConfig::from) {
-            // The REST API shows task configurations. Workers add the key when a task starts.
+            // Remove the key, so that it does not appear in the task configurations that the REST API shows. Workers
+            // add it when a task starts.
             config.remove(BEHAVIOR_VERSION);
             self.bytes += text_bytes(&config);
             if self.is_too_large() {

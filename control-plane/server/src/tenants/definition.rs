@@ -20,7 +20,7 @@ struct Definition {
     connectors: Vec<String>,
     #[serde(default)]
     quotas: Quotas,
-    /// An `allow` without entries allows nothing, so it must not be read as an absent one.
+    /// The allowlists. An `allow` without entries allows nothing, so it must not be deserialized as `None`.
     #[serde(default, deserialize_with = "present")]
     allow: Option<Allowlists>,
 }
@@ -153,7 +153,8 @@ fn is_name_character(c: char) -> bool {
     c.is_ascii_alphanumeric() || "._-".contains(c)
 }
 
-/// Rejects URLs, misplaced wildcards and bad ports before they fail running connectors. Workers parse the entry.
+/// Whether an entry looks like a host. This rejects URLs, misplaced wildcards and bad ports before they can fail
+/// running connectors. Workers do the actual parsing.
 fn looks_like_host(entry: &str) -> bool {
     let host = match entry.rsplit_once(':') {
         Some((host, port)) if port.parse::<u16>().is_ok() => host,

@@ -23,7 +23,8 @@ const ENFORCE: &str = "tasks.max.enforce";
 #[error("`{key}` is not allowed: {reason}")]
 pub(crate) struct QuotaError {
     pub(crate) key: &'static str,
-    /// `None` if the configuration's tasks cannot be counted, which no other change of the tenant can fix.
+    /// The error code. `None` if the configuration's tasks cannot be counted, which no change to the tenant's other
+    /// connectors can fix.
     pub(crate) code: Option<ErrorCode>,
     reason: String,
 }

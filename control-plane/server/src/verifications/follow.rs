@@ -29,11 +29,11 @@ use crate::losses::cleared_by_verification;
 use crate::sessions::{AskError, Directory, LiveSession};
 use crate::tenants::{Tenant, TenantSet};
 
-/// The time between two polls, which each of the verification's waits for a commit may add.
+/// The time between two polls. Each of the verification's waits for a commit can take this much longer.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time between two attempts to find a worker.
 const BEGIN_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a verification waits for a worker that is able and not busy.
+/// How long a verification waits for a worker that can run it and is not busy.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long polls may fail. A worker cancels a verification that has not been polled for a minute.
 const POLL_TIMEOUT: Duration = Duration::from_secs(90);
@@ -134,7 +134,8 @@ impl Follower {
         }
     }
 
-    /// Returns `None` once the verification has ended, which the state machine does too if a connector is changed.
+    /// Returns the verification, or `None` once it has ended. The state machine also ends a verification if one of its
+    /// connectors is changed.
     fn in_progress(&self) -> Option<Verification> {
         self.store.read_local(|state| {
             let running = state.verifications(self.source.as_str())?.in_progress()?;
@@ -142,8 +143,8 @@ impl Follower {
         })
     }
 
-    /// Offers the verification to each able worker. One that accepts without this node learning of it is never polled,
-    /// so it repairs nothing and stops by its own timeout.
+    /// Offers the verification to each worker that can run it. If a worker accepts but its answer is lost, that worker
+    /// is never polled, so it repairs nothing and stops on its own timeout.
     async fn begin(&mut self, verification: &Verification) -> Option<VerificationStep> {
         let tenants = self.directory.tenants.current();
         let begin = match self
@@ -284,7 +285,7 @@ impl Follower {
             "DIFFERENT" => VerificationOutcome::Different,
             "INCONCLUSIVE" => VerificationOutcome::Inconclusive,
             "FAILED" => VerificationOutcome::Failed,
-            // A user's cancellation is stored before the worker learns of it, so this is the worker's own.
+            // The worker cancelled on its own, because a user's cancellation is stored before the worker learns of it.
             _ => return Some(self.lost(&worker, "gave up, because it was stopping or had lost the leader")),
         };
 
@@ -328,7 +329,8 @@ impl Follower {
         }
     }
 
-    /// Ignores failures: the verification asks again, and tasks also commit at their own interval.
+    /// Asks a connector's tasks to commit. Ignores failures, because the verification asks again, and tasks also commit
+    /// at their own interval.
     async fn request_commit(&self, connector: &str) {
         let workers = self.task_workers(connector);
         let request = Request::RequestCommit(v1::RequestCommit {
@@ -342,7 +344,7 @@ impl Follower {
     }
 
     async fn repair(&self, mut repair: v1::RepairRows, request: &VerificationRequest) -> Result<(), String> {
-        // The caller's roles were checked for this request only.
+        // Allow only what the request asked for, because the caller's roles were checked only for that.
         if !request.repair || (repair.deletes && !request.delete_extra) {
             return Err("the request does not allow this repair".to_owned());
         }
@@ -443,7 +445,7 @@ fn question(source: &str, id: &str, wanted: Wanted) -> Request {
     })
 }
 
-/// Treats a worker without the feature like one that is not connected.
+/// Sends a request to a worker. A worker that does not support verifications is treated as not connected.
 async fn ask(
     directory: &Directory,
     worker: &WorkerId,

@@ -55,7 +55,7 @@ fn differing_keys(verifications: &Verifications) -> Option<u64> {
         .unresolved
         .iter()
         .filter_map(|one| one.result.as_ref());
-    // Keys that were not checked again are not counted, but the alert must fire.
+    // Count at least one difference, so that the alert fires even if no key was rechecked and counted.
     let counts = results.map(|result| result.counts.differing().max(1));
     Some(counts.fold(0, u64::saturating_add))
 }

@@ -118,7 +118,8 @@ pub(crate) fn able_workers(
     Ok(workers)
 }
 
-/// The stream of an ordered copy does not retain the tables, so only its own sink's target can be compared.
+/// Checks that the sink matches the source's format. The stream of an ordered copy does not retain whole tables, so an
+/// ordered source can be compared only with its own sink's target.
 fn check_format(name: &str, source: &Connector, sink: Option<&Connector>) -> Result<(), &'static str> {
     let ordered_sink = sink.filter(|sink| sink.config.is_ordered_copy());
     let followed = ordered_sink.and_then(|sink| sink.config.get(towpath_types::copy::SOURCE));
@@ -154,8 +155,8 @@ fn check_running(name: &str, connector: &Connector) -> Result<(), String> {
     Ok(())
 }
 
-/// A schedule has no caller whose roles could be checked, and the roles of its author may have changed since. So a
-/// tenant's source may name only a sink of the same tenant.
+/// Checks that a tenant's source schedules verifications only with a sink of the same tenant. A schedule has no caller
+/// whose roles could be checked, and the roles of its author may have changed since.
 pub(super) fn check_scheduled_sink(
     tenants: &TenantSet,
     source: &str,

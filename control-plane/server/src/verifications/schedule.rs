@@ -1,5 +1,5 @@
-//! Decides which scheduled verifications are due. Of several times that have passed, one starts a verification, and a
-//! time that falls into a verification in progress is skipped.
+//! Decides which scheduled verifications are due. If several scheduled times have passed, only one verification starts.
+//! A time that falls during a verification in progress is skipped.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ fn steps(state: &ClusterState, name: &ConnectorName, now_ms: u64) -> Option<Vec<
         return None;
     }
 
-    // Only an earlier release can have stored invalid settings.
+    // Use the defaults in place of invalid settings, which only an earlier release can have stored.
     let settings = settings_of(config).unwrap_or_default();
     let Some(schedule) = &settings.schedule else {
         return cursor.map(|_| vec![VerificationStep::SetCursor(None)]);

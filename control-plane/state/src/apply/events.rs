@@ -150,7 +150,7 @@ fn about_connector(command: &Command, effect: &Effect, origin: &Origin) -> Optio
             Some(with_difference(event(name, EventKind::Changed), effect, origin))
         }
         Command::DeleteConnector { name } => Some(event(name, EventKind::Deleted)),
-        // A run has events of its own.
+        // Record no event for a state change that belongs to a run, because runs have their own events.
         Command::SetTargetState { .. } if !origin.runs.is_empty() => None,
         Command::SetTargetState { name, target } => {
             let kind = match target {

@@ -176,7 +176,7 @@ impl ClusterState {
     }
 
     fn use_join_token(&mut self, id: &str, expires_s: u64, at_s: u64) -> Handled {
-        /// How long a token is remembered after its expiry: the next leader's clock may be behind.
+        /// How long a token is remembered after its expiry, in case the next leader's clock is behind.
         const MARGIN_S: u64 = 86_400;
         let used = &mut self.tables.used_join_tokens;
         if used.contains_key(id) {

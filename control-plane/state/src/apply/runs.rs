@@ -7,6 +7,7 @@ use towpath_types::{ConnectorName, TargetState};
 use crate::{ClusterState, Command, Connector, Notice, Origin, RunOutcome, RunResult, RunStep};
 
 impl ClusterState {
+    /// Applies the origin's run steps, and cancels the run in progress if a user has stopped or paused its connector.
     /// Call this after the command has been applied.
     pub(super) fn record_runs(&mut self, command: &Command, origin: &Origin) {
         for change in &origin.runs {

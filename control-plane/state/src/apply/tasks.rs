@@ -33,7 +33,8 @@ impl ClusterState {
             });
         }
 
-        // A paused connector generates its tasks when it is resumed; a stopped one has none.
+        // Reject the configurations unless the connector is running. A paused connector generates its tasks when it is
+        // resumed, and a stopped one has none.
         if connector.target != TargetState::Running {
             return Err(ApplyError::NotRunning {
                 connector: name.clone(),

@@ -60,7 +60,8 @@ impl ClusterState {
             .workers
             .get(worker)
             .is_some_and(|worker| !worker.draining);
-        // A unit never runs twice: its previous holder must have confirmed the stop or been removed.
+        // Refuse a unit whose previous holder has neither confirmed the stop nor been removed, so that the unit never
+        // runs on two workers.
         is_free && takes_units && !self.tables.leaving.contains_key(unit)
     }
 

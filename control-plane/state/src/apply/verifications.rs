@@ -8,7 +8,8 @@ use towpath_types::{ConnectorName, TargetState};
 use crate::{ClusterState, Command, Notice, Origin, VerificationResult, VerificationStep};
 
 impl ClusterState {
-    /// Call this after the command has been applied, and before the revision is raised.
+    /// Applies the origin's verification steps, and interrupts the verifications that the command invalidates. Call
+    /// this after the command has been applied, and before the revision is raised.
     pub(super) fn record_verifications(&mut self, command: &Command, origin: &Origin) {
         for change in &origin.verifications {
             self.apply_verification_step(&change.connector, &change.step, origin);
@@ -57,8 +58,8 @@ impl ClusterState {
         if let Command::DeleteConnector { name } = command {
             return Some((name, "deleted"));
         }
-        // Every change of offsets needs a stop first. The change itself would be too late, because it reaches Kafka
-        // before it reaches the log.
+        // Interrupt at the stop, which every change of offsets requires first. Interrupting at the offset change would
+        // be too late, because the change reaches Kafka before it reaches the Raft log.
         if let Command::SetTargetState { name, target } = command {
             return (*target == TargetState::Stopped).then_some((name, "stopped"));
         }

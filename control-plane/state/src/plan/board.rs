@@ -10,13 +10,14 @@ use super::fit::Needs;
 use super::zones::Zones;
 use crate::{Assignment, ClusterState, Connector, Revocation, Worker};
 
-/// Weights are whole thousandths of a point, so that sums are exact and can be ordered.
+/// The weight of one load point. Weights are integers, so that sums are exact and can be ordered.
 pub(super) const WEIGHT_PER_POINT: u64 = 1_000;
 
 /// Orders workers from the least loaded: by the load of one kind of unit, then by all units, then by index.
 type LoadKey = (u64, usize, usize);
 
-/// Connector instances and tasks are balanced separately, because an instance costs much less than a task.
+/// The kind of a unit. Connector instances and tasks are balanced separately, because an instance costs much less than
+/// a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Connector,
@@ -85,8 +86,8 @@ pub(super) struct Board<'a> {
     workers: Vec<&'a WorkerId>,
     placed: Vec<PlacedUnits>,
     numbers: BTreeMap<&'a WorkerId, usize>,
-    /// Placement class numbers, by plugin class, selector, whether it runs in Java, whether it is an ordered copy and
-    /// whether workers are excluded.
+    /// Placement class numbers. The key is a connector's plugin class, its selector, whether it runs in Java, whether
+    /// it is an ordered copy, and whether any workers are excluded for it.
     classes: BTreeMap<(&'a str, &'a str, bool, bool, bool), usize>,
     /// Whether a worker can run a placement class, indexed as `[class][worker]`.
     can_run: Vec<Vec<bool>>,
@@ -220,7 +221,8 @@ impl<'a> Board<'a> {
         (load, placed.len(), worker)
     }
 
-    /// Starts keeping the workers in order of load. The survey runs first, because it would reorder them for each unit.
+    /// Starts keeping the workers in order of load. Call this after the survey, which would otherwise reorder them for
+    /// each unit that it places.
     pub(super) fn sort_workers(&mut self) {
         self.by_load = vec![Default::default(); self.zones.count()];
         for worker in 0..self.workers.len() {
@@ -320,7 +322,8 @@ impl<'a> Board<'a> {
         best.min().map(|(.., worker)| worker)
     }
 
-    /// Among the least loaded workers of a zone, returns the lowest number of the task's siblings and its worker.
+    /// Chooses, among the least loaded workers of a zone, the one with the fewest tasks of the same connector. Returns
+    /// that task count and the worker.
     fn choose_in(&self, zone: usize, wanted: &Wanted<'_>) -> Option<(usize, usize)> {
         let mut best: Option<(usize, usize)> = None;
         for worker in self.lightest_in(zone, Kind::Task, wanted.class) {

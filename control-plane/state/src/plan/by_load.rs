@@ -1,7 +1,8 @@
 //! Rebalancing by measured load: moves tasks off the workers that are well above the mean.
 //!
-//! Two rules keep tasks from moving in a steady cluster. A rebalance starts at a higher load than it aims for, and each
-//! step must lower the highest load that it touches by more than measurement noise would.
+//! Two rules keep tasks from moving in a steady cluster. The load that triggers a rebalance is higher than the load
+//! that the rebalance aims for. Each step must also lower the highest load among the workers involved by more than
+//! measurement noise would.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,15 +13,15 @@ use crate::Revocation;
 
 /// The load that a rebalance aims for, in percent of the mean.
 const TARGET_PERCENT: u64 = 110;
-/// A step must gain at least the source's load divided by this.
+/// Sets the minimum gain of a step: the load of the worker that gives up tasks, divided by this value.
 const MARGIN_DIVISOR: u64 = 12;
 /// The smallest excess load that starts a rebalance. Less than 1% of a core is not worth pausing a task.
 const MIN_EXCESS: u64 = 10 * WEIGHT_PER_POINT;
 /// A task below this weight is idle: it uses less than 0.1% of a core.
 const IDLE: u64 = 2 * WEIGHT_PER_POINT;
-/// The most workers that one plan tries to relieve, which bounds its cost.
+/// The maximum number of workers that one plan tries to move tasks off, which bounds the cost of planning.
 const MAX_SOURCES: usize = 64;
-/// The most tasks, and destinations for each, that an exchange tries.
+/// The maximum number of tasks that an exchange tries, and of destinations that it tries for each task.
 const MAX_CANDIDATES: usize = 4;
 
 #[derive(Debug, Clone, Copy)]
@@ -89,9 +90,10 @@ fn reason(load: u64, mean: u64, trigger: u64) -> Arc<str> {
 }
 
 impl Balancer<'_, '_> {
-    /// Relieves these workers, the busiest first, and then those that the moves have put above the target.
+    /// Moves tasks off the `pending` workers, the busiest first, and then off any workers that these moves have put
+    /// above the target.
     fn relieve_all(&mut self, mut pending: BTreeSet<usize>) {
-        // A worker with a single task cannot be helped.
+        // Skip workers with a single task, because moving it would only move the overload.
         pending.retain(|worker| self.board.load(*worker, Kind::Task) > 1);
         for _ in 0..MAX_SOURCES {
             let Some(&from) = pending.iter().max_by_key(|worker| self.board.weight(**worker)) else {
@@ -111,7 +113,7 @@ impl Balancer<'_, '_> {
         self.board.weight(worker) > self.target && self.moves.len() < self.budget
     }
 
-    /// The highest load that a step off this worker may leave on another.
+    /// Returns the highest load that a worker may have after it receives a task from worker `from`.
     fn ceiling(&self, from: usize) -> u64 {
         let load = self.board.weight(from);
         load - load / MARGIN_DIVISOR
@@ -139,15 +141,16 @@ impl Balancer<'_, '_> {
         self.moves.push(step);
     }
 
-    /// Moves single tasks off a worker, each time the one that evens it out best with its destination. No destination
-    /// ends above `limit`.
+    /// Moves tasks off a worker one at a time, each time choosing the move that best evens out the loads of the worker
+    /// and the destination. No destination's load ends above `limit`.
     fn shed(&mut self, from: usize, limit: u64) {
         while self.needs_relief(from) {
             let load = self.board.weight(from);
             let ceiling = self.ceiling(from).min(limit);
             let there = |step: &Move| self.board.weight(step.to) + step.task.weight;
 
-            // Idle tasks are not worth a pause unless they add up to a real part of the load.
+            // Move idle tasks only if together they make up a significant part of the load, because each move pauses a
+            // task.
             let idle = self
                 .movable(from)
                 .map(|task| task.weight)

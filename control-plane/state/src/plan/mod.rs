@@ -86,9 +86,10 @@ pub struct Policy<'a> {
 /// How far above the mean a worker's load may be before tasks move off it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tolerance {
-    /// 20%, to start a rebalance.
+    /// 20%, the threshold for starting a rebalance.
     Wide,
-    /// 15%, to finish one, so that it does not end where noise could start the next.
+    /// 15%, the threshold for continuing a rebalance. It is lower so that a rebalance does not end at a load where
+    /// noise could start the next one.
     Narrow,
 }
 

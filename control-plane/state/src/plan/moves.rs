@@ -107,8 +107,9 @@ fn may_move(board: &Board<'_>, placed_unit: &PlacedUnit, from: usize, to: usize,
         && keeps_spread(board, placed_unit, from, to)
 }
 
-/// With several zones, an unassigned unit keeps the worker that was chosen for it. No budget limits how many of them
-/// would be reconsidered, and uneven zones would make each search slow.
+/// Whether all workers are in one zone. Only then may rebalancing change the worker that was chosen for an unassigned
+/// unit. With several zones that would be too slow: no budget limits the number of such changes, and uneven zones make
+/// each search slow.
 fn has_one_zone(board: &Board<'_>) -> bool {
     board.zones().count() == 1
 }

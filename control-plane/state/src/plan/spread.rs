@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use super::board::{Board, Kind, PlacedUnit};
 use crate::Revocation;
 
-/// Plans up to `budget` moves. `connectors` are the ranks of the connectors whose tasks are all on the board: the spread
-/// of one with tasks on a silent worker is unknown.
+/// Plans up to `budget` moves. `connectors` holds the ranks of the connectors whose tasks are all on the board. Other
+/// connectors are skipped, because the spread of a connector with tasks on an unresponsive worker is unknown.
 pub(super) fn spread(board: &mut Board<'_>, connectors: &[usize], budget: usize) -> Vec<Revocation> {
     let mut revocations = Vec::new();
     for &rank in connectors {

@@ -17,7 +17,7 @@ pub(super) struct UnitInventory<'a> {
     pub(super) unassigned: Vec<Wanted<'a>>,
     /// Units that are pinned to another worker than their holder.
     pub(super) pinned_elsewhere: Vec<Wanted<'a>>,
-    /// The ranks of the connectors with no task on a silent or draining worker.
+    /// The ranks of the connectors with no task on an unresponsive or draining worker.
     pub(super) complete: Vec<usize>,
     /// Units held by a worker that cannot run them.
     pub(super) misplaced: Vec<Wanted<'a>>,
@@ -109,7 +109,8 @@ impl<'a> Visit<'_, 'a> {
             Some(worker) => self.board.place(worker, wanted.placed_on(worker, Origin::Held)),
             None => {
                 self.is_complete &= wanted.task.is_none();
-                // The units of a worker that is not responding stay until it is removed.
+                // Move the unit only if its holder is live, and therefore draining. An unresponsive worker keeps its
+                // units until it is removed.
                 if self.live.contains(holder) {
                     survey.draining.push(wanted);
                 }

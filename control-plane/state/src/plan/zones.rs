@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::Worker;
 
-/// Without a zone label, all workers are in one zone. Otherwise the workers that lack the label form one zone.
+/// The workers' zones and the task counts in each. If no zone label is configured, all workers are in one zone.
+/// Otherwise the workers that lack the label form one zone.
 #[derive(Debug)]
 pub(super) struct Zones<'a> {
     names: Vec<&'a str>,

@@ -11,9 +11,9 @@ const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 const APICURIO: &str = "APICURIO_REGISTRY";
 const APICURIO_CONVERTER: &str = "io.apicurio.registry.utils.converter.AvroConverter";
 
-/// Each variable with its key and default. Both take precedence over the key's `CONNECT_*` variable, as in the image:
-/// `CONNECT_VALUE_CONVERTER` does not change the record format there, so it must not here. Of two variables for one
-/// key, the later one wins.
+/// Each variable with its worker key and default. As in the image, both the variable and its default take precedence
+/// over the key's `CONNECT_*` variable. For example, `CONNECT_VALUE_CONVERTER` does not change the record format in the
+/// image, so it must not change it here. If two variables set one key, the later entry wins.
 const NAMED: [(&str, &str, Option<&str>); 15] = [
     ("BOOTSTRAP_SERVERS", BOOTSTRAP_SERVERS, None),
     ("GROUP_ID", "group.id", Some("1")),
@@ -48,7 +48,8 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("status.storage.topic", "connect-status"),
 ];
 
-/// Adds to the `settings` from `CONNECT_*`. `with_links` has all variables, including those of linked containers.
+/// Adds this image's variables and defaults to the `settings` read from `CONNECT_*`. `with_links` has all variables,
+/// including those of linked containers.
 pub(super) fn complete(
     merged: &mut Merged,
     settings: &mut BTreeMap<String, Setting>,

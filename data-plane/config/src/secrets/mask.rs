@@ -12,7 +12,8 @@ use super::{DISTINCTIVE_BYTES, SecretScope};
 
 /// The minimum length of a masked secret. Shorter values, such as `true` or a port, occur in too many messages.
 pub(super) const SHORTEST_BYTES: usize = 6;
-/// Limits on the secrets that stay masked after their last use, because a stopped plugin's threads may still log.
+/// Limits on how many secrets stay masked after their last use. They stay masked because a stopped plugin's threads may
+/// still log them.
 const MAX_UNUSED: usize = 256;
 const MAX_UNUSED_BYTES: usize = 1024 * 1024;
 

@@ -33,7 +33,8 @@ pub(super) fn named_files(key: &str, value: &str) -> Vec<String> {
         let (location, query) = url.split_once('?').unwrap_or((url, ""));
         paths.extend(strip_scheme(location, "sqlite:"));
         let parameters = query.split('&').filter_map(|parameter| parameter.split_once('='));
-        // A driver decodes parameter names, so an encoded one could be any parameter.
+        // Treat a parameter with a URL-encoded name as a file, because the driver could decode the name to any
+        // parameter.
         let files = parameters.filter(|(name, value)| names_file(name, value) || name.contains(['%', '+']));
         paths.extend(files.map(|(_, path)| path));
     } else if key == target::URL {

@@ -53,7 +53,8 @@ impl Tenant {
             }),
         );
 
-        // A task chooses its plugin before references are resolved, so it could run another one than was checked.
+        // Reject config provider references in these keys. A task chooses its plugin before references are resolved, so
+        // it could run a different plugin from the one that was checked.
         for key in [CONNECTOR_CLASS, CONNECTOR_VERSION, JAVA_HOST] {
             let reason = || {
                 format!(
@@ -72,7 +73,8 @@ impl Tenant {
 
     fn connector_denial(&self, plugin: &InstalledPlugin, plugins: &InstalledPlugins) -> Option<String> {
         let class = plugin.class;
-        // Taps and offset requests do not know that a connector runs in Java, and find its native implementation.
+        // Also accept a native plugin whose Java counterpart is allowed. Taps and offset requests do not know that a
+        // connector runs in Java, so they find its native implementation.
         if plugin.is_hosted() || (self.allows_hosted(class) && find_hosted(plugins, class).is_ok()) {
             return self.hosted_denial(plugin);
         }

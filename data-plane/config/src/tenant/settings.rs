@@ -16,7 +16,7 @@ const WRITTEN_TOPICS: [&str; 7] = [
     "notification.sink.topic.name",
     "signal.kafka.topic",
 ];
-/// The keys that name a source's topic. A transform may replace it, so tasks check the final name.
+/// The keys that name a source's topic. A transform may replace the topic, so tasks check the final name.
 const SOURCE_TOPICS: [&str; 2] = ["topic", "kafka.topic"];
 const CLIENT_PREFIXES: [&str; 5] = [
     "producer.override.",
@@ -74,7 +74,8 @@ impl Tenant {
             .is_some_and(|list| !list.trim().is_empty());
         let access = match key {
             "topics" if is_sink => TopicAccess::Read,
-            // Unbalanced parentheses would escape from the group in which `narrow` puts the pattern.
+            // Reject a pattern that does not compile, because unbalanced parentheses would escape from the group in
+            // which `narrow` wraps it.
             "topics.regex" if is_sink => {
                 let error = Pattern::compile(value).err();
                 return error.iter().map(ToString::to_string).collect();
@@ -83,7 +84,8 @@ impl Tenant {
             _ if WRITTEN_TOPICS.contains(&key) => TopicAccess::Write,
             _ => return Vec::new(),
         };
-        // A name with a placeholder, such as `${connector}`, is checked when a task first writes to it.
+        // Skip names with a placeholder, such as `${connector}`. They are checked when a task first writes to the
+        // topic.
         let has_placeholder = |topic: &str| key.starts_with("reporter.") && topic.contains("${");
         let topics = items(value).filter(|topic| !has_placeholder(topic));
         topics
@@ -114,8 +116,8 @@ impl Tenant {
         })
     }
 
-    /// The consumer setting that a key of Debezium's `kafka` signal channel sets, unless it needs no check. A tenant that
-    /// may run the connector in Java is trusted with the connector's own clients.
+    /// Returns the consumer setting that a key of Debezium's `kafka` signal channel sets, or `None` if the key needs no
+    /// check. A tenant that may run the connector in Java is trusted with the connector's own clients.
     fn signal_client_setting<'k>(&self, key: &'k str, value: &str, config: &ConfigMap) -> Option<&'k str> {
         let setting = match key {
             "signal.kafka.groupId" => "group.id",

@@ -68,9 +68,11 @@ async fn choose(context: Context<'_>) -> Result<Validation, ValidationError> {
         }
         None => match context.validate().await? {
             native if native.infos.error_count == 0 || !native_only_keys(&context).is_empty() => Ok(native),
-            // The host is not allowed. Do not fall back to Java, which would connect anyway.
+            // Keep the native errors if a host is not on the allowlist. Falling back to Java would connect to that host
+            // anyway.
             native if native.infos.errors().any(names_host_list) => Ok(native),
-            // The JAR would accept the configuration, fail when it starts, and stay the implementation afterwards.
+            // Do not fall back to Java if prerequisites are missing. The JAR would accept the configuration, fail at
+            // startup, and remain the stored implementation.
             mut native if is_debezium(context.plugin) && lacks_prerequisites(&native.infos) => {
                 suggest_java(&mut native.infos, context.plugin);
                 Ok(native)
@@ -103,7 +105,8 @@ fn names_host_list(error: &str) -> bool {
     error.contains(ALLOWED_HOSTS) || error.contains(".allow.hosts")
 }
 
-/// Whether a native Debezium connector refuses a key at which it reports missing privileges, publications or brokers.
+/// Whether a native Debezium connector has an error on one of the keys that report missing privileges, publications or
+/// brokers.
 fn lacks_prerequisites(infos: &ConfigInfos) -> bool {
     const KEYS: [&str; 5] = [
         "database.user",
@@ -126,8 +129,8 @@ pub(super) fn check(report: &mut Report, context: &Context<'_>) {
     }
 }
 
-/// Requires `debezium.version` if `java.host=none` replaces the JAR of a release with another record format. Must be
-/// called after the connector's own keys have been checked.
+/// Requires `debezium.version` if `java.host=none` replaces a JAR whose release has a different record format from the
+/// native connector. Must be called after the connector's own keys have been checked.
 pub(super) fn check_debezium_version(report: &mut Report, context: &Context<'_>) {
     let is_forced = context.config.get(JAVA_HOST).map(str::trim) == Some(NO_JAVA);
     let Ok(jar) = find_hosted(context.plugins, context.plugin.class) else {
@@ -150,8 +153,8 @@ pub(super) fn check_debezium_version(report: &mut Report, context: &Context<'_>)
     }
 }
 
-/// Returns whether a Debezium connector that names no release runs in the installed JAR. That applies if the native
-/// default is another record format, and always in standalone mode, which cannot tell a new connector from an old one.
+/// Returns whether a Debezium connector that names no release runs in the installed JAR. It does if the native default
+/// has a different record format, and always in standalone mode, which cannot tell a new connector from an old one.
 /// `debezium.version` does not affect the JDBC sink, so a sink never names a release.
 fn keeps_debezium_jar(native: &Context<'_>, jar: &InstalledPlugin) -> bool {
     let is_sink = is_debezium(native.plugin) && native.plugin.kind() == PluginKind::Sink;
@@ -172,8 +175,9 @@ fn is_other_release(jar: &InstalledPlugin) -> bool {
     jar.implementation == Some(Implementation::Java) && release_of(jar.version) != Some(native)
 }
 
-/// Returns the keys whose blocking warnings do not fail validation. Standalone mode accepts all of them, because its files
-/// may have worked with an earlier release. No release has run a Debezium connector natively with such a key.
+/// Returns the keys whose blocking warnings do not fail validation. Standalone mode accepts all such keys, because its
+/// files may have worked with an earlier release. The exception is a native Debezium connector, because no release has
+/// run one with a blocking warning.
 pub(super) fn accepted_keys<'a>(context: &Context<'a>) -> &'a [String] {
     let is_native_debezium = is_debezium(context.plugin) && !context.plugin.is_hosted();
     if is_native_debezium && !context.worker.is_distributed() {
@@ -209,7 +213,8 @@ fn java_alternative<'a>(
 fn sets_java_only_key(native: &Context<'_>, java: &InstalledPlugin) -> bool {
     let own = native.plugin.config_def();
     let common = framework::keys(java.kind());
-    // The keys that a native Debezium connector ignores do not affect its records, and it reports those that it refuses.
+    // Count every key that a native Debezium connector recognizes as known. The keys that it ignores do not affect its
+    // records, and it reports the keys that it rejects.
     let is_listed = |name: &str| is_debezium(native.plugin) && own.knows(name);
     let is_known =
         |name: &str| is_listed(name) || own.keys().iter().chain(&common).any(|key| key.name == name);

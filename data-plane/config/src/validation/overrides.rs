@@ -78,7 +78,7 @@ pub(super) fn parts(
         .collect()
 }
 
-/// Reports forbidden overrides for a client that [`uses`] does not list. Such a client may still be created, without
+/// Reports forbidden overrides for a client that [`uses`] does not list. That client may still be created later without
 /// another policy check: a sink uses a producer for dead letters, and an admin client to alter its offsets.
 fn forbidden(client: Client, config: &ConfigMap, policy: &OverridePolicy) -> Part {
     let mut part = Part::default();
@@ -114,7 +114,8 @@ fn uses(client: Client, kind: PluginKind, config: &ConfigMap, worker: &WorkerDef
 }
 
 /// Returns a client's overrides without the prefix, in the order of Kafka Connect's `HashMap`. That map is copied from
-/// the whole configuration's map, whose order therefore decides within a hash bucket.
+/// the whole configuration's map, so keys in the same hash bucket keep the order that they have in the whole
+/// configuration's map.
 fn in_order(client: Client, config: &ConfigMap) -> Vec<(&str, Option<&str>)> {
     let whole = in_map_order(
         config.iter().collect(),

@@ -24,7 +24,8 @@ const WORKER_SELECTOR: &str = "worker.selector";
 pub(super) fn check(report: &mut Report, raw: &ConfigMap) {
     for key in keys().into_iter().filter(|key| raw.contains_key(&key.name)) {
         let found = evaluate(&key, raw);
-        // The control plane adds the behavior version, so it is present even if the user did not set it.
+        // List the behavior version only if it is invalid. The control plane adds it, so it is present even if the user
+        // did not set it.
         if key.name != BEHAVIOR_VERSION || !found.errors.is_empty() {
             report.put(Checked::new(key, found));
         }
@@ -155,7 +156,7 @@ fn rate_limit(name: &'static str, order: i32, title: &'static str) -> ConfigKey 
 
 fn debezium_version(name: &str, value: &ConfigValue) -> Result<(), String> {
     match value.to_text() {
-        // A config provider reference is checked by the plugins, once it is resolved.
+        // Accept a config provider reference here, because the plugins check the value once it is resolved.
         Some(text) if !text.is_empty() && !text.contains("${") && release_of(&text).is_none() => {
             Err(invalid(
                 name,

@@ -58,7 +58,7 @@ fn check_dead_letters(report: &mut Report, dead_letters: &str, topics: Option<&s
         );
     }
 
-    // An invalid pattern has already been reported.
+    // Ignore an invalid pattern here, because it has already been reported.
     let pattern = regex.and_then(|regex| Pattern::compile(regex.trim()).ok());
     if let Some(pattern) = pattern.filter(|pattern| pattern.is_full_match(dead_letters)) {
         report.add_error(

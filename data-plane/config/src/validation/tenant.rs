@@ -1,5 +1,5 @@
-//! Rejects a configuration that its tenant may not use or that writes code, before any plugin can connect or open a
-//! file for it.
+//! Rejects a configuration that its tenant may not use, or that would write code into a plugin folder. The check runs
+//! before any plugin can connect or open a file for the configuration.
 
 use towpath_connect::ConfigMap;
 

@@ -159,8 +159,8 @@ impl SettingsCheck<'_> {
         self.resolved.unwrap_or(self.raw)
     }
 
-    /// Checks the worker's converters that the connector uses. A warning that is due to the connector's behavior version
-    /// is the connector's own.
+    /// Checks the worker's converters that the connector uses. A warning that only the connector's behavior version
+    /// causes is attributed to the connector, not to the worker.
     fn inherited_converters(&self) -> Vec<Warning> {
         let (config, Some(worker)) = (self.config(), self.worker.config) else {
             return Vec::new();

@@ -27,7 +27,7 @@ pub(super) const MEMORY_BUDGET: &str = "worker.memory.budget.bytes";
 pub const SPILL_DIRECTORY: &str = "verify.spill.dir";
 /// The key for the size limit of the local log, which replaces Kafka for ordered copies.
 pub const LOG_MAX_BYTES: &str = "local.log.max.bytes";
-/// The smallest limit, which fits one record.
+/// The smallest allowed value of [`LOG_MAX_BYTES`], which fits one record.
 pub const MIN_LOG_BYTES: i64 = 1 << 20;
 pub(super) const OFFSETS_PREFIX: &str = "offset.storage.";
 pub(super) const OFFSETS_TOPIC: &str = "offset.storage.topic";
@@ -142,7 +142,7 @@ fn resources() -> [ConfigKey; 5] {
     ]
 }
 
-/// The Java plugin host reads these keys before the rest of the file is parsed.
+/// Defines the keys that the Java plugin host reads before the rest of the file is parsed.
 fn java() -> [ConfigKey; 6] {
     [
         ConfigKey::string("plugin.path")

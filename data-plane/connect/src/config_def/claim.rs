@@ -48,8 +48,9 @@ impl Claim {
         self
     }
 
-    /// Names the parts of the resource that the connector needs, such as the tables of a publication. An exclusive claim
-    /// then stands for removing all other parts, and does not conflict with a claim that needs none of those.
+    /// Names the parts of the resource that the connector needs, such as the tables of a publication. An exclusive
+    /// claim with parts means that the connector removes all other parts, so it does not conflict with a claim that
+    /// needs none of the removed parts.
     pub fn with_parts(mut self, parts: Vec<String>) -> Self {
         self.parts = parts;
         self

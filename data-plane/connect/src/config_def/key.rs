@@ -211,8 +211,8 @@ impl ConfigKey {
         self
     }
 
-    /// Declares that the key has no effect. `reason` becomes both its documentation and the warning for a user who
-    /// sets it, except to one of `equivalent_values`, which match what the plugin does anyway.
+    /// Declares that the key has no effect. `reason` becomes both its documentation and the warning for a user who sets
+    /// it. There is no warning for `equivalent_values`, which match what the plugin does anyway.
     pub fn without_effect(mut self, reason: &str, equivalent_values: &[&str]) -> Self {
         self.ignored = Some(UnsupportedKey::ignored(&self.name, reason).unless(equivalent_values));
         self.doc(format!("Has no effect: {reason}."))

@@ -38,8 +38,9 @@ impl ConfigWarning {
         }
     }
 
-    /// Marks the validation error that has this key and message as a login that a password may fix, so that
-    /// `kcctl replicate` retries with a local password. The mark itself is not displayed.
+    /// Creates a marker for the validation error that has this key and message. It identifies the error as a login
+    /// failure that a password may fix, so that `kcctl replicate` retries with a local password. The marker itself is
+    /// not displayed.
     pub fn needs_password(key: impl Into<String>, message: impl Into<String>) -> Self {
         Self {
             error_code: Some(ErrorCode::NeedsPassword),
@@ -47,7 +48,8 @@ impl ConfigWarning {
         }
     }
 
-    /// The code that this gives to the error with the same key and message. `None` for a warning that is displayed.
+    /// Returns the code that this marker gives to the validation error with the same key and message, or `None` for an
+    /// ordinary, displayed warning.
     pub fn error_code(&self) -> Option<&'static str> {
         self.error_code.map(ErrorCode::as_str)
     }

@@ -58,8 +58,8 @@ pub trait CopyExtension: Send + Sync {
 
 /// Returns what the validation of a sink is asked to check. It is empty unless the validation is for a pipeline.
 ///
-/// This is no hook of [`CopyExtension`], because only the configuration reaches a third party's target, or a sink that
-/// another connector wraps.
+/// This is not a hook of [`CopyExtension`], because a third party's target, or a sink that another connector wraps,
+/// receives only the configuration.
 pub fn target_check(config: &ConfigMap) -> TargetCheck {
     legacy_check::decode_check(|key| config.get(key))
 }

@@ -29,7 +29,7 @@ impl Decimal {
     /// Creates a decimal from the big-endian two's complement bytes of its unscaled value. An empty slice means zero.
     pub fn from_bytes(bytes: &[u8], scale: i32) -> Self {
         let unscaled = match bytes {
-            // Most numbers fit in 64 bits, which is much faster.
+            // Fast path: most numbers fit in 64 bits, and decoding them as an `i64` is much faster.
             [first, rest @ ..] if bytes.len() <= size_of::<i64>() => {
                 let append = |number: i64, byte: &u8| (number << 8) | i64::from(*byte);
                 rest.iter().fold(first.cast_signed().into(), append).into()

@@ -95,12 +95,13 @@ pub struct Schema {
     index_by_name: HashMap<Arc<str>, usize>,
     key_schema: Option<SchemaRef>,
     value_schema: Option<SchemaRef>,
-    /// The parsed parameter `scale`, which each decimal value needs.
+    /// The parsed `scale` parameter, cached because every decimal value needs it.
     scale: Option<i32>,
     json_fields: OnceLock<Box<[JsonField]>>,
 }
 
-/// Field metadata cached for the JSON writer, so that it rarely has to load the field's schema. For that writer only.
+/// Field metadata cached for the JSON writer, so that the writer rarely has to load the field's schema. No other code
+/// should use this.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct JsonField {
@@ -108,7 +109,7 @@ pub struct JsonField {
     pub name: [u8; 32],
     /// The length of that text, or 0 if the name is too long or needs escaping.
     pub name_length: u8,
-    /// The field's type, unless it has one of the logical types.
+    /// The field's type, or `None` if the field has one of the logical types.
     pub plain: Option<Type>,
     /// Whether the field is optional and has no default.
     pub keeps_null: bool,
@@ -173,7 +174,8 @@ impl Schema {
         self.index_by_name.get(name).map(|&index| &self.fields[index])
     }
 
-    /// Returns what `prepare` gave for each field on the first call. Only for Towpath's JSON writer.
+    /// Returns the cached JSON metadata of each field, which the first call computes with `prepare`. Only for Towpath's
+    /// JSON writer.
     #[doc(hidden)]
     #[inline]
     pub fn json_fields(&self, prepare: fn(&Field) -> JsonField) -> &[JsonField] {
@@ -245,7 +247,8 @@ fn plain(kind: Type, optional: bool) -> SchemaRef {
 }
 
 impl Schema {
-    /// NaN differs from itself, but a schema with that default must equal its copy, as in Java.
+    /// Returns whether the default value is NaN. NaN is not equal to itself, but a schema with a NaN default must still
+    /// equal its copy, as in Java.
     fn has_nan_default(&self) -> bool {
         match self.default {
             Some(Value::Float32(number)) => number.is_nan(),

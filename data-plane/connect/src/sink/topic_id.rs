@@ -1,11 +1,11 @@
 //! Compares a topic ID that was stored with an offset to the current one.
 
-/// Why a topic has another [ID](super::SinkTaskContext::topic_id) than before.
+/// Why a topic's [ID](super::SinkTaskContext::topic_id) has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicChange {
-    /// It was deleted and created again, so stored offsets mean nothing in it.
+    /// The topic was deleted and recreated, so the stored offsets no longer apply to it.
     Recreated,
-    /// It is in another Kafka cluster, which may be a mirror with the same offsets.
+    /// The topic is in another Kafka cluster, which may be a mirror with the same offsets.
     OtherCluster,
 }
 

@@ -34,7 +34,8 @@ fn split_enclosed<'a>(text: &'a str, open: &str, close: &str) -> Option<(&'a str
     text.strip_prefix(open)?.split_once(close)
 }
 
-/// Copies one character or escape sequence and returns the rest. Escapes those in `plain`, which are literals in Java.
+/// Copies one character or escape sequence and returns the rest of the text. Escapes the characters in `plain`, which
+/// are literals in Java.
 fn character<'a>(text: &'a str, plain: &str, out: &mut String) -> &'a str {
     let mut chars = text.chars();
     match chars.next() {

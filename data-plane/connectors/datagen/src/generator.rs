@@ -26,7 +26,7 @@ pub(crate) enum Rule {
         max_bytes: usize,
     },
     Odds(f64),
-    /// A random integer. For a logical type, it stands for days, milliseconds or the unscaled value.
+    /// A random integer. For a logical type, the integer is the days, the milliseconds or the unscaled value.
     Integer(Range<i128>),
     Float(Range<f64>),
     Counter(Counter),

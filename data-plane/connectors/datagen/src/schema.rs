@@ -11,7 +11,7 @@ use crate::annotations::{self, Annotations, PROPERTY};
 use crate::generator::{Generator, MAX_RECORD_BYTES, Rule};
 use crate::literal::{self, ENUM, UNION};
 
-/// The maximum nesting depth. It also rejects recursive types, which Connect schemas cannot express.
+/// The maximum nesting depth. The limit also rejects recursive types, which Connect schemas cannot express.
 const MAX_DEPTH: usize = 32;
 /// The size limit of a compiled schema. Named types are expanded at every use, so a short schema can become huge.
 const MAX_EXPANDED_BYTES: usize = 32 << 20;

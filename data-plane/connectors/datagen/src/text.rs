@@ -21,7 +21,7 @@ pub(crate) enum Text {
     Class(Vec<RangeInclusive<char>>),
     Repeat {
         count: Range<usize>,
-        /// Whether the pattern has no upper limit, in which case the `length` annotation may exceed `count`.
+        /// Whether the repetition has no upper limit, in which case the `length` annotation may exceed `count`.
         is_open: bool,
         part: Box<Text>,
     },

@@ -75,9 +75,8 @@ pub(crate) enum OnRejection {
     Ignore,
     Warn,
     Fail,
-    /// The user did not configure the setting. Acts like `Fail`, except that `errors.tolerance` decides if the
-    /// connector has a dead letter topic. That exception does not apply in `unusable_index`, which always fails the
-    /// task.
+    /// The user did not configure the setting. Acts like `Fail`, except that if the connector has a dead letter topic,
+    /// `errors.tolerance` decides. That exception does not apply in `unusable_index`, which always fails the task.
     Unset,
 }
 
@@ -98,7 +97,7 @@ pub(crate) struct Documents {
     pub(crate) keeps_timestamp: bool,
     /// How many times the search engine retries an update that conflicts with a concurrent one.
     pub(crate) retry_on_conflict: u8,
-    /// The value of the fields that an upsert omits.
+    /// The placeholder value. An upsert omits the fields that have this value.
     pub(crate) placeholder: Option<String>,
 }
 
@@ -151,7 +150,8 @@ impl Settings {
             },
             malformed: read::refused(config, &parsed, "behavior.on.malformed.documents"),
             conflict: match "behavior.on.version.conflict" {
-                // Confluent's default would skip the event, and the index would differ from its table.
+                // For change events, do not use Confluent's default. It would skip the event, and the index would
+                // differ from its table.
                 key if events.is_some() && !config.contains_key(key) => OnRejection::Unset,
                 key => read::refused(config, &parsed, key),
             },
@@ -188,8 +188,8 @@ pub(crate) fn validate(flavour: Flavour, def: &ConfigDef, config: &ConfigMap) ->
     results
 }
 
-/// Returns the names that a pipeline's check asks for, or else the topics listed in `topics`. The list is empty if topics
-/// are subscribed by pattern.
+/// Returns the target names that a pipeline's check asks for, or else the topics listed in `topics`. The list is empty
+/// if topics are subscribed by pattern.
 pub(crate) fn topics(config: &ConfigMap) -> Vec<String> {
     let names = towpath_connect::copy::target_check(config).target_names;
     if !names.is_empty() {

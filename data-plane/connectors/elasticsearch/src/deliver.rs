@@ -194,7 +194,8 @@ impl<'a> Delivery<'a> {
             429 | 502..=504 => Ok(Step::Again(RetryCause::Busy, problem())),
             _ if error.is_full_disk() => Ok(Step::Again(RetryCause::Busy, problem())),
             500..=599 => Ok(Step::Again(RetryCause::ServerError, problem())),
-            // The body is not a search engine error, so a proxy rejected the request regardless of its documents.
+            // Fail the task. The body is not a search engine error, so a proxy rejected the request regardless of its
+            // documents.
             400 if error.kind.is_empty() => Err(client::rejection_error("a bulk request", answer)),
             // A single bad entry can fail the whole request. Split the bulk so that the other entries are still
             // written.
@@ -216,7 +217,8 @@ impl<'a> Delivery<'a> {
                 continue;
             };
             let index = index.take();
-            // Usually the existing document is an earlier write of the same record.
+            // Assume that the entry is written, because the existing document is usually an earlier write of the same
+            // record.
             *verdict = Verdict::Written;
             candidates.push(Candidate { number, index });
         }

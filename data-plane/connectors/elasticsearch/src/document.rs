@@ -68,7 +68,7 @@ impl Writer {
         }
         match self.rules.null_values {
             NullValues::Ignore => Ok(true),
-            // Without a key there is no document to delete.
+            // Skip a tombstone without a key, because there is no document to delete.
             NullValues::Delete => Ok(record.record.key.is_null()),
             NullValues::Fail => Err(ConnectorError::data(
                 "the record has no value; set `behavior.on.null.values` to `delete` to delete the document of its key, or to `ignore`",

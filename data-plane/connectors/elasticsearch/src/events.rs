@@ -81,7 +81,7 @@ struct Change<'r> {
 }
 
 impl<'r> Change<'r> {
-    /// `key_order` has the index's [`Layout::key_types`].
+    /// Creates a change. `key_order` is the [`Layout::key_types`] of the index.
     fn new(
         record: &SinkRecord,
         layout: Arc<Layout>,
@@ -92,7 +92,8 @@ impl<'r> Change<'r> {
             id: row::id(&layout, &record.record.key, key_order)?,
             layout,
             row,
-            // A row that was read from the table is complete, even if a value looks like a placeholder.
+            // Ignore placeholders in a snapshot row (`op` is `r`), because it is complete even if a value looks like
+            // one.
             has_placeholders: row.is_some_and(row::has_placeholders)
                 && change_events::operation_code(&record.record) != Some("r"),
         })
@@ -200,7 +201,7 @@ impl Events {
     /// # Errors
     /// After a `Retriable` error, the next call continues where this one stopped.
     pub(crate) async fn put(&mut self, records: &[SinkRecord], output: &mut Output<'_>) -> Result<()> {
-        // The periodic check reports a failure.
+        // Ignore a failure here, because the periodic check reports it.
         let _unchecked = tokio::time::timeout(CHECK_TIMEOUT, self.indexes.check_before(records)).await;
         let mut done = 0;
         let outcome = self.apply(records, &mut done, output).await;
@@ -215,7 +216,7 @@ impl Events {
         outcome
     }
 
-    /// Sets `done` to the number of records that need not be applied again.
+    /// Applies the records, and sets `done` to the number of records that need not be applied again.
     async fn apply(
         &mut self,
         records: &[SinkRecord],
@@ -282,7 +283,7 @@ impl Events {
         !self.accepted.is_empty() && self.accepted.get(&partition_of(record)).is_some_and(is_up_to)
     }
 
-    /// Buffers the run and empties it. After a `Retriable` error, none of it is buffered.
+    /// Buffers the run's entries and empties the run. After a `Retriable` error, none of the entries is buffered.
     async fn write(&mut self, run: &mut Run<'_>, output: &mut Output<'_>) -> Result<()> {
         let Run { records, lookups } = std::mem::take(run);
         let mut stored = HashMap::new();
@@ -325,7 +326,8 @@ impl Events {
         Ok(())
     }
 
-    /// Appends a bulk entry. `stored` has the documents that placeholders of this run refer to, and is kept current.
+    /// Appends a bulk entry. `stored` holds the documents that this run's placeholders refer to, and is kept up to
+    /// date.
     fn append(
         &mut self,
         out: &mut Text,
@@ -373,7 +375,7 @@ fn partition_of(record: &SinkRecord) -> TopicPartition {
 /// Waits until every buffered entry is written.
 async fn flush(writer: &Writer) -> Result<()> {
     if writer.flush(Instant::now() + FLUSH_WAIT).await {
-        // A bulk that failed has left the buffer too.
+        // Check for errors, because a failed bulk also leaves the buffer.
         return writer.check();
     }
     writer.check()?;

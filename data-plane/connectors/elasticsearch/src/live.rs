@@ -125,7 +125,7 @@ fn version(answer: &HttpResponse, settings: &Settings) -> Result<(), ValidationE
     }
     let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     let version = &body["version"];
-    // Every OpenSearch release supports data streams.
+    // Skip the version check for OpenSearch, because every release supports data streams.
     if version["distribution"] == "opensearch" {
         return Ok(());
     }

@@ -119,7 +119,7 @@ impl Preparation {
         };
 
         let mut looked_up = self.admin.request(&look_up, &path, None).await?;
-        // The response to HEAD has no body, and so no reason.
+        // Repeat a denied HEAD request as GET, because the response to HEAD has no body that gives the reason.
         if look_up == Method::HEAD && matches!(looked_up.status, 401 | 403) {
             looked_up = self.admin.request(&Method::GET, &path, None).await?;
         }
@@ -190,7 +190,7 @@ fn accepted(answer: &HttpResponse, what: impl FnOnce() -> String) -> Result<(), 
     }
     let error = EngineError::from_body(&answer.body);
     match (answer.status, error.kind.as_str()) {
-        // Another task created it first.
+        // Treat this as success, because another task created it first.
         (400, "resource_already_exists_exception" | "index_already_exists_exception") => Ok(()),
         (400, "invalid_index_name_exception") => Err(PrepareError::InvalidName(error.to_string())),
         _ => Err(rejection_error(&what(), answer).into()),

@@ -120,7 +120,8 @@ impl SinkTask for ElasticsearchSinkTask {
 
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let task = self.started()?;
-        // With a note, the group's offset has only expired, and the runtime knows what was read.
+        // Skip the partitions that have a note. Their group offset has merely expired, and the runtime knows what was
+        // read.
         let mut new = partitions.to_vec();
         new.retain(|partition| task.needs_beginning && task.context.target_note(partition).is_none());
         if let Some(group) = task.context.consumer_group().filter(|_| !new.is_empty()) {
@@ -185,7 +186,8 @@ impl SinkTask for ElasticsearchSinkTask {
         };
         let events = task.events.as_ref();
         let delay = task.writer.stalls().finding().or_else(|| task.backpressure());
-        // While records are being retried, this would replace the runtime's finding for the error of `put`.
+        // Report the index check's finding only while idle. While records are being retried, it would replace the
+        // runtime's finding for the `put` error.
         let is_idle = task.last_records_at.elapsed() >= IDLE;
         let delay = delay.or_else(|| events.filter(|_| is_idle)?.check.finding());
         delay
@@ -211,7 +213,8 @@ impl SinkTask for ElasticsearchSinkTask {
 }
 
 impl Started {
-    /// Replaces the runtime's finding for the errors of `wait_for_room`, which would report an outage.
+    /// Returns a backpressure finding while the buffer is full. It replaces the runtime's finding for the errors of
+    /// `wait_for_room`, which would report an outage.
     fn backpressure(&self) -> Option<Finding> {
         let severity = if self.full_since?.elapsed() < DEGRADED_AFTER {
             Severity::Notice

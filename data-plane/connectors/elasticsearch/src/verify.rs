@@ -27,7 +27,7 @@ use crate::targets::Targets;
 /// The number of documents that one `_mget` reads. They may be large, so this bounds the response.
 const DOCUMENTS_PER_FETCH: usize = 100;
 
-/// A row's key is its document's ID, and its cells are the top-level fields.
+/// Reads an index's documents as rows. A row's key is its document's ID, and its cells are the top-level fields.
 #[derive(Debug)]
 pub(crate) struct Reader {
     admin: Admin,
@@ -199,7 +199,8 @@ fn check_settings(settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// An item that failed, for example because its shard is unavailable, says nothing about the document.
+/// Returns whether the document exists. Fails if the lookup failed, for example because a shard is unavailable, since
+/// that says nothing about the document.
 fn exists(index: &str, document: &Document) -> Result<bool> {
     match &document.error {
         None => Ok(document.found),
@@ -211,7 +212,8 @@ fn exists(index: &str, document: &Document) -> Result<bool> {
 }
 
 fn scanned_row(index: &str, hit: Hit) -> Result<TargetRow> {
-    // A lookup by ID would miss this document, or find another one with the same ID.
+    // Reject a document with custom routing, because a lookup by ID would miss it, or find another document with the
+    // same ID.
     if hit.routing.is_some_and(|routing| routing != hit.id) {
         return Err(unverifiable_index(
             index,

@@ -19,7 +19,8 @@ const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a renamed file stays open after its last line. Servers keep writing to it until all their processes have
 /// reopened the log.
 const ROTATED_FILE_TIMEOUT: Duration = Duration::from_secs(300);
-/// How long an open file must be gone and quiet before it counts as missing. A rotation replaces it sooner.
+/// How long an open file must be absent from its path, with no new data, before it counts as missing. A log rotation
+/// replaces the file sooner than this.
 const MISSING_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -171,7 +172,8 @@ impl Follower {
         Ok(())
     }
 
-    /// Reads more input and returns the number of bytes. Waits for an empty stream until `wait_until`.
+    /// Reads more input and returns the number of bytes. If the input is a stream with no data, waits until
+    /// `wait_until`.
     pub(crate) async fn read(&mut self, wait_until: Option<Instant>) -> io::Result<usize> {
         let Some(source) = &mut self.current else {
             return Ok(0);

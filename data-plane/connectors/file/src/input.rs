@@ -87,8 +87,8 @@ impl Input {
         Ok(Self::Stream(receiver))
     }
 
-    /// Passes the available bytes to the line splitter and returns their number. Waits for an empty stream until
-    /// `wait_until`.
+    /// Passes the available bytes to the line splitter and returns their number. If the input is a stream with no data,
+    /// waits until `wait_until`.
     pub(crate) async fn read_into(
         &mut self,
         lines: &mut Lines,

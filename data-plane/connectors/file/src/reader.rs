@@ -139,7 +139,7 @@ impl Reader {
                 break;
             }
             bytes_read += count;
-            // File reads never yield, so a long line would otherwise starve other tasks.
+            // Yield explicitly, because file reads never do, and a long line would otherwise starve other tasks.
             tokio::task::yield_now().await;
         }
 

@@ -109,7 +109,7 @@ impl SinkTask for FileStreamSinkTask {
             append_line(&mut writer.lines, &record.record.value);
             if writer.lines.len() >= WRITE_BLOCK {
                 writer.write().await?;
-                // File writes never yield, so a large batch would otherwise starve other tasks.
+                // Yield explicitly, because file writes never do, and a large batch would otherwise starve other tasks.
                 tokio::task::yield_now().await;
             }
         }
@@ -119,7 +119,8 @@ impl SinkTask for FileStreamSinkTask {
     }
 
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
-        // `put` leaves nothing buffered, and this connector does not promise an fsync.
+        // All delivered offsets are safe to commit, because `put` leaves nothing buffered and this connector does not
+        // promise an fsync.
         Ok(delivered.clone())
     }
 

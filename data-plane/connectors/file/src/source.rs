@@ -59,7 +59,7 @@ impl SourceConnector for FileStreamSourceConnector {
     }
 
     fn exactly_once_support(&self, config: &ConfigMap) -> Result<Option<ExactlyOnceSupport>> {
-        // No offsets are stored for standard input.
+        // Exactly-once requires a file, because no offsets are stored for standard input.
         let has_file = config.get(FILE).is_some_and(|file| !file.trim().is_empty());
         Ok(Some(if has_file {
             ExactlyOnceSupport::Supported

@@ -33,7 +33,7 @@ pub(crate) struct Request {
 pub(crate) enum RequestError {
     Status(Response),
     NoResponse(reqwest::Error),
-    /// The connection broke, and a request without records got no response either. Holds the latter's error.
+    /// The connection broke, and a probe request without records got no response either. Holds the probe's error.
     ProbeFailed(reqwest::Error),
     NoToken(String),
 }
@@ -61,7 +61,8 @@ impl RequestError {
                 300..=399 | 407 | 408 | 415 | 429 | 501..=505 => true,
                 _ => false,
             },
-            // Only connection failures affect all records. A sent request may get no response because of its record.
+            // Only a failure to connect affects all records. If the request was sent, its own record may be the reason
+            // why no response came.
             Self::NoResponse(cause) => cause.is_connect(),
             Self::ProbeFailed(_) | Self::NoToken(_) => true,
         }
@@ -115,7 +116,8 @@ impl Endpoint {
         if let Some(oauth) = &self.oauth
             && oauth.renews_token_after(response.status)
         {
-            // A token can be revoked before it expires. Replacing it does not count as a retry.
+            // Get a new token and resend, because a token can be revoked before it expires. This does not count as a
+            // retry.
             oauth.forget_token().await;
             response = self.exchange(request).await?;
         }
@@ -126,9 +128,10 @@ impl Endpoint {
         }
     }
 
-    /// Makes the attempt after which the records may be skipped. With TLS 1.3, a server rejects a client certificate
-    /// while the client is already writing, and a failed write hides the server's alert. So if an HTTPS connection
-    /// breaks, the records are blamed only if the server responds, with any status, to a request without them.
+    /// Makes the final attempt, after which the records may be skipped. If an HTTPS connection breaks, the records are
+    /// blamed only if the server responds, with any status, to a request without them. The reason is that with TLS 1.3
+    /// a server rejects a client certificate while the client is already writing, and the failed write hides the
+    /// server's alert.
     pub(crate) async fn send_last(&self, request: &Request) -> Result<Response, RequestError> {
         let outcome = self.send(request).await;
         let url = &request.target.url;

@@ -28,7 +28,7 @@ pub fn plugins() -> Vec<Plugin> {
     vec![
         Plugin {
             class: "io.confluent.connect.http.HttpSinkConnector",
-            // Aiven's class has the same short names. These aliases resolve them to Confluent's.
+            // Aiven's class has the same short names. These aliases make the short names resolve to Confluent's class.
             aliases: &["HttpSinkConnector", "HttpSink"],
             version: env!("CARGO_PKG_VERSION"),
             config_def: || Flavour::Confluent.keys(),

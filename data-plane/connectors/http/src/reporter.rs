@@ -40,7 +40,8 @@ pub(crate) struct Reporter {
     adds_http_details: bool,
     skips_errors: bool,
     logs_skipped: bool,
-    /// Whether errors include the response body. Bodies often echo the record, so the user must allow records in logs.
+    /// Whether errors include the response body. Bodies often echo the record, so this is true only if the user allows
+    /// records in logs.
     shows_responses: bool,
 }
 
@@ -127,7 +128,8 @@ impl Reporter {
             place.offset, place.topic, place.partition
         );
 
-        // A data error causes no automatic restart, which would only send the rejected request again.
+        // Classify an invalid request as a data error, which causes no automatic restart. A restart would only send the
+        // rejected request again.
         let is_invalid = attempt
             .response
             .is_some_and(|response| INVALID_REQUEST.contains(&response.status.as_u16()));

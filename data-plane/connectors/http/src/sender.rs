@@ -21,13 +21,15 @@ use crate::message::Message;
 use crate::reporter::{Attempt, Origin};
 use crate::settings::Settings;
 
-/// The length of a turn (one call to `work`), which then waits up to as long again for the last response. Turns are
-/// short because the runtime must regain control to stay in the consumer group, commit offsets and stop the task.
+/// The length of a turn (one call to `work`). After this time, the call waits up to the same time again for the last
+/// response. Turns are short because the runtime must regain control to stay in the consumer group, commit offsets and
+/// stop the task.
 const TURN: Duration = Duration::from_secs(1);
 /// The task pauses consumption if this many records or bytes are still queued after a call to `work`.
 const FULL_RECORDS: usize = 500;
 const FULL_BYTES: usize = 8 << 20;
-/// How long a request may lack a response before that is reported. Its timeout is 30 seconds by default.
+/// How long a request may go unanswered before a finding reports it. The request's own timeout is 30 seconds by
+/// default.
 const REPORTED_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Sender {
@@ -39,7 +41,8 @@ pub(crate) struct Sender {
     latency: Duration,
 }
 
-/// Which requests a turn may start, unless the connector is paused. It always waits for the one in flight.
+/// Which requests a turn may start, unless the connector is paused. A turn always waits for the request that is already
+/// in flight.
 #[derive(Clone, Copy)]
 pub(crate) enum NewRequests {
     Any,
@@ -109,8 +112,8 @@ impl Sender {
         ))
     }
 
-    /// Reports a first attempt that has no response yet, from a server that may only be slow. Once an attempt has
-    /// failed, `put` returns its error instead.
+    /// Returns a finding if a request's first attempt has no response yet; the server may just be slow. Once an attempt
+    /// has failed, `put` returns that attempt's error instead.
     pub(crate) fn unanswered(&self) -> Option<Finding> {
         let is_waiting =
             |batch: &&Batch| batch.last_failure.is_none() && batch.due_at.elapsed() >= REPORTED_WAIT;

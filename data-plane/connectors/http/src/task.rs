@@ -18,7 +18,8 @@ use crate::settings::Settings;
 
 /// How long the runtime may wait for new records before it calls `put` again, while the queue is not empty.
 const LINGER: Duration = Duration::from_millis(1);
-/// How often a task with a full queue requests a commit. It reads nothing meanwhile, so only its commits show progress.
+/// How often a task with a full queue requests a commit. The task consumes nothing while its queue is full, so only its
+/// commits show progress.
 const PAUSED_COMMIT_INTERVAL: Duration = Duration::from_secs(4);
 
 pub(crate) struct HttpSinkTask {
@@ -99,7 +100,8 @@ impl SinkTask for HttpSinkTask {
 
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
         let task = self.running();
-        // The partitions may be closed next. Their new task would repeat a request that is still in flight then.
+        // Start only requests that should finish within this turn. The partitions may be closed next, and their new
+        // task would repeat any request that is still in flight.
         task.work(NewRequests::WithinTurn).await;
         let mut done = delivered.clone();
         for place in task.sender.pending() {

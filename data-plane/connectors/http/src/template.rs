@@ -84,8 +84,8 @@ impl UrlTemplate {
         http_url(&url).map_err(|rest| ConnectorError::data(format!("the URL for this record {rest}")))
     }
 
-    /// Like [`Self::fill`], but appends the key to the path if the URL has no `${key}`. The URL would otherwise address
-    /// the whole collection.
+    /// Like [`Self::fill`], but appends the key to the path if the URL has no `${key}`. Without the key, the URL would
+    /// address the whole collection.
     pub(crate) fn fill_with_key(&self, record: &ConnectRecord) -> Result<Url> {
         let url = self.fill(record)?;
         if self.0.parts.iter().any(|(name, _)| name == "key") {

@@ -23,8 +23,8 @@ const MAX_RECHECK: Duration = Duration::from_secs(1);
 const OVERDUE_RECHECK: Duration = Duration::from_secs(5);
 /// After waiting this long, the rows that are older than all open transactions are read separately.
 const READ_PART_AFTER: Duration = Duration::from_secs(1);
-/// How long a transaction that has taken an ID may stay invisible: until a PostgreSQL standby learns of it, or until
-/// its MySQL statement writes the row.
+/// How long a transaction that has taken an ID may stay invisible to the check for open transactions. It is invisible
+/// until a PostgreSQL standby learns of it, or until its MySQL statement writes the row.
 const VISIBILITY_DELAY: Duration = Duration::from_millis(500);
 
 /// Describes the rows that the next read would cover in a timestamp mode.
@@ -74,7 +74,7 @@ impl Upcoming {
 pub(crate) struct Ahead {
     /// The largest committed ID; `None` in the timestamp modes.
     pub(crate) last: Option<i64>,
-    /// The transactions or rows that may still add to the range, by a name that is the same in every check.
+    /// The transactions or rows that may still add to the range, keyed by a name that is stable across checks.
     pub(crate) open: BTreeMap<String, Open>,
     pub(crate) coverage: Coverage,
     /// How far a standby's data is behind its clock.
@@ -90,19 +90,22 @@ pub(crate) enum Open {
     Row,
     /// A transaction that may have rows anywhere in the range.
     Writer,
-    /// A transaction that may give rows its start time, as PostgreSQL's `now()` does. The server may hide its age.
+    /// A transaction that may use its start time as the timestamp of its rows, as PostgreSQL's `now()` does. `age` is
+    /// `None` if the server hides it.
     Started { age: Option<Duration> },
 }
 
 /// What [`Ahead::open`] lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Coverage {
-    /// Everything that can add rows to the range. An entry that only a later check lists belongs to a later range.
+    /// Everything that can add rows to the range. An entry that first appears in a later check belongs to a later
+    /// range.
     #[default]
     Complete,
     /// Like `Complete`, but an entry may appear up to [`VISIBILITY_DELAY`] late.
     Delayed,
-    /// The rows that are uncommitted in the range now. The same range is checked until it has none.
+    /// The rows in the range that are uncommitted now. The same range is checked repeatedly until it has no uncommitted
+    /// rows.
     Range,
 }
 
@@ -153,8 +156,8 @@ impl Held {
         }
     }
 
-    /// The time before which no open transaction can add rows. A transaction that is older than `max_wait` does not
-    /// count, so that is the age to assume if it is hidden.
+    /// Returns the time before which no open transaction can add rows. If the server hides a transaction's age,
+    /// `max_wait` is assumed, because older transactions are ignored anyway.
     fn safe_before(&self, max_wait: Duration) -> Option<Moment> {
         let bounds = self.open.values().map(|open| match open {
             Open::Started { age } => Some(self.range.before.minus(age.unwrap_or(max_wait))),
@@ -180,7 +183,8 @@ pub(crate) struct Fence {
     held: Option<Held>,
     /// Transactions for which the wait has timed out.
     given_up: BTreeMap<String, Open>,
-    /// Describes the last timeout. It is kept after the transaction ends, because the commit is what loses the rows.
+    /// Describes the last timeout. It is kept after the transaction ends, because the skipped rows are lost only when
+    /// that transaction commits.
     last_timeout: Option<String>,
 }
 
@@ -197,7 +201,7 @@ impl Fence {
         self.held.is_some()
     }
 
-    /// The range to ask the database about, if `newest` has all rows that have not been read.
+    /// Returns the range to ask the database about. `newest` is the range of all rows that have not been read.
     pub(crate) fn range_to_check(&self, newest: Range) -> Range {
         match &self.held {
             Some(held) if held.coverage == Coverage::Range => held.range,
@@ -221,7 +225,8 @@ impl Fence {
     ) -> Verdict {
         self.given_up.retain(|name, _| ahead.open.contains_key(name));
         ahead.open.retain(|name, _| !self.given_up.contains_key(name));
-        // Otherwise each restart of the task would wait again for a session that has been idle for days.
+        // Give up at once on transactions older than `max_wait`. Otherwise each restart of the task would wait again
+        // for a session that has been idle for days.
         let is_too_old = |open: &Open| matches!(open, Open::Started { age: Some(age) } if *age >= max_wait);
         let too_old = ahead.open.extract_if(.., |_, open| is_too_old(open)).collect();
         self.give_up(too_old, source);
@@ -237,7 +242,8 @@ impl Fence {
         let waited = held.since.elapsed();
         if (held.open.is_empty() && held.coverage != Coverage::Delayed) || waited >= max_wait {
             self.give_up(held.open, source);
-            // The last check may end earlier, before a row that has appeared in the held range.
+            // Use the lower of the two upper bounds, because the latest check may end earlier, before a row that has
+            // appeared in the held range.
             let up_to = held.range.up_to.min(range.up_to);
             let range = Range { up_to, ..held.range };
             return if held.has_more {

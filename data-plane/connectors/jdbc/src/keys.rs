@@ -66,7 +66,7 @@ pub(crate) const TABLES: &str = "tables";
 pub(crate) const TABLES_FETCHED: &str = "tables.fetched";
 /// The entries of the include list that match no table, as text for the user. Absent if there are none.
 pub(crate) const TABLES_MISSING: &str = "tables.missing";
-/// The key that has the entries of [`TABLES_MISSING`].
+/// The name of the configuration key that lists the entries in [`TABLES_MISSING`].
 pub(crate) const TABLES_MISSING_KEY: &str = "tables.missing.key";
 
 /// Table discovery keys. Tasks do not need them, since they receive the discovered tables.

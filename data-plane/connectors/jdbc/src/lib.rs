@@ -53,7 +53,7 @@ fn sources() -> Vec<Plugin> {
     vec![
         Plugin {
             class: "io.confluent.connect.jdbc.JdbcSourceConnector",
-            // Aiven's class has the same short names. These aliases resolve them to Confluent's.
+            // Aiven's class has the same short names. These aliases make the short names resolve to Confluent's class.
             aliases: &["JdbcSourceConnector", "JdbcSource"],
             version: env!("CARGO_PKG_VERSION"),
             config_def: || keys::definition(Flavour::Confluent),

@@ -21,9 +21,11 @@ use crate::table::{TableId, find_duplicate_name};
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The retry interval until the first table listing succeeds.
 const FIRST_LIST_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval while a table is missing or the listing fails, so that the finding clears soon after its fix.
+/// The polling interval while a table is missing or the listing fails. It is short so that the finding clears soon
+/// after the problem is fixed.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// The search for a missing table pauses for at least this multiple of its duration, which limits the database's load.
+/// After a search for a missing table, the monitor pauses for at least this multiple of the search's duration, to limit
+/// the load on the database.
 const PAUSE_FACTOR: u32 = 10;
 /// The maximum number of table names in a warning.
 const MAX_NAMES: usize = 20;
@@ -37,8 +39,8 @@ pub(crate) struct Listed {
 }
 
 impl Listed {
-    /// The missing entries that degrade the connector. A pattern may be meant for future tables, so it counts only if
-    /// there is no table at all.
+    /// Returns the missing entries that make the connector degraded. A pattern may be meant for future tables, so it
+    /// counts only if there is no table at all.
     pub(crate) fn missing_inputs(&self) -> impl Iterator<Item = &String> {
         self.missing.iter().filter(|entry| self.is_required(entry))
     }
@@ -172,7 +174,7 @@ impl Monitor {
         if let Some((since, error)) = &self.failure
             && since.elapsed() >= RECHECK_INTERVAL
         {
-            // Without a first list, no task has anything to read.
+            // Report `Failing` if no listing has succeeded yet, because no task has anything to read then.
             let severity = if listed.is_some() {
                 Severity::Degraded
             } else {

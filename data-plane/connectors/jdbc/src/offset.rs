@@ -69,8 +69,8 @@ pub(crate) struct Advance {
 }
 
 impl Advance {
-    /// With `conservative`, the offset advances to a timestamp only at the last row that has it, so a restart between
-    /// rows with the same timestamp loses none of them.
+    /// Starts at the position `start`. With `conservative`, the offset advances to a timestamp only at the last row
+    /// that has it, so a restart between rows with the same timestamp loses none of them.
     pub(crate) fn new(start: Position, conservative: bool) -> Self {
         Self {
             complete: start,

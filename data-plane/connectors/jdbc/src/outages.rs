@@ -10,7 +10,7 @@ use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, Finding, FindingKind, Severity};
 use towpath_sql_client::error::{DbError, Remedy};
 
-/// A table that is unreadable for a shorter time gives no finding.
+/// How long a table must be unreadable before it gets a finding.
 const REPORT_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of tables that have a notice.
 const MAX_NOTICES: usize = 5;
@@ -90,7 +90,7 @@ impl Outages {
             .with_key("open.transactions.wait.ms")
         });
 
-        // The cluster must learn of every loss.
+        // Exempt losses from the limit on findings, because the cluster must learn of every loss.
         let (losses, unread): (Vec<_>, Vec<_>) = state
             .unread
             .values()

@@ -67,7 +67,7 @@ impl PostgresSession {
             .db
             .followed_by(self.db.client().query_typed_raw(&sql, binds), commit);
 
-        // The guard can terminate the read at any row.
+        // Enable look-ahead, because the guard can terminate the read at any row.
         sink.enable_look_ahead();
         let is_resumable = sink.is_resumable();
         let is_blocking = AtomicBool::new(false);

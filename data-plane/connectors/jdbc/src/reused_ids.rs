@@ -1,5 +1,6 @@
 //! Detects rows that `incrementing` mode skips because their table reuses IDs, as after `TRUNCATE … RESTART IDENTITY`.
-//! Deleting rows can lower the largest ID up to the offset, but only a new row can raise it.
+//! Detection watches the largest ID at or below the offset: deleting rows can lower it, but only a new row can raise
+//! it.
 
 use tokio::time::Instant;
 use towpath_connect::error::Chain;
@@ -11,7 +12,7 @@ use crate::settings::Settings;
 use crate::statement;
 use crate::table::TableId;
 
-/// A check is followed by a pause of this many times its duration. Without an index, it scans the table.
+/// The pause after a check, as a multiple of the check's duration. Without an index, a check scans the table.
 const PAUSE_FACTOR: u32 = 20;
 
 const FIX: &str = "to read the table again, stop the connector, lower the table's offset with `kcctl patch offsets` \
@@ -77,7 +78,7 @@ impl ReusedIds {
         offset: i64,
     ) -> Vec<Finding> {
         let started = Instant::now();
-        // The reads since the last check may have passed reused IDs, so compare at that check's offset.
+        // Compare at the last check's offset, because the reads since then may have moved past reused IDs.
         let compared = self.last.map_or(offset, |last| last.offset);
         let sampled = sample(session, settings, table, column, compared).await;
         self.due = Some(Instant::now() + started.elapsed() * PAUSE_FACTOR);

@@ -2,7 +2,7 @@
 //! `poll` through a bounded channel, so a slow consumer applies backpressure to the database.
 //!
 //! If the channel stays full, the read ends at the next change of position, from which a later read continues without
-//! losing or repeating a row. The batches up to there are its backlog.
+//! losing or repeating a row. The unsent batches up to that position are the read's *backlog*.
 
 mod marks;
 pub(crate) mod temporal;
@@ -32,9 +32,11 @@ pub(crate) type Delivery = Result<Vec<SourceRecord>, ConnectorError>;
 
 /// The maximum bytes of text and binary values in a batch, so that very large rows do not exhaust memory.
 const BATCH_MAX_BYTES: usize = 1 << 20;
-/// How long a read waits for `poll`. The application's DDL, and its queries behind that, may be waiting too.
+/// The minimum time that a read waits for `poll` before it ends early. The read may be blocking the application's DDL,
+/// and the queries queued behind that DDL.
 const MIN_STALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Limits the memory for rows that share a position. Beyond it, the read stays open.
+/// The maximum number of backlog batches, which limits the memory for rows that share a position. Beyond this limit,
+/// the read stays open and waits for `poll`.
 const MAX_BACKLOG_BATCHES: usize = 32;
 
 /// A row in the database client's representation. Call `moment` before `value`, which may take each value only once.
@@ -101,7 +103,8 @@ pub(crate) struct RowSink {
     backlog: VecDeque<Vec<SourceRecord>>,
     last_row: Position,
     started: Instant,
-    /// The time until the first batch. A read continues for at least as long, so that it does not keep repeating a sort.
+    /// The time that the first batch took to arrive. The read continues for at least that long again, so that it does
+    /// not keep repeating a slow sort.
     startup: Option<Duration>,
     must_end: bool,
     /// The timestamp of the latest row, even if that row could not be converted.
@@ -365,7 +368,7 @@ impl RowSink {
         self.backlog.push_back(records);
         while !self.backlog.is_empty() {
             let limit = match self.backlog.len() {
-                // `bulk` mode has no position to continue from.
+                // Wait indefinitely if the backlog is full, or in `bulk` mode, which has no position to continue from.
                 count if end.is_none() || count > MAX_BACKLOG_BATCHES => Duration::MAX,
                 1 => startup.max(MIN_STALL_TIMEOUT),
                 _ => Duration::ZERO,

@@ -214,7 +214,8 @@ fn read_rows(
     let failed = |error| while_running(error, display_url);
     define_moments(db, *sink.temporal(), precision).map_err(failed)?;
     let mut prepared = db.prepare(&statement.sql).map_err(failed)?;
-    // `VACUUM INTO` would create a file anywhere, such as in a plugin folder.
+    // Reject a statement without result columns, because `VACUUM INTO` could create a file anywhere, such as in a
+    // plugin folder.
     if prepared.column_count() == 0 {
         return Err(DbError::Setting(
             "`query` has no result columns; use a statement that returns rows, such as SELECT".to_owned(),
@@ -315,7 +316,8 @@ impl Session for SqliteSession {
         if let Progress::Busy(handle) = std::mem::replace(&mut *lock(&self.progress), Progress::Closed) {
             handle.interrupt();
         }
-        // Dropping the last reference closes the file, which may block on a WAL checkpoint.
+        // Drop the file on a blocking thread, because dropping the last reference closes it, which may block on a WAL
+        // checkpoint.
         let file = self.file;
         self.work.spawn_blocking(move || drop(file));
         finish(self.work, &self.display_url).await;

@@ -79,7 +79,7 @@ impl SourceTask for JdbcSourceTask {
         self.linger = settings.limits.linger;
         let tables = tables(&settings, config)?;
         let has_nothing = settings.query.is_none() && tables.is_empty();
-        // Every task has the same missing entries, so one report is enough.
+        // Report missing tables only from task 0, because every task has the same list.
         self.missing_tables = missing_tables(config, has_nothing).filter(|_| context.task() == 0);
 
         if has_nothing {
@@ -146,7 +146,8 @@ impl SourceTask for JdbcSourceTask {
             .run
             .send_if_modified(|known| std::mem::replace(known, run) != run);
 
-        // Rows from other tables must not hide that a table is unreadable.
+        // Report an outage after a poll that returned rows, so that rows from other tables do not hide an unreadable
+        // table.
         if std::mem::take(&mut running.gave_rows)
             && let Some(outage) = running.outages.error()
         {
@@ -208,7 +209,8 @@ impl SourceTask for JdbcSourceTask {
 
 impl Running {
     fn activity(&self) -> SourceActivity {
-        // Read before the channel, because the reader sends its last batch before it changes its state.
+        // Read the reader's state before checking the channel, because the reader sends its last batch before it
+        // changes its state.
         let state = *self.reader_state.borrow();
         let current = *self.run.borrow();
         let is_drained = self.deliveries.is_empty();

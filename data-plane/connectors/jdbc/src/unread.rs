@@ -9,9 +9,10 @@ use towpath_sql_client::error::DbError;
 
 use crate::settings::Settings;
 
-/// The pause between searches that find nothing. Without an index, each scans the table.
+/// The pause between searches for unread rows that find nothing. Without an index, each search scans the table.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// With a finding, the pause is at most this many poll intervals, so that a correction clears it sooner.
+/// The maximum pause, in poll intervals, after a search that found unread rows, so that a correction clears the finding
+/// sooner.
 const POLLS_PER_SEARCH: u32 = 20;
 /// How far ahead a timestamp must be to count as in the future. This is more than the clock skew of an application
 /// server, and less than the difference between any two time zones.

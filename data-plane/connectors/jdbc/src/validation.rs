@@ -31,7 +31,8 @@ pub(crate) async fn validate(
     late_commit_warning(&Settings::parse(flavour, config).ok()?, is_replica)
 }
 
-/// Warns if the server does not show every transaction that can commit rows before those that were read.
+/// Warns if the server hides some of the open transactions that could later commit rows before the position already
+/// read.
 fn late_commit_warning(settings: &Settings, is_replica: bool) -> Option<ConfigWarning> {
     let progress = &settings.progress;
     let lacks_delay = progress.mode.uses_timestamp() && progress.delay.is_zero();
@@ -85,7 +86,7 @@ async fn check_database(
     results: &mut [KeyResult],
 ) -> Option<bool> {
     let mut connection = connection(parsed, config)?;
-    // The level is a session setting, which would stay on a pooler's connection.
+    // Do not set the isolation level, because it is a session setting that would stay on a pooler's connection.
     connection.isolation = Isolation::Default;
     let query = settings::query(parsed);
 
@@ -105,7 +106,8 @@ async fn check_database(
             None => Ok(()),
         };
 
-        // A server that is only wire-compatible may be unable to answer, which must not reject the configuration.
+        // Ignore an error, because a server that is only wire-compatible may be unable to answer, and that must not
+        // reject the configuration.
         let is_replica = session.is_replica().await.unwrap_or(false);
         session.close().await;
         answer.map(|()| is_replica)

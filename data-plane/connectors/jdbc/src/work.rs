@@ -42,7 +42,8 @@ pub(crate) struct Reading {
     /// The cursor columns, once they have been resolved.
     cursor: Option<Cursor>,
     planner: Planner,
-    /// The range of the last read, if a `LIMIT` may have ended it early. Its rest needs no check for open transactions.
+    /// The range of the last read, if a `LIMIT` may have ended it early. The rest of this range needs no check for open
+    /// transactions.
     unfinished: Option<Range>,
     reused_ids: ReusedIds,
     /// When the next search for unread rows is due; `None` before the first.
@@ -87,7 +88,8 @@ pub(crate) struct Work {
     pub(crate) out: mpsc::Sender<Delivery>,
     /// The last batches of a stalled read, which the table's position already includes.
     backlog: VecDeque<Vec<SourceRecord>>,
-    /// Each offset is followed by an empty batch in `out`, which orders it before the rows of its table.
+    /// The channel for start offsets. Each offset is followed by an empty batch in `out`, which orders it before the
+    /// rows of its table.
     start_offsets: mpsc::Sender<StartOffset>,
     pub(crate) outages: Outages,
     /// The run in progress.
@@ -171,7 +173,8 @@ impl Work {
                     self.warn_of_unchecked_transactions(index, error);
                 }
                 Plan::Wait(time) => return Ok(Some(time)),
-                // A timestamp column of the wrong type may never match a row.
+                // Check the column types even though there is nothing to read, because a timestamp column of the wrong
+                // type may never match a row.
                 Plan::Nothing
                     if !cursor.timestamps.is_empty() && self.readings[index].search_due.is_none() =>
                 {
@@ -183,7 +186,7 @@ impl Work {
 
         self.report_unread(session, index, &cursor).await;
         self.report_reused_ids(session, index, &cursor).await;
-        // Outside of a run, a limit is meant to pace the reads.
+        // Continue a limited read at once only during a run. Outside of a run, a limit is meant to pace the reads.
         has_more |= self.run.is_some() && self.readings[index].unfinished.is_some();
         Ok(has_more.then_some(Duration::ZERO))
     }
@@ -241,7 +244,8 @@ impl Work {
         let Err(error @ DbError::Statement(_)) = result else {
             return result;
         };
-        // An unsuitable cursor column is a likely cause, and has a more specific error.
+        // Check the cursor columns, because an unsuitable one is a likely cause of the failure and gives a more
+        // specific error.
         match self.check_columns(session, index, cursor).await {
             Err(better @ DbError::Setting(_)) => Err(better),
             _ => Err(error),
@@ -265,8 +269,8 @@ impl Work {
         }
     }
 
-    /// Reports the rows that a timestamp mode does not read. An error is a finding, because the read has succeeded. The
-    /// next turn checks the connection.
+    /// Reports the rows that a timestamp mode does not read. An error here becomes a finding, because the read itself
+    /// has succeeded. The next read checks the connection.
     async fn report_unread(&mut self, session: &mut dyn Session, index: usize, cursor: &Cursor) {
         let is_recent = self.readings[index]
             .search_due

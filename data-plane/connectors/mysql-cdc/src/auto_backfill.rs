@@ -1,4 +1,5 @@
-//! Decides for `auto.backfill` which tables have to be read again, from statements and the definitions around them.
+//! Decides which tables `auto.backfill` has to read again, from the binlog's statements and the table definitions
+//! before and after them.
 //!
 //! Every decision depends only on the binlog and on state in the offset, so a restart from an earlier offset repeats it.
 //! Table names are those of the catalog, which are in lower case if the server ignores case.
@@ -69,7 +70,7 @@ impl<'a> Planner<'a> {
     /// The captured tables that have a definition.
     fn tables(&self) -> Vec<&'a TableId> {
         let tables = self.catalog.tables();
-        // The filters apply to the definition's spelling.
+        // Apply the filters to the name as the definition spells it, not to the catalog's key.
         let known = tables.filter(|(_, known)| {
             matches!(known, Known::Table(table) if self.settings.backfills_automatically(&table.id))
         });
@@ -129,8 +130,8 @@ impl<'a> Planner<'a> {
         tables
     }
 
-    /// Call this when a snapshot has taken a new position. Returns the tables that need a truncate event before the
-    /// snapshot's rows, because an earlier attempt may have published rows that were deleted before this position.
+    /// Resets the state after a snapshot has taken a new position. Returns the tables that need a truncate event before
+    /// the snapshot's rows, because an earlier attempt may have published rows that were deleted before this position.
     pub(crate) fn start_over(&mut self, reads_rows: bool) -> Vec<Captured> {
         let is_first = !self.records.published.has_baseline();
         self.records.published.retain(&[]);
@@ -176,7 +177,7 @@ impl<'a> Planner<'a> {
         let names: BTreeSet<_> = tables.iter().map(ToString::to_string).collect();
 
         self.forget_where(|name| {
-            // Both parts of a name can contain dots.
+            // Try splitting the name at every dot, because both the database and the table name can contain dots.
             !names.contains(name)
                 && !name.match_indices('.').any(|(index, _)| {
                     settings.captures(&TableId {
@@ -217,7 +218,8 @@ impl<'a> Planner<'a> {
         self.records.published.refresh();
     }
 
-    /// Reloads the captured tables with these names. A withheld one is reloaded later anyway.
+    /// Reloads the captured tables with these names. Withheld tables are skipped, because they are reloaded later
+    /// anyway.
     pub(crate) fn reload(&mut self, names: &BTreeSet<String>, reason: &str) {
         if names.is_empty() {
             return;
@@ -230,8 +232,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Reloads the tables whose logged changes were rolled back. Frequent rollbacks can keep a backfill from ever ending,
-    /// so one that is interrupted is reported.
+    /// Reloads the tables whose logged changes were rolled back. If that interrupts a backfill, it is reported, because
+    /// frequent rollbacks can keep a backfill from ever ending.
     pub(crate) fn follow_rollback(&mut self, names: &BTreeSet<String>) {
         let requests = &mut self.records.common.requests;
         for name in names {
@@ -289,7 +291,8 @@ impl<'a> Planner<'a> {
             self.forget_where(|name| name.starts_with(&prefix));
         }
 
-        // A statement can fix a table in a way that its definition does not show.
+        // Retry each withheld table that the statement mentions, because a statement can fix a table in a way that its
+        // definition does not show.
         for id in mentioned_tables(sql, session) {
             let id = previous.key(&id).into_owned();
             if !self.records.published.contains(&id)
@@ -311,7 +314,8 @@ impl<'a> Planner<'a> {
             self.settings
                 .backfills_automatically(table.map_or(id, |table| &table.id))
         });
-        // In a swap, the table that consumers already use is read before its predecessor.
+        // Sort the published tables first, so that in a swap the table that consumers already use is read before its
+        // predecessor.
         changed.sort_by_key(|(id, _)| !self.records.published.contains(id));
         for (id, changes) in &changed {
             self.follow_table(id, definition(previous, id), changes, batch)?;
@@ -355,7 +359,8 @@ impl<'a> Planner<'a> {
             return Ok(());
         };
         if is_created {
-            // A copy can still have the rows of an earlier table with this name. The new rows are all in the binlog.
+            // Emit only a truncate event. A copy can still have the rows of an earlier table with this name, but the
+            // new table's rows are all in the binlog.
             return self.records.emit(&table, Change::Truncate, batch);
         }
 
@@ -380,7 +385,8 @@ impl<'a> Planner<'a> {
         let is_stale = table.table.columns.iter().any(|column| {
             match old.table.columns.iter().find(|old| old.name == column.name) {
                 Some(old) => field_type(old) != field_type(column),
-                // A copy keeps a dropped column, with its values and its type.
+                // A new column is stale if it reuses a dropped column's name, because a copy keeps a dropped column
+                // with its values and its type.
                 None => self.records.published.is_retired(id, &column.name),
             }
         });

@@ -27,8 +27,8 @@ pub(crate) fn versioning_problem(id: &TableId) -> String {
     )
 }
 
-/// Returns the advice to add a key column. It is invisible, so the application's `SELECT *` and `INSERT` without a
-/// column list keep working.
+/// Returns the advice to add a key column. The suggested column is invisible, so the application's `SELECT *` and
+/// `INSERT` without a column list keep working.
 pub(crate) fn add_key_advice(id: &TableId) -> String {
     format!(
         "to add a primary key that applications do not see, run `ALTER TABLE {} ADD towpath_row_id BIGINT NOT NULL \
@@ -120,7 +120,8 @@ impl Captured {
             return Some("the binlog has the hidden columns of system versioning, which is not supported; exclude the table".to_owned());
         }
 
-        // MariaDB logs a hidden hash for each unique index on a long value. By default it logs no names.
+        // Tolerate the hidden hash column that MariaDB logs for each unique index on a long value. By default MariaDB
+        // logs no column names, so the name may be missing.
         let is_hash = |(index, column): &(usize, &LoggedColumn)| {
             let is_named = names
                 .get(known + index)
@@ -259,7 +260,8 @@ impl Captured {
     /// Applies `event.converting.failure.handling.mode` to a value that could not be converted.
     #[cold]
     fn replace(&self, index: usize, error: &ValueError) -> Result<Value> {
-        // A null or a default in place of a true value would be worse than the `true` that Debezium sends.
+        // Always fail on a value that is not a boolean. Replacing a true value with a null or a default would be worse
+        // than the `true` that Debezium sends.
         let mode = if *error == ValueError::NotBoolean {
             FailureMode::Fail
         } else {

@@ -7,7 +7,8 @@ use towpath_mysql_wire::{Connection, Settings};
 use crate::keys::DEFAULT_PORT;
 
 const SERVER_ID: &str = "database.server.id";
-/// Identifies a server process, and needs no privilege. MariaDB has no `server_uuid`, and MySQL's clones can share one.
+/// The query that identifies a server process. It needs no privilege. MariaDB has no `server_uuid`, and MySQL's clones
+/// can share one.
 /// `uuid_short` begins with the start time in seconds, and `uuid` ends with bits that each process chooses at random.
 const IDENTITY: &str =
     "SELECT concat_ws(' ', hex(@@hostname), @@port, uuid_short() >> 24, right(uuid(), 17))";
@@ -19,12 +20,12 @@ pub(crate) fn claims(config: &ConfigMap) -> Vec<Claim> {
     claims
 }
 
-/// The claim of the server ID for the server's identity instead of its address.
+/// Returns the claim on the server ID, scoped to the server's identity instead of its address.
 pub(crate) async fn probe(mut config: ConfigMap) -> Vec<Claim> {
     if !needs_identity(&config) {
         return Vec::new();
     }
-    // These statements can write, and the probe is repeated.
+    // Do not run the initial statements, because they can write, and the probe is repeated.
     config.remove("database.initial.statements");
     let server = identify(&config).await;
     Vec::from_iter(server.and_then(|server| server_id(&config, server)))

@@ -70,7 +70,8 @@ impl Database {
         self.for_class(end)
     }
 
-    /// The end of the binlog with its GTIDs. A connector that does not stream needs no binlog, and the file is then empty.
+    /// Returns the end of the binlog with its GTIDs. A connector that does not stream needs no binlog; without one, the
+    /// file name is empty.
     pub(crate) async fn snapshot_position(&mut self) -> Result<LogPosition> {
         if !self.settings.common.snapshot.mode.streams && self.variable("log_bin").await? == "0" {
             return Ok(LogPosition {
@@ -83,7 +84,8 @@ impl Database {
         self.for_class(position)
     }
 
-    /// As in Debezium, the MySQL class uses no GTIDs on a MariaDB server.
+    /// Removes the position's GTIDs if the server does not match the connector class. As in Debezium, the MySQL class
+    /// uses no GTIDs on a MariaDB server.
     fn for_class(&self, position: Option<LogPosition>) -> Result<LogPosition> {
         let Some(mut position) = position else {
             return Err(self.no_binlog_error());
@@ -103,7 +105,8 @@ impl Database {
         ))
     }
 
-    /// Call this before requesting a stream: a server without a binlog answers with the error code for a lost position.
+    /// Fails if the server has no binlog. Call this before requesting a stream, because such a server answers the
+    /// request with the error code for a lost position.
     pub(crate) async fn check_binlog(&mut self) -> Result<()> {
         if self.variable("log_bin").await? == "0" {
             return Err(self.no_binlog_error());

@@ -1,9 +1,9 @@
 //! Snapshots on request, while the connector streams.
 //!
-//! An incremental snapshot reads a table in chunks. For each chunk, it notes the end of the binlog, waits until queries
-//! see everything before that position, and runs its query. The stream stops at the position until the chunk has been
-//! emitted. A row is therefore at least as new as every change before it, and every later change follows it. No row is
-//! dropped, and nothing is written to the database.
+//! An incremental snapshot reads a table in chunks. For each chunk, it notes the end of the binlog (the *gate*), waits
+//! until queries see everything before that position (the *barrier*), and runs its query. The stream stops at the gate
+//! until the chunk has been emitted. A row is therefore at least as new as every change before it, and every later
+//! change follows it. No row is dropped, and nothing is written to the database.
 
 mod backfills;
 mod chunks;
@@ -37,7 +37,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long the stream waits for logged transactions to become visible.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The state that belongs to one stream. What has to outlive it is in `CommonState::requests`.
+/// The on-demand snapshot state of one binlog stream. State that must outlive the stream is in `CommonState::requests`.
 pub(crate) struct OnDemand {
     settings: Arc<Settings>,
     /// Open while there are requests.
@@ -171,7 +171,7 @@ impl OnDemand {
         Ok(None)
     }
 
-    /// DDL before the gate can restart or remove the read for which the step was prepared.
+    /// Discards the step if its read was restarted or removed, which DDL before the gate can cause.
     fn discard_if_restarted(&mut self, records: &mut Records) {
         if records.common.requests.take_restart() {
             self.reader = None;
@@ -179,8 +179,8 @@ impl OnDemand {
         }
     }
 
-    /// Does what precedes the gate, and returns whether the step waits only for the stream. If the stream has nothing to
-    /// do, a barrier is awaited until `deadline`.
+    /// Does the step's work before the gate, and returns whether the step now waits only for the stream to reach the
+    /// gate. If the stream has nothing to do, waits for the barrier until `deadline`.
     async fn prepare(
         &mut self,
         database: &mut Database,
@@ -237,7 +237,7 @@ impl OnDemand {
         Ok(self.step.is_some())
     }
 
-    /// Returns the work that remains for the gate.
+    /// Reads the next chunk, and returns the work that remains to be done at the gate.
     async fn read_chunk(&mut self, database: &mut Database, state: &mut State<'_>) -> Result<Option<Work>> {
         let Some(reader) = &mut self.reader else {
             return Ok(None);
@@ -247,7 +247,8 @@ impl OnDemand {
         let options = state.schemas.options();
         let is_reload = common.requests.current_extent() == Some(Extent::Reload);
         if is_reload {
-            // The stream has dropped the table's inserts since an earlier attempt.
+            // Forget the maximum key of any earlier attempt, because the stream has dropped the table's inserts since
+            // then.
             common.requests.cursor.maximum = None;
         }
 
@@ -256,7 +257,7 @@ impl OnDemand {
             .await?
         {
             Chunk::Rows(rows) => return Ok(Some(Work::Emit(rows))),
-            // The truncate event has to wait for the gate.
+            // Emit an empty chunk for a reload, because its truncate event has to wait for the gate.
             Chunk::Empty if is_reload => {
                 let rows = Vec::new().into_iter();
                 return Ok(Some(Work::Emit(Rows { rows, is_last: true })));
@@ -398,7 +399,7 @@ impl OnDemand {
             return Ok(true);
         };
 
-        // Copies are emptied only now that the table has proved readable.
+        // Send a reload's truncate event only now that the table has proved readable, because it empties the copies.
         if records.common.requests.current_extent() == Some(Extent::Reload) {
             records.emit(&reader.captured, Change::Truncate, batch)?;
             records.common.requests.mark_truncated();

@@ -1,7 +1,8 @@
 //! The connector's position in the binlog, and its form as a Debezium offset.
 //!
 //! A stream can only start between transactions, because rows are unreadable without their table map. A position inside
-//! a transaction therefore names its start, and the part that is skipped when it is read again.
+//! a transaction therefore holds the transaction's start, and how much of the transaction to skip when it is read
+//! again.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -36,8 +37,8 @@ pub(crate) struct Position {
 /// A place inside a transaction. Everything before it has been processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Done {
-    /// The event's index, counted from `BEGIN`. `None` in an XA transaction of MySQL, whose start Debezium does not
-    /// recognize, so that it would skip the events of the next transaction instead.
+    /// The event's index, counted from `BEGIN`. `None` in a MySQL XA transaction, because Debezium does not recognize
+    /// the start of one and would skip the events of the next transaction instead.
     pub(crate) event: Option<i64>,
     /// The same place, counting only rows events and statements. Unlike `event`, it does not depend on whether the server
     /// sends its annotations. `None` in an offset of Debezium.

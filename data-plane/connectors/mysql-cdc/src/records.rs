@@ -24,7 +24,8 @@ pub(crate) struct Records {
     pub(crate) published: Published,
     pub(crate) cascades: Cascades,
     pub(crate) prepared: Prepared,
-    /// Whether a statement may have left a captured table without a definition, which `auto.backfill` then reads.
+    /// Whether a statement may have left a captured table without a definition. If so, `auto.backfill` reads the
+    /// definition from the server.
     pub(crate) lacks_definitions: bool,
 }
 
@@ -105,7 +106,7 @@ impl Records {
         Ok(())
     }
 
-    /// Names the tables whose copies are not kept equal, with reasons and fixes.
+    /// Returns findings for the tables whose copies may differ from the source, with reasons and fixes.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let requests = &self.common.requests;
         let bytes = requests.stored_bytes() + self.published.stored_bytes() + self.cascades.stored_bytes();

@@ -1,7 +1,8 @@
 //! Notices tables that were recreated without being logged, as by a dump with `SQL_LOG_BIN=0`.
 //!
-//! The offset has a time up to which all creation times are accounted for. A later one needs a statement in the binlog.
-//! A table without one is reported instead of reloaded, because nothing shows when a restore has finished.
+//! The offset holds a baseline time, up to which all table creation times are accounted for. A later creation time must
+//! be explained by a statement in the binlog. A table without such a statement is reported instead of reloaded, because
+//! nothing shows when a restore has finished.
 
 mod listing;
 #[cfg(test)]
@@ -24,14 +25,16 @@ use crate::stale::StaleTables;
 
 const FIELD: &str = "towpath_creation_times";
 const RECREATED: &str = "towpath_recreated_tables";
-/// With more tables in logged statements between two listings, the next listing only takes a new baseline.
+/// The maximum number of tables that are remembered from logged statements between two listings. Above it, the next
+/// listing only takes a new baseline.
 const MAX_LOGGED: usize = 4096;
 /// The part of [`MAX_LOGGED`] for uncaptured tables, which matter only if the filters change before the next listing.
 const MAX_UNCAPTURED: usize = 64;
-/// Further uncaptured tables share one marker, which is the digest of the filters modulo this number. The hash of a name is
-/// almost never so low.
+/// The upper bound for markers. Uncaptured tables beyond [`MAX_UNCAPTURED`] share one marker, which is the digest of
+/// the filters modulo this number. The hash of a name is almost never this low, so markers and names can be told apart.
 const MARKER_LIMIT: u64 = 1 << 24;
-/// A listing accounts only for the server's completed seconds, so it covers the statements that precede it by this much.
+/// A listing covers only the statements that precede it by at least this time, because it accounts only for the
+/// server's completed seconds.
 const CLOCK_MARGIN: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
@@ -123,7 +126,8 @@ impl Restores {
             };
             self.logged.insert(hash, Instant::now());
 
-            // `OPTIMIZE TABLE a, b` is logged only at its end, by which time `a` may have been reported.
+            // Withdraw the report of a table that this statement explains. `OPTIMIZE TABLE a, b` is logged only at its
+            // end, by which time `a` may already have been reported.
             let name = id.to_string();
             self.recreated
                 .retain(|other, created| created < seconds || !other.eq_ignore_ascii_case(&name));
@@ -145,8 +149,8 @@ impl Restores {
         !self.waiting.is_empty()
     }
 
-    /// Applies the newest listing that has nothing unexplained, or whose end the stream has read. `unread` returns those of
-    /// the purged transactions that the stream lacks.
+    /// Applies the newest listing that shows no unexplained change, or whose end position the stream has read. Given
+    /// the purged transactions, `unread` returns the ones that the stream has not received.
     pub(crate) fn compare(
         &mut self,
         has_read: &dyn Fn(&LogPosition) -> bool,
@@ -173,7 +177,8 @@ impl Restores {
     }
 
     fn unexplained<'a>(&'a self, listing: &'a Listing) -> impl Iterator<Item = &'a (TableId, i64)> {
-        // The marker of other filters can stand for any of the listed tables.
+        // The logged names are incomplete if a marker was set under other filters, because that marker can stand for
+        // any of the listed tables.
         let mut markers = self.logged.range(..MARKER_LIMIT);
         let has_all_names = markers.all(|(marker, _)| *marker == listing.filters_digest % MARKER_LIMIT);
         let since = self
@@ -191,11 +196,11 @@ impl Restores {
             .map(|(id, created)| (id.to_string(), *created))
             .collect();
 
-        // Without news the baseline stays, so that the offset of an idle connector does not change.
+        // Move the baseline only if something has changed, so that the offset of an idle connector stays the same.
         let has_news = !found.is_empty() || !self.logged.is_empty() || listing.tables.is_none();
         self.has_too_many_tables = listing.tables.is_none();
         if let Some(tables) = listing.tables.as_ref().filter(|_| !self.recreated.is_empty()) {
-            // No verification could clear the gap of a table that is dropped or no longer captured.
+            // Forget tables that are dropped or no longer captured, because no verification could clear their gaps.
             let names: BTreeSet<_> = tables.iter().map(|(id, _)| id.to_string()).collect();
             self.recreated.retain(|name, _| names.contains(name));
         }

@@ -1,5 +1,5 @@
-//! The queries with which `kcctl verify` reads the captured tables, on a connection of its own. The definitions come from
-//! the server, so it needs neither the schema history nor a server id.
+//! The queries with which `kcctl verify` reads the captured tables, on a connection of its own. The definitions come
+//! from the server, so the reader needs neither the schema history nor a server id.
 
 pub(crate) mod hidden;
 
@@ -73,7 +73,7 @@ fn variation(column: &Column) -> Option<Variation> {
                 .filter(|digits| *digits > 0)?;
             (iso(Some(1), Some(0), 0), iso(Some(1), Some(0), digits))
         }
-        // The text of a `DOUBLE(m,d)` can read as a neighbor of the stored value.
+        // The text of a `DOUBLE(m,d)` may parse as a slightly different value than the stored one.
         None if column.type_name.starts_with("DOUBLE") && column.scale.is_some() => {
             (Value::Float64(0.5), Value::Float64(0.5_f64.next_up()))
         }
@@ -82,7 +82,8 @@ fn variation(column: &Column) -> Option<Variation> {
     Some(Variation::Spelled { read, streamed })
 }
 
-/// Returns the columns that have a date of the year 0000. Snapshots keep it, but changes take it for a zero date.
+/// Returns the columns that have a date in the year 0000. Snapshots keep such a date, but change events treat it as a
+/// zero date.
 fn year_zero_columns<'a>(columns: &'a [Column], rows: &'a [TextRow]) -> impl Iterator<Item = String> + 'a {
     let is_affected = |text: &str| text.starts_with("0000-") && !text.contains("-00");
     let affected = columns.iter().enumerate().filter(move |(index, column)| {
@@ -116,7 +117,8 @@ impl Session for BinlogSession {
         hidden::find(&mut self.database, candidates).await
     }
 
-    /// MySQL's class takes MariaDB's `JSON` for text in snapshots, but not in changes.
+    /// Whether values have the same text in snapshots and in changes. That is not so if the MySQL connector class reads
+    /// MariaDB, because it treats MariaDB's `JSON` as text in snapshots but not in changes.
     fn has_exact_text(&self) -> bool {
         let settings = &self.database.settings;
         settings.common.modes.keeps_lossy_as_text
@@ -201,15 +203,16 @@ impl Session for BinlogSession {
         if let Some(gtids) = &mut end.gtids
             && gtids.flavor() == Flavor::MySql
         {
-            // The stream never receives these, so an offset can lack them.
+            // Subtract the purged GTIDs, because the stream never receives them and so an offset can lack them.
             let purged = self.database.variable("gtid_purged").await?;
             *gtids = gtids.subtract(&GtidSet::parse(Flavor::MySql, &purged)?);
         }
         Ok(Position::at(end).to_offset())
     }
 
-    /// A stream that has started by GTID keeps its old file and position until the next transaction, so either form of
-    /// the position is enough. Inside a transaction, both still precede it.
+    /// Describes how far `committed` is behind `position`, or returns `None` if it has caught up. Reaching either the
+    /// GTID set or the file position is enough, because a stream that has started by GTID keeps its old file position
+    /// until the next transaction. Inside a transaction, both forms still point before that transaction.
     fn lag(&self, committed: &OffsetMap, position: &OffsetMap) -> Result<Option<String>> {
         let flavor = self.database.settings.class.flavor();
         let (committed, end) = (

@@ -169,9 +169,10 @@ impl Settings {
         !self.is_ignored_builtin(name) && self.common.filters.admits_namespace(name)
     }
 
-    /// The global variables that decide what the binlog has of a row, each with its usable values, the best first.
+    /// Returns the global variables that determine how the binlog logs a row, each with its usable values, the best
+    /// first.
     pub(crate) fn row_logging(&self) -> [(&'static str, &'static [&'static str]); 2] {
-        // With `NOBLOB`, a row that gets another key lacks its large values.
+        // `auto.backfill` needs `FULL`, because with `NOBLOB` a row whose key changes lacks its large values.
         let images: &[&str] = match self.common.auto_backfill {
             Some(_) => &["FULL"],
             None => &["FULL", "NOBLOB"],

@@ -1,7 +1,7 @@
 //! Reads the existing rows of tables over one or more connections.
 //!
-//! A snapshot that resumes sees a newer state than the one it began with, and reads it with the current definitions. The
-//! stream still starts at the original position, so it repeats the changes in between, and the last record of each key
+//! A resumed snapshot sees a newer state than the one it began with, and reads that state with the current definitions.
+//! The stream still starts at the original position and repeats the changes in between, so the last record of each key
 //! is correct.
 
 pub(crate) mod barrier;
@@ -35,7 +35,8 @@ use crate::records::Records;
 pub(crate) struct Snapshot {
     tables: Vec<TableRead>,
     readers: Readers<Connection, TextRow>,
-    /// A connection without a transaction. Inside one, MySQL describes the tables as they were at its start.
+    /// A connection without a transaction, for reading current definitions. Inside a transaction, MySQL describes the
+    /// tables as they were at the transaction's start.
     observer: Connection,
     /// Only `snapshot.locking.mode=extended` keeps a lock while rows are read.
     lock: Option<Lock>,
@@ -101,7 +102,7 @@ impl RowSink<TextRow> for Sink<'_> {
 }
 
 impl Snapshot {
-    /// Plans the reading of what `progress` has left.
+    /// Plans the reading of the tables and ranges that `progress` has not covered yet.
     pub(crate) async fn start(
         database: &mut Database,
         view: View,
@@ -229,8 +230,8 @@ impl PartReader<Connection, TextRow> for Sink<'_> {
         self.output.batch
     }
 
-    /// Starts reading a range, after checking that the table is unchanged. The server reports DDL that has rebuilt the
-    /// table since the transaction began, but not an instant change.
+    /// Starts reading a range, after checking that the table is unchanged. The check is needed because the server
+    /// reports DDL that has rebuilt the table since the transaction began, but not instant DDL.
     async fn begin(&mut self, connection: &mut Connection, table: usize, range: &Range) -> Result<()> {
         let table = &self.tables[table];
         let options = self.output.schemas.options();
@@ -238,7 +239,8 @@ impl PartReader<Connection, TextRow> for Sink<'_> {
         let name = &table.captured.layout.name;
         let statement = table.statement(range)?;
 
-        // Reading an engine such as MyISAM blocks every write, so ordinary writes would keep restarting the snapshot.
+        // Guard only InnoDB tables. With an engine such as MyISAM, a read blocks every write, so ordinary writes would
+        // keep restarting the snapshot.
         let can_yield = table_property(self.observer, &table.live.id, "engine = 'InnoDB'").await? == 1;
         match (connection.query(&lock_definition(id)).await, self.guard) {
             (Ok(_), Some(guard)) if can_yield => guard.watch(id),
@@ -249,7 +251,8 @@ impl PartReader<Connection, TextRow> for Sink<'_> {
         }
 
         let current = read_tables(connection, options, std::slice::from_ref(id)).await?;
-        // A copy that has taken the table's name may have received most of its rows after the transaction began.
+        // Compare the creation time too. A copy that has been renamed to the table's name may have received most of its
+        // rows after the transaction began.
         let created = table_property(self.observer, &table.live.id, CREATION_TIME).await?;
         if current.first() != Some(&table.live) || table.created != Some(created) {
             return Err(changed(name));

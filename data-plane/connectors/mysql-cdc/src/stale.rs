@@ -1,5 +1,5 @@
-//! Tables whose rows may have changed without events. Only the control plane learns that a copy has been verified since,
-//! so the offset keeps each table with the time of its latest change.
+//! Tables whose rows may have changed without events. The offset keeps each table with the time of its latest change,
+//! because only the control plane knows whether the copy has been verified since then.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use crate::auto_backfill::stored;
 
 /// The most tables that are listed. Further ones share the entry [`OTHERS`], which is a gap of the whole connector.
 const MAX_TABLES: usize = 500;
-/// No qualified name equals this, because it has no dot.
+/// The entry for the tables beyond the limit. It has no dot, so it cannot equal a qualified name.
 const OTHERS: &str = "other tables";
 
 #[derive(Default)]
@@ -76,7 +76,8 @@ impl StaleTables {
         self.field = (!self.is_empty()).then(|| json!(self.times).to_string().as_str().into());
     }
 
-    /// Names the latest tables first. The control plane puts the commands that repair them before `advice`.
+    /// Returns a finding that lists the tables, most recently changed first. The control plane inserts the commands
+    /// that repair them before `advice`.
     pub(crate) fn finding(&self, cause: &'static str, reason: &str, advice: &str) -> Option<Finding> {
         if self.is_empty() {
             return None;

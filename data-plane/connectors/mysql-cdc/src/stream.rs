@@ -33,7 +33,7 @@ pub(crate) const READ_PAUSE: Duration = Duration::from_millis(4);
 /// The server's error for a position that it cannot send.
 pub(crate) const FATAL_ERROR_READING_BINLOG: u16 = 1236;
 
-/// What a stream changes, and what remains after it is closed.
+/// The state that a stream updates, and that outlives the stream.
 pub(crate) struct State<'a> {
     pub(crate) records: &'a mut Records,
     pub(crate) schemas: &'a mut Schemas,
@@ -62,7 +62,7 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// Returns once the server has accepted the position.
+    /// Starts a stream, and returns once the server has accepted the position.
     pub(crate) async fn start(
         settings: &Arc<Settings>,
         start: Start,
@@ -164,7 +164,7 @@ impl Stream {
         loop {
             self.decoder.emit_rows(state.records, batch)?;
             if ends_run && self.is_past_backlog() {
-                // Only a poll that ends between transactions can end the run.
+                // End the batch here, because only a poll that ends between transactions can end the run.
                 batch.close();
             }
             if batch.is_full() {
@@ -216,7 +216,7 @@ impl Stream {
 
     /// Whether every transaction before `end` has been processed.
     pub(crate) fn has_read(&self, end: &LogPosition, records: &Records) -> bool {
-        // The server reports no position for the transactions that it omits.
+        // Compare GTIDs too, because the server reports no position for the transactions that it omits.
         let has_all_gtids = || {
             let wanted = end.gtids.as_ref()?;
             let omitted = self.omitted.as_ref()?;
@@ -265,7 +265,7 @@ impl Stream {
     }
 }
 
-/// Passes on every error except the server's refusal of the position.
+/// Converts the server's refusal of the position to a [`Gap`], and returns every other error unchanged.
 fn as_gap(error: towpath_mysql_wire::Error) -> Result<Gap> {
     if error.code() == Some(FATAL_ERROR_READING_BINLOG) && !error.is_transient() {
         return Ok(Gap(error.to_string()));

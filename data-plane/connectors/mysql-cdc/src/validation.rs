@@ -74,7 +74,8 @@ impl RunningChecks<'_> {
 
 #[async_trait]
 impl Checks for RunningChecks<'_> {
-    /// Also lists the creation times, which can change while the checksum stays the same.
+    /// Returns the tables' checksum. Also publishes a listing of their creation times, which can change while the
+    /// checksum stays the same.
     async fn checksum(&mut self) -> Result<String, ConnectorError> {
         let mut findings = Findings::default();
         let mut checker = self.checker(&mut findings).await?;
@@ -90,13 +91,13 @@ impl Checks for RunningChecks<'_> {
         if let Some(tables) = checker.captured_tables(u64::MAX).await? {
             checker.check_table_expressions(&tables);
         }
-        // A user who may not ask for the position still gets the other findings.
+        // Ignore an error, so that a user who may not ask for the position still gets the other findings.
         self.listed_at
             .send_replace(self.connection.log_end().await.ok().flatten());
         Ok(())
     }
 
-    /// Looks for any row. Only the stream can tell whether the table is merely new.
+    /// Returns whether the table has any row, because only the stream can tell whether the table is merely new.
     async fn has_earlier_rows(&mut self, table: &TableId) -> Result<bool, ConnectorError> {
         Ok(!is_known_empty(&mut self.connection, table).await)
     }
@@ -201,7 +202,8 @@ impl Checker<'_> {
             self.check_topology(&server).await?;
         }
 
-        // A missing privilege has been reported above, and a running task checks this more often.
+        // Ignore an error, because a missing privilege has been reported above. Skip this for a running task, which has
+        // its own, more frequent check.
         if purpose != Purpose::Running
             && let Ok(Some(finding)) = replica_finding(self.connection).await
         {

@@ -27,8 +27,8 @@ pub(crate) struct Batch {
     pub(crate) last_offset: i64,
     pub(crate) first_time: i64,
     pub(crate) deadline: Option<i64>,
-    /// If this batch replays a stored one, that batch's last offset. This batch ends there, ignoring rotation
-    /// deadlines.
+    /// If this batch replays a stored batch, the last offset of the stored batch. This batch then ends at that offset,
+    /// ignoring rotation deadlines.
     pub(crate) stored_end: Option<i64>,
     pub(crate) ends_with_tombstone: bool,
     pub(crate) records: usize,

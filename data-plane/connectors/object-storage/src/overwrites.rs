@@ -1,4 +1,5 @@
-//! Reports a recreated topic whose objects get the names of its predecessor's, because the offsets start at 0 again.
+//! Reports when a recreated topic's objects get the same names as those of the deleted topic, because the offsets start
+//! at 0 again.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +21,8 @@ const DESTINATION_KEYS: [&str; 7] = [
 ];
 
 pub(crate) struct Overwrites {
-    /// A checksum of the destination's settings, which may come from secrets. `None` if names contain a time, and so
-    /// rarely repeat.
+    /// A checksum of the destination's settings. It is a checksum because the settings may come from secrets. `None` if
+    /// object names contain a time, and so rarely repeat.
     destination: Option<String>,
     /// The configuration key that changes the destination.
     key: &'static str,

@@ -119,7 +119,8 @@ impl Rotation {
 
     /// Whether the record, which has this object name and time, must begin a new batch.
     pub(crate) fn ends_before(&self, batch: &Batch, record: &SinkRecord, name: &Name, time: i64) -> bool {
-        // Tombstones have their own directory. Rotating around each would create an object for almost every record.
+        // Do not rotate before or after a tombstone. Tombstones have their own directory, so rotating around each would
+        // create an object for almost every record.
         let changes_directory = self.on_directory_change
             && !record.record.value.is_null()
             && !batch.ends_with_tombstone

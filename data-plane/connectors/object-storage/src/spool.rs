@@ -28,7 +28,8 @@ pub(crate) struct Rows {
 }
 
 impl Spool {
-    /// Moves the in-memory chunks of these objects to the file in one write, since there can be thousands.
+    /// Moves the in-memory chunks of these objects to the file. It uses one write, because there can be thousands of
+    /// objects.
     pub(crate) async fn spill(&mut self, mut objects: Vec<&mut Rows>) -> Result<()> {
         objects.retain(|rows| !rows.latest.is_empty());
         let chunks: Vec<&[u8]> = objects.iter().map(|rows| &rows.latest[..]).collect();

@@ -120,7 +120,8 @@ impl SinkTask for StorageSinkTask {
         task.take_waiting().await?;
         let now = towpath_clock::now_ms();
         task.close_batches(|batch| batch.deadline.is_some_and(|deadline| deadline <= now));
-        // A busy task checks only at commits, or a backlog of expired records would become many small objects.
+        // Close expired batches here only if the task is idle. A busy task does it at commits, because a backlog of
+        // expired records would otherwise become many small objects.
         if records.is_empty() {
             task.close_expired_batches();
         }
@@ -298,7 +299,7 @@ impl Running {
     fn takes_tombstone(&self, record: &SinkRecord) -> Result<bool> {
         match self.settings.encoders.tombstones {
             Tombstones::Write => Ok(true),
-            // The user asked for a failure, so `errors.tolerance` does not apply.
+            // Use a `Config` error, which `errors.tolerance` cannot skip, because the user asked for a failure.
             Tombstones::Fail => Err(ConnectorError::config(
                 "the value is null; set `behavior.on.null.values` to `ignore` or `write`",
             )),
@@ -324,8 +325,8 @@ impl Running {
         self.closed.extend(due);
     }
 
-    /// Closes the batches whose first record Kafka has deleted, because no other task could read it again. A replayed
-    /// batch is already in the bucket.
+    /// Closes the batches whose first record Kafka has deleted, because no other task could read that record again.
+    /// Replayed batches stay open, because they are already in the bucket.
     fn close_expired_batches(&mut self) {
         let Some(group) = self.context.consumer_group() else {
             return;
@@ -342,7 +343,8 @@ impl Running {
             self.close_batches(|_| true);
         }
         self.close_expired_batches();
-        // Without clock-based rotation, the next task simply overwrites the objects of a partly stored batch.
+        // Allow extra time to finish a partly stored batch only with clock-based rotation. Without it, the next task
+        // simply overwrites that batch's objects.
         let depends_on_clock = self.settings.rotation.depends_on_clock();
         self.upload(if depends_on_clock {
             FINISH_TIMEOUT

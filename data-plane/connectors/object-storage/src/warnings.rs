@@ -51,7 +51,7 @@ fn find(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWarning> {
 
 fn unlisted_identity(values: &Values<'_>) -> Option<ConfigWarning> {
     let (key, name) = crate::bucket::worker_identity(values)?;
-    // A strict tenant gets an error instead.
+    // Do not warn a strict tenant, which gets an error instead.
     identities::check_if_strict(name).ok()?;
     let denial = identities::check(name).err()?;
     let message = format!("once the tenant has `strict_identities`, this login {denial}");

@@ -1,8 +1,9 @@
 //! `auto.backfill`: finds the tables whose rows have changed without being logged, and reads them again.
 //!
 //! PostgreSQL does not log DDL. The offset therefore holds a baseline, with a fingerprint of each table's catalog rows.
-//! A check surveys the catalog, lets the stream reach the position of that survey, and only then acts on the differences,
-//! so no older change can follow a truncate event. The stream adds what came and went between two surveys.
+//! A check surveys the catalog, lets the stream reach the position of that survey, and only then acts on the
+//! differences, so no older change can follow a truncate event. The stream also reveals columns and partitions that
+//! were added and removed again between two surveys.
 
 mod baseline;
 mod check;

@@ -70,7 +70,8 @@ impl Captured {
         Ok(captured)
     }
 
-    /// Whether the row has an enum label that was added after the table was described. The server does not announce that.
+    /// Whether the row has an enum label that was added after the table was described. The server does not announce new
+    /// labels.
     pub(crate) fn has_new_label(&self, tuple: &Tuple) -> bool {
         let is_new = |(converter, cell): (&Converter, _)| converter.is_enum() && !converter.knows_label(cell);
         self.has_enums && self.converters.iter().zip(tuple.cells()).any(is_new)
@@ -85,7 +86,7 @@ impl Captured {
         self.row_of(&mut updated_cells(old, new))
     }
 
-    /// For an update whose new row cannot be converted, returns the old row and the new key if these can be.
+    /// For an update whose new row cannot be converted, returns the old row and the new key if both can be converted.
     #[cold]
     pub(crate) fn old_row_and_new_key(&self, old: &Tuple, new: &Tuple) -> Option<(Row, Value)> {
         let mut values = Vec::with_capacity(self.converters.len());

@@ -17,8 +17,8 @@ const TABLE_KEYS: [&str; 5] = [
     "table.ignore.builtin",
     "auto.backfill",
 ];
-/// A server's start time in microseconds identifies it. Its clones and standbys share its system identifier, and the
-/// servers behind one proxy share an IP address.
+/// The query that identifies a server by its start time in microseconds. The system identifier is shared with clones
+/// and standbys, and the IP address with other servers behind the same proxy.
 const IDENTITY: &str = "SELECT extract(epoch FROM pg_catalog.pg_postmaster_start_time())";
 
 pub(crate) fn claims(config: &ConfigMap) -> Vec<Claim> {
@@ -32,7 +32,7 @@ pub(crate) fn claims(config: &ConfigMap) -> Vec<Claim> {
     claims.collect()
 }
 
-/// The same claims for the server's identity instead of its address.
+/// Returns the connector's claims with the server identified by querying it, instead of by its address.
 pub(crate) async fn probe(config: ConfigMap) -> Vec<Claim> {
     if !needs_identity(&config) {
         return Vec::new();
@@ -67,7 +67,7 @@ fn published_tables(config: &ConfigMap) -> Vec<String> {
         .collect()
 }
 
-/// A slot's name is unique across the databases of a server.
+/// Returns the claim on the slot. A slot's name is unique across all databases of a server.
 fn slot(config: &ConfigMap, server: &str) -> Claim {
     let name = value(config, SLOT).unwrap_or(DEFAULT_SLOT);
     Claim::exclusive(

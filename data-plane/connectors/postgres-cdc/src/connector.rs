@@ -72,7 +72,7 @@ impl SourceConnector for PostgresConnector {
                 check_backfills(config, offset).await?;
             }
         }
-        // The slot keeps its own position, which no offset can move back.
+        // Report the change as incomplete, because the slot keeps its own position, which no offset can move back.
         Ok(false)
     }
 

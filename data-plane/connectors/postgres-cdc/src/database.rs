@@ -13,10 +13,11 @@ use crate::settings::Settings;
 pub(crate) const UNDEFINED_TABLE: &str = "42P01";
 pub(crate) const UNDEFINED_OBJECT: &str = "42704";
 pub(crate) const LOCK_NOT_AVAILABLE: &str = "55P03";
-/// For a transaction that is one query, whose rows are read at once. If the worker freezes and they exceed the socket
-/// buffers, the server closes the connection, which releases the locks.
+/// A timeout for a transaction of one query whose rows are read at once. If the worker freezes and the rows exceed the
+/// socket buffers, the server closes the connection, which releases the locks.
 pub(crate) const LIMIT_UNREAD: &str = "SET LOCAL tcp_user_timeout = '3s'";
-/// Begins a check of the catalog. It locks no table, but `CREATE INDEX CONCURRENTLY` would wait for a frozen worker.
+/// Begins a check of the catalog. The check locks no table, but it needs an idle timeout, because `CREATE INDEX
+/// CONCURRENTLY` would otherwise wait for a frozen worker's transaction.
 pub(crate) const BEGIN_CHECK: &str =
     "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL idle_in_transaction_session_timeout = '4s'";
 

@@ -15,7 +15,8 @@ use crate::slot::Slot;
 
 /// Why the changes after an offset are not available.
 pub(crate) enum Gap {
-    /// The slot or the server is not the one that was read. Every later check finds that again, until it is corrected.
+    /// The slot or the server is not the one that the offset came from. Every later check finds the mismatch again,
+    /// until it is corrected.
     Mismatch(String),
     /// The slot has advanced past the offset. The server does not record who advanced or created a slot, so a lost
     /// change cannot be told from one that this connector delivered before its offset was restored from a backup.
@@ -41,7 +42,8 @@ impl Gap {
         last_seen: Option<Lsn>,
     ) -> Result<Option<Self>> {
         let is_ahead = slot.is_some_and(|slot| slot.confirmed > position.resume);
-        // This is how a capture continues after `pg_upgrade`, which gives the server a new identifier.
+        // Skip the server checks for a trusted slot that is ahead. This is how a capture continues after `pg_upgrade`,
+        // which gives the server a new identifier.
         let is_trusted = is_ahead && database.settings.slot.when_ahead == WhenAhead::TrustSlot;
         if !is_trusted {
             if let Some(reason) = &position.gap {
@@ -70,11 +72,13 @@ impl Gap {
         let Ok(position) = Position::from_offset(previous) else {
             return slot.is_none_or(|slot| slot.restart.is_none());
         };
-        // The reset has discarded the pending reloads, and the fingerprints that reveal unlogged changes.
+        // With `auto.backfill`, assume missed changes: the reset has discarded the pending reloads, and the
+        // fingerprints that reveal unlogged changes.
         if settings.common.auto_backfill.is_some() {
             return true;
         }
-        // A standby may never reach the position, and that must not block a connector that has been reset.
+        // Treat an error as missed changes instead of retrying. A standby may never reach the position, and that must
+        // not block a connector that has been reset.
         !matches!(
             Self::find(database, server, slot, &position, None).await,
             Ok(None)
@@ -98,7 +102,8 @@ impl Gap {
         let alternative = match (settings.truncates_copies, settings.common.auto_backfill) {
             (true, _) => reset,
             (false, Some(_)) => format!("set `{TRUNCATE_KEY}=true` and {reset}"),
-            // Truncate events would fail on a compacted topic, and in the sinks of a partitioned one.
+            // Do not suggest truncate events here, because they would fail on a compacted topic, and in the sinks of a
+            // partitioned topic.
             (false, None) => format!(
                 "{reset}. The snapshot misses the deletes, and the verdict then shows how to repair them"
             ),
@@ -152,7 +157,8 @@ fn check_slot(
     let is_gap = match settings.slot.when_ahead {
         WhenAhead::Fail => true,
         WhenAhead::TrustSlot => false,
-        // Debezium's driver can advance a slot over changes that are not captured, so being ahead is not proof of a loss.
+        // Report a gap only if the slot's restart position is ahead too. Debezium's driver can advance a slot over
+        // changes that are not captured, so a confirmed position that is ahead does not prove a loss.
         WhenAhead::Warn => restart > resume.max(position.lsn),
     };
     if is_gap {
@@ -173,13 +179,13 @@ fn check_slot(
     None
 }
 
-/// Delays the failure for a new gap until the runtime is certain to store the offset that has it.
+/// Delays the failure for a new gap until the runtime is certain to store the offset that records the gap.
 pub(crate) struct DelayedFailure {
     error: ConnectorError,
     /// Whether the offset has been offered. The runtime takes an offset only after a successful poll.
     is_offered: bool,
-    /// Whether the failure must wait for a commit. With exactly-once, a failure aborts the transaction with the offset.
-    /// Otherwise a failing task commits once more.
+    /// Whether the failure must wait for a commit. With exactly-once it must, because a failure aborts the transaction
+    /// that holds the offset. Without exactly-once, a failing task commits once more.
     awaits_commit: bool,
 }
 

@@ -9,7 +9,8 @@ use crate::settings::Settings;
 
 pub(crate) const KEY: &str = "publication.identity.trigger";
 
-/// The name of the trigger and of its function's schema. A publication's name can be too long for a prefix.
+/// Returns the name of the trigger and of its function's schema. It uses a hash of the publication's name, which can be
+/// too long to take a prefix.
 pub(crate) fn name(settings: &Settings) -> String {
     format!(
         "towpath_identity_{:016x}",
@@ -24,7 +25,7 @@ pub(crate) fn installation(settings: &Settings, version: u32) -> String {
     } else {
         ""
     };
-    // A dollar sign could end the quotes around the function's body.
+    // Escape dollar signs too, because one could end the dollar quotes around the function's body.
     let publication = &settings.publication.name;
     let escaped = publication
         .replace('\\', r"\\")
@@ -37,7 +38,7 @@ pub(crate) fn installation(settings: &Settings, version: u32) -> String {
         .replace("{publication}", &format!("E'{escaped}'"))
 }
 
-/// Returns `None` if the trigger does not exist.
+/// Returns whether the trigger is enabled, or `None` if it does not exist.
 pub(crate) async fn is_enabled(
     connection: &mut Connection,
     settings: &Settings,

@@ -44,9 +44,10 @@ impl Monitor {
             return Ok(connection);
         }
         let mut connection = Connection::open(&self.settings.connection).await?;
-        // Validation can look for the running task's tag at any time.
+        // Tag this connection's queries, because validation can look for the running task's tag at any time.
         connection.tag_queries(&session_tag(&self.settings));
-        // A check can wait for DDL. Without the lock timeout, each attempt would leave a session behind.
+        // Set a lock timeout, because a check can be blocked by DDL, and each attempt would otherwise leave a session
+        // behind.
         connection.set(&["lock_timeout = '1s'"]).await?;
         Ok(connection)
     }

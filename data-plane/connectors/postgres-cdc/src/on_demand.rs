@@ -30,15 +30,15 @@ use crate::stream::Stream;
 
 /// How long the stream runs before a chunk that could not be read is tried again.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// How long a chunk waits for a position that the stream may not reach. An early chunk is safe, because the stream then
-/// repeats the changes that it saw.
+/// How long a chunk waits for a position that the stream might never reach. Emitting a chunk early is safe, because the
+/// stream then repeats the changes that the chunk's query saw.
 const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a snapshot waits for transactions before that is logged.
 const WAIT_WARNING: Duration = Duration::from_secs(30);
 /// The shortest pause between checks of the catalog that the stream asks for.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
-/// The state that belongs to one stream. What has to outlive it is in `CommonState::requests`.
+/// The snapshot state of one stream. State that must outlive the stream is in `CommonState::requests`.
 #[derive(Default)]
 pub(crate) struct OnDemand {
     reader: Option<Reader>,
@@ -150,7 +150,8 @@ impl OnDemand {
         let check = Check::begin(&mut stream.database, baseline, &records.common.requests).await?;
         if let Some(position) = check.position {
             stream.gate.get_or_insert_default().until = Until::Position(position);
-            // This gate does not note transactions, so reads have to look for unfinished ones again.
+            // Drop the readers. The gate does not record transactions while it waits for a position, so later reads
+            // have to look for unfinished transactions again.
             self.reader = None;
             self.repairer = None;
             self.is_blocking_prepared = false;
@@ -193,7 +194,7 @@ impl OnDemand {
             let requests = &mut records.common.requests;
             let notifier = &mut records.common.notifier;
             requests.carry_out(&captured, &position, notifier);
-            // A cancellation can put another blocking snapshot first.
+            // Prepare again, because a cancellation can put another blocking snapshot first in the queue.
             self.is_blocking_prepared = false;
             if requests.cursor.signature.is_none() {
                 self.reader = None;
@@ -254,7 +255,8 @@ impl OnDemand {
             }
             let reader = Reader::open(&mut stream.database, collection, records.source.schema()).await?;
 
-            // Rows with a new key must follow the truncate event of the reload that the check will schedule.
+            // If the table's key has changed, wait for a check. Rows with the new key must follow the truncate event of
+            // the reload that the check will schedule.
             if let Some(baseline) = &mut records.baseline
                 && has_unchecked_key(&mut stream.database, baseline, reader.oid, &reader.captured.table)
                     .await?
@@ -282,12 +284,12 @@ impl OnDemand {
         let requests = &mut records.common.requests;
         let is_reload = requests.current_extent() == Some(Extent::Reload);
         if is_reload {
-            // The stream has dropped the table's inserts since an earlier attempt.
+            // Read the maximum key again, because the stream has dropped the table's inserts since an earlier attempt.
             requests.cursor.maximum = None;
         }
         let chunk = reader.read(&mut stream.database, &mut requests.cursor).await?;
 
-        // Copies are emptied only now that the table has proved readable.
+        // Emit the truncate event only now, so that copies are not emptied before the table has proved readable.
         if is_reload && matches!(chunk, Chunk::Rows(_) | Chunk::Empty) {
             records.position.time = towpath_clock::now_ms().saturating_mul(1000);
             records.origin = None;
@@ -314,7 +316,7 @@ impl OnDemand {
         Ok(())
     }
 
-    /// Makes the stream stop where the query that had this horizon belongs.
+    /// Makes the stream stop at the chunk's place: after the transactions that its query saw, according to `horizon`.
     fn open_window(&mut self, content: Content, horizon: Horizon, stream: &mut Stream, records: &Records) {
         self.window = Some(Window {
             content,

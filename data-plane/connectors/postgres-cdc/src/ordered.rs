@@ -1,9 +1,9 @@
 //! The source of an ordered copy (`copy.ordered`): gives [`towpath_copy`]'s writer the definitions, loads and
 //! transactions of a database.
 //!
-//! PostgreSQL does not log DDL, so each change is read between two checks of the catalog. The later one, which sees the
-//! change's transaction, gives the definition. The earlier one, which the stream has passed, tells which columns can
-//! have been different. A table whose changes these two do not explain gets a new generation.
+//! PostgreSQL does not log DDL, so each change is read between two checks of the catalog. The later check, which sees
+//! the change's transaction, gives the definition. The earlier check, which the stream has passed, tells which columns
+//! may have been different. A table whose changes the two checks do not explain gets a new generation.
 
 mod checks;
 mod connect;
@@ -26,5 +26,5 @@ pub(crate) use self::offset::{Offset, check_offset};
 pub(crate) use self::settings::{OrderedSettings, key_warnings, keys, read_settings};
 pub(crate) use self::task::OrderedTask;
 
-/// Begins the name of each schema in which an ordered sink keeps its state and its staging tables.
+/// The name prefix of the schemas in which an ordered sink keeps its state and its staging tables.
 pub(crate) const SINK_SCHEMA_PREFIX: &str = "_towpath_";

@@ -180,7 +180,7 @@ impl Position {
     }
 
     pub(crate) fn begin(&mut self, lsn: Lsn, xid: u32, time: i64) {
-        // A `BEGIN` that an origin follows has no position.
+        // Ignore position 0: a `BEGIN` that is followed by an origin message has no position.
         if lsn != Lsn(0) {
             self.lsn = lsn;
         }
@@ -210,13 +210,15 @@ impl Position {
         if wal_end > self.resume {
             self.change(Kind::Commit, wal_end, 0);
             self.resume = wal_end;
-            // Debezium would treat a change that starts exactly at `lsn_proc` as processed. None starts at an odd position.
+            // Subtract one, because Debezium would treat a change that starts exactly at `lsn_proc` as processed. No
+            // change starts at an odd position.
             self.processed = Lsn(wal_end.0 - 1);
         }
     }
 
-    /// The position to which the slot may advance once this offset is stored. The slot's `restart_lsn` can reach it, and
-    /// Debezium refuses an offset whose `lsn_proc` is behind that, so an idle position is confirmed one byte early.
+    /// The position to which the slot may advance once this offset is stored. An idle position is confirmed one byte
+    /// early, because the slot's `restart_lsn` can reach the confirmed position, and Debezium refuses an offset whose
+    /// `lsn_proc` is behind `restart_lsn`.
     pub(crate) fn confirmable(&self) -> Lsn {
         let is_idle = self.processed.0.checked_add(1) == Some(self.resume.0);
         if is_idle { self.processed } else { self.resume }
@@ -246,8 +248,9 @@ pub(crate) struct Repeated {
 }
 
 impl Repeated {
-    /// Whether an event of that transaction was processed. In doubt it was not, so that it is repeated rather than lost.
-    /// `changes_at_lsn` counts the row changes at `lsn` so far, including this event if it is one.
+    /// Whether an event of the repeated transaction was already processed. Returns false when in doubt, so that the
+    /// event is repeated rather than lost. `changes_at_lsn` counts the row changes at `lsn` so far, including this
+    /// event if it is a row change.
     pub(crate) fn covers(&self, is_message: bool, lsn: Lsn, changes_at_lsn: i64) -> bool {
         if lsn != self.lsn {
             return lsn < self.lsn;

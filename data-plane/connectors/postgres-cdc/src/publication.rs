@@ -84,7 +84,8 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
         }
         (existing, Creation::Filtered) => {
             let existing = existing.and_then(|row| parsed(row, 1));
-            // An ordered source surveys the tables next, and unpublishes those that have lost their identity.
+            // Return early if an ordered source's publication is already complete. The source surveys the tables next,
+            // and unpublishes those that have lost their identity.
             if let Some(oid) = existing.filter(|_| is_ordered)
                 && lists_exactly(database, oid, &tables).await?
             {
@@ -99,12 +100,14 @@ pub(crate) async fn prepare(database: &mut Database, has_position: bool) -> Resu
         (Some(_), _) => return Ok(Prepared::Existing(Vec::new())),
     };
 
-    // The check comes first, so that a restart of the failed task finds the same state.
+    // Check for an existing slot before creating the publication, so that a restart of the failed task finds the same
+    // state.
     if !has_position {
         slot::refuse_existing(database).await?;
     }
     match run(database, &statement).await {
-        // The tables are then added singly, so that one that is locked or has another owner does not stop the others.
+        // Fall back to an empty publication. The tables are then added one by one, so that a table that is locked or
+        // has another owner does not stop the others.
         Err(_) if is_ordered => run(database, &create("")).await?,
         outcome => outcome?,
     }
@@ -143,7 +146,7 @@ async fn lists_exactly(database: &mut Database, publication: u32, tables: &[List
 }
 
 pub(crate) fn create_statement(settings: &Settings, version: u32, tables: &str) -> String {
-    // An ordered copy implies the option, which PostgreSQL 12 lacks.
+    // Omit the option for an ordered copy on PostgreSQL 12, which lacks it, because the copy only implies the option.
     let options = if settings.publication.is_via_root && (version >= 130_000 || settings.ordered.is_none()) {
         " WITH (publish_via_partition_root = true)"
     } else {
@@ -196,7 +199,8 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
         auto_backfill::update_publication(database, &survey).await?;
     }
 
-    // Filters that match nothing are more likely a mistake than a wish to empty the publication.
+    // Change nothing if the filters match no table, because that is more likely a mistake than a wish to empty the
+    // publication.
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
@@ -221,7 +225,8 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
     let dropped = joined(surplus.filter_map(|row| Some(format!("ONLY {}", row.text(1)?))));
     let mut unpublished = Vec::new();
     if !added.is_empty() {
-        // A new partition has been published through its parent since its creation.
+        // Do not count a partition of a published table as new, because it has been published through its parent since
+        // its creation.
         let partitions = Partitions::read(&mut database.connection).await?;
         let new = missing.filter(|table| !partitions.ancestors(table.oid).any(|oid| present.contains(&oid)));
         let new: Vec<_> = new.collect();
@@ -248,7 +253,7 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
         )
         .await
         {
-            // The publication may be an administrator's.
+            // Only warn for an ordered source, because the publication may belong to an administrator.
             Err(error) if settings.ordered.is_some() => warn!(%error, "the publication keeps these tables"),
             outcome => outcome?,
         }
@@ -394,7 +399,7 @@ async fn set_replica_identity(
     }
 
     let statement = format!("ALTER TABLE {} REPLICA IDENTITY {clause}", quoted(&table.id));
-    // All users of the table queue behind this statement while it waits.
+    // Limit the lock wait, because all users of the table queue behind this statement while it waits.
     let sql = format!("SET LOCAL lock_timeout = '2s'; {statement}");
     match database.connection.query(&sql).await {
         Ok(_) => info!(statement, "set the replica identity"),
@@ -417,7 +422,7 @@ pub(crate) async fn row_filters(database: &mut Database) -> Result<HashMap<u32, 
         return Ok(HashMap::new());
     }
 
-    // The view below can wait for a lock on any published table.
+    // Check first whether there is any row filter, because the view below can wait for a lock on any published table.
     let sql = format!(
         "SELECT FROM pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid \
          WHERE p.pubname = {} AND r.prqual IS NOT NULL LIMIT 1",

@@ -57,7 +57,7 @@ pub(crate) fn describe_unpublished(table: &Table, unpublished: &Unpublished) -> 
     )
 }
 
-/// The error for one of these descriptions.
+/// Returns the error for a description of a key's flaw.
 pub(crate) fn error(description: &str) -> ConnectorError {
     ConnectorError::config(format!(
         "{description}. To write such keys anyway, set `unreliable.key.handling.mode=allow`"

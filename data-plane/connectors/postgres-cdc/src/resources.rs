@@ -14,7 +14,8 @@ use crate::settings::Settings;
 
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 const OBJECT_IN_USE: &str = "55006";
-/// The server releases a slot shortly after its reader has disconnected. One that stays active has another reader.
+/// How long to wait for a slot to be released. The server releases it shortly after its reader has disconnected, so a
+/// slot that stays active has another reader.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const RELEASE_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -48,14 +49,16 @@ pub(crate) fn trigger(settings: &Settings) -> CreatedResource {
     }
 }
 
-/// The cause tells the worker that the deletion of a pipeline can continue.
+/// Returns the error for a resource that the role does not own. Its `PermissionDenied` cause tells the worker that the
+/// deletion of a pipeline can continue.
 fn not_owned(message: String) -> ConnectorError {
     ConnectorError::external(message).with_source(io::Error::from(io::ErrorKind::PermissionDenied))
 }
 
-/// Returns whether the resource still existed.
+/// Drops a resource, and returns whether it still existed.
 pub(crate) async fn drop_resource(settings: &Settings, resource: &CreatedResource) -> Result<bool> {
-    // A config provider's value may have changed. This also ensures that only the statements above are run.
+    // Reject a resource that the current settings do not describe, because a config provider's value may have changed.
+    // This also ensures that only the statements above are run.
     if ![slot(settings), publication(settings), trigger(settings)].contains(resource) {
         return Err(ConnectorError::config(
             "the connector's configuration no longer refers to it",

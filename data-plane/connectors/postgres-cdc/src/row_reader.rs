@@ -30,8 +30,8 @@ use crate::records::Records;
 use crate::settings::Settings;
 use crate::slot::{Flush, await_flush};
 
-/// How long writers are awaited. A logged commit becomes visible at once, unless it waits for a synchronous standby, so
-/// the transactions that remain afterwards are still open.
+/// How long to wait for writing transactions. A logged commit becomes visible at once, unless it waits for a
+/// synchronous standby, so the transactions that remain afterwards are still open.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_millis(250);
 const STANDBY_TIMEOUT: Duration = Duration::from_secs(3);
 const VISIBILITY_PAUSE: Duration = Duration::from_millis(20);

@@ -10,7 +10,8 @@ use crate::gap::Gap;
 use crate::position::{Position, Run, ServerId};
 use crate::slot::WAL_END;
 
-/// More than the size of a checkpoint record. An offset can lie at the end of a shutdown checkpoint.
+/// An upper bound on the size of a checkpoint record. The margin is needed because an offset can lie at the end of a
+/// shutdown checkpoint.
 const CHECKPOINT_BYTES: u64 = 256;
 
 pub(crate) struct Server {
@@ -120,7 +121,8 @@ impl Server {
             {
                 self.check_timeline(database, run.timeline, position).await
             }
-            // Without the slot, this may be the wrong server, which must not invalidate the offset.
+            // Report a gap only if the slot exists. Without the slot, this may be the wrong server, which must not
+            // invalidate the offset.
             (_, Some(_)) if is_behind => Ok(Some(Gap::Rewound(format!(
                 "the server's log ended at {wal_end}, before the offset, so the server was restored or has lost changes"
             )))),
@@ -169,7 +171,8 @@ impl Server {
     }
 }
 
-/// Each line of a history file has an ancestor's number and the position at which the next timeline branched off.
+/// Finds where a timeline ended in a history file. Each line has an ancestor's number and the position at which the
+/// next timeline branched off.
 fn end_of_timeline(history: &str, timeline: i64) -> Option<Lsn> {
     history.lines().find_map(|line| {
         let mut fields = line.split_whitespace();
@@ -177,8 +180,9 @@ fn end_of_timeline(history: &str, timeline: i64) -> Option<Lsn> {
     })
 }
 
-/// A shutdown and a crash recovery both end the log with a checkpoint. So if the server has restarted since the position
-/// was read, an earlier last checkpoint shows that the server started from an older copy.
+/// Checks that a server which has restarted since the position was read did not start from an older copy. A shutdown
+/// and a crash recovery both end the log with a checkpoint, so a last checkpoint before the position reveals an older
+/// copy.
 async fn check_restart(
     database: &mut Database,
     position: &Position,
@@ -193,7 +197,8 @@ async fn check_restart(
             None
         }
     };
-    // A checkpoint before the slot is not a real one. Services with their own storage engine do not keep it current.
+    // Ignore a checkpoint before the slot's restart position, because services with their own storage engine do not
+    // keep the checkpoint position current.
     let is_early =
         |lsn: &Lsn| *lsn >= slot_restart && lsn.0.saturating_add(CHECKPOINT_BYTES) < position.resume.0;
     Ok(checkpoint.filter(is_early).map(|checkpoint| {

@@ -31,7 +31,8 @@ pub(crate) struct Settings {
     pub(crate) locks_tables: bool,
     /// `snapshot.truncate`.
     pub(crate) truncates_copies: bool,
-    /// Whether the user has set that key. Its default applies only to a snapshot that is known to follow earlier records.
+    /// Whether the user has set `snapshot.truncate`. Its default applies only to a snapshot that is known to follow
+    /// earlier records.
     pub(crate) is_truncation_explicit: bool,
     pub(crate) status_interval: Duration,
     pub(crate) replication_timeout: Duration,
@@ -197,8 +198,9 @@ impl Settings {
     }
 }
 
-/// With `auto.backfill`, `table.exclude.list` may accompany `table.include.list`, because only an exclude list ends the
-/// report of an inheriting table. The common settings reject that pair, as Debezium does.
+/// Reads the common settings. They reject `table.exclude.list` together with `table.include.list`, as Debezium does.
+/// With `auto.backfill`, this function allows the pair, because only an exclude list stops an inheriting table from
+/// being reported.
 fn read_common(values: &Values<'_, Postgres>) -> Result<CommonSettings, SettingError> {
     const EXCLUDED: &str = "table.exclude.list";
     if !values.flag("auto.backfill") {
@@ -213,8 +215,8 @@ fn read_common(values: &Values<'_, Postgres>) -> Result<CommonSettings, SettingE
     Ok(common)
 }
 
-/// A truncation could empty a preloaded or shared target. The default is therefore true only with the slot name and
-/// settings of `kcctl replicate`, which owns its target.
+/// Reads `snapshot.truncate`. A truncation could empty a preloaded or shared target, so the default is true only with
+/// the slot name and settings of `kcctl replicate`, which owns its target.
 fn truncates_copies(values: &Values<'_, Postgres>, common: &CommonSettings) -> Result<bool, SettingError> {
     if values.untrimmed(TRUNCATE_KEY).is_some() {
         let truncates = values.flag(TRUNCATE_KEY);

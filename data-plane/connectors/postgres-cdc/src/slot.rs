@@ -66,7 +66,8 @@ pub(crate) async fn await_flush(database: &mut Database, limit: Duration) -> Res
 pub(crate) async fn find(database: &mut Database) -> Result<Option<Slot>> {
     let settings = database.settings.clone();
     let name = &settings.slot.name;
-    // A slot keeps `restart_lsn` if it is invalidated for another reason than removed WAL, such as a conflict on a standby.
+    // Check `wal_status` too, because a slot keeps `restart_lsn` if it is invalidated for a reason other than removed
+    // WAL, such as a conflict on a standby.
     let restart =
         "CASE WHEN pg_catalog.to_jsonb(s) ->> 'wal_status' IS DISTINCT FROM 'lost' THEN restart_lsn END";
     let sql = format!(

@@ -43,7 +43,8 @@ pub(crate) struct Snapshot {
     pub(crate) needs_truncations: bool,
 }
 
-/// A row is converted when it arrives, because the marker of the row before it depends on whether it is skipped.
+/// A row that has been read. It is converted when it arrives, because the marker of the previous row depends on whether
+/// this one is skipped.
 struct ReadRow {
     tuple: Tuple,
     /// `None` once the row has been emitted.
@@ -127,7 +128,8 @@ impl Snapshot {
         let count = settings.common.snapshot.connections.min(parts.count());
         let mut connections = Vec::new();
         if count > 1 {
-            // One connection can queue behind DDL that waits for another one. The server cannot detect that deadlock.
+            // Limit lock waits, because one connection can queue behind DDL that waits for another connection of this
+            // snapshot. The server cannot detect that deadlock.
             database.connection.query(&limit_lock_waits).await?;
             let name: String = database
                 .value("SELECT pg_catalog.pg_export_snapshot()")

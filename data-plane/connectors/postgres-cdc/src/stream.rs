@@ -35,8 +35,8 @@ pub(crate) struct Stream {
     feed: Feed,
     decoder: Decoder,
     xmin_due: Instant,
-    /// Where the log ended when the stream or the run started, until the server reports that it has sent everything
-    /// before that.
+    /// The end of the log when the stream or the run started. Cleared once the server reports that it has sent
+    /// everything before that position.
     backlog_end: Option<Lsn>,
     /// The position up to which the server last reported that it has sent everything.
     sent_end: Lsn,
@@ -109,7 +109,7 @@ impl Stream {
 
         while !batch.is_full() {
             if ends_run && !self.has_backlog(records) {
-                // Only a poll that ends between transactions can end the run.
+                // End the batch here, because only a poll that ends between transactions can end the run.
                 batch.close();
                 break;
             }
@@ -194,7 +194,7 @@ impl Stream {
             .announce(relation.clone(), xid, &mut self.database, source)
             .await
         {
-            // A firewall or the server may have closed the connection, which can be idle for days.
+            // Reconnect, because a firewall or the server may have closed this connection, which can be idle for days.
             Err(error) if error.kind() == ErrorKind::Retriable => {
                 self.database.connection = Connection::open(&self.database.settings.connection).await?;
                 relations

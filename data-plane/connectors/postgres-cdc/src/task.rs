@@ -31,7 +31,8 @@ pub(crate) struct PostgresTask {
 impl Running for PostgresTask {
     type Class = ();
 
-    /// Connects, so that the slot exists, and captures every later change, once the task is reported as running.
+    /// Connects before the task is reported as running, so that by then the slot exists and captures every later
+    /// change.
     /// If open transactions block the creation of the slot, the task starts anyway, and its polls report the wait.
     async fn start(_class: (), context: &SourceTaskContext, config: &ConfigMap) -> Result<(Self, Polls)> {
         let settings = Arc::new(Settings::parse(config)?);
@@ -57,7 +58,8 @@ impl Running for PostgresTask {
             outcome => outcome?,
         }
 
-        // A snapshot reads all tables. `trust_slot` follows `pg_upgrade`, which recreates the publication's entries.
+        // Forget the stored tables during a snapshot, which reads all tables anyway. Do the same with `trust_slot`,
+        // which is used after `pg_upgrade` has recreated the publication's entries.
         if capture.is_in_snapshot() || settings.slot.when_ahead == WhenAhead::TrustSlot {
             server.discard_stored_tables();
         }

@@ -123,7 +123,7 @@ impl Checks for RunningChecks<'_> {
         let entries = format!(
             "pg_catalog.pg_publication_rel r JOIN pg_catalog.pg_publication p ON p.oid = r.prpubid AND p.pubname = {publication}"
         );
-        // Unlike a cast to `regclass`, this needs no privilege on the schema.
+        // Look up the OID in the catalog, because unlike a cast to `regclass`, that needs no privilege on the schema.
         let oid = format!(
             "(SELECT c.oid FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
              WHERE n.nspname = {} AND c.relname = {})",
@@ -150,7 +150,7 @@ impl Checks for RunningChecks<'_> {
         );
         let mut outcome = self.connection.query(&sql).await;
         if matches!(&outcome, Err(error) if error.code() == Some(INSUFFICIENT_PRIVILEGE)) {
-            // The size needs no privilege. That of a partitioned table is always zero.
+            // Check the table's size, which needs no privilege. A partitioned table's size is always zero.
             let sql = format!(
                 "SET LOCAL lock_timeout = '1s'; SELECT 1 FROM pg_catalog.pg_class \
                  WHERE oid = {oid} AND (relkind = 'p' OR pg_catalog.pg_relation_size(oid) > 0)"
@@ -161,7 +161,7 @@ impl Checks for RunningChecks<'_> {
         match outcome {
             Ok(rows) => Ok(!rows.is_empty()),
             Err(error) if error.is_transient() => Err(error.into()),
-            // A table that cannot be examined can have any rows.
+            // Assume that a table that cannot be examined has earlier rows.
             Err(_) => Ok(true),
         }
     }
@@ -198,7 +198,7 @@ pub(crate) fn property_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
     let mut warnings = settings
         .map(|settings| settings.warnings().to_vec())
         .unwrap_or_default();
-    // The key definitions have more specific warnings for these.
+    // Drop the warnings for these keys, because their key definitions give more specific ones.
     warnings.retain(|warning| {
         ![
             "database.include.list",

@@ -26,7 +26,8 @@ pub(crate) enum Rejection<'a> {
 /// A table that cannot be published because of a generated column.
 pub(crate) struct Unwritable {
     pub(crate) oid: u32,
-    /// Whether only the configured `REPLICA IDENTITY FULL` would cause it. The task does not apply that.
+    /// Whether only the configured `REPLICA IDENTITY FULL` would make the table unwritable. The task then does not
+    /// apply that identity.
     pub(crate) is_configured: bool,
     /// The cause, followed by the fix.
     pub(crate) description: String,
@@ -40,7 +41,7 @@ pub(crate) fn rejection(relation: &Relation, checks_generated: bool) -> Option<R
         return Some(Rejection::NoIdentity);
     }
 
-    // A virtual column comes first, because publishing the stored ones would not be enough.
+    // Report a virtual column in preference to a stored one, because publishing the stored ones would not be enough.
     let omitted = relation
         .identity_columns()
         .filter(|column| checks_generated && column.is_generated && !column.is_published);

@@ -1,7 +1,8 @@
 //! The configuration keys of Apicurio's converters, which are translated to Confluent's keys for the registry client.
 //!
-//! The Avro format of Apicurio 3 is Confluent's, so it uses the registry's Confluent-compatible API. Every other format
-//! uses version 2 of Apicurio's own API, which registries 2 and 3 both serve.
+//! Apicurio 3's Avro format is the same as Confluent's, so for that format the converter uses the registry's
+//! Confluent-compatible API. Every other format uses version 2 of Apicurio's own API, which registries 2 and 3 both
+//! serve.
 
 pub(crate) mod ext_json;
 mod format;
@@ -30,7 +31,8 @@ const CLIENT_ID: &str = "client.id";
 const CLIENT_SECRET: &str = "client.secret";
 const CLIENT_SCOPE: &str = "client.scope";
 
-/// The URL path that all of a registry's APIs start with, and the paths of the two that are used.
+/// The URL path that all of a registry's APIs start with. The next constants are the paths of the two APIs that are
+/// used.
 const APIS: &str = "/apis/";
 const VERSION_2_API: &str = "/apis/registry/v2";
 const CONFLUENT_API: &str = "/apis/ccompat/v7";

@@ -67,8 +67,8 @@ pub(crate) fn has_text_keys(schema: &Schema, settings: &Settings) -> bool {
         .is_some_and(|key| key.kind() == Type::String && (!key.is_optional() || settings.optional_map_keys))
 }
 
-/// Returns the name of the enum parameter if this string schema is written as an Avro enum. That parameter holds the
-/// enum's name, and its name is also the prefix of the parameters that hold the symbols.
+/// Returns the name of the enum parameter if this string schema is written as an Avro enum. The parameter's value is
+/// the enum's name. The parameter's name is also the prefix of the parameters that hold the symbols.
 pub(crate) fn enum_parameter(schema: &Schema, settings: &Settings) -> Option<&'static str> {
     if schema.kind() != Type::String || !(settings.enhanced || settings.generalized) {
         return None;

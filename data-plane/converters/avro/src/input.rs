@@ -193,7 +193,7 @@ impl<'a> Input<'a> {
         ByteString::try_from(bytes).or_else(|_| self.decode_lossy(length))
     }
 
-    /// Decodes the string just read again, replacing invalid UTF-8.
+    /// Decodes the last-read string a second time, replacing invalid UTF-8.
     #[cold]
     fn decode_lossy(&self, length: usize) -> Read<ByteString> {
         let bytes = self.whole.get(self.at - length..self.at).unwrap_or_default();

@@ -1,5 +1,5 @@
 //! Avro converters that store schemas in a schema registry, compatible with Confluent's and Apicurio's AvroConverter.
-//! Apicurio's ExtJsonConverter is here too, because it shares that converter's keys.
+//! Apicurio's ExtJsonConverter is here too, because it shares the keys of Apicurio's AvroConverter.
 
 mod anything;
 mod apicurio;

@@ -22,7 +22,7 @@ pub(crate) struct Written {
     pub(crate) text: Arc<SchemaText>,
     pub(crate) record_name: Option<String>,
     own: Writer,
-    /// The schemas that the registry returned for `text`, each with its own writer if it differs from `text`.
+    /// The schemas that the registry returned for `text`. A schema that differs from `text` has its own writer.
     known: Vec<(Arc<KnownSchema>, Option<Writer>)>,
 }
 

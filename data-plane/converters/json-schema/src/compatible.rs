@@ -180,7 +180,8 @@ impl<'d> Comparison<'d> {
 
     fn structure(&mut self, own: &Schema, subschema: &Subschema<'d>) -> Outcome {
         let json = subschema.json;
-        // In these cases, some property names are known only from the record itself.
+        // Validate each record if there are additional or pattern properties, whose names are known only from the
+        // record.
         if own.fields().iter().any(variant::is_additional) || json.get("patternProperties").is_some() {
             return Ok(Fit::Sometimes);
         }

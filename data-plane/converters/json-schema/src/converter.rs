@@ -84,8 +84,8 @@ impl JsonSchemaConverter {
         let format = Format {
             schema_type: SchemaType::Json,
             record_name: |known| title(&known.schema.text),
-            // `Self::target` checks compatibility instead. It uses the Connect schema, which describes the records more
-            // precisely than the derived JSON Schema does.
+            // Accept any schema here, because `Self::target` checks compatibility. It uses the Connect schema, which
+            // describes the records more precisely than the derived JSON Schema does.
             can_read: |_, _| Ok(()),
         };
         let anything = || Arc::new(SchemaText::new(SchemaType::Json, "{}"));

@@ -35,8 +35,8 @@ const JAVA_CLASS_KEYS: [(&str, Option<&str>); 8] = [
 pub(crate) struct Settings {
     pub(crate) additional_properties: bool,
     pub(crate) optional_for_nonrequired: bool,
-    /// Like `optional_for_nonrequired`, for schemas that a converter wrote. Those list no required properties, so this
-    /// is true only if `use.optional.for.nonrequired=true` is set explicitly.
+    /// Like `optional_for_nonrequired`, for schemas that a converter wrote. Those schemas list no required properties,
+    /// so this field is true only if `use.optional.for.nonrequired=true` is set explicitly.
     pub(crate) optional_in_connect_schemas: bool,
     pub(crate) ignore_modern_dialects: bool,
     pub(crate) decimal_format: DecimalFormat,

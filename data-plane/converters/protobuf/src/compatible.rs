@@ -134,8 +134,8 @@ fn with_number(message: &DescriptorProto, number: i32) -> Option<&FieldDescripto
     message.field.iter().find(|field| field.number() == number)
 }
 
-/// Whether removing a field is incompatible. That is so if the field is required, or if it was in a `oneof` whose name
-/// or other members are still in `new`.
+/// Whether removing a field is incompatible. It is incompatible if the field is required, or if the field was in a
+/// `oneof` whose name or other members are still in `new`.
 fn is_incompatible_removal(
     field: &FieldDescriptorProto,
     old: &DescriptorProto,

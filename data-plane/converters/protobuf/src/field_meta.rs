@@ -95,7 +95,7 @@ fn add_to_messages(messages: &mut [DescriptorProto], metas: &[CompiledMessage]) 
     }
 }
 
-/// The subset of `FileDescriptorProto` that leads to the option.
+/// The subset of `FileDescriptorProto` that is needed to reach the `field_meta` option.
 #[derive(Clone, PartialEq, Message)]
 struct CompiledFile {
     #[prost(message, repeated, tag = "4")]

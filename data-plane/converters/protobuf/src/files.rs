@@ -63,7 +63,8 @@ impl Files {
         while let Some(file) = files.get(next) {
             for import in file.dependency.clone() {
                 let text = referenced(&import);
-                // Several import paths resolve to the same built-in file.
+                // Use the canonical name of a built-in file, because several import paths resolve to the same built-in
+                // file.
                 let name = text.map_or_else(|| known::main_name(&import), |_| import.as_str());
                 if !seen.insert(name.to_owned()) {
                     continue;
@@ -202,7 +203,8 @@ fn join(scope: &str, name: &str) -> String {
     }
 }
 
-/// Parses a file, and returns whether it was source text rather than a compiled descriptor, as some serializers use.
+/// Parses a file that is either source text or, as some serializers register it, a compiled descriptor. Also returns
+/// whether it was source text.
 fn parse(name: &str, text: &str) -> Result<(FileDescriptorProto, bool)> {
     if text.len() > MAX_TEXT {
         return Err(ConnectorError::data(format!(

@@ -266,7 +266,7 @@ impl Builder<'_> {
             Type::Struct => {
                 let mut name = self.type_name(schema);
                 if name == field {
-                    // A nested message cannot have the same name as a sibling field.
+                    // Add a suffix, because a nested message cannot have the same name as a sibling field.
                     name.push_str("Message");
                 }
                 return Ok(FieldKind::Named(name));

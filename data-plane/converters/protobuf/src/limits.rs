@@ -7,7 +7,7 @@ pub(crate) const MAX_NESTING: usize = 100;
 pub(crate) const MAX_FIELDS: usize = 100_000;
 /// The maximum number of times that a recursive message is expanded within itself. Connect schemas cannot be recursive.
 pub(crate) const MAX_RECURSION: usize = 8;
-/// The maximum number of fields, set or unset, across all messages in one record. They take about 160 MB.
+/// The maximum number of fields, set or unset, across all messages in one record. That many values take about 160 MB.
 pub(crate) const MAX_VALUES: usize = 4_000_000;
 /// The maximum size of a `.proto` file, in bytes.
 pub(crate) const MAX_TEXT: usize = 4 << 20;

@@ -146,7 +146,8 @@ impl MessageReader {
         Ok(())
     }
 
-    /// Returns the index of the field with this number. Fields usually arrive in order or repeat the previous one.
+    /// Returns the index of the field with this number. `last`, the previous field's index, is a search hint, because
+    /// fields usually arrive in order or repeat the previous field.
     fn position(&self, number: u32, last: usize) -> Option<usize> {
         let is_at = |index: &usize| {
             self.fields
@@ -336,7 +337,8 @@ impl EnumReader {
             Err(_) if self.closed => None,
             _ if self.as_number => Some(Value::Int32(number)),
             Ok(index) => Some(Value::String(self.symbols[index].1.clone())),
-            // Name an unknown number, which a newer schema may define, as Protobuf's Java library does.
+            // Generate a name for an unknown number, as Protobuf's Java library does. A newer schema may define that
+            // number.
             Err(_) => Some(Value::string(format!(
                 "UNKNOWN_ENUM_VALUE_{}_{number}",
                 self.name

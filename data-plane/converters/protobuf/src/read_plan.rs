@@ -106,7 +106,8 @@ struct Builder<'b, 'f> {
 /// A message converted to a struct.
 #[derive(Clone, Debug)]
 struct Message {
-    /// The message's schema, required and without parameters. Each field of this type copies it and adds its number.
+    /// The message's schema, required and without parameters. Each field of this message type gets a copy, to which the
+    /// field's number is added.
     schema: SchemaRef,
     reader: Arc<MessageReader>,
     /// The number of the first field that used this message type, or `Some(None)` if that field was repeated. As in the

@@ -241,8 +241,8 @@ fn get(value: &Struct, index: usize, ignore_defaults: bool) -> &Value {
     }
 }
 
-/// Returns the value to write for a field that shares a registered `oneof` with other struct fields. Readers keep only
-/// the last member written, so this returns `None` for a zero if another member has a value.
+/// Returns the value to write for a field that shares a registered `oneof` with other struct fields. Returns `None` if
+/// this field is zero and another member has a value, because readers keep only the last member written.
 fn in_oneof<'v>(
     field: &FieldWriter,
     value: &'v Struct,

@@ -70,8 +70,8 @@ impl Written {
             });
         }
 
-        // Register the logical type's own message. Confluent's converter writes the same payload with the schema ID of
-        // `DoubleValue`, which no reader can decode.
+        // Register the logical type's own message. Confluent's converter instead labels the same payload with the
+        // schema ID of `DoubleValue`, so no reader can decode its output.
         if let Some(known) = WellKnown::from_schema(schema) {
             return Ok(Self {
                 text: Arc::new(SchemaText::new(SchemaType::Protobuf, known.definition())),

@@ -328,7 +328,7 @@ impl SchemaResponse {
     }
 
     /// # Errors
-    /// Fails if the schema has a rule for this mode.
+    /// Fails if the schema has a rule that applies in this mode.
     pub(crate) fn refuse_rules(&self, mode: Mode) -> Result<(), RegistryError> {
         self.rule_set.as_ref().map_or(Ok(()), |rules| rules.refuse(mode))
     }

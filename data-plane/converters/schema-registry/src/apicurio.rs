@@ -1,7 +1,7 @@
 //! Apicurio's own registry API (version 2), and the places where Apicurio's converters put a schema ID.
 //!
-//! Apicurio has two kinds of ID. A global ID identifies one version of an artifact, and a content ID identifies a schema
-//! text. Its Confluent-compatible API exposes only one of them.
+//! Apicurio has two kinds of ID. A global ID identifies one version of an artifact, and a content ID identifies a
+//! schema text. Apicurio's Confluent-compatible API exposes only one of the two kinds.
 
 mod artifacts;
 mod framing;
@@ -30,7 +30,8 @@ pub struct ApicurioFormat {
     pub artifact_type: &'static str,
     pub id_kind: IdKind,
     pub id_size: IdSize,
-    /// Whether the ID is written to a header instead of a prefix. Messages of both forms are then read.
+    /// Whether the ID is written to a header instead of a payload prefix. If so, messages with either form of ID can be
+    /// read.
     pub uses_headers: bool,
 }
 

@@ -125,7 +125,8 @@ impl Registry {
         }
     }
 
-    /// Returns `None` if the real registry has the schema, and only needs to be read.
+    /// Resolves a lookup with the scratch registry. Returns `None` if the lookup should go to the real registry, which
+    /// has the schema and is only read.
     async fn answer_in_memory(
         &self,
         scratch: &ScratchRegistry,
@@ -163,7 +164,7 @@ impl Registry {
             && let Some(subject) = self.subject_if_any(topic, name.as_deref()).await?
         {
             reader = match self.reader(&subject).await {
-                // The source has not written to the topic yet.
+                // A missing schema is not an error here: the source has not written to the topic yet.
                 Err(error) if error.is_missing() => None,
                 found => found.map_err(RegistryError::into_blocking)?,
             };

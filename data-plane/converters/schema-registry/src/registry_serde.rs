@@ -205,7 +205,7 @@ impl RegistrySerde {
                 let mut value = Vec::with_capacity(18);
                 wire::write_guid(guid, message_indexes, &mut value);
                 let value = Some(Bytes::from(value));
-                // A record that was consumed from Kafka may already have this header.
+                // Avoid a duplicate, because a record that was consumed from Kafka may already have this header.
                 if self.last_header(headers) != Some(&value) {
                     headers.push((Arc::clone(&self.header), value));
                 }

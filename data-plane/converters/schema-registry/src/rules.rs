@@ -1,5 +1,5 @@
-//! Detects data contract rules. Towpath cannot run them, and values must not bypass them, because a rule may encrypt or
-//! rename a field.
+//! Detects data contract rules. Towpath cannot run these rules, and must not convert values without them, because a
+//! rule may encrypt or rename a field.
 
 use serde::Deserialize;
 

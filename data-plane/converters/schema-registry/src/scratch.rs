@@ -15,15 +15,16 @@ const MAX_SCHEMAS: i32 = 100_000;
 const GUID_PREFIX: &[u8; 12] = b"towpath-temp";
 
 tokio::task_local! {
-    /// A task-local, because converters are created through the plugin API, which passes only a configuration.
+    /// The scratch registry for converters that are being created. It is a task-local, because converters are created
+    /// through the plugin API, which passes only a configuration.
     static CURRENT: ScratchRegistry;
 }
 
-/// Replaces the real registry for each schema that a converter would register or expect to be registered. A schema
-/// that the configuration selects, as with `use.latest.version`, still comes from the real one. Clones share their
+/// Replaces the real registry for each schema that a converter would register or expect to be registered. A schema that
+/// the configuration selects, as with `use.latest.version`, still comes from the real registry. Clones share their
 /// schemas.
 ///
-/// IDs count down from `i32::MAX`, because a real registry's count up.
+/// IDs count down from `i32::MAX`, because a real registry's IDs count up.
 #[derive(Clone, Debug, Default)]
 pub struct ScratchRegistry(Arc<Mutex<IndexSet<Arc<SchemaText>>>>);
 
@@ -48,7 +49,7 @@ impl ScratchRegistry {
         Ok(known(id, schema))
     }
 
-    /// Returns `None` if the ID is not from this registry.
+    /// Returns the schema with this ID, or `None` if the ID is not from this registry.
     pub(crate) fn find(&self, id: SchemaId) -> Option<KnownSchema> {
         let id = match id {
             SchemaId::Id(id) => id,

@@ -93,7 +93,8 @@ fn read_indexes(bytes: &mut &[u8]) -> Result<Vec<i32>, &'static str> {
     if count == 0 {
         return Ok(vec![0]);
     }
-    // Each index takes at least one byte, so a corrupt count cannot cause a large allocation.
+    // Reject a count that exceeds the remaining bytes, since each index takes at least one byte. A corrupt count could
+    // otherwise cause a large allocation.
     if count > bytes.len() {
         return Err("the message ends within its message indexes");
     }

@@ -296,7 +296,8 @@ impl<T: Backend> History<T> {
         if kind == Some(Kind::ChangesInPlace) && self.dice.one_in(5) && !self.is_real {
             let id = self.any_table();
             self.may_restart = true;
-            // Either sink's job may be holding the table, and a journal cannot take a prune.
+            // Allow a reload, because either sink's job may be holding the table, and a prune cannot be written to a
+            // journal.
             self.may_reload |= self.sink_count == 2 || self.pipeline.server().jobs.is_some();
             self.pipeline.database.prune(id, self.dice.pick(&[0, 1]));
         }

@@ -178,7 +178,7 @@ impl<T: TargetPlugin> Session<T> {
             origin: String::new(),
         };
 
-        // A target may discard a table that has no stored state.
+        // Store a state for the table, because a target may discard a table that has none.
         let table = places_of(&action).first().map(|place| {
             let state = TableState {
                 wanted: Some(Table::clone(&place.definition)),

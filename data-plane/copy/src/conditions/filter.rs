@@ -102,7 +102,7 @@ impl Filter {
         self.tests().iter().any(|test| test.column == id)
     }
 
-    /// The condition for a `WHERE` clause. It needs no parentheses beside `AND`.
+    /// Returns the condition for a `WHERE` clause. It can be combined with `AND` without parentheses.
     pub fn sql(&self, dialect: &Dialect) -> String {
         match &self.tests {
             Ok(tests) => tests
@@ -180,7 +180,7 @@ impl Test {
         if self.r#type == OperandType::PaddedText {
             text = text.trim_end_matches(' ');
         }
-        // An unknown label can be the new name of an excluded one.
+        // Reject an unknown label in a negated test, because it can be the new name of an excluded label.
         if let OperandType::Labels(labels) = &self.r#type
             && self.is_negated
             && !labels.iter().any(|label| label == text)
@@ -202,7 +202,8 @@ impl Test {
         match &self.r#type {
             OperandType::Integer | OperandType::Flag => format!("{column} {not}IN ({})", list(str::to_owned)),
             OperandType::Boolean => format!("{column} {not}IN ({})", list(dialect.quote_literal)),
-            // No lock keeps a label from being renamed during a load, so the query lists the accepted ones.
+            // List the accepted labels instead of the excluded ones, because no lock keeps a label from being renamed
+            // during a load.
             OperandType::Labels(labels) if self.is_negated => {
                 let accepted = labels.iter().filter(|label| !self.values.contains(*label));
                 let list: String = accepted

@@ -1,5 +1,6 @@
-//! Spaces the reads of a database's log. The server writes each message separately, and a reader that keeps up would
-//! cause a packet and a record for every few changes. While the reader pauses, TCP merges the server's writes.
+//! Inserts pauses between the reads of a database's log. The server writes each message separately, and a reader that
+//! keeps up would cause a packet and a record for every few changes. While the reader pauses, TCP merges the server's
+//! writes.
 
 use std::time::Duration;
 

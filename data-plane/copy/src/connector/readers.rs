@@ -219,8 +219,8 @@ impl Readers {
         }
     }
 
-    /// Whether the source may open another snapshot or make an offer.
-    /// A paused scan keeps its place, so that sinks keep journals only for the tables that are being read.
+    /// Whether the source may open another snapshot or make an offer. A paused scan still counts as an open snapshot,
+    /// so that sinks keep journals only for the tables that are being read.
     pub fn has_room(&self, writer: &Writer) -> bool {
         self.readers.len() + writer.paused_scans() < MAX_READERS
             && !writer.has_max_loads()
@@ -269,7 +269,8 @@ impl Readers {
                     None => break,
                     Some(Event::Rows { count, rows, cursor }) => {
                         if !cursor.is_empty() {
-                            // An interruption cannot undo this progress.
+                            // Reset the count of interruptions, because a later interruption cannot undo the progress
+                            // up to this cursor.
                             self.interruptions.remove(&id.table());
                         }
                         budget = budget.saturating_sub(rows.len());
@@ -340,7 +341,7 @@ impl Readers {
     }
 }
 
-/// Aborts a load, and adds one to `count`, its table's interruptions in a row.
+/// Aborts a load, and increments `count`, the number of consecutive interruptions of its table.
 fn interrupt(writer: &mut Writer, id: LoadId, problem: Problem, count: &mut u32) {
     tracing::info!(
         table = id.table(),

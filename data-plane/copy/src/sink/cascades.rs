@@ -107,8 +107,8 @@ impl Cascades {
     }
 
     /// Whether `change` can be accepted without first running the pending cascades. Inserts and updates qualify if they
-    /// can be held. A delete can usually be written before the batch: the source logged it, so no earlier cascade had
-    /// removed the row.
+    /// can be held. A delete can usually be written before the batch: the source logged the delete, so no earlier
+    /// cascade can have removed its row.
     pub(super) fn admits_change(&self, table_set: TableSet, layout: &Layout, change: &Change) -> bool {
         let Some(table) = self.reached.get(&(table_set, layout.table)) else {
             return true;

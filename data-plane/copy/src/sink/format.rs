@@ -23,7 +23,7 @@ pub struct FormatTask {
 }
 
 impl FormatTask {
-    /// Takes the default task, and the function that may replace it.
+    /// Creates a task that runs the default `task`, unless `choose` returns a replacement.
     pub fn new(task: Box<dyn SinkTask>, choose: ChooseTask) -> Self {
         Self { task, choose }
     }

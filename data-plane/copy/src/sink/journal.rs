@@ -1,5 +1,6 @@
-//! The encoding of a journal: length-delimited batches, each cut into pages of its own. A page's offset is the number of
-//! bytes before it, so a range of offsets bounds a read, and each page determines the offset of the next.
+//! The encoding of a journal: length-delimited batches, each split into pages that no other batch shares. A page's
+//! offset is the number of bytes before it, so a read can select pages by a range of offsets, and each page determines
+//! the offset of the next.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -41,7 +42,7 @@ impl Appender {
         draft.push_change(Owner::Transaction { position, id: 0 }, layout, change.clone());
     }
 
-    /// Ends the batches at a source commit. Drains of visible tables stop only there.
+    /// Ends the current batches at a source commit. A drain into a visible table stops only at such a commit.
     pub(super) fn commit(&mut self, position: u64) {
         for (journal, mut draft) in take(&mut self.drafts) {
             let mut batch = draft.take_all();

@@ -66,7 +66,8 @@ impl Lacking {
         Ok(())
     }
 
-    /// Notes the change of a row. If it cannot be applied, returns the old and the new row, whose keys must be deleted.
+    /// Updates the lacking keys for a row change. If the change cannot be applied, returns the old and the new row,
+    /// whose keys must be deleted.
     fn note(&mut self, change: &Change, layout: &Layout, position: u64) -> Option<[Bytes; 2]> {
         let ids = &self.staging.definition.key;
         let old = change.old.as_ref().unwrap_or(&change.new);
@@ -83,7 +84,8 @@ impl Lacking {
             return None;
         }
 
-        // An update in place can be repeated on a newer row. A key change cannot: it would take that row's other values.
+        // An update that keeps its key can be repeated on a newer version of the row. A key change cannot, because it
+        // would copy the newer row's other values to the new key.
         let is_unsafe_move = old_key != new_key
             && [&old_key, &new_key]
                 .into_iter()
@@ -97,14 +99,15 @@ impl Lacking {
         Some([old.clone(), new])
     }
 
-    /// Whether the load may not have a key's row as it was just before `position`.
+    /// Whether the load's row for this key may differ from the source's row just before `position`.
     fn is_inexact(&self, key: &Bytes, position: u64) -> bool {
         position <= self.all_read_at
             || self.keys.contains(key)
             || (position <= self.fetched_at && self.fetched.contains(key))
     }
 
-    /// Rejects a cascade that copies a new value while rows are inexact. It could match rows that got the old value later.
+    /// Rejects a cascade that copies a new value while some of the load's rows may be inexact. The cascade could match
+    /// rows that got the old value only later.
     fn check_cascade(&self, cascade: &Change, position: u64) -> Result<(), TableFault> {
         let mut references = self.staging.definition.references.iter();
         let copies_values = !cascade.new.is_empty()

@@ -167,7 +167,7 @@ impl Machine {
         self.ledger.committed().offset
     }
 
-    /// Whether the target has a part of a source transaction, uncommitted.
+    /// Whether the target has received part of a source transaction that is not committed yet.
     pub fn is_in_transaction(&self) -> bool {
         self.open.is_unfinished()
     }
@@ -265,7 +265,8 @@ impl Machine {
         self.marks = marks;
 
         if let Err(fault) = outcome {
-            // A lock ends on its own, so a long job must not delay the retry.
+            // Count the job's duration towards the retry delay, except after a lock timeout. A lock ends on its own, so
+            // a long job must not delay that retry.
             if fault.kind != FaultKind::Locked {
                 cost += self.jobs.finished_after();
             }
@@ -413,7 +414,8 @@ impl Machine {
         }
     }
 
-    /// Starts to send what the transaction has, because no more records are available. Returns `false` if it has nothing.
+    /// Starts to send the transaction's collected work, because no more records are available. Returns `false` if there
+    /// is no work.
     fn send_before_waiting(&mut self) -> bool {
         self.open.flush(&mut self.ledger);
         let has_work = self.open.has_queued_work() || self.open.has_whole_records();
@@ -467,7 +469,7 @@ impl Machine {
             if after.is_some_and(|table| table.wanted == wanted_before) {
                 self.maintenance.wake(number);
             } else {
-                // A new definition may have removed the cause of earlier failures.
+                // Reset the table's backoffs, because a new definition may have removed the cause of earlier failures.
                 self.maintenance.reset(number);
                 self.loads.forget(number);
             }

@@ -56,7 +56,8 @@ struct NetChange {
     key: Bytes,
     /// The latest row, or `None` after a delete. Not used for a keyless table.
     row: Option<Bytes>,
-    /// The number of inserts minus the number of deletes. In a tolerant set, -1 with a row replaces the key.
+    /// The number of inserts minus the number of deletes. In a tolerant set, a balance of -1 together with a row means
+    /// that the row replaces any row with its key.
     balance: i64,
 }
 

@@ -1,4 +1,4 @@
-//! The sink's stored state: as the bytes that a target keeps, and decoded.
+//! The sink's stored state, both as the bytes that a target keeps and in decoded form.
 
 use std::sync::Arc;
 
@@ -88,7 +88,8 @@ pub struct TableCopy {
     pub progress: TableProgress,
     pub translation: Option<Arc<Translation>>,
     pub changed: Option<ChangedCounts>,
-    /// Unlike the stored form, `progress` describes a held table as it really is.
+    /// Which of the two tables are held. In memory, `progress` shows a held table's real state; the stored form shows
+    /// it as needing a reload.
     pub hold: Hold,
 }
 
@@ -166,7 +167,7 @@ impl TableCopy {
             .or(self.progress.stream_problem.as_ref())
     }
 
-    /// Why the table is parked, is loaded again or is behind. Empty otherwise.
+    /// Why the table is parked, is being reloaded or is behind. Empty if none of these applies.
     pub fn reason(&self) -> &str {
         match self.problem() {
             Some(problem) => &problem.reason,
@@ -237,7 +238,7 @@ impl TableCopy {
         roles.filter_map(|role| self.place(role)).collect()
     }
 
-    /// The journals that need this table's share of the stream's changes for `table_set`.
+    /// Returns the journals that must receive this table's changes from the stream for `table_set`.
     pub(super) fn journals(&self, table_set: TableSet) -> Vec<u64> {
         let roles = [Role::Visible, Role::Staging]
             .into_iter()
@@ -286,7 +287,8 @@ impl TableCopy {
         }
     }
 
-    /// Gives up the waiting changes of whichever of the two tables is held.
+    /// Abandons the journaled changes of a held table: freezes a held visible table, and discards the load of a held
+    /// staging table.
     pub(super) fn reload_held(&mut self, reason: &str, cohort: u64) {
         if self.hold.visible != 0 {
             self.freeze(reason, cohort);
@@ -329,7 +331,8 @@ impl TableCopy {
             && definitions.is_some_and(|(old, new)| Difference::between(old, new) == only_indexes)
     }
 
-    /// If the visible table needs only new columns and other indexes, returns its definition between those two steps.
+    /// If the visible table needs only new columns and different indexes, returns the intermediate definition that has
+    /// the new columns and the old indexes.
     pub(super) fn with_new_columns(&self) -> Option<Arc<Table>> {
         let old = self.following(Role::Visible)?;
         let new = self.next_definition(Role::Visible)?;
@@ -386,7 +389,8 @@ impl TableCopy {
         };
     }
 
-    /// Discards the load if the visible table is current. Such a load serves only to pass cascades on to loading children.
+    /// Discards the load if the visible table is current. In that case the load serves only to pass cascades on to
+    /// child tables that are loading.
     pub(super) fn discard_unneeded_load(&mut self) {
         if !self.needs_load() {
             self.discard_load();
@@ -395,7 +399,7 @@ impl TableCopy {
     }
 
     pub(super) fn to_stored(&self) -> StoredTable {
-        // An older sink ignores the hold, and must reload the held tables.
+        // Store held tables as needing a reload, because an older sink version ignores the hold and must reload them.
         let mut progress = self.progress.clone();
         let mut hold = self.hold.clone();
         progress.is_frozen |= hold.visible != 0;

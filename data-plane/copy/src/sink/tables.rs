@@ -22,7 +22,7 @@ pub(super) struct Tables {
     children: BTreeSet<(u64, u64)>,
     /// `(journal, table number, role)` for each held table.
     held: BTreeSet<(u64, u64, Role)>,
-    /// The committed states of the changed tables, or `None` for a new one.
+    /// The committed state of each changed table, or `None` for a table that is new.
     undo: BTreeMap<u64, Option<TableCopy>>,
 }
 
@@ -174,7 +174,8 @@ impl Tables {
     fn replace(&mut self, number: u64, table: Option<TableCopy>) -> Option<TableCopy> {
         let before = self.by_number.remove(&number);
         if let Some(before) = &before {
-            // Another table may already have taken over the ID or the name.
+            // Remove the old ID and name from the indexes only if they still refer to this table, because another table
+            // may already have taken them over.
             if let Some(id) = before
                 .progress
                 .id
@@ -215,7 +216,8 @@ impl Tables {
     }
 }
 
-/// The cohort with which a table is published. A parked table has none, so that it holds up no others.
+/// Returns the cohort with which a table is published. A parked table has no cohort, so that it does not delay other
+/// tables.
 pub(super) fn cohort_of(table: &TableCopy) -> Option<u64> {
     let cohort = table.progress.cohort;
     (cohort != 0 && table.wanted.is_some() && table.problem().is_none()).then_some(cohort)

@@ -92,9 +92,9 @@ pub trait Target: Send + Sized {
         usize::MAX
     }
 
-    /// How long the sink collects changes after a commit, for a target that prefers few large writes. Unless it is zero,
-    /// a source transaction that fits the sink's buffer also arrives in one `Write`. Loads, schema changes and cascades
-    /// do not wait. The interval may change at any time.
+    /// How long the sink collects changes after a commit, for a target that prefers few large writes. If the interval
+    /// is not zero, a source transaction that fits the sink's buffer also arrives in one `Write`. Loads, schema changes
+    /// and cascades do not wait. The interval may change at any time.
     fn commit_interval(&self) -> Duration {
         Duration::ZERO
     }
@@ -125,10 +125,10 @@ pub trait Target: Send + Sized {
     /// transaction.
     ///
     /// # Errors
-    /// If the target is unavailable. Missing pages are no error.
+    /// If the target is unavailable. Missing pages are not an error.
     async fn read_journal(&mut self, pages: &Pages) -> Result<Vec<Page>, TargetError>;
 
-    /// Returns `None` if all actions are quick.
+    /// Returns the target's runner for slow actions, or `None` if all of its actions are quick.
     fn jobs(&mut self) -> Option<&mut dyn Jobs> {
         None
     }
@@ -146,9 +146,10 @@ pub trait Target: Send + Sized {
 
 /// Runs the slow actions of one transaction on a second connection, while other transactions commit.
 ///
-/// There is at most one job. Its actions are all `Index`, all `Publish` or one `Alter` that changes only indexes. The sink
-/// neither writes nor inspects their tables meanwhile. Before [`Jobs::finish`], a job may commit indexes, and other work
-/// that readers cannot see and that is safe to repeat. [`Target::open`] must end any job, also that of an earlier task.
+/// There is at most one job at a time. Its actions are either all `Index`, all `Publish`, or one `Alter` that changes
+/// only indexes. While the job runs, the sink neither writes nor inspects its tables. Before [`Jobs::finish`], a job
+/// may commit indexes, and other work that readers cannot see and that is safe to repeat. [`Target::open`] must end any
+/// job, including one of an earlier task.
 #[async_trait]
 pub trait Jobs: Send {
     /// Starts a job without waiting for it. `actions` starts with a `Begin` whose tokens must be ignored.
@@ -238,8 +239,9 @@ pub enum Action {
     },
     /// Creates an empty staging table, which must be as durable as the stored state. It needs no indexes yet.
     Create(Place),
-    /// Appends rows to a staging table. With `LoadRows::may_repeat_keys`, keep any one of the rows with an identical key,
-    /// here or in `Index`. Keys that collide without being identical are still [`FaultKind::Diverged`].
+    /// Appends rows to a staging table. With `LoadRows::may_repeat_keys`, keep any one of the rows with an identical
+    /// key; remove the others either here or in `Index`. Keys that collide without being identical are still
+    /// [`FaultKind::Diverged`].
     Load(Place, Vec<LoadRows>),
     /// Builds a staging table's indexes, after its last loaded row and before its first change.
     /// An interrupted job may already have built some.
@@ -266,11 +268,12 @@ pub enum Action {
     Drop(Place),
     /// Renames a visible table, if it exists, to an unused name that the target chooses. The sink then forgets the table.
     SetAside(Place),
-    /// Stores pages. Each replaces a page that an abandoned transaction left at its offset.
+    /// Stores journal pages. Each page replaces any page that an abandoned transaction left at the same offset.
     Append(Vec<Page>),
     /// Deletes these pages, or with `None`, those of all journals. A target without transactions must wait for the commit.
     Trim(Option<Pages>),
-    /// Asks the target to wait for locks as briefly as it can in this transaction, which retries a locked table.
+    /// Asks the target to wait for locks as briefly as possible in this transaction. The sink sends it when it retries
+    /// a locked table.
     NoWait,
     /// Stores the state and commits.
     Commit(Checkpoint),
@@ -281,8 +284,9 @@ pub enum Action {
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowSet {
     pub place: Place,
-    /// Whether the table may already reflect these or later changes. If so, a missing row is no fault,
-    /// and `deletes` also has the keys of `inserts`. No change may match a key that only collides with its own.
+    /// Whether the table may already reflect these or later changes. If so, a missing row is not a fault, and `deletes`
+    /// also has the keys of `inserts`. A change must then match only a row with an identical key, not one whose key
+    /// merely collides with it.
     pub is_tolerant: bool,
     /// Whether all rows are deleted first.
     pub truncates: bool,
@@ -307,7 +311,8 @@ pub struct Deletion {
     pub count: u64,
 }
 
-/// An update that changes a row's key. It cannot become a delete and an insert, because `row` omits unchanged values.
+/// An update that changes a row's key. It cannot be split into a delete and an insert, because `row` omits unchanged
+/// values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
     /// The old key.
@@ -330,7 +335,8 @@ pub struct Publication {
     /// The definition of the visible table that this load replaces. That table may no longer exist. The target may replace
     /// the rows or swap the whole table, as long as readers and dependent objects keep working.
     ///
-    /// `None` for a first load. If the name is taken, that table belongs to someone else, or to the sink in `copy.replaces`.
+    /// `None` for a first load. If a table with this name already exists then, it belongs to someone else, or to the
+    /// sink named in `copy.replaces`.
     pub visible: Option<Arc<Table>>,
     /// Whether `visible` describes a different source table. If so, match columns by name instead of by ID.
     pub is_inherited: bool,

@@ -1,5 +1,5 @@
-//! The sink task of an ordered copy, which performs a [`Machine`]'s steps on a [`Target`]. Except for jobs, its work happens
-//! in `put`, during which the runtime keeps the consumer in its group, however long a step takes.
+//! The sink task of an ordered copy, which performs a [`Machine`]'s steps on a [`Target`]. Except for jobs, all work
+//! happens in `put`. The runtime keeps the consumer in its group during `put`, however long a step takes.
 
 use std::fmt;
 use std::hash::{BuildHasher, RandomState};
@@ -39,11 +39,12 @@ struct Started<T> {
     target: T,
     /// The stream's partition, while it is assigned.
     partition: Option<TopicPartition>,
-    /// The machine of the last connection. It keeps describing the tables during an outage.
+    /// The state machine of the last connection. It is kept during an outage, so that the tables' status can still be
+    /// reported.
     machine: Option<Machine>,
     is_connected: bool,
-    /// The last error of the whole target.
-    /// Cleared by a successful write, not by reconnecting, which works even with a full disk.
+    /// The last error that affected the whole target. It is cleared by a successful write and not by reconnecting,
+    /// because reconnecting succeeds even with a full disk.
     outage: Option<String>,
     backoff: Backoff,
     target_findings: Vec<Finding>,

@@ -1,5 +1,5 @@
-//! Divides entries into batches and numbers their records. Small transactions share a batch. One that does not fit a
-//! record gets batches of its own, so that a sink can roll it back alone.
+//! Divides entries into batches and numbers their records. Small transactions share a batch. A transaction that does
+//! not fit in one record gets batches of its own, so that a sink can roll it back alone.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
@@ -243,7 +243,7 @@ impl Batcher {
     }
 
     fn has_room(&self, bytes: usize) -> bool {
-        // The last eighth of a record is for its envelope, its commit and its captions.
+        // Reserve the last eighth of a record for its envelope, its commit and its captions.
         self.draft.entry_count() == 0 || self.draft.bytes() + bytes <= self.max_record_bytes / 8 * 7
     }
 

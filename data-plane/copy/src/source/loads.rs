@@ -22,7 +22,8 @@ use crate::spill;
 
 /// The limit on concurrent loads, checked before each new family. It is high so that small tables can share a snapshot.
 pub const MAX_LOADS: usize = 200;
-/// The unsent bytes at which sending spooled changes pauses. It exceeds [`FULL_BYTES`], so spools can catch up with the log.
+/// The number of unsent bytes at which sending spooled changes pauses. It exceeds [`FULL_BYTES`], so that spools can
+/// catch up with the log.
 const SPOOL_PAUSE_BYTES: usize = 2 * FULL_BYTES;
 
 /// One attempt to load a table. The writer ignores calls for an attempt that has ended.
@@ -197,8 +198,9 @@ impl Writer {
         ids
     }
 
-    /// Keeps a prepared load exact when its snapshot may or may not include the transactions that `is_uncertain` selects.
-    /// Those transactions must already be written, directly follow the included ones, and count as unseen in the [`Snapshot`].
+    /// Keeps a prepared load exact when its snapshot may or may not include the transactions that `is_uncertain`
+    /// selects. Those transactions must already have been passed to the writer, must directly follow the transactions
+    /// that are certainly included, and must count as unseen in the [`Snapshot`].
     ///
     /// # Errors
     /// If the family's loads would not be exact. The source must then abort them.
@@ -315,8 +317,8 @@ impl Writer {
         !self.loads.is_empty()
     }
 
-    /// For each loading table, the tables whose schema changes invalidate the load:
-    /// itself, and ancestors that pass cascades to it.
+    /// Returns, for each loading table, the tables whose schema changes invalidate its load: the table itself, and the
+    /// ancestors that pass cascades to it.
     pub(super) fn load_dependencies(&self) -> Vec<(u64, BTreeSet<u64>)> {
         self.loads
             .keys()
@@ -431,7 +433,7 @@ impl Writer {
         }));
     }
 
-    /// Divides tables into families, and removes repeats.
+    /// Divides tables into families, and removes duplicates.
     fn group(&self, tables: &[u64]) -> Vec<Vec<u64>> {
         let mut ungrouped: HashSet<_> = tables.iter().copied().collect();
         let mut links = HashMap::<u64, Vec<u64>>::default();

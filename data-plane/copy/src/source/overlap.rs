@@ -17,7 +17,7 @@ use crate::messages::entry::Kind;
 use crate::messages::{Change, Layout, Operation, Transaction};
 use crate::references::Effect;
 
-/// Bounds the memory of one family's keys. Most overlaps have a few dozen.
+/// The memory limit for the keys in one family's overlap. Most overlaps have only a few dozen keys.
 const MAX_BYTES: usize = 16 << 20;
 /// About the memory that a key needs besides its cells.
 const KEY_OVERHEAD_BYTES: usize = 64;
@@ -166,8 +166,9 @@ impl ChangedKeys {
     }
 }
 
-/// Whether a cascade is safe to apply to a snapshot that may already include it. An update is not: it could match rows
-/// that got the old value later. Nor is a multi-level cascade: the intermediate rows may already be gone.
+/// Whether a cascade is safe to apply to a snapshot that may already include it. A cascading update is not safe,
+/// because it could match rows that got the old value later. A multi-level cascade is not safe either, because the
+/// intermediate rows may already be gone.
 fn is_repeatable(tables: &Tables, scope: &BTreeSet<u64>, table: u64, cascade: &Change) -> bool {
     let references = |id: u64| tables.get(id).into_iter().flat_map(|table| &table.references);
     let Some(upper) = references(table).find(|reference| reference.id == cascade.reference) else {

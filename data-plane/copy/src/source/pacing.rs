@@ -1,5 +1,5 @@
-//! Sizes the load window so that live changes wait only briefly behind loaded rows.
-//! As in TCP's BBR, the window follows the measured rate, and allows for the latency that it does not cause itself.
+//! Sizes the load window (the load data in flight) so that live changes wait only briefly behind loaded rows. As in
+//! TCP's BBR, the window follows the measured rate, and allows for the base latency, which is not caused by queueing.
 
 use std::time::Duration;
 
@@ -9,13 +9,14 @@ use tokio::time::Instant;
 const QUEUE_TIME: Duration = Duration::from_millis(250);
 /// The smallest window, which has about three chunks of rows.
 const MIN_BYTES: usize = 1 << 20;
-/// After how many round trips the base latency is measured again. That costs about three of them.
+/// The number of round trips after which the base latency is measured again. A measurement costs about three round
+/// trips.
 const PROBE_ROUNDS: u32 = 80;
 
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
     window_bytes: usize,
-    /// The time from sending data to its report, without a queue.
+    /// The time from sending data until a sink reports it as processed, when there is no queue.
     base_latency: Duration,
     /// When the window was last reset to empty the queue. Only such a *probe* can find a higher base latency.
     probed_at: Option<Instant>,
@@ -26,7 +27,7 @@ impl Pacing {
         self.window_bytes.max(MIN_BYTES)
     }
 
-    /// Notes that `bytes` were in flight at `sent_at`, and that the sink has now reported the last of them.
+    /// Notes that `bytes` were in flight at `sent_at`, and that the sink has now reported all of them as processed.
     pub(super) fn measure(&mut self, bytes: usize, sent_at: Instant, now: Instant) {
         let probed_at = *self.probed_at.get_or_insert(now);
         if sent_at < probed_at {
@@ -69,7 +70,8 @@ mod tests {
         report: u64,
     }
 
-    /// Simulates four minutes. Returns the chunks of the last three, and their longest time until a commit.
+    /// Simulates four minutes. Returns the number of chunks in the last three minutes, and the longest time that one of
+    /// them waited for a commit.
     fn simulate(mut pacing: Option<&mut Pacing>, costs: Millis, start: Instant) -> (usize, u64) {
         let instant = |ms| start + Duration::from_millis(ms);
         let mut queue = VecDeque::new();

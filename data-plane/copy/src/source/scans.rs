@@ -120,7 +120,8 @@ impl Writer {
         }
     }
 
-    /// Returns the table and the entry that answer the next request, or `None` if that needs a load from one snapshot.
+    /// Returns the table and the `Scan` entry that answer the next request, or `None` if the request needs a load from
+    /// a single snapshot instead.
     fn next_scan(&self, family: &[u64], scannable: Option<Scannable>) -> Option<(u64, Scan)> {
         family.iter().find_map(|&id| {
             let table = self.tables.streamed(id)?;

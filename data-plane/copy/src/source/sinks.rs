@@ -36,7 +36,8 @@ struct Unprocessed {
 pub(super) struct LoadWindow {
     /// The sequence of each table's last *begin*: a `LoadBegin` or any `Scan`.
     begins: HashMap<u64, u64>,
-    /// The number of each table's begins, by which sinks take turns.
+    /// The number of begins for each table. It determines which sink's request is served next, so that sinks take
+    /// turns.
     begin_counts: HashMap<u64, usize>,
     /// The sequences of the unprocessed offers and pauses of scans.
     pauses: Vec<u64>,
@@ -53,7 +54,8 @@ pub(super) struct LoadWindow {
 }
 
 impl LoadWindow {
-    /// Records a begin whose sequence is not assigned yet. `u64::MAX` ensures that no sink appears to have read it.
+    /// Records a begin whose sequence is not assigned yet. It is stored as `u64::MAX`, so that no sink appears to have
+    /// read it.
     pub(super) fn note_begin(&mut self, table: u64) {
         self.begins.insert(table, u64::MAX);
         *self.begin_counts.entry(table).or_default() += 1;
@@ -96,7 +98,7 @@ impl LoadWindow {
         self.unprocessed_bytes
     }
 
-    /// Whether more load data would keep changes waiting too long.
+    /// Whether sending more load data would make live changes wait too long.
     pub(super) fn delays_changes(&self) -> bool {
         self.is_paced() && self.unprocessed_bytes >= self.pacing.window_bytes()
     }
@@ -119,7 +121,8 @@ impl LoadWindow {
         before == 0 || self.unprocessed_bytes < before
     }
 
-    /// Whether a long queue could make a table stale.
+    /// Whether loads are paced. They are if the run has had changes and a table is live, because a long queue could
+    /// then make that table stale.
     fn is_paced(&self) -> bool {
         self.has_changes && self.has_live_tables
     }
@@ -290,7 +293,8 @@ impl Sinks {
             .filter_map(move |sink| Some((sink, sink.requests.get(&table)?)))
     }
 
-    /// Picks one of a table's due requests. The sinks take turns, because a scan serves only those at its cursor.
+    /// Picks one of a table's due requests. The sinks take turns, because a scan serves only the sinks that are waiting
+    /// at its starting cursor.
     pub(super) fn next_request(
         &self,
         table: u64,

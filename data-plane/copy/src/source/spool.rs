@@ -1,5 +1,5 @@
-//! Queues a table's changes while its snapshot rows are being sent.
-//! The newest are in memory, and the rest in a temporary file.
+//! Queues a table's changes while its snapshot rows are being sent. The newest changes are in memory, and the rest are
+//! in a temporary file.
 
 use std::io;
 
@@ -21,7 +21,8 @@ pub(super) struct Spool {
 }
 
 impl Spool {
-    /// Limits each spooled batch to about one record, so that sending a batch cannot overshoot the load window by much.
+    /// Creates a spool whose batches are limited to about one record each, so that sending a batch cannot overshoot the
+    /// load window by much.
     pub(super) fn new(max_record_bytes: usize) -> Self {
         Self {
             memory_bytes: max_record_bytes.min(MEMORY_BYTES),

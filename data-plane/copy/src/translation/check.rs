@@ -13,13 +13,14 @@ use super::{Translator, table_collision};
 use crate::keys::{CASTS, CHECK_DEFINITIONS, ORDERED};
 use crate::messages::{Column, ForeignKey, Name, Problem, Table};
 
-/// How many notes are shown. A missing collation alone can cause one for each table.
+/// The maximum number of notes shown. A single missing collation can cause a note for every table.
 const MAX_NOTES: usize = 5;
 
 /// A table's schema, name, key and columns. Each column is its ID, its name, and an index into the shared column properties.
 type Outline = (String, String, Vec<u32>, Vec<(u32, String, usize)>);
 
-/// Follows a column's encoded properties. An older worker skips it as an unknown field of the [`Column`].
+/// A column's foreign keys, which are appended to its encoded properties. An older worker skips them as an unknown
+/// field of the [`Column`].
 #[derive(prost::Message)]
 struct ColumnKeys {
     #[prost(message, repeated, tag = "1000")]

@@ -1,6 +1,6 @@
-//! Resolves the rules of `copy.embed` against the source's tables, and adds the result to the target's definitions.
-//! A *root* is a table whose documents embed rows. A changed rule is thus a schema change of its root, and a rule that
-//! cannot be resolved withholds its root. The target performs the joins.
+//! Resolves the rules of `copy.embed` against the source's tables, and adds the result to the target's definitions. A
+//! *root* is a table whose documents embed rows. Because rules become part of definitions, a changed rule is a schema
+//! change of its root, and a rule that cannot be resolved withholds its root. The target performs the joins.
 
 mod rules;
 #[cfg(test)]
@@ -33,7 +33,7 @@ struct Resolver<'a> {
     resolved: Embeddings,
 }
 
-/// A table's two definitions. Rules use the source's names, and documents the target's.
+/// A table's source and target definitions. Rules use the source's names, and documents use the target's.
 struct Pair<'a> {
     source: &'a Table,
     target: Table,
@@ -85,7 +85,7 @@ impl Embeddings {
     pub(crate) fn apply(&self, table: &mut Table) {
         table.foreign_keys.clear();
         table.embeddings = self.fields.get(&table.id).cloned().unwrap_or_default();
-        // Reordering the rules must not rebuild the root.
+        // Sort by field, so that reordering the rules does not rebuild the root.
         table.embeddings.sort_by(|one, other| one.field.cmp(&other.field));
         table.join_columns = self
             .join_columns
@@ -332,7 +332,8 @@ fn infer_on(previous: &Pair<'_>, joined: &Pair<'_>) -> Result<On, Problem> {
     })
 }
 
-/// Keeps only what a join reads, so that other schema changes of a joined table do not alter its roots.
+/// Returns a table's definition with only the columns that a join reads, so that other schema changes of a joined table
+/// do not alter its roots.
 fn projection(table: &Table, used: &[u32]) -> Table {
     let ids: BTreeSet<_> = table.key.iter().chain(used).collect();
 
@@ -353,7 +354,8 @@ fn projection(table: &Table, used: &[u32]) -> Table {
     }
 }
 
-/// Columns can be joined if this returns the same kind for both, because equal values then have one canonical text.
+/// Returns the type kind by which a column is joined, or `None` if it cannot be joined. Two columns can be joined if
+/// they have the same kind, because equal values then have the same canonical text.
 fn join_kind(column: &Column) -> Option<TypeKind> {
     let scalar = column.r#type.as_ref().filter(|data_type| !data_type.is_array);
     match scalar.map(Type::kind)? {

@@ -1,4 +1,5 @@
-//! Names tables and types in the target, and suggests rules for the names that it cannot have.
+//! Chooses the names of tables and types in the target, and suggests rename rules for names that the target does not
+//! accept.
 
 use std::collections::BTreeMap;
 

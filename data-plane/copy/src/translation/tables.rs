@@ -64,7 +64,8 @@ impl Translator {
         if !is_native {
             table.types.clear();
         } else if self.move_types(table) {
-            // The predicate of a dropped partition has the types' old names.
+            // Do not keep expressions after the types have moved, because the predicate of a dropped partition uses the
+            // types' old names.
             translation.keeps_expressions = false;
         }
 
@@ -190,7 +191,7 @@ fn neutral_type(table: &Table, declared: &Type) -> Type {
         (TypeKind::Text, &[length]) => vec![length],
         (TypeKind::Text, _) if table.types.iter().any(is_enum) => vec![MAX_LABEL_CHARACTERS],
         (TypeKind::Binary, &[length]) if counts_bytes => vec![length],
-        // A scale can be negative, or exceed the precision.
+        // Normalize the precision and scale, because a source's scale can be negative, or exceed the precision.
         (TypeKind::Decimal, &[precision, scale]) => {
             vec![(precision - scale).max(0) + scale.max(0), scale.max(0)]
         }

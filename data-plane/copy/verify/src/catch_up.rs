@@ -34,7 +34,8 @@ impl Session<'_> {
             if backlog != stalled.0 {
                 stalled = (backlog.clone(), Some(Instant::now()));
             }
-            // A sink never commits past transaction markers or expired records at the end of a partition.
+            // If the sink has stalled, drop the partitions whose backlog has no records, because a sink never commits
+            // past transaction markers or expired records at the end of a partition.
             if stalled.1.take_if(|since| since.elapsed() >= STALL_TIME).is_some() {
                 let known = self.topics.reader.have_records(&backlog)?;
                 stalled.1 = (known.len() < backlog.len()).then(Instant::now);

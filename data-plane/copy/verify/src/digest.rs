@@ -77,7 +77,7 @@ impl Digester {
     pub(crate) fn cell(&mut self, value: &Value) -> u64 {
         let digest = match value {
             Value::Null => return NULL,
-            // Long text is not copied.
+            // Hash text directly, so that long text is not copied.
             Value::String(text) => XxHash3_64::oneshot_with_seed(1, text.as_bytes()),
             _ => {
                 self.buffer.clear();
@@ -112,7 +112,7 @@ impl Digester {
             }
             Value::Float32(number) => self.append_float(f64::from(*number)),
             Value::Float64(number) => self.append_float(*number),
-            // MySQL describes a column that was declared `BOOLEAN` as an integer.
+            // Hash a boolean as an integer, because MySQL describes a column that was declared `BOOLEAN` as an integer.
             Value::Boolean(value) => self.append_number(b'i', u64::from(*value)),
             Value::Instant(millis) => self.append_number(b'm', millis.cast_unsigned()),
             Value::Decimal(number) => self.append_decimal(number),

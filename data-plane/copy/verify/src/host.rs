@@ -25,7 +25,7 @@ pub enum Origin {
 
 /// Runs new instances of the source's transforms and converters, without registering schemas or writing dead letters.
 pub trait Encoder {
-    /// Returns `None` if a transform drops the record.
+    /// Transforms and serializes a record. Returns `None` if a transform drops it.
     ///
     /// # Errors
     /// `Data` if this record cannot be processed, whatever `errors.tolerance` is.
@@ -34,7 +34,7 @@ pub trait Encoder {
 
 /// Runs new instances of a connector's converters. The sink's decoder also runs the sink's transforms.
 pub trait Decoder {
-    /// Returns `None` if a transform drops the record.
+    /// Deserializes a record. Returns `None` if a transform drops it.
     ///
     /// # Errors
     /// `Data` if this record cannot be processed, whatever `errors.tolerance` is.
@@ -69,12 +69,12 @@ pub trait Host: Sync {
     /// Whether the worker is near its memory budget.
     fn is_under_memory_pressure(&self) -> bool;
 
-    /// Returns `None` unless the connectors form an ordered copy.
+    /// Returns the readers of both ends, or `None` unless the connectors form an ordered copy.
     fn copy_readers(&self) -> Result<Option<CopyReaders>>;
 
     fn row_reader(&self) -> Result<Box<dyn RowReader>>;
 
-    /// Returns `None` if there is no sink, or if its plugin has no reader.
+    /// Returns the reader of the sink's target, or `None` if there is no sink or its plugin has no reader.
     fn target_reader(&self) -> Result<Option<Box<dyn TargetReader>>>;
 
     /// A reader of committed records, with the credentials of the source's producer.
@@ -98,6 +98,6 @@ pub trait Host: Sync {
     /// Asks a connector's tasks to commit soon, and returns at once. Called repeatedly during a wait.
     fn request_commit(&self, side: Side);
 
-    /// Returns when the source task has accepted the repair, or after a timeout.
+    /// Sends a repair to the source task, and returns when the task has accepted it, or after a timeout.
     fn repair(&self, repair: Repair) -> Result<()>;
 }

@@ -237,7 +237,7 @@ pub(crate) fn unknown_table(name: &str, example: Option<&String>) -> Stop {
     ))
 }
 
-/// Returns the name of the destination.
+/// Adds a table's route to `destinations`, and returns the name of its destination.
 fn add_route(destinations: &mut BTreeMap<Arc<str>, Destination>, table: usize, route: Route) -> Arc<str> {
     let destination = destinations
         .entry(Arc::clone(&route.destination))

@@ -102,7 +102,7 @@ fn read_topics(context: &Context<'_>, plan: &Plan, ends: &TopicPartitionOffsets)
                     .map(|destination| &destination.tables),
                 Effect::Nothing | Effect::Invalid(_) => plan.tables_by_topic.get(&record.topic),
             };
-            // The record may belong to a table that is not compared.
+            // Skip a record without a matching table, because it may belong to a table that is not compared.
             let Some(&table) = tables.and_then(|tables| tables.first()) else {
                 continue;
             };

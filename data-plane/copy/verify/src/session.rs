@@ -46,7 +46,8 @@ impl<'a> Session<'a> {
         }
         let ends = Topics::open(self.context, &self.plan.unfit_topics)?.ends()?;
         match self.await_sink(ends) {
-            // The sink may be unable to write these targets. The other tables can still be compared.
+            // Continue after a timeout. The sink may be unable to write these targets, but the other tables can still
+            // be compared.
             Err(Stop::Inconclusive(_)) => Ok(false),
             waited => waited.map(|()| true),
         }

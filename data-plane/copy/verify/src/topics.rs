@@ -114,7 +114,8 @@ impl<'a> Topics<'a> {
             std::mem::replace(&mut outcome, Ok(()))?;
             self.context.check_cancellation()?;
             if left == unread {
-                // If compaction removed a range's last records, the reader would never reach the range's end.
+                // Drop the ranges that have no records left. If compaction removed a range's last records, the reader
+                // would never reach the range's end.
                 let known = self.reader.have_records(&left)?;
                 left.retain(|partition, _| known.get(partition) != Some(&false));
             } else {

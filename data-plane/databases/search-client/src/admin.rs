@@ -1,5 +1,5 @@
-//! Sends single requests, such as creating or reading an index. If the search engine is unavailable, they return a
-//! `Retriable` error instead of waiting, so that the task can still be stopped.
+//! Sends single requests, such as creating or reading an index. If the search engine is unavailable, a request returns
+//! a `Retriable` error instead of waiting, so that the task can still be stopped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,8 +46,8 @@ impl Admin {
         self.send(method, path, body.unwrap_or(Body::None)).await
     }
 
-    /// Sends a search or a count to the primary shards, if the search engine allows that. With OpenSearch's segment
-    /// replication, replicas lag even after a refresh.
+    /// Sends a search or a count to the primary shards, if the search engine allows that. Replicas are avoided because,
+    /// with OpenSearch's segment replication, they lag even after a refresh.
     pub async fn search(&self, path: &str, body: Option<&serde_json::Value>) -> Result<HttpResponse> {
         let method = body.map_or(Method::GET, |_| Method::POST);
         if !self.refuses_preference.load(Ordering::Relaxed) {

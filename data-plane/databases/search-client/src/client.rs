@@ -23,7 +23,7 @@ use crate::config::Connection;
 use crate::login::Login;
 use crate::reason::{EngineError, TOO_MANY_FIELDS};
 
-/// The log target. It has the connector's name, because users set the level under that name.
+/// The log target. It is named after the connector plugin, because users set the log level under that name.
 const LOGGER: &str = "towpath_elasticsearch::client";
 
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +50,7 @@ pub enum Body<'a> {
 pub struct HttpResponse {
     pub status: u16,
     pub body: Vec<u8>,
-    /// What to do if the status is 401 or 403.
+    /// The advice to show the user if the status is 401 or 403.
     pub login_advice: &'static str,
 }
 
@@ -200,7 +200,8 @@ pub fn shown(url: &Url) -> String {
     // Both calls fail only for URLs without a host, which cannot contain a password.
     url.set_username("").ok();
     url.set_password(None).ok();
-    // A remaining `@` may follow a password that was parsed as a path, because it has an unencoded `/`, `?` or `#`.
+    // Hide the URL if it still contains `@`. A password with an unencoded `/`, `?` or `#` is parsed as part of the
+    // path, and would be shown.
     if url.as_str().contains('@') {
         return format!("{}://[hidden, because `@` follows the host]", url.scheme());
     }

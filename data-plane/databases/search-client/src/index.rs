@@ -16,8 +16,8 @@ pub const PIPELINE_KEYS: [&str; 2] = ["default_pipeline", "final_pipeline"];
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Meta {
-    /// The index's name, if the sink created it. Unlike a flag, it does not match if `_meta` is copied to another
-    /// index.
+    /// The index's name, if the sink created the index. This is a name rather than a flag, so that it no longer matches
+    /// if `_meta` is copied to another index.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_as: Option<String>,
     /// The first connector that wrote to the index.
@@ -36,8 +36,8 @@ pub struct Meta {
     pub key: Vec<String>,
     /// The fields that the sink mapped.
     pub fields: BTreeMap<String, Field>,
-    /// The fields not seen in any event since the last snapshot or truncation. If one returns with another type, the
-    /// sink cannot count on a backfill, because the source may have forgotten the old type.
+    /// The fields not seen in any event since the last snapshot or truncation. If such a field reappears with another
+    /// type, the sink cannot count on a backfill, because the source may have forgotten the old type.
     pub forgotten: BTreeSet<String>,
     /// The last truncation that was applied.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -45,13 +45,14 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// Returns a timestamp that increases whenever the sink recreates the index, which exposes a restored backup.
-    /// Workers of older releases do not store it, so it falls back to `assigned_at_ms`.
+    /// Returns a timestamp that increases whenever the sink recreates the index, so that a restored backup can be
+    /// detected. Workers of older releases do not store it, so it falls back to `assigned_at_ms`.
     pub fn generation(&self) -> i64 {
         self.generation.unwrap_or(self.assigned_at_ms)
     }
 
-    /// Adds fields to [`Self::forgotten`], except those mapped after `position`, which exist if the record is a replay.
+    /// Adds the mapped fields to [`Self::forgotten`]. Skips fields that were mapped after `position`, as can happen if
+    /// the record at `position` is a replay.
     pub fn forget_fields(&mut self, position: Position) {
         let fields = self.fields.iter();
         let earlier = fields.filter(|(_, field)| !position.precedes(field.since));

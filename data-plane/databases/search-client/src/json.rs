@@ -5,7 +5,8 @@ use std::collections::HashSet;
 
 use towpath_json::{Cursor, Kind, SyntaxError, Text};
 
-/// Half of the search engines' nesting limit, because responses wrap a document in further levels.
+/// The maximum nesting depth. It is half of the search engines' limit, because responses wrap a document in further
+/// levels.
 const MAX_DEPTH: usize = 500;
 /// The maximum depth of directly nested arrays (`[[[`) in a field. OpenSearch allows 20, even in unindexed fields.
 const MAX_LEADING_ARRAYS: usize = 10;
@@ -46,7 +47,7 @@ fn check(cursor: &mut Cursor<'_>, depth: usize, is_in_arrays: bool) -> Result<()
         Kind::Object => {
             let mut names = HashSet::new();
             cursor.object(|cursor, name| {
-                // The cursor decodes a lone surrogate as the replacement character.
+                // Detect a lone surrogate by the replacement character, which the cursor decodes it as.
                 let has_surrogate = matches!(&name, Cow::Owned(name) if name.contains('\u{fffd}'));
                 if has_surrogate || name.len() > MAX_NAME_BYTES || !names.insert(name) {
                     return Err(cursor.error("an unusable member name"));

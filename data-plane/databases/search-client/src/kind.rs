@@ -54,12 +54,12 @@ impl Kind {
             Self::Bytes => json!({ "type": "binary" }),
             Self::Date => json!({ "type": "date", "ignore_malformed": true }),
             Self::Time => json!({ "type": "date", "ignore_malformed": true, "format": TIME_FORMATS }),
-            // The only mapping that accepts every JSON value and adds no fields.
+            // Use a disabled object, the only mapping that accepts every JSON value and adds no fields.
             Self::Json => json!({ "type": "object", "enabled": false }),
         }
     }
 
-    /// Whether these values can be searched in a field that the sink mapped for `other`.
+    /// Whether values of this kind can be searched in a field that the sink mapped for `other`.
     pub fn fits_kind(self, other: Self) -> bool {
         self == other || (self.is_number() && matches!(other, Self::Float | Self::Decimal))
     }

@@ -155,7 +155,7 @@ impl Login {
         }
     }
 
-    /// What to do about status 401 or 403.
+    /// The advice to show the user for status 401 or 403.
     pub fn advice(&self) -> &'static str {
         match self {
             Self::None => {

@@ -73,7 +73,7 @@ impl EngineError {
                 reason: message.split(BEFORE_HEADERS).take(1).map(str::trim).collect(),
                 ..Self::default()
             },
-            // An HTML error page from a proxy adds nothing to the status code.
+            // Ignore an HTML error page from a proxy, because it adds nothing to the status code.
             Err(_) if body.trim_ascii_start().starts_with(b"<") => Self::default(),
             Ok(_) | Err(_) => Self {
                 reason: String::from_utf8_lossy(body).trim().to_owned(),

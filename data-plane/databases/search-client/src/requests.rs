@@ -119,7 +119,7 @@ pub fn from_all_shards(answer: &HttpResponse, action: &str, name: &str) -> Resul
     )))
 }
 
-/// Fails unless all nodes have acknowledged a change. Otherwise, the next write could reach a node that lacks it.
+/// Fails unless all nodes have acknowledged a change, because the next write could reach a node that lacks the change.
 pub fn acknowledged(answer: &HttpResponse, action: &str, name: &str) -> Result<()> {
     if parsed::<Json>(answer, action, name)?["acknowledged"] == true {
         return Ok(());
@@ -143,7 +143,8 @@ pub fn source(index: &str, document: Document) -> Result<Option<Vec<u8>>> {
     }
 }
 
-/// Appends the first line of a bulk entry. An equal version is accepted, so that the entry can be retried.
+/// Appends the first line of a bulk entry. The line makes the search engine accept a version equal to the stored one,
+/// so that the entry can be retried.
 pub fn action_line(out: &mut Text, action: Action, index: &str, id: &str, version: i64) {
     out.push(b"{\"");
     out.push(action.name().as_bytes());

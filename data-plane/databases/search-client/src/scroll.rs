@@ -12,13 +12,13 @@ use tracing::{debug, warn};
 use crate::admin::Admin;
 use crate::requests::{self, parsed, path};
 
-/// The logger's name. Users set its level under the connector's name.
+/// The log target. It is named after the connector plugin, because users set the log level under that name.
 const LOGGER: &str = "towpath_elasticsearch::scroll";
 pub const SCROLL_FIX: &str = "in OpenSearch, grant the cluster permission `indices:data/read/scroll*`";
 pub const SCROLL_PATH: &str = "/_search/scroll";
 /// How long the search engine keeps an idle scroll. A rate-limited verification can pause for minutes between pages.
 const KEEP_ALIVE: &str = "30m";
-/// A scroll's page size cannot change, so it is estimated from this many documents.
+/// The number of documents sampled to choose the page size, which cannot change once a scroll has started.
 const SAMPLE_DOCUMENTS: usize = 10;
 /// The intended page size. It is half of a verification's limit, as later documents can be larger than the sampled
 /// ones.

@@ -168,7 +168,7 @@ impl DbError {
     }
 
     /// Whether the error counts as transient when a connector or task starts. `NotFound` does not, because an unknown
-    /// host may be a typo. It is retried only after a successful connection.
+    /// host may be a typo. `NotFound` is retried only if an earlier connection has succeeded.
     pub fn is_transient_at_start(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::Lost { .. } | Self::Busy(_) => true,

@@ -17,7 +17,8 @@ pub const CONNECTION_PREFIX: &str = "connection.";
 pub const CREDENTIALS_PROVIDER: &str = "jdbc.credentials.provider.class";
 pub const DIALECT: &str = "dialect.name";
 pub const ISOLATION: &str = "transaction.isolation.mode";
-/// A Towpath extension that stores offsets with the rows. The Java connectors avoid duplicates only for keyed rows.
+/// The key of a Towpath extension that stores offsets with the rows. The Java connectors lack it, and avoid duplicates
+/// only for keyed rows.
 pub const OFFSETS_TABLE: &str = "offsets.table";
 
 const URL_DOC: &str = "Where the database is: `jdbc:mysql://HOST:PORT/DATABASE`, `jdbc:mariadb://…`, \
@@ -120,7 +121,7 @@ pub fn credentials_provider() -> ConfigKey {
 /// Validates the JDBC URL. The message omits the value, because a URL may contain a password.
 pub fn check_url(_key: &str, value: &ConfigValue) -> Result<(), String> {
     match value {
-        // A missing URL is reported by the cross-key checks.
+        // Accept an empty URL here, because the cross-key checks report it.
         ConfigValue::String(url) if url.is_empty() => Ok(()),
         ConfigValue::String(url) => JdbcUrl::parse(url).map(drop).map_err(|error| error.to_string()),
         _ => Ok(()),

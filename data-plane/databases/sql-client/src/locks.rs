@@ -20,8 +20,9 @@ pub enum LockWait {
 }
 
 impl LockWait {
-    /// Returns the statements that set the limit, each followed by a semicolon. In PostgreSQL they last for the
-    /// transaction, or else for the request. A limit in the connection properties takes precedence.
+    /// Returns the statements that set the limit, each followed by a semicolon. In PostgreSQL the limit lasts for the
+    /// transaction, or for the request if no transaction is open. A limit in the connection properties takes
+    /// precedence.
     pub fn sql(self, connection: &Connection) -> String {
         let database = connection.url.database;
         let (scope, property, variables): (_, _, &[&str]) = match database {
@@ -34,7 +35,8 @@ impl LockWait {
             Database::Sqlite => return String::new(),
         };
         let limit = match (self, database == Database::Postgres) {
-            // Autovacuum gives up its lock only after `deadlock_timeout`, which is one second by default.
+            // Wait just over a second, because autovacuum gives up its lock only after `deadlock_timeout`, which is one
+            // second by default.
             (Self::Alteration, true) => "'1200ms'",
             (Self::Alteration, false) => "1",
             (Self::LongAlteration { seconds }, true) => &format!("'{seconds}s'"),

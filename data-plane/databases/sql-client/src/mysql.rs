@@ -137,11 +137,11 @@ impl MySqlClient {
         if self.watchdog.is_lost() {
             return self.watchdog.abandon(conn);
         }
-        // After a restart or failover, the ID of a broken connection can belong to another client.
+        // Do not kill a broken connection, because after a restart or failover its ID can belong to another client.
         if self.is_reading && !conn.is_disconnected() {
             self.kill(conn.id()).await;
         }
-        // An error only means that the server closed the connection first.
+        // Ignore an error from `disconnect`, which only means that the server closed the connection first.
         if timeout(CLOSE_TIMEOUT, conn.disconnect()).await.is_err() {
             tracing::debug!(target: LOGGER, database = %self.display_url, "closing a connection took too long");
         }

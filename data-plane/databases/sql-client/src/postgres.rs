@@ -1,4 +1,4 @@
-//! A connection to PostgreSQL. Statements are unnamed, so that a pooler such as PgBouncer can be in between.
+//! A connection to PostgreSQL. Statements are unnamed, so that they work through a pooler such as PgBouncer.
 
 pub mod errors;
 mod login;
@@ -118,7 +118,8 @@ impl PostgresClient {
         rows.map_err(|error| self.running(error))
     }
 
-    /// Returns `None` if the server rejects the query. It is then not sent again, which would fill the server's log.
+    /// Returns the query's rows, or `None` if the server rejects it. A rejected query is never sent again, because that
+    /// would fill the server's log.
     pub async fn rows_if_supported(&mut self, sql: &'static str) -> Result<Option<Vec<Row>>, DbError> {
         if self.unsupported.contains(&sql) {
             return Ok(None);
@@ -145,9 +146,10 @@ impl PostgresClient {
         answer.map_err(|error| DbError::lost(&self.display_url, error))
     }
 
-    /// Sends `next` right behind a request, so that the server runs it even if the worker freezes. Its result is ignored.
+    /// Sends `next` immediately after `request`, so that the server runs it even if the worker freezes. The result of
+    /// `next` is ignored.
     pub async fn followed_by<T>(&self, request: impl Future<Output = T>, next: Option<&str>) -> T {
-        // The client queues a request when it is first polled.
+        // Poll the statement once, because the client queues a request when it is first polled.
         let send = async { next.map(|sql| self.client.batch_execute(sql).now_or_never()) };
         join(request, send).await.0
     }
@@ -185,7 +187,7 @@ impl PostgresClient {
     }
 }
 
-/// Cancels the running query. A busy server would not notice that the client has disconnected.
+/// Cancels the running query, because a busy server would not notice that the client has disconnected.
 async fn cancel(client: &Client, tls: Option<MakeTlsConnector>, display_url: &str) {
     let token = client.cancel_token();
     let asked = async {

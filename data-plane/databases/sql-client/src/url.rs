@@ -146,7 +146,7 @@ fn parse_postgres(rest: &str) -> Result<JdbcUrl, UrlError> {
 fn parse_network(database: Database, rest: &str, default_port: u16) -> Result<JdbcUrl, UrlError> {
     let (location, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (authority, name) = location.split_once('/').unwrap_or((location, ""));
-    // Messages would show the rest of such a password as the database's name.
+    // Reject a password with an unencoded `/`, because messages would show the rest of it as the database's name.
     if authority.contains(':') && name.split_once('@').is_some_and(|(_, rest)| rest.contains('/')) {
         return Err(UrlError::SlashInPassword);
     }

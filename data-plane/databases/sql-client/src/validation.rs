@@ -43,8 +43,8 @@ pub fn add(results: &mut [KeyResult], key: &str, message: String) {
     }
 }
 
-/// Adds the error of a server's checks at the URL. If a password may fix it, returns the mark that says so, which the
-/// caller returns with its warnings.
+/// Adds an error from the server checks to the URL key's result. For a login error, also returns a warning that a
+/// password is needed, which the caller must return with its other warnings.
 pub fn add_server_error(results: &mut [KeyResult], error: &DbError) -> Option<ConfigWarning> {
     let message = Chain(error).to_string();
     add(results, keys::URL, message.clone());

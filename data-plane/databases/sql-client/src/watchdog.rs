@@ -15,9 +15,9 @@ use tokio::time::{sleep, timeout};
 use crate::url::Host;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// The timeout for a probe. A longer connect timeout replaces it.
+/// The timeout for a probe. The connect timeout is used instead if it is longer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long an abandoned connection stays open. Linux retransmits for about as long.
+/// How long an abandoned connection stays open. This is about as long as Linux keeps retransmitting.
 const LINGER_TIMEOUT: Duration = Duration::from_mins(15);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) enum ProbeResult {
 
 #[async_trait]
 pub(crate) trait Probe: Send + Sync {
-    /// Logs in to the session's server. It runs no query, which a busy pooler would queue.
+    /// Logs in to the session's server. Runs no query, because a busy connection pooler would queue it.
     async fn log_in(&self) -> ProbeResult;
 }
 
@@ -39,10 +39,12 @@ pub(crate) trait Probe: Send + Sync {
 pub struct Watchdog {
     probe: Box<dyn Probe>,
     probe_timeout: Duration,
-    /// The timeout for each server response (`socketTimeout`). It replaces the probes, which a full proxy would fail.
+    /// The timeout for each server response (`socketTimeout`). If set, it replaces the probes, which would fail at a
+    /// proxy that has no free connections.
     socket_timeout: Option<Duration>,
     is_lost: AtomicBool,
-    /// Ends the probes, because repeated login failures can lock the account or block the host.
+    /// Whether a probe's login was denied. This ends the probes, because repeated login failures can lock the account
+    /// or block the host.
     is_denied: AtomicBool,
 }
 
@@ -66,7 +68,8 @@ impl Watchdog {
         tokio::select! {
             biased;
             response = response, if !self.is_lost() => Ok(response),
-            // A buffered row needs neither a timer nor an allocation.
+            // Create the timeout future lazily, so that an already buffered row needs neither a timer nor an
+            // allocation.
             reason = async { Box::pin(self.expiry()).await } => Err(io::Error::new(io::ErrorKind::TimedOut, reason)),
         }
     }
@@ -75,8 +78,8 @@ impl Watchdog {
         self.is_lost.load(Ordering::Relaxed)
     }
 
-    /// Drops a lost connection when its server responds again. The server would miss an earlier close, and keep the
-    /// locks of the open transaction.
+    /// Keeps a lost connection open until its server responds again, and then drops it. The server would miss an
+    /// earlier close, and keep the locks of the open transaction.
     #[expect(
         clippy::disallowed_methods,
         reason = "it must outlive a stopped task, and has a timeout"
@@ -90,7 +93,7 @@ impl Watchdog {
         }));
     }
 
-    /// Completes with the reason to stop waiting.
+    /// Waits until the response should be given up on, and returns the reason.
     async fn expiry(&self) -> &'static str {
         if let Some(socket_timeout) = self.socket_timeout {
             sleep(socket_timeout).await;
@@ -119,8 +122,8 @@ impl Watchdog {
     }
 }
 
-/// The host's current addresses, or none if the lookup fails. A probe must use these, because after a failover the name
-/// can lead to another server.
+/// Returns the host's current addresses, or none if the lookup fails. A probe must use these addresses, because after a
+/// failover the host name can resolve to another server.
 pub(crate) async fn addresses(host: &Host) -> Vec<IpAddr> {
     let found = tokio::net::lookup_host((host.name.as_str(), host.port)).await;
     found.into_iter().flatten().map(|address| address.ip()).collect()

@@ -95,7 +95,7 @@ mod tests {
                 assert!(key(line, client).is_some(), "{line}");
             }
         }
-        // The consumer's count excludes Kafka's one internal key, and includes one key that Towpath adds.
+        // The consumer's key count excludes Kafka's one internal key, and includes one key that Towpath adds.
         assert_eq!(Client::Producer.keys().keys().len(), 120);
         assert_eq!(Client::Consumer.keys().keys().len(), 120);
         assert_eq!(Client::Admin.keys().keys().len(), 95);

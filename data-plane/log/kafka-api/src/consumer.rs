@@ -26,7 +26,7 @@ pub trait GroupConsumer: Send {
         batch: &mut Vec<ConsumedRecord>,
     ) -> Result<ConsumerEvent, ClientError>;
 
-    /// Returns records with which the next batch will probably begin, without waiting. This does not change what
+    /// Returns the records that will probably begin the next batch, without waiting. This does not change what
     /// [`Self::next`] returns.
     fn peek(&mut self) -> &[ConsumedRecord] {
         &[]
@@ -76,23 +76,25 @@ pub trait GroupConsumer: Send {
     /// Notes offsets that the sink has committed itself, so that the records before them never count as lost.
     fn note_sink_commits(&mut self, _offsets: &TopicPartitionOffsets) {}
 
-    /// Returns the partitions whose offsets should be committed again, to pass transaction markers or expired records.
+    /// Returns the partitions whose offsets should be committed again, to move them past transaction markers or expired
+    /// records.
     fn outdated_commits(&self) -> Vec<TopicPartition> {
         Vec::new()
     }
 
-    /// Describes an assigned topic, unless it has no ID or was deleted under this consumer. Makes no request.
+    /// Describes an assigned topic, unless it has no ID or was deleted while this consumer was reading it. Makes no
+    /// request.
     fn assigned_topic(&self, _topic: &str) -> Option<AssignedTopic> {
         None
     }
 
-    /// Returns how far the sink has come in each assigned partition, where that is known. Call it after the last commit.
+    /// Returns the sink's final position in each assigned partition, where it is known. Call it after the last commit.
     async fn final_positions(&mut self) -> Vec<(TopicPartition, SinkPosition)> {
         Vec::new()
     }
 
-    /// Tells a newly assigned partition without a committed offset where an earlier task ended, so that the expiry of
-    /// later records is reported. It does not change where reading starts.
+    /// Records an earlier task's final position for a newly assigned partition that has no committed offset, so that
+    /// the expiry of later records is reported. It does not change where reading starts.
     fn restore_position(&mut self, _partition: &TopicPartition, _position: &SinkPosition) {}
 
     /// Returns the committed offsets of newly assigned partitions, omitting partitions that have none. An offset that
@@ -105,7 +107,7 @@ pub trait GroupConsumer: Send {
         partitions: &[TopicPartition],
     ) -> Result<TopicPartitionOffsets, ClientError>;
 
-    /// Whether `auto.offset.reset` starts a partition without a committed offset after its first record.
+    /// Whether `auto.offset.reset` may skip existing records in a partition that has no committed offset.
     fn skips_older_records(&self) -> bool {
         false
     }
@@ -122,7 +124,7 @@ pub trait GroupConsumer: Send {
         Ok(TopicPartitionOffsets::new())
     }
 
-    /// Limits the following calls of [`GroupConsumer::next`].
+    /// Limits the batches that later calls to [`GroupConsumer::next`] return.
     fn limit_batches(&mut self, _limit: BatchLimit) {}
 
     /// Sizes batches for the task's current memory share. [`consumer_within`](crate::KafkaClients::consumer_within) limits the prefetching.
@@ -144,7 +146,7 @@ pub trait GroupConsumer: Send {
     /// Leaves the group.
     async fn close(&mut self);
 
-    /// Returns why the consumer gets no partitions from reachable brokers, if that is known.
+    /// Returns why the consumer is assigned no partitions although the brokers are reachable, if the reason is known.
     fn stall(&self) -> Option<String> {
         None
     }
@@ -160,8 +162,9 @@ pub trait GroupConsumer: Send {
         Vec::new()
     }
 
-    /// Whether an offset was reset, and [`Self::take_lost_records`] cannot tell yet whether records were lost, or
-    /// the sink has sought back and still lacks records that the group had passed.
+    /// Whether a loss is still undecided. That is the case after an offset reset, until [`Self::take_lost_records`] can
+    /// tell whether records were lost. It is also the case after the sink has sought back, while it still lacks records
+    /// that the group had passed.
     fn may_have_lost_records(&self) -> bool {
         false
     }

@@ -1,10 +1,11 @@
-//! Describes a sink's topics, and what it cannot read: topics that do not exist, and records that Kafka has deleted.
+//! Describes a sink's topics, and the input that the sink cannot read: missing topics, and records that Kafka has
+//! deleted.
 
 use std::ops::Range;
 
 use towpath_connect::{ConfigMap, ConnectorError, Finding, FindingKind, Severity, TopicPartition};
 
-/// The number of missing topics that a message names.
+/// The maximum number of missing topics that a message lists.
 const MAX_NAMED_TOPICS: usize = 10;
 
 /// The topics that a sink consumes.
@@ -23,7 +24,7 @@ pub struct AssignedTopic {
     pub partitions: usize,
 }
 
-/// How far a sink has come in a partition.
+/// A sink's progress in a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SinkPosition {
     /// The sink needs no record before this offset.
@@ -38,7 +39,7 @@ pub struct SinkPosition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostRecords {
     pub partition: TopicPartition,
-    /// The ID under which the consumer knows the topic. It distinguishes equal offsets of a recreated topic.
+    /// The topic ID that the consumer knows. It distinguishes these offsets from the same offsets in a recreated topic.
     pub topic_id: Option<String>,
     /// The lost offsets: from the consumer's position to the start of the log, or to a deleted topic's last known end.
     pub offsets: Range<i64>,
@@ -56,9 +57,10 @@ pub enum LossCause {
     RecordOrMarker,
     /// The topic was deleted. The offsets are empty if it is unknown where the topic ended.
     TopicDeleted,
-    /// The topic was deleted under a task that had read it to its end. The offsets are empty.
+    /// The topic was deleted while a task that had read it to the end was running. The offset range is empty.
     ReadTopicDeleted,
-    /// The topic was deleted, and no record is known to be unread, but no task saw how it ended. The offsets are empty.
+    /// The topic was deleted. No record is known to be unread, but no task saw where the topic ended. The offset range
+    /// is empty.
     UnknownTopicEnd,
 }
 
@@ -133,7 +135,7 @@ impl Subscription {
         Ok(Self::Topics(topics))
     }
 
-    /// Describes the subscribed topics that do not exist. `existing` has the names of those that do.
+    /// Describes the subscribed topics that do not exist. `existing` lists the topics that do exist.
     pub fn missing_input<'a>(&self, existing: impl IntoIterator<Item = &'a str>) -> Option<Finding> {
         let existing: std::collections::HashSet<&str> = existing.into_iter().collect();
         let severity = if existing.is_empty() {

@@ -82,8 +82,8 @@ pub struct OutgoingRecord {
     pub partition: Option<i32>,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
-    /// Whether the converter has allocated `value`. The producer may then keep it instead of a copy, without holding on
-    /// to a larger buffer of the source.
+    /// Whether the converter has allocated `value`. If so, the producer may keep `value` instead of copying it, because
+    /// it is not a slice of a larger buffer from the source.
     pub owns_value: bool,
     /// Milliseconds since the Unix epoch. `None` means the current time.
     pub timestamp: Option<i64>,
@@ -101,7 +101,7 @@ pub struct Delivery {
     pub result: Result<Position, ClientError>,
 }
 
-/// The settings that identify a client in traces. An empty value is unknown or does not apply.
+/// The settings that identify a client in traces. An empty value means that the setting is unknown or does not apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientIdentity {
     pub client_id: String,
@@ -135,8 +135,8 @@ pub trait RecordProducer: Send {
         ClientIdentity::default()
     }
 
-    /// Returns why reachable brokers do not accept the records in flight, such as too few in-sync replicas. The reason
-    /// is looked up in the background, so call this regularly.
+    /// Returns the reason why reachable brokers are not accepting the records in flight, such as too few in-sync
+    /// replicas. The reason is looked up in the background, so call this regularly.
     fn stall(&self) -> Option<String> {
         None
     }
@@ -179,7 +179,8 @@ pub enum ConsumerEvent {
 /// The most that one poll may return, in addition to the consumer's own settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchLimit {
-    /// With 0, a poll returns only group events. Unlike a pause, this keeps the prefetched records.
+    /// The maximum number of records. With 0, a poll returns only group events; unlike a pause, that keeps the
+    /// prefetched records.
     pub records: usize,
     /// The total size of keys and values. A single record may exceed it.
     pub bytes: usize,
@@ -267,8 +268,9 @@ pub trait KafkaClients: Send + Sync {
     /// `Retriable` when no broker responds in time. Other errors carry the broker's reason.
     async fn create_topic(&self, owner: &ClientOwner, topic: &NewTopic) -> Result<bool, ClientError>;
 
-    /// Tries to create distinct topics in one request. Returns those that exist afterwards, each with whether it is new.
-    /// For the others, [`Self::create_topic`] gives the reason.
+    /// Tries to create the topics, whose names must be distinct, in one request. Returns the topics that exist
+    /// afterwards, each with whether it was just created. To learn why another topic is missing, call
+    /// [`Self::create_topic`].
     async fn try_create_topics(&self, _owner: &ClientOwner, _topics: &[NewTopic]) -> HashMap<String, bool> {
         HashMap::new()
     }
@@ -296,7 +298,7 @@ pub trait KafkaClients: Send + Sync {
     /// When no broker responds in time.
     async fn list_topics(&self, owner: &ClientOwner) -> Result<Vec<String>, ClientError>;
 
-    /// Deletes those of the distinct topics that exist. Returns those that remain, each with the reason.
+    /// Deletes the topics that exist. The names must be distinct. Returns the topics that remain, each with the reason.
     ///
     /// # Errors
     /// When the whole request fails. Some topics may have been deleted.
@@ -369,7 +371,7 @@ pub trait KafkaClients: Send + Sync {
         subscription: &Subscription,
     ) -> Result<TopicPartitionOffsets, ClientError>;
 
-    /// Creates a reader for repeated calls that are like [`KafkaClients::group_offsets`].
+    /// Creates a reader for fetching a group's offsets repeatedly, as [`KafkaClients::group_offsets`] does once.
     ///
     /// # Errors
     /// `Config` when the settings are invalid.
@@ -425,14 +427,16 @@ pub trait KafkaClients: Send + Sync {
         None
     }
 
-    /// Returns a factory whose admin clients have the brokers and the login of the worker's `producer.*` settings. Their
-    /// owner holds the connector's producer overrides. `None` if all clients have the same login.
+    /// Returns a factory whose admin clients use the brokers and credentials of the worker's `producer.*` settings.
+    /// Pass it a `ClientOwner` that holds the connector's producer overrides. Returns `None` if all clients have the
+    /// same credentials.
     fn producer_admin_clients(&self) -> Option<Arc<dyn KafkaClients>> {
         None
     }
 
     /// Returns a factory whose clients inherit nothing from the worker configuration, so that they can connect to any
-    /// cluster. Their owner's overrides must include `bootstrap.servers`. `None` if there is no such factory.
+    /// cluster. The overrides in their `ClientOwner` must include `bootstrap.servers`. Returns `None` if there is no
+    /// such factory.
     fn isolated_clients(&self) -> Option<Arc<dyn KafkaClients>> {
         None
     }

@@ -13,8 +13,8 @@ pub enum ReadAs {
     Consumer,
     /// The producer's settings, for topics that the connector writes. Only committed records are read.
     Producer,
-    /// Like `Producer`, for reading whole topics. [`Mark::End`] is the high watermark, so it follows every acknowledged
-    /// record. A range that holds an open transaction stays unread from there until the transaction ends.
+    /// Like `Producer`, for reading whole topics. [`Mark::End`] is the high watermark, so it lies after every
+    /// acknowledged record. Reading stops at an open transaction until that transaction ends.
     Verifier,
 }
 
@@ -56,9 +56,9 @@ pub trait TopicReader {
         mark: Mark,
     ) -> Result<TopicPartitionOffsets, ClientError>;
 
-    /// Returns whether each range has a record, as opposed to only transaction markers, aborted records and offsets that
-    /// compaction has removed. A range is omitted if the call times out before that is known, or for
-    /// [`ReadAs::Verifier`], if it depends on an open transaction.
+    /// Returns whether each range has a record, as opposed to only transaction markers, aborted records and offsets
+    /// that compaction has removed. A range is omitted if the call times out before the answer is known. For
+    /// [`ReadAs::Verifier`], a range is also omitted if the answer depends on an open transaction.
     ///
     /// # Errors
     /// When the principal is not authorized to read a topic.

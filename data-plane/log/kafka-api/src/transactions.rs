@@ -13,8 +13,8 @@ use super::{ClientError, OutgoingRecord, RawHeader, RecordProducer};
 /// become visible atomically.
 #[async_trait]
 pub trait TransactionalProducer: RecordProducer {
-    /// Looks up the topics of records that are about to be sent, so that this does not count towards the timeout of
-    /// their transaction. Cancel-safe.
+    /// Looks up the topics of records that are about to be sent, so that the lookup does not count towards the
+    /// transaction timeout. Cancel-safe.
     ///
     /// # Errors
     /// `RestartTask` when a topic needs a producer with other settings.
@@ -28,8 +28,8 @@ pub trait TransactionalProducer: RecordProducer {
     /// `RestartTask` when another producer has taken over the transactional id.
     async fn begin(&mut self) -> Result<(), ClientError>;
 
-    /// Checks that the transaction can still be committed, after its delivery reports were awaited for `waited`. Some
-    /// may never arrive if it cannot.
+    /// Checks that the transaction can still be committed. `waited` is how long the caller has waited for its delivery
+    /// reports, some of which may never arrive if it cannot be committed.
     ///
     /// # Errors
     /// The same as `commit`.

@@ -39,7 +39,8 @@ const NO_CREATION: &str =
     "the broker does not support CreateTopics, so the topic must be created by other means";
 
 const NO_DELETE_ACL: &str = "the connector's Kafka user lacks the DELETE permission on the topic";
-/// How long brokers may still list a deleted topic. One that stays listed has been auto-created by another client.
+/// How long brokers may still list a deleted topic. A topic that is listed for longer has been auto-created by another
+/// client.
 const DELETION_DELAY: Duration = Duration::from_secs(3);
 
 /// How often to check for connection errors while waiting for a response.
@@ -134,7 +135,7 @@ impl Admin {
             None => true,
         };
 
-        // The new topic's metadata can take a moment to reach all brokers.
+        // Wait for the new topic's metadata, which can take a moment to reach all brokers.
         let deadline = Instant::now() + self.timeout;
         let mut backoff = Backoff::new(NEW_TOPIC_PAUSE.0, NEW_TOPIC_PAUSE.1);
         while self.look_for(&client, &topic.name).await? != Found::Topic && Instant::now() < deadline {
@@ -143,8 +144,8 @@ impl Admin {
         Ok(is_new)
     }
 
-    /// Has librdkafka's mock broker auto-create a topic. Returns `false` for a real cluster, where the default settings
-    /// could lose records.
+    /// Makes librdkafka's mock broker auto-create a topic. Returns `false` for a real cluster, where the default
+    /// settings of an auto-created topic could lose records.
     async fn create_on_mock_broker(&self, topic: &str) -> Result<bool, ClientError> {
         if !self
             .cluster_id()
@@ -174,14 +175,16 @@ impl Admin {
         let client = self.client().map_err(|error| kafka_error(WHAT, &error))?;
         let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
         if let Some(first) = names.first() {
-            // A new client must know the brokers first, or it would wait for a controller that is not among them.
+            // Fetch metadata first, so that a new client learns the brokers. Otherwise it would wait for a controller
+            // that is not among the brokers it knows.
             let found = tokio::time::timeout(DESCRIBE_TIMEOUT, self.look_for(&client, first)).await;
             found.map_err(|_| crate::topic_ids::unanswered())??;
         }
         let existing = self.describe(&client, &names).await?;
         let mut usable: HashMap<_, _> = existing.into_keys().map(|name| (name, false)).collect();
 
-        // Names collide if they differ only in `.` and `_`. Leave the second one to a request that gets that error.
+        // Kafka treats names that differ only in `.` and `_` as colliding. Create only the first of them here, and
+        // leave the others to a separate request, which reports the collision.
         let mut missing = BTreeMap::new();
         for topic in topics.iter().filter(|topic| !usable.contains_key(&topic.name)) {
             missing.entry(topic.name.replace('.', "_")).or_insert(topic);
@@ -277,7 +280,8 @@ impl Admin {
         for result in await_response(&client, WHAT, results).await? {
             match result {
                 Ok(topic) | Err((topic, ErrorCode::UnknownTopicOrPartition)) => deleted.push(topic),
-                // Without DESCRIBE, a topic can exist although it is not listed.
+                // Report the topic as remaining even if it is not listed, because brokers do not list a topic without
+                // the DESCRIBE permission.
                 Err((topic, ErrorCode::TopicAuthorizationFailed)) => {
                     remaining.push((topic, NO_DELETE_ACL.to_owned()));
                 }
@@ -433,7 +437,7 @@ impl Admin {
             });
 
             match changed.await? {
-                // The coordinator is loading or moving and will be available soon.
+                // Retry, because the coordinator is loading or moving and will be available soon.
                 Err(error) if error.is_moving() && Instant::now() < deadline => {
                     tokio::time::sleep(COORDINATOR_PAUSE).await;
                 }

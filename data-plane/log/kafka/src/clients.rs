@@ -69,7 +69,7 @@ pub struct RdKafkaClients {
     instance_ids: Arc<InstanceIds>,
     outages: Arc<Outages>,
     statistics: Arc<Statistics>,
-    /// Each [`Admin`] holds a reference, which counts them.
+    /// The shared admin clients. Each [`Admin`] holds a reference, so the reference count gives the number of `Admin`s.
     admins: Arc<SharedAdmins>,
     warned: Mutex<HashMap<String, Vec<Warning>>>,
     /// Offsets topics that are known to exist. A std mutex: never held across an await.
@@ -134,7 +134,8 @@ impl RdKafkaClients {
         ];
         let translated = self.translate(Client::Admin, &[("client.id", "connector-adminclient")], &layers)?;
 
-        // Validation reports a connector's overrides, and the worker reports its unprefixed metrics keys.
+        // Skip the warnings that are reported elsewhere: validation reports those for a connector's overrides, and the
+        // worker reports those for its unprefixed metrics keys.
         let mut warnings = translated.warnings.clone();
         warnings
             .retain(|Warning { key, .. }| !key.starts_with("admin.override.") && !key.starts_with("metric"));
@@ -453,8 +454,8 @@ impl KafkaClients for RdKafkaClients {
             .apply(&mut translated, subscription, share_bytes)
             .await;
         if matches!(subscription, Subscription::Pattern(_)) {
-            // Towpath resolves the pattern to topic names. A metadata request for one of them must not recreate a
-            // deleted topic.
+            // Disable auto-creation, because Towpath resolves the pattern to topic names, and a metadata request for
+            // one of them must not recreate a deleted topic.
             translated.librdkafka.set("allow.auto.create.topics", "false");
         }
 

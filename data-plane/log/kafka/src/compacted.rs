@@ -169,7 +169,8 @@ impl Reader {
             let ends = ends.clone();
             let (kept, are_stable) = blocking(what, move || {
                 let are_stable = are_stable(&consumer, &ends, timeout)?;
-                // The request has succeeded, so the errors of earlier connections are obsolete.
+                // Discard the queued errors of earlier connections, which are obsolete now that the request has
+                // succeeded.
                 while consumer.poll(DRAIN_TIMEOUT).is_some() {}
                 Ok((consumer, are_stable))
             })

@@ -111,7 +111,7 @@ pub struct LocalSettings {
     pub max_poll_records: usize,
     /// The maximum bytes per poll. A poll can always return at least one record.
     pub max_poll_bytes: usize,
-    /// Whether a sink chooses its fetch size, because no setting fixes it or depends on it.
+    /// Whether a sink may choose its own fetch size, because no user setting fixes that size or depends on it.
     pub chooses_fetch_size: bool,
     /// `auto.offset.reset=by_duration:…`: how far in the past to start if there is no committed offset.
     pub reset_by: Option<Duration>,

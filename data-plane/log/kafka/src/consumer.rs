@@ -100,7 +100,8 @@ impl TaskConsumer {
         } = translated;
         let watched = SubscriptionWatcher::new(subscription, &local)?;
         if watched.pattern.is_some() && local.metadata_max_age < LocalSettings::default().metadata_max_age {
-            // Each listing already refreshes all topics. The cost of librdkafka's own refresh is quadratic in their number.
+            // Remove librdkafka's own refresh interval, because each topic listing already refreshes all topics, and
+            // the cost of librdkafka's refresh is quadratic in their number.
             librdkafka.remove("topic.metadata.refresh.interval.ms");
         }
 
@@ -242,7 +243,8 @@ impl TaskConsumer {
             let own = self.assignment.partitions();
             let needs_assignment =
                 self.recreation.schedule_restart() && self.recreation.beginnings(own).is_empty();
-            // A rebalance would reject the commits that precede a restart.
+            // Do not resubscribe while a restart is scheduled, unless it needs an assignment, because the rebalance
+            // would reject the commits that precede the restart.
             if !(needs_assignment || (has_appeared && !self.recreation.is_restart_scheduled())) {
                 return Ok(());
             }
@@ -276,7 +278,8 @@ impl GroupConsumer for TaskConsumer {
     ) -> Result<ConsumerEvent, ClientError> {
         let now = Instant::now();
         if now - std::mem::replace(&mut self.polled_at, now) > DESCRIBE_INTERVAL {
-            // The sink was blocked, and the topics were not watched meanwhile.
+            // Tell the ledger that the topics were not watched for a while, because the sink was blocked and did not
+            // poll.
             self.ledger.interrupt_all();
         }
 
@@ -452,7 +455,7 @@ impl GroupConsumer for TaskConsumer {
     }
 
     fn take_lost_records(&mut self) -> Vec<LostRecords> {
-        // A consumer with a backlog never waits, so the check also advances here.
+        // Advance the check here too, because a consumer with a backlog never reaches `wait`.
         if let Some(consumer) = self.client.if_open_mut() {
             self.ledger.poll_expired(consumer);
         }
@@ -476,7 +479,8 @@ impl GroupConsumer for TaskConsumer {
             return self.joining.has_joined();
         }
 
-        // Only the statistics account for open transactions, whose records a `read_committed` consumer cannot read.
+        // Consult the statistics too, because only they account for open transactions, whose records a `read_committed`
+        // consumer cannot read.
         let is_fetched = self.stats.has_no_lag_in(self.assignment.partitions().len())
             || self
                 .client

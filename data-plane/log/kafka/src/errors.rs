@@ -32,9 +32,9 @@ pub(crate) fn is_permanent(code: ErrorCode) -> bool {
     )
 }
 
-/// Whether a client error is permanent, judging by its code and its text. The code alone is ambiguous: a disconnect
-/// during the SASL handshake, as when a broker stops, has the code of a rejected login, as does an outage of the KDC. A
-/// rejected certificate has the code of a disconnect.
+/// Whether a client error is permanent, judging by its code and its text. The code alone is ambiguous. The code for a
+/// rejected login is also used for a KDC outage, and for a disconnect during the SASL handshake, as when a broker
+/// stops. The code for a disconnect is also used for a rejected certificate.
 pub(crate) fn is_unrecoverable(code: ErrorCode, text: &str) -> bool {
     let is_broken_handshake = code == ErrorCode::Authentication && text.contains("handshake failed: Local: ");
     let lacks_ticket =

@@ -1,8 +1,9 @@
 //! Enlarges the fetches of a sink whose brokers are distant.
 //!
-//! librdkafka has one fetch in flight per broker, so distant brokers need large fetches. But it decompresses a whole
-//! response at once, and a consumer's fetch size cannot change. So before the sink's consumer is created, a short-lived
-//! one samples how much memory a fetch takes. Without a conclusive sample, the size stays as it is.
+//! librdkafka has one fetch in flight per broker, so distant brokers need large fetches. But librdkafka decompresses a
+//! whole response at once, and a consumer's fetch size cannot change. So before the sink's consumer is created, a
+//! short-lived consumer samples how much memory a fetch takes. Without a conclusive sample, the fetch size is not
+//! changed.
 
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ use towpath_librdkafka::{RECORD_OVERHEAD_BYTES, ResilientConsumer};
 use crate::config::Translated;
 use crate::subscription::TopicPattern;
 
-/// The longest delay of a task's start. It is below a task's graceful shutdown time.
+/// The maximum time by which sampling may delay a task's start. It is shorter than a task's graceful shutdown timeout.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The maximum number of concurrent samples. Each occupies a thread and a client.
 const CONCURRENT_SAMPLES: usize = 4;
@@ -33,12 +34,13 @@ const PINGS: usize = 3;
 const MAX_TOPICS: usize = 16;
 /// How far before a partition's end its recent records are sampled.
 const RECENT_RECORDS: i64 = 100_000;
-/// The responses of all brokers get the task's memory share divided by this, up to `MAX_MEMORY`.
+/// The memory for the responses of all brokers is the task's memory share divided by this value, up to `MAX_MEMORY`.
 const SHARE_DIVISOR: usize = 4;
 const MAX_MEMORY: usize = 24 << 20;
 /// The minimum memory for responses. With less, a single record batch can fill it.
 const MIN_MEMORY: usize = 1 << 20;
-/// The caps on the fetch size limit the damage if later records compress better than the sample, or the link is slow.
+/// The maximum factor by which the fetch size grows. This cap and `MAX_FETCH_BYTES` limit the damage if later records
+/// compress better than the sample, or the link is slow.
 const MAX_GROWTH: usize = 16;
 const MAX_FETCH_BYTES: usize = 8 << 20;
 
@@ -91,7 +93,8 @@ impl FetchSizes {
         }
     }
 
-    /// Returns a larger size whose responses fit `memory`. Errors are left for the sink's own consumer to report.
+    /// Returns a larger fetch size whose responses fit in `memory`, if there is one. Errors are left for the sink's own
+    /// consumer to report.
     fn choose(
         &self,
         settings: &Translated,
@@ -153,7 +156,7 @@ impl Sampler {
             .remove("group.instance.id")
             .set("allow.auto.create.topics", "false")
             .set("enable.partition.eof", "true")
-            // An open transaction must not cut a response short.
+            // Read uncommitted records, so that an open transaction cannot cut a response short.
             .set("isolation.level", "read_uncommitted")
             // The next fetch waits until a response has been read, so a round trip separates the two.
             .set("queued.min.messages", "1");
@@ -191,8 +194,9 @@ impl Sampler {
         Some(false)
     }
 
-    /// Returns the memory of a full response from the first partition, or `None` if that has too few records. Samples
-    /// both recent records and those that the sink reads next, because producers can change their compression.
+    /// Returns the memory that a full response from the topic's first partition takes, or `None` if that partition has
+    /// too few records. Samples both recent records and those that the sink reads next, because producers can change
+    /// their compression.
     fn response_memory(&self, topic: &str) -> Option<usize> {
         let (first, end) = self.consumer.fetch_watermarks(topic, 0, self.time_left()?).ok()?;
         let mut list = TopicPartitionList::new();
@@ -207,7 +211,8 @@ impl Sampler {
         for &start in starts.range(..end) {
             let (memory, next) = self.fetch(topic, start)?;
             largest = largest.max(memory);
-            // A few remaining offsets prove nothing, because they can be transaction markers.
+            // Count the response as full only if at least as many offsets remain as it covered. A few remaining offsets
+            // prove nothing, because they can be transaction markers.
             was_full |= end - next >= next - start && memory >= self.fetch_bytes / 2;
         }
         was_full.then_some(largest)

@@ -16,7 +16,7 @@ use crate::config::Translated;
 use crate::errors::kafka_error;
 use crate::subscription::TopicPattern;
 
-/// How long the subscribed partitions are cached. Finding them takes the metadata of all topics.
+/// How long the subscribed partitions are cached. Listing them requires the metadata of all topics.
 const PARTITIONS_TTL: Duration = Duration::from_secs(2);
 /// The maximum number of client events, such as connection errors, that one read discards.
 const MAX_EVENTS: usize = 1000;
@@ -64,7 +64,7 @@ impl CommittedOffsets {
 
     #[expect(clippy::disallowed_methods, reason = "a backoff on a blocking thread")]
     fn read(&self) -> KafkaResult<TopicPartitionOffsets> {
-        // The requests below report the errors that concern them.
+        // Discard the queued client events. The requests below report any error that affects them.
         let events = std::iter::from_fn(|| self.consumer.poll(Duration::ZERO));
         events.take(MAX_EVENTS).for_each(drop);
         let wanted = self.partitions()?;
@@ -75,7 +75,8 @@ impl CommittedOffsets {
         loop {
             let left = self.timeout.saturating_sub(began.elapsed());
             match self.consumer.committed_offsets(wanted.clone(), left) {
-                // librdkafka looks the coordinator up again, but does not repeat the request.
+                // Retry while the coordinator is moving, because librdkafka looks up the new coordinator but does not
+                // repeat the request.
                 Err(error) if is_moving(&error) && began.elapsed() + COORDINATOR_PAUSE < self.timeout => {
                     std::thread::sleep(COORDINATOR_PAUSE);
                 }

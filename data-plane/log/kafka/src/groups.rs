@@ -1,4 +1,5 @@
-//! Lists the members of a Kafka group, and joins a group only to be listed. Sink tasks use `consumer` instead.
+//! Lists the members of a Kafka group, and can join a group for the sole purpose of appearing in that list. Sink tasks
+//! use `consumer` instead.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,12 +43,13 @@ struct Client {
     consumer: ResilientConsumer,
     group: String,
     topic: String,
-    /// Whether the broker has denied access to the group. librdkafka reports that once; requests then only time out.
+    /// Whether the broker has denied access to the group. librdkafka reports the denial only once, and later requests
+    /// just time out.
     was_denied: AtomicBool,
 }
 
 impl Group {
-    /// How long a killed member stays in the group: the least that brokers accept by default.
+    /// How long a killed member stays in the group. This is the minimum session timeout that brokers accept by default.
     pub const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 
     pub(crate) fn new(translated: &Translated, topic: &str) -> Result<Self, ClientError> {
@@ -77,7 +79,8 @@ impl Group {
         let client = Arc::clone(&self.0);
         blocking(&what, move || {
             client.check_coordinator()?;
-            // DescribeConsumerGroups would ask only the coordinator, but librdkafka rejects Kafka Connect's groups there.
+            // Use the group listing. DescribeConsumerGroups would ask only the coordinator, but librdkafka's
+            // implementation of it rejects Kafka Connect's groups.
             let list = client
                 .consumer
                 .fetch_group_list(Some(&client.group), REQUEST_TIMEOUT)?;
@@ -97,7 +100,7 @@ impl Group {
         let what = format!("topic \"{}\" could not be read", self.0.topic);
         let client = Arc::clone(&self.0);
         blocking(&what, move || {
-            // The requests below report the errors that concern them.
+            // Ignore the result of the poll. The requests below report any error that affects them.
             let _handled = client.poll();
             let consumer = &client.consumer;
             let topic = client.topic.as_str();
@@ -138,7 +141,8 @@ impl Group {
     /// Leaves the group.
     pub async fn leave(self) {
         let (closed, wait) = tokio::sync::oneshot::channel::<()>();
-        // Outside the runtime, dropping the consumer blocks until it has left.
+        // Drop the consumer on its own thread, outside the async runtime, because the drop blocks until the consumer
+        // has left the group.
         let _detached = std::thread::Builder::new().spawn(move || {
             drop(self);
             drop(closed);
@@ -166,8 +170,8 @@ impl Client {
         Ok(())
     }
 
-    /// Fails unless the group's coordinator answers this client. A listing silently omits a group that the principal
-    /// may not describe, or whose coordinator is down.
+    /// Fails unless the group's coordinator answers this client. This check is needed because a group listing silently
+    /// omits a group that the principal may not describe, or whose coordinator is down.
     fn check_coordinator(&self) -> KafkaResult<()> {
         let mut any = TopicPartitionList::new();
         any.add_partition(&self.topic, 0);

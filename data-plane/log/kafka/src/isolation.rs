@@ -1,5 +1,5 @@
-//! Keeps the worker's login away from other clusters. An isolated client inherits nothing from the worker
-//! configuration, but like every Java client it falls back on the JAAS file that `KAFKA_OPTS` names.
+//! Prevents the worker's credentials from being sent to other clusters. An isolated client inherits nothing from the
+//! worker configuration, but like every Java client it falls back on the JAAS file that `KAFKA_OPTS` names.
 
 use towpath_kafka_api::ClientError;
 

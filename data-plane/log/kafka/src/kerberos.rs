@@ -12,7 +12,8 @@ use crate::config::InvalidSetting;
 
 /// The interval between attempts while there is no valid ticket.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// Added to half of a ticket's lifetime, because MIT Kerberos requests a new ticket only after that time.
+/// A margin added to half of a ticket's lifetime before renewal, because MIT Kerberos requests a new ticket only after
+/// half of the lifetime has passed.
 const PAST_HALF: Duration = Duration::from_secs(1);
 
 static ACTIVE: OnceLock<Credentials> = OnceLock::new();

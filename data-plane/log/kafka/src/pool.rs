@@ -161,8 +161,8 @@ impl Drop for PooledLane {
         if self.producer.lane_count() > 0 {
             return;
         }
-        // Holding the lock prevents a new lane from being opened. Keep the entry if it is already a replacement
-        // producer.
+        // Remove the producer from the pool, unless its entry already holds a replacement. The pool's lock is held, so
+        // no new lane can be opened meanwhile.
         if producers
             .get(&self.key)
             .is_some_and(|pooled| pooled.is_same(&self.producer))

@@ -26,7 +26,7 @@ use crate::screening::Screening;
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// The initial backoff between metadata requests.
 const METADATA_BACKOFF: Duration = Duration::from_millis(100);
-/// How often a send that waits for buffer space checks whether the brokers' reason is known.
+/// How often a send that waits for buffer space checks whether the cause of the stall is known.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct TaskProducer {
@@ -181,8 +181,8 @@ impl TaskProducer {
         )))
     }
 
-    /// Waits for buffer space, and returns `false` instead once there is a [`RecordProducer::stall`] to report. Fails on
-    /// a permanent connection error.
+    /// Waits for buffer space and returns `true`, or returns `false` as soon as there is a [`RecordProducer::stall`] to
+    /// report. Fails on a permanent connection error.
     async fn room(&mut self, topic: &Topic) -> Result<bool, ClientError> {
         let began = tokio::time::Instant::now();
         loop {
@@ -237,9 +237,9 @@ impl TaskProducer {
         self.on_fatal_error == OnFatalError::Replace && code.is_some_and(|code| !is_permanent(code))
     }
 
-    /// Converts a delivery error. Some errors restart the task, which resends from its committed offsets: for example,
-    /// when brokers lose the end of a log or the producer's state, or a topic is recreated. Kafka Connect's default
-    /// producer is not idempotent and so misses these events.
+    /// Converts a delivery error. Some errors restart the task, which then resends from its committed offsets. Examples
+    /// are brokers that lose the end of a log or the producer's state, and a recreated topic. Kafka Connect's default
+    /// producer is not idempotent, so it does not detect these events.
     ///
     /// Records sent after the failed one may already be written, and are written again after the restart.
     #[cold]
@@ -364,13 +364,15 @@ impl RecordProducer for TaskProducer {
 
             match sent.stop {
                 Stop::Full => {
-                    // Other lanes' deliveries can end each wait, so check the total time too.
+                    // Also check the total time waited, because deliveries on other lanes can end each wait before it
+                    // detects a stall.
                     let has_room = self.room(&first.topic).await?;
                     if !has_room || (began.elapsed() >= STALL_CHECK_INTERVAL && self.stall().is_some()) {
                         return Ok(0);
                     }
                 }
-                // After a switch to another producer, that producer has not fetched the topic's metadata yet.
+                // Fetch the topic's metadata once. After a switch to another producer, that producer does not have the
+                // metadata yet.
                 Stop::UnknownTopic(topic) if !std::mem::replace(&mut has_fetched_metadata, true) => {
                     let _checked_by_next_send = self
                         .pooled
@@ -423,7 +425,8 @@ impl RecordProducer for TaskProducer {
         }
         let trouble = self.pooled.producer().connection_error()?;
         Some(ConnectionFailure {
-            // An idle producer does not reconnect, so an older error does not show that the outage has lasted since then.
+            // Date the outage no earlier than `busy_since`. An idle producer does not reconnect, so an older error does
+            // not prove that the outage has lasted since that error.
             since: trouble.since.max(self.busy_since),
             needs_user_action: is_unrecoverable(trouble.code, &trouble.text),
             reason: trouble.text,

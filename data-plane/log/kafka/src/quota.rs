@@ -24,7 +24,8 @@ pub(crate) fn task_client_id(owner: &ClientOwner) -> String {
     format!("{SHARED_CLIENT_ID}-{}-{}", owner.connector, owner.task)
 }
 
-/// Client ids of the tasks that have left the shared producer. After a restart they keep their own producer and quota.
+/// Client ids of the tasks that have left the shared producer. These tasks keep their own producer and quota after a
+/// restart.
 #[derive(Debug, Default)]
 pub(crate) struct BusyTasks(Mutex<HashSet<String>>);
 

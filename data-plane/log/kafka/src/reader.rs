@@ -22,13 +22,14 @@ use crate::subscription::TopicPattern;
 /// The request timeout. It is short because a user is waiting for the result.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(100);
-/// The fetch size of a verification, which reads all partitions of all topics at once. Change events with schemas
-/// expand thirtyfold.
+/// The fetch size of a verification. It is small because a verification reads all partitions of all topics at once, and
+/// change events with schemas expand thirtyfold.
 const VERIFIER_FETCH_BYTES: &str = "1048576";
 
 pub(crate) struct Reader {
     consumer: ResilientConsumer,
-    /// A `read_uncommitted` consumer for [`ReadAs::Verifier`]. The end offsets of `consumer` stop at open transactions.
+    /// A `read_uncommitted` consumer for [`ReadAs::Verifier`]. It is needed because the end offsets that `consumer`
+    /// sees stop at the first open transaction.
     uncommitted: Option<ResilientConsumer>,
     local: LocalSettings,
 }
@@ -76,7 +77,7 @@ impl Reader {
             let ranges = ranges.iter();
             list_of(ranges.map(|(partition, range)| (partition, Offset::Offset(range.start))))
         };
-        // An earlier call's positions are reset only by an unassignment, and its pauses outlast even that.
+        // Unassign to reset the positions from an earlier call. Resume too, because pauses survive an unassignment.
         self.consumer.unassign().map_err(failed)?;
         self.consumer.resume(&starts()?).map_err(failed)?;
         self.consumer.assign(&starts()?).map_err(failed)
@@ -112,14 +113,16 @@ impl Reader {
         Ok(())
     }
 
-    /// Finds out which ranges of one topic have a record. An EOF event names only its partition, not its topic.
+    /// Finds out which ranges of one topic have a record. It handles one topic at a time, because an EOF event names
+    /// only its partition, not its topic.
     fn probe(
         &self,
         topic: &Topic,
         mut unknown: OffsetRanges,
         deadline: Instant,
     ) -> Result<BTreeMap<TopicPartition, bool>, ClientError> {
-        // The consumer reports EOF at the first open transaction, which only a verifier's ranges can include.
+        // Look up the last stable offsets, because the consumer reports EOF at the first open transaction. Only a
+        // verifier's ranges can include an open transaction.
         let stable = match self.uncommitted {
             Some(_) => list_offsets(&self.consumer, unknown.keys(), Offset::End)?,
             None => TopicPartitionOffsets::new(),
@@ -144,7 +147,8 @@ impl Reader {
             let Some(end) = unknown.get(&partition).map(|range| range.end) else {
                 continue;
             };
-            // A new partition leader can report EOF before its high watermark has reached the end offset.
+            // Ignore a premature EOF, which a new partition leader can report before its high watermark has reached the
+            // end offset.
             if record.is_none() && self.consumer.high_watermark(topic, partition.partition) < end {
                 continue;
             }
@@ -295,7 +299,7 @@ fn list_offsets<'a>(
     loop {
         let found = consumer.offsets_for_times(wanted.clone(), TIMEOUT);
         match found.and_then(without_errors) {
-            // The leader of a new or moving partition is unavailable for a moment.
+            // Retry, because the leader of a new or moving partition is briefly unavailable.
             Err(error) if lacks_leader(&error) && Instant::now() < deadline => {
                 consumer.poll(POLL);
                 consumer.fetch_metadata(None, TIMEOUT).map_err(failed)?;

@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
-/// A request that is due at some time, in flight, or neither. It advances only while [`Self::answer`] is polled.
+/// A request that is due at some time, in flight, or not scheduled. It advances only while [`Self::answer`] is polled.
 pub(crate) enum Scheduled<T> {
     Never,
     At(Instant),

@@ -24,7 +24,8 @@ pub(crate) struct Suspects {
     without_key: bool,
     older_than_ms: Option<i64>,
     ahead_by_ms: Option<i64>,
-    /// Whether every record is suspect, as after the topic has rejected a batch for an unknown record.
+    /// Whether every record is suspect. This is the case after the topic has rejected a batch and it is unknown which
+    /// record was invalid.
     all: bool,
     /// How many batches the topic has rejected.
     rejections: u32,

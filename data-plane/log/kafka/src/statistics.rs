@@ -14,8 +14,8 @@ use crate::config::Settings;
 
 /// The base interval at which a client emits statistics.
 const INTERVAL_MS: u32 = 10_000;
-/// The statistics interval grows by `INTERVAL_MS` per this many clients. A report takes 0.1 ms of CPU, so 1,500 clients
-/// use less than 1% of a core.
+/// The number of clients for which the statistics interval grows by another `INTERVAL_MS`. A report takes 0.1 ms of
+/// CPU, so 1,500 clients use less than 1% of a core.
 const AT_FULL_PACE: usize = 500;
 /// The upper limit of the statistics interval.
 const MAX_INTERVAL_MS: u32 = 120_000;
@@ -35,11 +35,12 @@ pub(crate) struct ClientStats {
     unavailable: Mutex<Unavailable>,
     /// The number of failed records, by topic.
     failures: Mutex<HashMap<Box<str>, u64>>,
-    /// The reports of a producer's additional clients, until its next own report.
+    /// The reports of a producer's additional clients, kept until the producer's own next report.
     additional: Mutex<Vec<String>>,
 }
 
-/// What a consumer was waiting for at its latest report. librdkafka reports neither as an error.
+/// What a consumer was waiting for at its latest report: a partition leader or its group coordinator. librdkafka
+/// reports neither as an error.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Unavailable {
     /// An assigned partition that has no leader.
@@ -152,8 +153,8 @@ impl ClientStats {
         })
     }
 
-    /// Whether a consumer has connected to its coordinator several times without ever sending a heartbeat. That is
-    /// all that librdkafka shows if the coordinator lacks the protocol of `group.protocol=consumer`.
+    /// Whether a consumer has connected to its coordinator several times without ever sending a heartbeat. This is the
+    /// only symptom that librdkafka shows if the coordinator does not support `group.protocol=consumer`.
     pub(crate) fn never_heartbeats(&self) -> bool {
         matches!(
             self.lock().as_ref().map(|latest| &latest.role),

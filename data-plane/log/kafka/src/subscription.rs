@@ -34,8 +34,9 @@ const MISSING_TOPIC_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before the next listing when no topic matches a pattern yet, or the cluster did not respond.
 const LISTING_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// While each listing finds new topics, a subscription is kept for this long per topic, up to a limit. A rebalance
-/// closes and reopens all partitions, so a sink would otherwise do little else while a source creates thousands.
+/// How long a subscription stays unchanged, per matching topic and up to a limit, while each listing finds new topics.
+/// A rebalance closes and reopens all partitions, so without this delay a sink would do little but rebalance while a
+/// source creates thousands of topics.
 const SUBSCRIPTION_TIME_PER_TOPIC: Duration = Duration::from_millis(20);
 const MAX_SUBSCRIPTION_TIME: Duration = Duration::from_secs(30);
 /// The interval between requests to auto-create the missing topics. Each topic needs a request and a thread.
@@ -61,7 +62,7 @@ pub(crate) struct SubscriptionWatcher {
     pub(crate) identities: Identities,
     /// The named topics that did not exist at the last description.
     missing: BTreeSet<String>,
-    /// The named topics that were ever missing, and when that was last seen.
+    /// The named topics that were ever missing, each with the time at which it was last seen to be missing.
     once_missing: BTreeMap<String, Instant>,
     /// Whether librdkafka has reported since the last description that a topic is missing. It does not say which.
     is_any_reported: bool,
@@ -71,7 +72,8 @@ pub(crate) struct SubscriptionWatcher {
 
 /// What the consumer must do about a change of its topics.
 pub(crate) enum Change {
-    /// Subscribe to [`SubscriptionWatcher::topics`] again. The group notices a new topic only then.
+    /// Subscribe to [`SubscriptionWatcher::topics`] again, because the group notices a new topic only on a new
+    /// subscription.
     Resubscribe,
     /// Review the [`Identities`], and subscribe again if a missing topic has appeared.
     Described { has_appeared: bool },
@@ -169,7 +171,7 @@ impl SubscriptionWatcher {
         }
     }
 
-    /// Describes the topics at once, because something has happened that a deletion would cause.
+    /// Describes the topics immediately. Called after an event that may mean that a topic was deleted.
     pub(crate) fn describe_now(&mut self) {
         self.description = Scheduled::At(Instant::now());
     }
@@ -188,13 +190,13 @@ impl SubscriptionWatcher {
                     .missing
                     .iter()
                     .map(|topic| consumer.has_topic(topic, self.timeout));
-                // The next description shows the outcome.
+                // Ignore the results, because the next description shows whether the topics were created.
                 futures::stream::iter(requests.collect::<Vec<_>>())
                     .for_each_concurrent(CONCURRENT_CREATIONS, |request| request.map(drop))
             };
 
             let describe = || {
-                // A topic that a pattern's listing has dropped is described until its deletion is certain.
+                // Keep describing a topic that has disappeared from a pattern's listing, until its deletion is certain.
                 let known =
                     [TopicState::Exists, TopicState::Missing].map(|state| self.identities.names(state));
                 let names = self
@@ -272,7 +274,8 @@ impl SubscriptionWatcher {
         if self.pattern.is_none() {
             self.missing_input = self.subscription.missing_input(found.keys().map(String::as_str));
         } else if found.is_empty() && !self.topics.is_empty() {
-            // The last matching topic was deleted, which the next regular listing would show only after minutes.
+            // List the topics now, because the last matching topic was deleted and the next regular listing may be
+            // minutes away.
             self.listing = Scheduled::At(Instant::now());
         }
         let has_appeared = self.pattern.is_none() && self.note_missing(&found);

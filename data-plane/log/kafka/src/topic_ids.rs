@@ -16,7 +16,7 @@ pub(crate) fn unanswered() -> ClientError {
     ClientError::Retriable(format!("{WHAT}: no broker responded"))
 }
 
-/// Returns the form that [`towpath_connect::sink::TopicChange`] compares.
+/// Returns `TOPIC_ID/CLUSTER_ID`, the form that [`towpath_connect::sink::TopicChange`] compares.
 pub(crate) fn qualified(topic_id: &str, cluster_id: &str) -> String {
     format!("{topic_id}/{cluster_id}")
 }

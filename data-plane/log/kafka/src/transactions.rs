@@ -22,7 +22,7 @@ use crate::producer::{
 
 /// How long one librdkafka call may block its thread while brokers are unreachable. The call is then retried.
 const STEP: Duration = Duration::from_secs(10);
-/// The backoff between such calls.
+/// The backoff before a librdkafka call is retried.
 const STEP_BACKOFF: Duration = Duration::from_millis(100);
 
 pub(crate) struct TaskTransactions {
@@ -60,7 +60,7 @@ impl TaskTransactions {
         let Err(error) = producer.init_transactions(STEP).await else {
             return Ok(this);
         };
-        // librdkafka reports a rejected login only as a timeout.
+        // Check the last connection error too, because librdkafka reports a rejected login only as a timeout.
         Err(match producer.connection_error() {
             Some(trouble) if is_unrecoverable(trouble.code, &trouble.text) => {
                 ClientError::Fatal(format!("transactional id \"{id}\": {}", trouble.text))
@@ -76,7 +76,8 @@ impl TaskTransactions {
         }
 
         let text = format!("transactional id \"{}\": {error}", self.id);
-        // librdkafka uses the same code for an oversized record and an oversized batch.
+        // Restart the task if a whole batch was refused. The error code is not enough to tell, because librdkafka uses
+        // the same code for an oversized record and an oversized batch.
         if is_record_error(error.code) && !self.producer.pooled().producer().refused_by().is_empty() {
             self.producer.learn_batches();
             return ClientError::RestartTask(text);
@@ -262,13 +263,15 @@ impl TransactionalProducer for TaskTransactions {
             .map_err(|error| self.judge(&error))
     }
 
-    /// Fails if the open transaction has been lost or has waited too long. If a request is in flight while its partition
-    /// is deleted, librdkafka reports it only after the transaction has ended.
+    /// Fails if the open transaction has been lost or has waited too long. The time limit is needed because, if a
+    /// partition is deleted while a request for it is in flight, librdkafka reports the failure only after the
+    /// transaction has ended.
     fn check_open(&mut self, waited: Duration) -> Result<(), ClientError> {
         if let Some(lost) = self.lost() {
             return Err(lost);
         }
-        // Other records time out earlier, with a more precise error.
+        // Allow twice the timeout, so that records that are stuck for other reasons time out first, with a more precise
+        // error.
         if waited >= self.timeout.saturating_mul(2) {
             return Err(ClientError::RestartTask(format!(
                 "the transaction of \"{}\" has expired with unacknowledged records; check that their topics exist",

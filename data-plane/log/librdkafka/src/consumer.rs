@@ -116,10 +116,11 @@ pub struct BatchConsumer {
 }
 
 impl BatchConsumer {
-    /// The configuration needs a `group.id`. Nothing is fetched before [`Self::subscribe`].
+    /// Creates a consumer. The configuration needs a `group.id`. Nothing is fetched before [`Self::subscribe`].
     pub fn new(config: &ClientConfig) -> Result<Self, ClientError> {
         let mut config = config.clone();
-        // Offset resets are read from warnings, even if the log discards those.
+        // Make librdkafka emit warnings even if the log discards them, because offset resets are detected from
+        // warnings.
         if (config.log_level as i32) < RDKafkaLogLevel::Warning as i32 {
             config.set_log_level(RDKafkaLogLevel::Warning);
         }
@@ -158,7 +159,8 @@ impl BatchConsumer {
         self
     }
 
-    /// Sizes reads for a consumer that should use about this much memory. Its configuration limits the prefetching.
+    /// Sizes reads so that the consumer uses about `bytes` of memory. Prefetching is limited separately, by the
+    /// consumer's configuration.
     pub fn limit_memory(&mut self, bytes: usize) {
         self.reader.limit_memory(bytes);
     }
@@ -188,7 +190,7 @@ impl BatchConsumer {
 
     /// Subscribes to the current topics again, so that the group rebalances.
     pub fn rejoin<'a>(&mut self, topics: impl IntoIterator<Item = &'a str>) -> Result<(), ConsumerError> {
-        // With a cooperative assignor, librdkafka ignores a subscription that is unchanged.
+        // Unsubscribe first with a cooperative assignor, because librdkafka then ignores an unchanged subscription.
         if !self.is_eager() {
             self.inner.unsubscribe();
         }
@@ -251,7 +253,7 @@ impl BatchConsumer {
         None
     }
 
-    /// Takes the offsets at which librdkafka has applied `auto.offset.reset`, because they were not in the log.
+    /// Takes the offsets that were not in the log, and so made librdkafka apply `auto.offset.reset`.
     pub fn take_resets(&mut self) -> BTreeMap<TopicPartition, i64> {
         self.resets.take_unreported()
     }
@@ -278,7 +280,7 @@ impl BatchConsumer {
         self.inner.assignment_lost()
     }
 
-    /// Counts as a poll for `max.poll.interval.ms`, while the caller waits for something else.
+    /// Resets the `max.poll.interval.ms` timer as a poll does. Call this while waiting for something else.
     pub fn keep_alive(&mut self) {
         self.reader.keep_alive(&mut self.positions);
     }
@@ -330,8 +332,8 @@ impl BatchConsumer {
         Ok(offsets_of(&list))
     }
 
-    /// Returns the offsets that the consumer has passed since each partition's last record. They hold only transaction
-    /// markers, aborted records and [expired](Self::note_expired) ones. Never blocks.
+    /// Returns the offsets that the consumer has moved past since each partition's last record. These offsets hold only
+    /// transaction markers, aborted records and [expired](Self::note_expired) records. Never blocks.
     pub fn passed_offsets(&self) -> BTreeMap<TopicPartition, Range<i64>> {
         let native = partitions::native_positions(&self.inner, self.positions.partitions());
         let passed = self.positions.partitions().filter_map(|partition| {
@@ -346,13 +348,14 @@ impl BatchConsumer {
         self.positions.note_expired(partition, offsets);
     }
 
-    /// Returns each assigned partition's position and its end in the last fetch response, or 0 before the first. Never
-    /// blocks.
+    /// Returns each assigned partition's unread offsets: from its position to its end offset in the last fetch
+    /// response. The end is 0 before the first response. Never blocks.
     pub fn unread(&mut self) -> BTreeMap<TopicPartition, Range<i64>> {
         self.unread_with(|_| true)
     }
 
-    /// Like [`Self::unread`], but only the selected partitions have exact starts, each of which costs a search of all topics.
+    /// Like [`Self::unread`], but only the selected partitions' ranges have an exact start, because each exact start
+    /// costs a search of all topics.
     pub fn unread_with(
         &mut self,
         is_exact: impl Fn(&TopicPartition) -> bool,
@@ -362,12 +365,12 @@ impl BatchConsumer {
         unread.collect()
     }
 
-    /// Whether every assigned partition has been read to its end in the last fetch response. Never blocks.
+    /// Whether every assigned partition has been read up to its end offset in the last fetch response. Never blocks.
     pub fn has_read_to_end(&mut self) -> bool {
         prefetch::has_read_to_end(&self.inner, &mut self.positions)
     }
 
-    /// Returns a partition's end in the last fetch response, or 0 before the first.
+    /// Returns a partition's end offset in the last fetch response, or 0 before the first response.
     pub fn known_end(&self, partition: &TopicPartition) -> i64 {
         prefetch::watermarks(&self.inner, partition).1
     }
@@ -407,8 +410,8 @@ impl BatchConsumer {
         found.await?.map_err(failed)
     }
 
-    /// Commits offsets, each that of the next record to read. The request is already in flight when this returns. The
-    /// future yields the result, and dropping it does not cancel the commit.
+    /// Commits offsets. Each is the offset of the next record to read. The request is already in flight when this
+    /// returns. The future yields the result, and dropping it does not cancel the commit.
     pub fn commit(&self, offsets: &[(TopicPartition, i64)]) -> Commit {
         let plain = offsets
             .iter()

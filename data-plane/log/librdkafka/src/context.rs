@@ -29,7 +29,7 @@ impl ClientContext for LoggingContext {
     fn stats_raw(&self, _statistics: &[u8]) {}
 
     fn error(&self, error: KafkaError, reason: &str) {
-        // Reaching the end of a partition is expected.
+        // Do not log the end of a partition, because reaching it is expected.
         if error.rdkafka_error_code() != Some(RDKafkaErrorCode::PartitionEOF) {
             tracing::debug!(%error, reason, "Kafka client error; continuing");
         }
@@ -50,7 +50,7 @@ pub fn take_connection_error<C: ClientContext>(client: &Client<C>) -> Option<Con
             break;
         };
         let code = RDKafkaErrorCode::from(event.error());
-        // `AllBrokersDown` does not include the cause.
+        // Ignore `AllBrokersDown`, because it does not include the cause.
         if event.kind() == sys::RD_KAFKA_EVENT_ERROR && code != RDKafkaErrorCode::AllBrokersDown {
             let (code, text) = tokens::reclassify(client.native_ptr(), code, event.error_text());
             last = Some(ConnectionError::new(code, text));

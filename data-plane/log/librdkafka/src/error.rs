@@ -20,7 +20,7 @@ impl From<KafkaError> for ClientError {
     fn from(error: KafkaError) -> Self {
         match error {
             KafkaError::ClientConfig(_, reason, key, value) => {
-                // librdkafka repeats the value in its text.
+                // Mask the value, which may be a password, because librdkafka repeats it in the error text.
                 let reason = if value.is_empty() {
                     reason
                 } else {
@@ -71,7 +71,7 @@ pub struct TransactionError {
 pub struct GroupOffsetsError {
     pub group: String,
     pub code: RDKafkaErrorCode,
-    /// Includes the partition if the error concerns one.
+    /// The error text. It includes the partition if the error concerns one.
     pub reason: String,
 }
 
@@ -113,7 +113,7 @@ pub enum ConsumerError {
         #[source]
         source: KafkaError,
     },
-    /// `auto.offset.reset` is `none`.
+    /// A partition has no committed offset, and `auto.offset.reset` is `none`.
     #[error(
         "topic \"{topic}\" partition {partition} cannot be read: its group has committed no offset, and `auto.offset.reset` is `none`; commit an offset, or set `earliest` or `latest`"
     )]

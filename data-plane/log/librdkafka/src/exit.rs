@@ -1,5 +1,5 @@
-//! Keeps C libraries from freeing their global state at exit. The process does not wait for librdkafka's threads, and
-//! one that is in a TLS or Kerberos handshake would crash it.
+//! Keeps C libraries from freeing their global state at exit. The process does not wait for librdkafka's threads, and a
+//! thread that is in a TLS or Kerberos handshake would crash the process if that state were freed.
 
 use std::ffi::{c_int, c_void};
 use std::ptr;
@@ -10,7 +10,8 @@ unsafe extern "C" {
     fn OPENSSL_init_crypto(options: u64, settings: *const c_void) -> c_int;
 }
 
-/// Runs before `main`, because the option has no effect once any client, even a mock broker, has used OpenSSL.
+/// Disables OpenSSL's cleanup at exit. Runs before `main`, because the option has no effect once any client, even a
+/// mock broker, has used OpenSSL.
 #[used]
 #[cfg_attr(target_vendor = "apple", unsafe(link_section = "__DATA,__mod_init_func"))]
 #[cfg_attr(not(target_vendor = "apple"), unsafe(link_section = ".init_array"))]
@@ -21,7 +22,8 @@ extern "C" fn skip_openssl_cleanup() {
     unsafe { OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, ptr::null()) };
 }
 
-/// Makes the process exit without running the destructors of shared libraries. MIT Kerberos has no option for this.
+/// Makes the process exit without running the destructors of shared libraries, because MIT Kerberos has no option to
+/// skip its cleanup.
 #[cfg(target_env = "gnu")]
 pub(crate) fn skip_destructors() {
     unsafe extern "C" {

@@ -25,7 +25,8 @@ pub enum GroupOffsets<'a> {
 /// Changes the offsets of a group. The broker may accept some partitions and reject others.
 ///
 /// # Errors
-/// If the group has members or its coordinator is unreachable, or with the first partition that was rejected.
+/// If the group has members, its coordinator is unreachable, or a partition is rejected. The error names the first
+/// rejected partition.
 pub fn change_group_offsets<C: ClientContext>(
     client: &Client<C>,
     group: &str,

@@ -64,8 +64,9 @@ pub struct Gssapi {
 }
 
 impl Gssapi {
-    /// Loads the library, and sets `variables` (such as `KRB5CCNAME`) in the process's environment, which is the only
-    /// way to configure it for librdkafka's threads. Returns `None` if the library or Cyrus SASL's plugin is missing.
+    /// Loads the library, and sets `variables` (such as `KRB5CCNAME`) in the process's environment. That is the only
+    /// way to configure the library for librdkafka's threads. Returns `None` if the library or Cyrus SASL's plugin is
+    /// missing.
     ///
     /// Call it before the first Kafka client is created, because Cyrus SASL's initialization is not thread-safe.
     pub fn load(variables: &[(&str, String)]) -> Option<Self> {
@@ -96,7 +97,8 @@ impl Gssapi {
     }
 
     /// Returns the remaining lifetime of the ticket of `principal`, or of the default principal. With a client keytab,
-    /// the library first requests a new ticket if there is none or half of its lifetime has passed, which blocks.
+    /// the library first requests a new ticket if there is none or half of its lifetime has passed. That request
+    /// blocks.
     ///
     /// # Errors
     /// The library's message, if there is no valid ticket.
@@ -135,7 +137,7 @@ impl Gssapi {
         unsafe { (self.release_name)(&mut minor, &mut name) };
         outcome?;
 
-        // Some versions report a negative lifetime for an expired ticket.
+        // Read the lifetime as signed, because some library versions report a negative one for an expired ticket.
         if seconds.cast_signed() <= 0 {
             return Err("the ticket has expired".to_owned());
         }
@@ -184,8 +186,8 @@ fn has_sasl_plugin() -> Option<bool> {
     Some(false)
 }
 
-/// Replaces the environment with a copy that has these variables. `setenv` may free the array that another thread is
-/// reading. Here the old array stays valid and unchanged, and the new one is never freed.
+/// Replaces the environment with a copy that has these variables. `setenv` is not used, because it may free the array
+/// that another thread is reading. Here the old array stays valid and unchanged, and the new one is never freed.
 fn publish_environment(variables: &[(&str, String)]) {
     let kept = std::env::vars_os().filter(|(name, _)| variables.iter().all(|(new, _)| name != new));
     let new = variables.iter().map(|(name, value)| (name.into(), value.into()));

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 
 use crate::TopicPartition;
 
-/// The state of a producer's buffer. It includes held records, which librdkafka's own statistics do not know of.
+/// The state of a producer's buffer. It includes the records that have not been passed to librdkafka yet, which
+/// librdkafka's own statistics omit.
 #[derive(Clone, Copy, Debug)]
 pub struct BufferUsage {
     pub used_bytes: usize,
@@ -21,9 +22,10 @@ pub trait Listener: Send + Sync {
     /// that have returned a record since they were assigned or sought.
     fn positions(&self, _next: HashMap<TopicPartition, i64>) {}
 
-    /// Receives the latest statistics of a producer's additional clients, just before those of its first one.
+    /// Receives the latest statistics of a producer's additional clients, just before the statistics of its first
+    /// client.
     fn additional_statistics(&self, _json: Vec<String>) {}
 
-    /// A record for this topic failed. Its lane also gets a delivery report.
+    /// Called when a record for this topic has failed. The record's lane also gets a delivery report.
     fn not_written(&self, topic: &str);
 }

@@ -146,7 +146,7 @@ impl Queue {
         unsafe { sys::rd_kafka_queue_length(self.ptr()) }
     }
 
-    /// Appends this queue's content to `target`, and passes on whatever arrives later. `None` ends the forwarding.
+    /// Appends this queue's content to `target`, and forwards whatever arrives later. `None` ends the forwarding.
     pub(crate) fn forward_to(&self, target: Option<&Self>) {
         // SAFETY: both queues are alive, and librdkafka keeps its own reference to the target.
         unsafe { sys::rd_kafka_queue_forward(self.ptr(), target.map_or(ptr::null_mut(), Self::ptr)) };
@@ -249,8 +249,8 @@ unsafe impl Send for Topic {}
 unsafe impl Sync for Topic {}
 
 impl Topic {
-    /// Returns `None` if the name is invalid. Call it only once per name, because librdkafka keeps the first handle's
-    /// configuration.
+    /// Creates a topic handle, or returns `None` if the name is invalid. Call it only once per name, because librdkafka
+    /// keeps the first handle's configuration.
     pub(crate) fn new(client: &Arc<Client>, name: &str) -> Option<Self> {
         let name = CString::new(name).ok()?;
         // SAFETY: the client is alive. We own the configuration until a topic is created from it.

@@ -76,7 +76,7 @@ pub const MAX_TOKEN: u64 = (1 << TOKEN_BITS) - 1;
 /// librdkafka's memory overhead per message, in addition to key and value: the descriptor and allocator overhead.
 pub const MESSAGE_OVERHEAD_BYTES: usize = 256;
 
-/// From this size on, referring to a value costs less than copying it.
+/// The value size from which referencing a value costs less than copying it.
 pub const LARGE_VALUE_BYTES: usize = 2048;
 
 /// Java's default `batch.size`: how many bytes of keyless records go to one partition before the next is chosen.
@@ -94,7 +94,8 @@ pub struct RecordRef<'a> {
     /// Milliseconds since the Unix epoch. `None` means now, and librdkafka treats 0 as now too.
     pub timestamp: Option<i64>,
     pub headers: Option<&'a Arc<[Header]>>,
-    /// Returned with the delivery report. At most [`MAX_TOKEN`]. It should differ from those of the lane's other records in flight.
+    /// An identifier that is returned with the delivery report. At most [`MAX_TOKEN`]. It should be unique among the
+    /// lane's records in flight.
     pub token: u64,
 }
 
@@ -213,10 +214,12 @@ struct Shared {
 }
 
 impl BatchProducer {
-    /// `buffer_bytes` limits the bytes queued in librdkafka, counting [`MESSAGE_OVERHEAD_BYTES`] per record.
+    /// Creates a producer. `buffer_bytes` limits the bytes queued in librdkafka, counting [`MESSAGE_OVERHEAD_BYTES`]
+    /// per record.
     pub fn new(config: &ClientConfig, buffer_bytes: NonZeroUsize) -> Result<Self, ClientError> {
         let mut config = config.clone();
-        // The lanes enforce the limit, so that librdkafka never rejects a record that was accepted and held.
+        // Lift librdkafka's queue limits, so that it never rejects a record that a lane has accepted and held. The
+        // lanes enforce the buffer limit instead.
         config.set("queue.buffering.max.messages", "0");
         config.set("queue.buffering.max.kbytes", i32::MAX.to_string());
         if limits::sends_values_unchanged(&config) {
@@ -335,7 +338,8 @@ impl BatchProducer {
 
 impl Shared {
     fn lanes(&self) -> MutexGuard<'_, Lanes> {
-        // No update under this lock can panic halfway, and a poison error would only hide the original panic.
+        // Ignore poisoning, because no update under this lock can panic halfway, and a poison error would only hide the
+        // original panic.
         self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -397,7 +401,8 @@ impl Shared {
         });
     }
 
-    /// Processes pending events: distributes delivery reports to the lanes, and releases the records held for them.
+    /// Processes pending events: distributes delivery reports to the lanes, and releases the held records that were
+    /// waiting for those reports.
     fn pump(&self) {
         let clients = self.clients();
         let mut has_reports = false;
@@ -415,7 +420,8 @@ impl Shared {
                 let buffer = lanes.usage();
                 drop(lanes);
                 match (event.kind(), self.listener.get()) {
-                    // An additional client that cannot connect is removed, and does not fail any task.
+                    // Only log an additional client's error. If that client cannot connect, it is removed without
+                    // failing any task.
                     (sys::RD_KAFKA_EVENT_ERROR, _) if index > 0 => {
                         tracing::debug!(client = %native.client.name(), "{}", event.error_text());
                     }
@@ -516,7 +522,8 @@ impl Shared {
         let (code, text) = crate::tokens::reclassify(client.ptr(), event.error().into(), event.error_text());
         let mut connection_error = ConnectionError::new(code, text);
         tracing::debug!(client = %client.name(), code = %connection_error.code, "{}", connection_error.text);
-        // A fatal error is not about the connection, and `AllBrokersDown` does not include the cause.
+        // Do not record a fatal error, which is not about the connection, or `AllBrokersDown`, which does not include
+        // the cause.
         if !matches!(
             connection_error.code,
             RDKafkaErrorCode::Fatal | RDKafkaErrorCode::Fenced | RDKafkaErrorCode::AllBrokersDown
@@ -538,7 +545,8 @@ impl fmt::Debug for Shared {
     }
 }
 
-/// A transactional producer gets its id from its coordinator before it does anything else.
+/// Whether the producer may have to wait for its producer id. A transactional producer does not, because it gets its id
+/// from its coordinator before it does anything else.
 fn may_lack_id(config: &ClientConfig) -> bool {
     limits::is_idempotent(config) && config.get("transactional.id").is_none()
 }

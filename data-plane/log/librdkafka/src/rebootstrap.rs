@@ -29,8 +29,8 @@ use crate::tokens::{Authenticated, reclassify};
 
 /// The interval between checks. An outage of the only broker lasts longer than this.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum number of checks between two re-bootstraps. They back off because the client keeps a copy of the
-/// addresses each time.
+/// The maximum number of checks between two re-bootstraps. Re-bootstraps back off because the client keeps another copy
+/// of the addresses each time.
 const MAX_BACKOFF_CHECKS: u32 = 64;
 
 static GUARDED: Guarded = Guarded {

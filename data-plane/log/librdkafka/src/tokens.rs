@@ -93,7 +93,7 @@ impl Recipient {
                 self.rk,
                 value.as_ptr(),
                 NEVER_MS,
-                // The broker takes the principal from the token.
+                // The principal name is a placeholder, because the broker takes the principal from the token.
                 c"towpath".as_ptr(),
                 extensions.as_mut_ptr(),
                 extensions.len(),
@@ -133,7 +133,8 @@ fn c_string(text: &str) -> CString {
     CString::new(text.replace('\0', "")).expect("the zero bytes were removed")
 }
 
-/// A client of the `rdkafka` crate that gets its tokens, if its login needs any. It dereferences to the client.
+/// A client of the `rdkafka` crate that is kept supplied with tokens, if its login needs any. It dereferences to the
+/// client.
 pub struct Authenticated<T> {
     /// Declared first so that it is dropped first.
     _feed: Option<TokenFeed>,
@@ -153,7 +154,8 @@ impl Authenticated<AdminClient<LoggingContext>> {
     pub fn admin(config: &ClientConfig) -> KafkaResult<Self> {
         let mut config = config.clone();
         if config.get(TOKEN_LOGIN).is_some() {
-            // Otherwise librdkafka only logs that the client has no token, and requests time out without a reason.
+            // Enable error events, because otherwise librdkafka only logs that the client has no token, and requests
+            // time out without a reason.
             config.set("enabled_events", sys::RD_KAFKA_EVENT_ERROR.to_string());
         }
         let client: AdminClient<LoggingContext> = config.create_with_context(LoggingContext)?;

@@ -99,7 +99,8 @@ impl Drop for NativeTopic {
     }
 }
 
-/// Returns `None` if librdkafka cannot express the request. Otherwise it always sends one reply.
+/// Sends the request, to which librdkafka always gives exactly one reply. Returns `None` instead if librdkafka cannot
+/// express the request.
 fn send<C: ClientContext>(client: &Client<C>, request: &CreateTopics<'_>, replies: &Queue) -> Option<()> {
     let topics: Vec<_> = request
         .topics

@@ -180,7 +180,7 @@ impl KafkaClients for LocalLog {
     fn setting_warnings(&self, settings: ClientSettings<'_>) -> Vec<ConfigWarning> {
         let prefix = settings.client.override_prefix();
         let message = "has no effect, because the connector uses the local log instead of Kafka";
-        // The source itself keeps its records below this size.
+        // Do not warn about `max.request.size`, because the source itself keeps its records below that size.
         let ignored = settings
             .overrides
             .iter()

@@ -1,4 +1,5 @@
-//! The only member of a sink's group. It reads one topic, and its task restarts if that is replaced.
+//! The consumer of a sink, which is the only member of its group. It reads one topic, and its task restarts if that
+//! topic is replaced.
 
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -33,7 +34,7 @@ pub(crate) struct Consumer {
 struct Member {
     id: Uuid,
     view: GroupView,
-    /// Set by the assignment.
+    /// The topic's ID, set when the topic is assigned.
     topic_id: OnceLock<String>,
 }
 
@@ -72,7 +73,7 @@ impl Member {
 }
 
 impl Consumer {
-    /// Fences the connector's earlier consumer.
+    /// Creates a consumer, and fences the connector's earlier one.
     pub(crate) fn new(view: GroupView) -> Self {
         let id = Uuid::new_v4();
         view.shared
@@ -117,7 +118,7 @@ impl Consumer {
             offsets: position.max(topic.start.offset)..topic.end.offset,
             limit: BatchLimit {
                 records: self.limit.records.min(MAX_BATCH.records),
-                // The sink also holds the decoded rows.
+                // Use only a quarter of the memory for the batch, because the sink also holds the decoded rows.
                 bytes: self.limit.bytes.min(MAX_BATCH.bytes).min(self.memory_bytes / 4),
             },
         };
@@ -126,7 +127,8 @@ impl Consumer {
 
     fn move_to(&mut self, offset: i64) -> Result<(), ClientError> {
         self.position = self.member.with_topic(|topic| {
-            // A target is ahead of a log that has lost its tail. The sink recognizes the records that it has applied.
+            // An offset beyond the end means that the log has lost its tail and the target is ahead of it. Read from
+            // the start, because the sink recognizes the records that it has already applied.
             let offset = if offset > topic.end.offset {
                 topic.start.offset
             } else {
@@ -190,7 +192,8 @@ impl GroupConsumer for Consumer {
     fn pause(&mut self, partitions: &[TopicPartition]) -> Result<(), ClientError> {
         if !partitions.is_empty() {
             self.is_paused = true;
-            // An error here would fail the task. The next poll restarts it instead.
+            // Ignore a fencing error, because returning it here would fail the task. The next poll restarts the task
+            // instead.
             let _fenced = self
                 .member
                 .with_topic(|topic| self.member.group(topic).polled_at = None);

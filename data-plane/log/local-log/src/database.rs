@@ -16,7 +16,8 @@ use crate::state::{LogPosition, Read, Topic, Topics};
 
 /// Part of every checksum, so that a log in another format is discarded.
 const FORMAT: u32 = 1;
-/// Larger pages slow small commits. With smaller ones, the free list of 10 GiB would not fit the cache.
+/// SQLite's page size. Larger pages slow down small commits. With smaller pages, the free list of a 10 GiB file would
+/// not fit in the cache.
 const PAGE_BYTES: u64 = 8192;
 /// The approximate size of a row without its frame.
 pub(crate) const ROW_BYTES: u64 = 32;
@@ -63,7 +64,8 @@ pub(crate) struct Database {
 
 impl Database {
     pub(crate) fn open(folder: &LockedDirectory) -> Result<(Self, Topics)> {
-        // SQLite would fall back to reading, and later report missing permissions like a damaged header.
+        // Check write access first, because SQLite would fall back to read-only mode, and later report missing
+        // permissions as if the header were damaged.
         for name in [DATABASE, WAL] {
             File::options()
                 .append(true)
@@ -157,7 +159,7 @@ impl Database {
         Ok(outcome)
     }
 
-    /// Returns the record's offset.
+    /// Appends a record to the topic and returns its offset.
     pub(crate) fn append(&self, topic: &mut Topic, frame: &[u8]) -> Result<i64> {
         let LogPosition { offset, bytes } = topic.end;
         let sql = format!("INSERT INTO records_{} VALUES (?, ?, ?, ?, ?)", topic.id);
@@ -249,7 +251,8 @@ impl Database {
         Ok(self.number("PRAGMA freelist_count")? * PAGE_BYTES)
     }
 
-    /// Gives up unused pages, and returns whether there were any. The file shrinks at the next checkpoint.
+    /// Releases up to `bytes` of unused pages, and returns whether there were any. The file shrinks at the next
+    /// checkpoint.
     pub(crate) fn shrink(&self, bytes: u64) -> Result<bool> {
         let mut has_shrunk = false;
         self.connection

@@ -17,7 +17,8 @@ pub(crate) const RESERVE: &str = "reserve";
 const RESERVE_BYTES: u64 = 4 << 20;
 /// A disk with less free space counts as full.
 pub(crate) const MIN_FREE_BYTES: u64 = 1 << 20;
-/// The free space that a start needs. It is higher because the control plane's store fills up its last 2 MiB segment.
+/// The free space needed at startup. It exceeds [`MIN_FREE_BYTES`] because the control plane's store fills up its last
+/// 2 MiB segment.
 pub(crate) const START_FREE_BYTES: u64 = 3 << 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -83,7 +84,7 @@ impl LockedDirectory {
                 warn!(folder = %self.path.display(), "the disk is full, so the local log is giving up space");
             }
         } else if disk.free_bytes > 2 * RESERVE_BYTES && self.inode(RESERVE).is_none() {
-            // Not every file system can reserve space.
+            // Ignore errors, because not every file system can reserve space.
             let _outcome = File::create(self.path.join(RESERVE))
                 .map(|file| fallocate(file, FallocateFlags::empty(), 0, RESERVE_BYTES));
         } else {
@@ -104,7 +105,7 @@ pub fn check_space(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A file system that reports no size counts as unlimited.
+/// Measures the disk that holds `path`. A file system that reports no size counts as unlimited.
 fn measure(path: &Path) -> Disk {
     let found = statvfs(path).ok().filter(|disk| disk.f_blocks > 0);
     let found = found.as_ref();

@@ -67,7 +67,7 @@ impl LocalLog {
 impl Drop for LocalLog {
     fn drop(&mut self) {
         self.shared.submit(|state| state.is_closed = true);
-        // A panic of the thread has been logged already.
+        // Ignore the result, because a panic of the thread has already been logged.
         let _outcome = self.thread.take().map(JoinHandle::join);
     }
 }

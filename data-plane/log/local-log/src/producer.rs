@@ -22,7 +22,8 @@ pub(crate) struct Producer {
 }
 
 impl Producer {
-    /// Fences the connector's earlier producers. What they have queued precedes this one's records.
+    /// Creates a producer, and fences the connector's earlier ones. Records that they have already queued are written
+    /// before this producer's.
     pub(crate) fn new(shared: Arc<Shared>, connector: &Arc<str>) -> Self {
         let id = Uuid::new_v4();
         let mut state = shared.lock();

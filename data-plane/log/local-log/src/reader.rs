@@ -35,7 +35,8 @@ pub(crate) struct GroupView {
 impl Reader {
     pub(crate) fn new(shared: Arc<Shared>, role: ReadAs) -> Self {
         let pin = Arc::new(());
-        // A verification names its topic only after a scan, and then reads from where the sink was before that.
+        // Pin every topic at its committed offset, because a verification names its topic only after a scan, and then
+        // reads from where the sink was before the scan.
         if matches!(role, ReadAs::Verifier) {
             for topic in shared.lock().topics.values_mut() {
                 topic.pins.push((Arc::downgrade(&pin), topic.committed()));

@@ -8,16 +8,18 @@ use crate::state::{Group, State, Topic, Topics};
 
 pub(crate) const MIN_LIMIT_BYTES: u64 = 1 << 20;
 pub(crate) const DEFAULT_LIMIT_BYTES: u64 = 10 << 30;
-/// The free space that is left to Raft and to temporary files. On a small disk, it is an eighth.
+/// The free space that is left for Raft and for temporary files. On a small disk, an eighth of the disk is left
+/// instead.
 const HEADROOM_BYTES: u64 = 256 << 20;
 /// A topic keeps this much of its newest records for a day, for `kcctl tap` and for a target that loses its last commits.
 pub(crate) const TAIL_BYTES: u64 = 8 << 20;
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-/// Deleting a sink does not delete its group. This is Kafka's default for `offsets.retention.minutes`.
+/// How long an abandoned group is kept, because deleting a sink does not delete its group. The value is Kafka's default
+/// for `offsets.retention.minutes`.
 const GROUP_EXPIRY_MS: i64 = 7 * DAY_MS;
 /// A sink that has not asked for records for this long counts as down.
 pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a slow sink may throttle the sources. It may do so again after it has kept up for as long.
+/// How long a slow sink may throttle the sources. It may throttle them again after it has kept up for the same time.
 pub(crate) const MAX_BACKPRESSURE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +48,7 @@ impl Budget {
     }
 }
 
-/// When a reading sink first and last needed the oldest record of the full log.
+/// The first and the last time at which a running sink still needed the oldest record while the log was full.
 #[derive(Default)]
 pub(crate) struct Backpressure(Option<(Instant, Instant)>);
 
@@ -110,7 +112,8 @@ pub(crate) fn make_room(
     Ok(true)
 }
 
-/// Deletes one step of consumed records, or returns one to the file system. Returns whether there may be more to do.
+/// Deletes up to `step_bytes` of consumed records, or returns that much unused space to the file system. Returns
+/// whether there may be more to do.
 pub(crate) fn clean(database: &Database, topics: &mut Topics, budget: Budget, now_ms: i64) -> Result<bool> {
     let used = database.used_bytes()?;
     let unused = database.unused_bytes()?;
@@ -136,7 +139,8 @@ pub(crate) fn clean(database: &Database, topics: &mut Topics, budget: Budget, no
 
 /// Sets [`Group::is_at_risk`].
 pub(crate) fn assess_groups(database: &Database, topics: &mut Topics, budget: Budget) -> Result<()> {
-    // Partly filled pages make records take more of the limit than their size.
+    // Scale the limit by how full the pages are, because records in partly filled pages use more of the limit than
+    // their own size.
     let stored: u64 = topics.values().map(Topic::bytes).sum();
     let percent_filled = (stored * 100 / database.used_bytes()?.max(1)).max(40);
     let half = budget.limit_bytes / 200 * percent_filled;

@@ -25,13 +25,14 @@ pub(crate) struct Shared {
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) topics: Topics,
-    /// The unwritten records with their producers. Each producer limits its share.
+    /// The unwritten records, each with its producer's ID. Each producer limits how much it queues here.
     pub(crate) queue: VecDeque<(Uuid, OutgoingRecord)>,
     pub(crate) producers: HashMap<Uuid, Outbox>,
     /// The latest consumer of each connector. Earlier ones are fenced.
     pub(crate) consumers: HashMap<Arc<str>, Uuid>,
     pub(crate) reads: Vec<(Read, oneshot::Sender<Vec<ConsumedRecord>>)>,
-    /// Dropped after the next attempt to store `topics`.
+    /// The pending flush requests. Each sender is dropped after the next attempt to store `topics`, which wakes its
+    /// caller.
     pub(crate) flushes: Vec<oneshot::Sender<()>>,
     /// Why the log cannot be written.
     pub(crate) stall: Option<String>,
@@ -48,14 +49,14 @@ pub(crate) struct Outbox {
     pub(crate) connector: Arc<str>,
     /// The topic of the latest record.
     pub(crate) topic: Arc<str>,
-    /// The log's limit when the task started, to which it has fitted its loads.
+    /// The log's size limit when the task started. The task has sized its loads to fit this limit.
     pub(crate) limit_bytes: u64,
     pub(crate) restart_reason: Option<&'static str>,
     pub(crate) queued_bytes: usize,
     pub(crate) deliveries: Vec<Delivery>,
 }
 
-/// A request for the first of those records in `offsets` that the log still has.
+/// A request for a batch of records, starting at the first offset in `offsets` that the log still has.
 #[derive(Debug)]
 pub(crate) struct Read {
     pub(crate) topic: Arc<str>,
@@ -95,7 +96,7 @@ pub(crate) struct Group {
     /// When the sink last asked for records, unless it has paused since.
     #[serde(skip)]
     pub(crate) polled_at: Option<Instant>,
-    /// Whether unread records fill half of the log, and many of them are this group's.
+    /// Whether unread records fill half of the log, and this group has yet to read many of them.
     #[serde(skip)]
     pub(crate) is_at_risk: bool,
 }
@@ -117,7 +118,8 @@ impl Topic {
         self.end.bytes.saturating_sub(self.start.bytes)
     }
 
-    /// The offset that all groups have committed. Without a group, the records wait for the first one.
+    /// Returns the offset up to which all groups have committed. Returns 0 if there is no group, so that the records
+    /// are kept for the first group.
     pub(crate) fn committed(&self) -> i64 {
         let committed = |group: &Group| group.committed.unwrap_or(0).min(group.position);
         self.groups.values().map(committed).min().unwrap_or(0)
@@ -136,7 +138,8 @@ impl State {
         self.topics.get_mut(name).filter(|topic| topic.id == id)
     }
 
-    /// Restarts a topic's source if the log has shrunk so much that every reload could overtake the sink.
+    /// Restarts a topic's source if the log's limit has at least halved since the source started, because every reload
+    /// could then overtake the sink.
     pub(crate) fn refit_source(&mut self, topic: &str) {
         for outbox in self.producers.values_mut() {
             if *outbox.topic == *topic && outbox.limit_bytes / 2 >= self.limit_bytes {
@@ -184,14 +187,15 @@ impl Shared {
         }
     }
 
-    /// The channel closes without an answer if the topic no longer exists.
+    /// Submits a read, and returns the channel for its records. The channel closes without an answer if the topic no
+    /// longer exists.
     pub(crate) fn read(&self, read: Read) -> oneshot::Receiver<Vec<ConsumedRecord>> {
         let (sender, receiver) = oneshot::channel();
         self.submit(|state| state.reads.extend((!state.is_closed).then_some((read, sender))));
         receiver
     }
 
-    /// Waits for an attempt to store the topics and their groups. A failed one is repeated in the background.
+    /// Waits for one attempt to store the topics and their groups. A failed attempt is retried in the background.
     pub(crate) async fn flush(&self) {
         let (sender, receiver) = oneshot::channel();
         self.submit(|state| state.flushes.extend((!state.is_closed).then_some(sender)));

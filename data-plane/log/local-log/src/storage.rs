@@ -19,7 +19,7 @@ use crate::producer::queued_bytes;
 use crate::retention::{self, Backpressure, Budget, DEFAULT_LIMIT_BYTES, MIN_LIMIT_BYTES};
 use crate::state::{Group, Shared, Topics};
 
-/// The pause between transactions, in which sinks read the last one and records gather for the next.
+/// The pause between transactions, during which sinks read the last transaction's records and new records accumulate.
 const LINGER: Duration = Duration::from_millis(2);
 /// How often the log deletes consumed records, and checks its files and the disk even if it is idle.
 const CLEAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,10 +27,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) struct Storage {
     pub(crate) shared: Arc<Shared>,
-    /// `None` after it was discarded, until a new one can be created.
+    /// The open database. `None` after the log was discarded, until a new database can be created.
     pub(crate) database: Option<Database>,
     folder: LockedDirectory,
-    /// The records of the next transaction. They outlast a failed one, so producers see no errors.
+    /// The records of the next transaction. They are kept if the transaction fails, so producers see no errors.
     batch: Vec<Pending>,
     backpressure: Backpressure,
     write_at: Instant,
@@ -85,7 +85,8 @@ impl Storage {
         let (database, mut topics) = Database::open(&self.folder)?;
         for group in topics.values_mut().flat_map(|topic| topic.groups.values_mut()) {
             group.position = group.committed.unwrap_or(0);
-            // A source's backlog must not overtake a sink that is still starting.
+            // Treat the sink as having just polled, so that a source's backlog cannot overtake a sink that is still
+            // starting.
             group.polled_at = Some(Instant::now());
         }
         self.database = Some(database);
@@ -104,7 +105,8 @@ impl Storage {
             self.shared
                 .wait_for_work(self.due_at().saturating_duration_since(Instant::now()));
         }
-        // Stores the last group offsets, but does not recreate a temporary folder that has been deleted.
+        // Store the last group offsets. Skip this without a database, to avoid recreating a temporary folder that has
+        // been deleted.
         if self.database.is_some() {
             let _outcome = self.try_write();
         }
@@ -156,8 +158,9 @@ impl Storage {
             self.folder.path.display()
         );
         let is_repeated = self.shared.lock().stall.replace(stall.clone()).is_some();
-        // SQLite rolls back when the disk is full. After other errors, such as a failed sync, the content is unknown.
-        // Deleting records needs space too, so a large log that stays stuck must go as a whole.
+        // Discard the log after any error but a full disk: SQLite rolls back on a full disk, but after other errors,
+        // such as a failed sync, the content is unknown. Also discard a large log if the disk stays full, because even
+        // deleting records needs space.
         let is_lost = !error.is_disk_full() || (is_repeated && self.folder.log_bytes() > 2 * MIN_LIMIT_BYTES);
         if is_lost && self.database.is_some() {
             self.discard(&error.to_string());
@@ -171,7 +174,7 @@ impl Storage {
         let folder = self.folder.path.display();
         warn!(%folder, reason, "discarding the local log; a sink that has missed changes will reload its tables");
         self.database = None;
-        // The next write repeats this, and reports its error.
+        // Ignore a failure, because the next write clears the folder again and reports the error.
         let _outcome = self.folder.clear();
         for topic in self.shared.lock().topics.values_mut() {
             for (connector, old) in take(topic).groups {
@@ -189,7 +192,7 @@ impl Storage {
         let began = Instant::now();
         let disk = self.folder.adjust_reserve(MIN_FREE_BYTES);
         let budget = self.update_budget(disk);
-        // The remaining space is reserved for Raft, which ends the process if it cannot write.
+        // Refuse to write, because the remaining space is reserved for Raft, which ends the process if it cannot write.
         if disk.free_bytes < MIN_FREE_BYTES {
             return Err(StorageError::DiskFull);
         }
@@ -234,7 +237,8 @@ impl Storage {
             database.checkpoint()?;
         }
         if is_cleaning {
-            // A long cleanup takes at most half of the time.
+            // If there is more to clean, pause for as long as this pass took, so that cleanup uses at most half of the
+            // time.
             let pause = if has_more_to_clean {
                 began.elapsed()
             } else {
@@ -245,7 +249,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Compresses waiting records, and returns the batch's stored size.
+    /// Moves queued records into the batch, compressing them, and returns the batch's stored size.
     fn fill_batch(&mut self, budget: Budget) -> u64 {
         let size = |pending: &Pending| pending.frame.len() as u64 + ROW_BYTES;
         let mut bytes = self.batch.iter().map(size).sum();
@@ -268,7 +272,7 @@ impl Storage {
     /// Creates the batch's topics, and returns a copy of all topics for a transaction to change.
     fn prepare_topics(&mut self) -> Topics {
         let mut state = self.shared.lock();
-        // The records of a stopped task must not recreate a deleted topic.
+        // Drop the records of stopped tasks, so that they cannot recreate a deleted topic.
         self.batch
             .retain(|pending| state.producers.contains_key(&pending.producer));
         for pending in &self.batch {
@@ -280,7 +284,7 @@ impl Storage {
 }
 
 impl Drop for Storage {
-    /// Fails the waiting clients, also after a panic.
+    /// Closes the log and fails the waiting clients, even after a panic.
     fn drop(&mut self) {
         let mut state = self.shared.lock();
         state.is_closed = true;
@@ -290,7 +294,7 @@ impl Drop for Storage {
     }
 }
 
-/// Shows a committed transaction to the readers, and acknowledges its records.
+/// Makes a committed transaction visible to readers, and acknowledges its records.
 fn publish(shared: &Shared, topics: &Topics, written: impl Iterator<Item = (Pending, i64)>) {
     let mut state = shared.lock();
     for (name, stored) in topics {

@@ -82,7 +82,7 @@ async fn join(log: &LocalLog, connector: &str, offset: i64) -> Box<dyn GroupCons
     let mut consumer = log.consumer(&owner(connector), &topics).await.unwrap();
     let event = consumer.next(DEADLINE, &mut Vec::new()).await;
     assert!(matches!(event, Ok(ConsumerEvent::Assigned(_))), "{event:?}");
-    // If the log has just been discarded, the next poll fails too.
+    // Ignore an error: if the log has just been discarded, the next poll fails too.
     let _outcome = consumer.complete_assignment(&at(offset)).await;
     consumer
 }

@@ -15,19 +15,21 @@ use crate::object::{Data, ObjectName};
 use crate::settings::{self, ApiSettings};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Kubernetes limits an object's data to 1 MiB, which JSON escapes can multiply.
+/// The size limit of a response. Kubernetes limits an object's data to 1 MiB, but JSON escapes can make it several
+/// times larger.
 const MAX_RESPONSE_BYTES: usize = 8 * 1024 * 1024;
 
 pub(crate) struct Api {
     pub(crate) settings: ApiSettings,
-    /// Created by the first request, and replaced when the CA changes.
+    /// The connection to the API server. Created by the first request, and replaced when the CA changes.
     connection: Mutex<Option<Connection>>,
 }
 
 struct Connection {
     ca: Option<String>,
     client: Client,
-    /// Runs the requests, because callers either have no runtime or block theirs. `None` only during `drop`.
+    /// The Tokio runtime for the requests. Callers either have no runtime or are blocking their own. `None` only during
+    /// `drop`.
     runtime: Option<Runtime>,
     handle: Handle,
 }
@@ -116,7 +118,7 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        // Dropping a runtime blocks, which panics inside another runtime.
+        // Shut the runtime down in the background, because dropping it blocks, which panics inside another runtime.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
@@ -139,7 +141,7 @@ fn error_kind(is_transient: bool) -> ErrorKind {
 }
 
 fn status_error(object: &ObjectName, status: StatusCode, body: &[u8]) -> ConnectorError {
-    // For 403, the server's message names the service account.
+    // Include the server's message in the error, because for a 403 it names the service account.
     let reason = serde_json::from_slice::<Value>(body)
         .ok()
         .and_then(|status| Some(format!(" ({})", status["message"].as_str()?)))

@@ -21,7 +21,7 @@ pub(crate) struct Cache {
     entries: Mutex<HashMap<ObjectName, (Instant, SharedEntry)>>,
 }
 
-/// Locked during a request, so that concurrent callers wait for the same response.
+/// A cache entry. It is locked during a request, so that concurrent callers wait for the same response.
 type SharedEntry = Arc<Mutex<Entry>>;
 
 #[derive(Default)]
@@ -70,7 +70,8 @@ impl Cache {
 }
 
 impl Entry {
-    /// Falls back to the `old` data after a transient error only, so that revoking access or deleting takes effect.
+    /// Returns the fetched data, or the `old` data after a transient error. Other errors are returned, so that revoking
+    /// access or deleting the object takes effect.
     fn merge(&mut self, old: Option<Arc<Data>>, fetched: Result<Data>) -> Result<Arc<Data>> {
         match (fetched, old) {
             (Err(error), Some(old)) if error.kind() == ErrorKind::Retriable => {

@@ -24,7 +24,7 @@ pub use settings::ApiSettings;
 /// Resolves `${alias:namespace/name:key}` and `${alias:name:key}`. The key may be a glob pattern.
 pub struct KubernetesConfigProvider {
     kind: Kind,
-    /// Joins the values of the keys that match a pattern.
+    /// The separator between the values when several keys match a pattern.
     separator: String,
     api: Api,
     cache: Cache,
@@ -47,7 +47,7 @@ impl KubernetesConfigProvider {
         let mut found = HashMap::new();
         for &key in keys {
             let values = keys::select(&data, key)?;
-            // Strimzi's provider also resolves a missing key to an empty string.
+            // A missing key resolves to an empty string, as in Strimzi's provider. Warn about it once.
             if values.is_empty() && self.cache.mark_missing(&object, key) {
                 tracing::warn!("{object} has no key `{key}`; the reference resolves to an empty string");
             }
@@ -59,7 +59,8 @@ impl KubernetesConfigProvider {
 
 impl ConfigProvider for KubernetesConfigProvider {
     fn get(&self, path: &str, keys: &BTreeSet<&str>) -> Result<HashMap<String, String>> {
-        // A starting task calls this on a Tokio worker thread, whose other tasks must keep running.
+        // Use `block_in_place` where possible, because a starting task calls this on a Tokio worker thread, whose other
+        // Tokio tasks must keep running.
         match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
             Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(|| self.read(path, keys)),
             _ => self.read(path, keys),

@@ -35,7 +35,7 @@ impl Kind {
         }
     }
 
-    /// The name in URLs and RBAC rules.
+    /// The kind's resource name in URLs and RBAC rules.
     fn resource(self) -> &'static str {
         match self {
             Self::Secret => "secrets",
@@ -132,7 +132,8 @@ impl fmt::Display for ObjectName {
     }
 }
 
-/// The first character must be alphanumeric, which rules out the path segments `.` and `..`.
+/// Checks a namespace or an object name. The first character must be alphanumeric, which rules out the path segments
+/// `.` and `..`.
 fn is_valid_name(name: &str) -> bool {
     let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     name.starts_with(is_alphanumeric) && name.chars().all(|c| is_alphanumeric(c) || c == '-' || c == '.')

@@ -57,7 +57,7 @@ impl ConnectorInstance {
         }
     }
 
-    /// Returns the values that the preceding validation has found for keys.
+    /// Returns the recommended values, by key, that the preceding validation found.
     pub fn recommended_values(&self) -> Vec<(String, Vec<String>)> {
         match self {
             Self::Source(connector) => connector.recommended_values(),

@@ -8,7 +8,8 @@ use crate::{CONNECTOR_CLASS, InstalledPlugin, InstalledPlugins, JAVA_HOST, NO_JA
 
 /// The key that names the release.
 pub const DEBEZIUM_VERSION: &str = "debezium.version";
-/// The release that a native connector imitates without the key. It never changes, because records would change with it.
+/// The release that a native connector imitates if `debezium.version` is not set. It must never change, because that
+/// would change the records.
 pub const DEFAULT_RELEASE: (u16, u16) = (3, 7);
 /// The release that the native JDBC sink imitates, regardless of the key.
 pub const JDBC_SINK_RELEASE: (u16, u16) = (3, 1);
@@ -40,8 +41,8 @@ pub fn inherit_version(plugin: &InstalledPlugin, connector: &ConfigMap, own: &mu
     }
 }
 
-/// Transforms whose records differ between releases, and which earlier versions of Towpath ran from Debezium's JAR. An
-/// upgrade must not change their records.
+/// Transforms whose output differs between Debezium releases, and which earlier versions of Towpath ran from Debezium's
+/// JAR. Upgrading Towpath must not change their output.
 const FOLLOW_JAR: [&str; 3] = [
     "io.debezium.transforms.ExtractChangedRecordState",
     "io.debezium.transforms.HeaderToValue",
@@ -53,7 +54,8 @@ pub fn follows_jar(plugin: &InstalledPlugin) -> bool {
     !plugin.is_hosted() && FOLLOW_JAR.contains(&plugin.class)
 }
 
-/// The other classes that release 688b69c ran from Debezium's JAR, and later ones run natively.
+/// The classes, besides those in `FOLLOW_JAR`, that Towpath release 688b69c ran from Debezium's JAR and that later
+/// releases run natively.
 const REPLACE_JAR: [&str; 3] = [
     BINARY_DATA,
     "io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent",
@@ -76,9 +78,9 @@ pub fn jar_version(connector: &InstalledPlugin) -> Option<&'static str> {
 }
 
 /// Returns the plugin that runs in place of `found`, whose settings are `own`. That is `found` itself, except that
-/// the jars of CloudEventsConverter and ExtJsonConverter take precedence over the native ones. They support more
-/// databases and settings, so a connector that has run with one must keep it. The same applies to a
-/// BinaryDataConverter that delegates to one of them.
+/// the jars of CloudEventsConverter and ExtJsonConverter take precedence over the native versions. The jars support
+/// more databases and settings, so a connector that has run with a jar must keep using it. The same applies to a
+/// BinaryDataConverter that delegates to one of these converters.
 pub fn preferred_converter<'p>(
     plugins: &'p InstalledPlugins,
     found: &'p InstalledPlugin,
@@ -96,7 +98,8 @@ pub fn preferred_converter<'p>(
         return found;
     }
 
-    // The Java CloudEventsConverter can write only the records of a Debezium connector whose jar is installed.
+    // Check for the connector's jar, because the Java CloudEventsConverter can write a Debezium connector's records
+    // only if that jar is installed.
     let class = connector.get(CONNECTOR_CLASS).unwrap_or_default().trim();
     let lacks_its_jar = plugins.find_connector(class).is_ok_and(|connector| {
         is_debezium(connector)

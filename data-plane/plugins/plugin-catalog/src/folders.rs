@@ -5,11 +5,12 @@ use std::sync::{PoisonError, RwLock};
 
 /// The file that makes a folder a plugin in a language other than Java.
 pub const MANIFEST: &str = "towpath-plugin.json";
-/// The maximum number of symbolic links to follow, which ends a loop. Linux follows 40 in one path, and SQLite, which
-/// resolves them itself, follows 200.
+/// The maximum number of symbolic links to follow, so that a cycle of links ends. Linux follows 40 in one path, and
+/// SQLite, which resolves links itself, follows 200.
 const MAX_LINKS: usize = 256;
 
-/// The folders of the last scan. They are global because a process has one worker, and they depend on its environment.
+/// The folders of the last plugin scan. They are global because a process has only one worker, and the folders depend
+/// on the process's environment.
 static CURRENT: RwLock<PluginFolders> = RwLock::new(PluginFolders(Vec::new()));
 
 /// The folders and files from which code is loaded. They need not exist.
@@ -40,7 +41,7 @@ impl PluginFolders {
         let file = resolve(file);
         let folders = self.0.iter().map(|folder| resolve(folder));
         let folder = folders.filter(|folder| file.starts_with(folder)).max()?;
-        // A program in another language may load any file of its folder.
+        // Treat every file under a plugin manifest's folder as code, because a non-Java plugin may load any of them.
         let is_in_program = file.ancestors().any(|parent| parent.join(MANIFEST).exists());
         Some(Location {
             is_code: file == folder || is_java(&file) || file.ends_with(MANIFEST) || is_in_program,
@@ -59,14 +60,16 @@ pub fn is_archive(file: &Path) -> bool {
     has_extension(file, "jar") || has_extension(file, "zip")
 }
 
-/// Like Kafka, and unlike `Path::extension`, this also accepts a file whose whole name is `.jar`.
+/// Whether the file has the extension `wanted`. Like Kafka, and unlike `Path::extension`, this also accepts a file
+/// whose whole name is `.jar`.
 fn has_extension(file: &Path, wanted: &str) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     name.rsplit_once('.')
         .is_some_and(|(_, extension)| extension.eq_ignore_ascii_case(wanted))
 }
 
-/// Resolves symbolic links and `..`. Unlike `canonicalize`, it accepts files and link targets that a write would create.
+/// Resolves symbolic links and `..`. Unlike `canonicalize`, it accepts files and link targets that do not exist yet,
+/// but that a write would create.
 fn resolve(path: &Path) -> PathBuf {
     let mut resolved = std::env::current_dir().unwrap_or_default();
     descend(&mut resolved, path, &mut 0);

@@ -13,8 +13,8 @@ const INSTALL_ADVICE: &str = "Install it with `towpath plugin install`, or put i
 #[derive(Clone, Debug)]
 pub struct InstalledPlugins {
     usable: PluginSet<InstalledPlugin>,
-    /// Load failures are used only to explain failed lookups, so a broken jar never hides a working one or attracts
-    /// tasks.
+    /// The classes that failed to load. They are used only to explain failed lookups, so a broken jar never hides a
+    /// working one or causes tasks to be assigned to this worker.
     pub load_failures: LoadFailures,
 }
 

@@ -34,9 +34,10 @@ use stages::StageHost;
 pub const CONNECTOR_CLASS: &str = "connector.class";
 /// The key that selects a version of a connector's class.
 pub const CONNECTOR_VERSION: &str = "connector.plugin.version";
-/// The key that selects a connector's Java class over the native one, and the JVM to run it in.
+/// The key that selects a connector's Java class instead of the native one, and names the JVM to run it in.
 pub const JAVA_HOST: &str = "java.host";
-/// The key for JVM options: those of the connector's dedicated JVM, or in the worker configuration those of all JVMs.
+/// The key for JVM options. In a connector configuration it applies to the connector's dedicated JVM, and in the worker
+/// configuration to all JVMs.
 pub const JAVA_OPTIONS: &str = "java.options";
 /// The key for whether a source in a plugin host process is polled before its previous records have been sent.
 pub const POLL_AHEAD: &str = "source.poll.ahead";

@@ -147,7 +147,7 @@ pub enum StageResult {
     Dropped,
     /// The record is ready for the stage at this index.
     Reached(ConnectRecord, usize),
-    /// The stage at this index failed. The record is the placeholder with which a retry resumes at that stage.
+    /// The stage at this index failed. The record is a placeholder, which a retry uses to resume at that stage.
     Failed(ConnectRecord, usize, ConnectorError),
 }
 

@@ -63,8 +63,8 @@ pub fn select<'p>(
     })
 }
 
-/// Like [`select`], for a connector. Towpath's native connectors carry Towpath's version, which is unrelated to that of
-/// the original connector, so they also run if the requested version is not installed.
+/// Like [`select`], for a connector. A native connector runs even if the requested version is not installed, because it
+/// carries Towpath's version, which is unrelated to the original connector's.
 pub fn select_connector<'p>(
     plugins: &'p InstalledPlugins,
     newest: &'p InstalledPlugin,
@@ -77,8 +77,8 @@ pub fn select_connector<'p>(
     }
 }
 
-/// Like [`select_connector`], for a stored connector. Its configuration has `java.host` if it runs in Java, so a native
-/// one stays native when a JAR with the requested version is installed later.
+/// Like [`select_connector`], for a stored connector. A native connector stays native even if a JAR with the requested
+/// version is installed later, because a stored connector that runs in Java has `java.host` in its configuration.
 pub fn select_stored<'p>(
     plugins: &'p InstalledPlugins,
     newest: &'p InstalledPlugin,
@@ -95,7 +95,7 @@ pub fn available(plugins: &InstalledPlugins, plugin: &InstalledPlugin) -> Vec<St
     let listed = plugins.list(false).iter().filter(same);
     let mut versions: Vec<String> = listed.map(|listed| listed.version.to_owned()).collect();
     versions.sort_by(|one, other| compare_versions(one, other));
-    // The same version may be installed both natively and in Java.
+    // Remove duplicates, because the same version may be installed both natively and in Java.
     versions.dedup();
     versions
 }

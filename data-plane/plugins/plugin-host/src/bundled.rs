@@ -1,5 +1,5 @@
-//! The Java plugins that packages include, such as MirrorMaker 2. `data-plane/java-host/bundle` lists them when the
-//! package is built, so a worker starts no JVM until one of them is used.
+//! The Java plugins that ship in Towpath's packages, such as MirrorMaker 2. `data-plane/java-host/bundle` lists them
+//! when the package is built, so a worker starts no JVM until one of them is used.
 
 use std::io;
 use std::path::Path;
@@ -12,8 +12,8 @@ use crate::messages::DescribedPlugin;
 
 const ENABLE: &str = "java.bundled.plugins.enable";
 
-/// Whether the worker offers the bundled plugins. They are off by default on a worker that limits the hosts of
-/// connectors, because Java plugins ignore that limit.
+/// Whether the worker offers the bundled plugins. They are off by default on a worker that restricts which hosts
+/// connectors may connect to, because Java plugins ignore that restriction.
 pub(crate) fn are_enabled(file: &ConfigMap) -> bool {
     match file.get(ENABLE) {
         Some(value) => value.trim().eq_ignore_ascii_case("true"),
@@ -35,7 +35,8 @@ pub(crate) fn plugins(host: &Path) -> Vec<DescribedPlugin> {
 fn read(folder: &Path) -> io::Result<Vec<DescribedPlugin>> {
     let mut plugins: Vec<DescribedPlugin> =
         serde_json::from_slice(&std::fs::read(folder.join("plugins.json"))?)?;
-    // Locations are relative, because a package can be unpacked anywhere.
+    // Resolve the locations against the folder. They are stored as relative paths, because a package can be unpacked
+    // anywhere.
     for location in plugins.iter_mut().filter_map(|plugin| plugin.location.as_mut()) {
         *location = folder.join(&*location).display().to_string();
     }

@@ -1,5 +1,5 @@
-//! Makes a JVM use UTF-8 for text and file names. Without a locale, Java 17 uses ASCII for both, and later releases for
-//! file names.
+//! Makes a JVM use UTF-8 for text and file names. Without a locale, Java 17 uses ASCII for both, and later releases
+//! still use ASCII for file names.
 
 use std::ffi::OsString;
 
@@ -20,7 +20,8 @@ impl CharsetDefaults {
 
         let mut option = Some(UTF_8);
         let mut variables = Vec::new();
-        // The JVM reads these in this order, before its command line. The last value wins, so the default must be first.
+        // Put the UTF-8 default before the user's options, because the last value wins. The JVM reads these variables
+        // in this order, and then its command line.
         if let Some((name, own)) = first_set(&["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"]) {
             let mut options = OsString::from(format!("{UTF_8} "));
             options.push(own);
@@ -28,7 +29,8 @@ impl CharsetDefaults {
             option = None;
         }
 
-        // Only the locale selects the charset of file names. `LC_ALL` overrides `LC_CTYPE`, and is left as it is.
+        // Set a UTF-8 locale, because only the locale selects the charset of file names. `LC_ALL` overrides `LC_CTYPE`,
+        // and is left as it is.
         if first_set(&["LC_CTYPE", "LANG"]).is_none_or(|(_, locale)| locale == "C" || locale == "POSIX") {
             variables.push(("LC_CTYPE", "C.UTF-8".into()));
         }

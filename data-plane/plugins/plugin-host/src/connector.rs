@@ -22,7 +22,7 @@ use crate::source::{HostedSourceTask, Source};
 /// A request to a running connector.
 enum Request {
     TaskConfigs(usize, oneshot::Sender<Result<TaskConfigs>>),
-    /// The response is the connection, if the instance can be resumed on it.
+    /// Stops the connector. The response holds the connection if the instance can be resumed on it.
     Stop(oneshot::Sender<Option<Link>>),
 }
 
@@ -179,7 +179,7 @@ async fn relay(
                 Some(Request::Stop(stopped)) => {
                     link.send(if can_resume { &ToHost::Suspend } else { &ToHost::Stop });
                     until_stopped(&mut link, &context).await;
-                    // The caller may have stopped waiting.
+                    // Ignore a failed send, because the caller may have stopped waiting.
                     stopped.send(can_resume.then_some(link)).ok();
                     return;
                 }
@@ -200,7 +200,7 @@ async fn relay(
 
 fn answer(asked: &mut Option<oneshot::Sender<Result<TaskConfigs>>>, answer: Result<TaskConfigs>) {
     if let Some(asked) = asked.take() {
-        // The caller may have stopped waiting.
+        // Ignore a failed send, because the caller may have stopped waiting.
         asked.send(answer).ok();
     }
 }

@@ -18,7 +18,8 @@ use crate::process::Host;
 pub const PLUGIN_DIR: &str = "TOWPATH_PLUGIN_DIR";
 /// The default plugin folder for all users of a machine.
 pub const SYSTEM_PLUGINS: &str = "/usr/local/share/towpath/plugins";
-/// The name prefix of a folder with an unfinished installation. Scans skip it, also in the Java host's `Plugins`.
+/// The name prefix of a folder with an unfinished installation. Plugin scans skip these folders, as does the Java
+/// host's `Plugins`.
 pub const STAGING_PREFIX: &str = ".towpath-install-";
 
 /// The parent of a user's own plugins and Java host, relative to the home directory.
@@ -29,7 +30,7 @@ const PACKAGED_HOST: &str = "../lib/towpath/java-host";
 /// A class that a JVM found in a plugin folder.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PluginClass {
-    /// The kind, in the words of `GET /connector-plugins`, or `config_provider`.
+    /// The plugin kind as `GET /connector-plugins` names it, or `config_provider`.
     pub kind: &'static str,
     pub name: String,
 }
@@ -68,7 +69,7 @@ pub fn plugin_folders() -> Vec<PathBuf> {
     folders
 }
 
-/// A program of the JDK, such as `javac`: the one in `JAVA_HOME`, or else its bare name.
+/// Returns the path of a JDK program such as `javac` in `JAVA_HOME`, or else the program's bare name.
 pub fn jdk_program(name: &str) -> PathBuf {
     in_java_home(std::env::var_os("JAVA_HOME"), name)
 }

@@ -25,10 +25,11 @@ const OPTIONS: [&str; 2] = ["-XX:+UseSerialGC", "-XX:+ExitOnOutOfMemoryError"];
 /// A JVM option that halves the run time of a short-lived JVM.
 const QUICK_OPTIONS: &str = "-XX:TieredStopAtLevel=1";
 
-/// The path of the worker configuration file, which Kafka Connect has on its command line. There is one per process.
+/// The path of the worker configuration file, which Kafka Connect receives on its command line. Each process has one
+/// such file.
 static WORKER_FILE: OnceLock<PathBuf> = OnceLock::new();
 
-/// A snapshot of what Java plugins need apart from their own files. It is compared to detect an installation or
+/// A snapshot of what Java plugins need apart from their own files. Snapshots are compared to detect an installation or
 /// upgrade.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Prerequisites {
@@ -53,11 +54,12 @@ pub fn set_worker_file(file: &Path) {
     WORKER_FILE.get_or_init(|| file.to_owned());
 }
 
-/// Finds the bundled plugins and those on the search path. If that has jars, blocks until a JVM has listed them. If
-/// Java or the host program is missing, its connectors are still listed, and report what is missing when used.
+/// Finds the bundled plugins and those on the search path. If the search path contains jars, blocks until a JVM has
+/// listed their plugins. If Java or the host program is missing, the connectors are still listed, and report what is
+/// missing when used.
 pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
     let configured = file.get(PLUGIN_PATH).unwrap_or_default();
-    // The JVM would log an error for a default folder that does not exist yet.
+    // Skip default folders that do not exist yet, because the JVM would log an error for them.
     let mut folders = installation::plugin_folders();
     folders.retain(|folder| folder.is_dir());
     let path = &plugin_path::with_folders(configured, &folders);
@@ -107,7 +109,7 @@ pub(crate) fn hosted(file: &ConfigMap, contents: &Contents) -> Hosted {
                     "found Java plugins"
                 );
             }
-            // A copy on `plugin.path` replaces the bundled one, even if it is older.
+            // A plugin on `plugin.path` replaces the bundled plugin of the same class, even if it is an older version.
             bundled.retain(|bundled| plugins.iter().all(|plugin| plugin.class != bundled.class));
             let host = host.with_known(&bundled);
             plugins.extend(bundled);
@@ -170,7 +172,7 @@ fn java(file: &ConfigMap) -> PathBuf {
     }
 }
 
-/// Returns the folders in which the Java host is looked for, and those whose jars `CLASSPATH` names with a wildcard.
+/// Returns the folders that are searched for the Java host, and the folders that `CLASSPATH` names with a wildcard.
 pub(crate) fn library_folders(file: &ConfigMap) -> Vec<PathBuf> {
     let configured = file
         .get("java.host.path")

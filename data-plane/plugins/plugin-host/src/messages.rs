@@ -29,7 +29,7 @@ impl fmt::Debug for Config {
 impl From<&ConfigMap> for Config {
     fn from(config: &ConfigMap) -> Self {
         let owned = |(key, value): (&str, Option<&str>)| (key.to_owned(), value.map(str::to_owned));
-        // Towpath adds these keys, and a plugin may reject keys that it does not know.
+        // Omit the keys that Towpath adds, because a plugin may reject unknown keys.
         let own = config
             .iter()
             .filter(|(key, _)| ![BEHAVIOR_VERSION, POLL_AHEAD].contains(key));
@@ -104,7 +104,7 @@ pub(crate) enum ToHost<'a> {
         wanted: PluginSpec<'a>,
         reports_errors: bool,
         tolerates_errors: bool,
-        /// Always true. Older workers do not answer `flush_reports`.
+        /// Always true. Tells the host that this worker answers `flush_reports`, which older workers do not.
         flushes_reports: bool,
         #[serde(skip_serializing_if = "Option::is_none")]
         pipeline: Option<&'a PipelineLink>,
@@ -159,7 +159,7 @@ pub(crate) enum ToHost<'a> {
     },
     /// The response to `FlushReports`.
     ReportsFlushed {
-        /// How many of the task's reports have their dead letters in Kafka.
+        /// How many of the errant records that the task reported have their dead letters in Kafka.
         count: u64,
         /// Why the dead letters of the other reports will never be written.
         failure: Option<String>,
@@ -263,7 +263,8 @@ pub(crate) enum FromHost {
     },
     /// The response to `Process`. A frame with the records that were not dropped follows.
     Processed {
-        /// For each record that was processed, the index of its next or failed stage; `None` if it was dropped.
+        /// For each processed record, the index of its next stage or of the stage that failed. `None` if the record was
+        /// dropped.
         next_stages: Vec<Option<usize>>,
         /// The failed records, each with its index in `next_stages`, in ascending order.
         failures: Vec<(usize, Thrown)>,
@@ -481,7 +482,7 @@ impl fmt::Debug for PlainRecord {
 #[derive(Debug, Deserialize)]
 pub(crate) struct Thrown {
     pub(crate) kind: ThrownKind,
-    /// Whether the call must not be retried, although the cause is transient.
+    /// Whether the call must not be retried even if the cause is transient.
     #[serde(default)]
     pub(crate) fails_task: bool,
     /// The exception and its causes, outermost first.

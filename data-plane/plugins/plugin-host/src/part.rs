@@ -64,7 +64,8 @@ impl Part {
             Some(Ok(answer)) => answer,
             Some(Err(_)) | None => {
                 self.running = None;
-                // A failure to restart or resend is not the record's fault, so its error must not allow a skip.
+                // Map a failure to restart or resend to an error that cannot be tolerated, because the record is not at
+                // fault and must not be skipped.
                 let mut running = self.run().map_err(|cause| unreachable_process(&cause))?;
                 let answer = send(&mut running, record).map_err(crashes_again)?;
                 self.running = Some(running);
@@ -187,7 +188,7 @@ impl Converter for Part {
         value: &Value,
     ) -> Result<Option<Bytes>> {
         let converted = self.convert(with_headers(value_of(topic, schema, value), headers), NO_OFFSET)?;
-        // Keep the existing headers if none came back, as from a converter that ignores headers.
+        // Keep the existing headers if none came back, as happens with a converter that ignores headers.
         if !converted.headers.is_empty() {
             headers.clear();
             for header in converted.headers.iter() {

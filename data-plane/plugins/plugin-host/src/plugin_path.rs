@@ -13,7 +13,8 @@ use crate::installation::{MANIFEST, is_staging};
 
 pub(crate) const PLUGIN_PATH: &str = "plugin.path";
 
-/// Splits `plugin.path`, skipping empty entries. Kafka Connect would scan the working directory, often `/`, for those.
+/// Splits `plugin.path` and skips empty entries. For an empty entry, Kafka Connect would scan the working directory,
+/// which is often `/`.
 pub(crate) fn entries(plugin_path: &str) -> impl Iterator<Item = &str> {
     plugin_path
         .split(',')
@@ -21,7 +22,7 @@ pub(crate) fn entries(plugin_path: &str) -> impl Iterator<Item = &str> {
         .filter(|entry| !entry.is_empty())
 }
 
-/// Returns the search path: `plugin.path`, followed by those of `folders` that it does not already name.
+/// Returns the search path: `plugin.path`, followed by each of `folders` that is not already on it.
 pub(crate) fn with_folders(plugin_path: &str, folders: &[PathBuf]) -> String {
     let is_named = |folder: &Path| entries(plugin_path).any(|entry| Path::new(entry) == folder);
     let added = folders.iter().filter(|folder| !is_named(folder));
@@ -45,7 +46,7 @@ struct Stamp {
 
 impl Contents {
     /// Scans the path, following symbolic links and entering each directory once. Unreadable entries are skipped.
-    /// Also returns the path's entries and the links below them, which may lead elsewhere.
+    /// Also returns the path's entries and the symbolic links under them, which may point outside the path.
     pub(crate) fn scan(plugin_path: &str) -> (Self, PluginFolders) {
         let mut waiting: BTreeSet<PathBuf> = entries(plugin_path).map(PathBuf::from).collect();
         let mut files = BTreeMap::new();

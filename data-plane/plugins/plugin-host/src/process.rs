@@ -65,7 +65,8 @@ impl Program {
         let mut program = self.clone();
         let arguments = program.command.split_off(self.options_end);
         for option in options.split_whitespace() {
-            // A JVM refuses to start if two garbage collectors are selected.
+            // Remove any earlier garbage collector option, because a JVM refuses to start if two collectors are
+            // selected.
             if is_collector(option) {
                 program.command.retain(|earlier| !is_collector(earlier));
             }
@@ -215,7 +216,7 @@ impl Host {
     /// # Errors
     /// The same as [`Host::open`].
     pub(crate) fn open_blocking(&self) -> Result<UnixStream> {
-        // Start the process on a new thread, because `block_on` would panic if this one is inside a runtime.
+        // Start the process on a new thread, because `block_on` would panic if the current thread is inside a runtime.
         let process = std::thread::scope(|scope| {
             let started = scope.spawn(|| {
                 let runtime = tokio::runtime::Builder::new_current_thread().build();

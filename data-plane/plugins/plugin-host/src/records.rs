@@ -13,7 +13,8 @@ use towpath_connect::Type;
 
 /// Frame flag: discard all previously sent schemas.
 const FORGET_SCHEMAS: u8 = 1;
-/// Frame flag: each record ends with its number in the JVM if it is a placeholder, or else 0.
+/// Frame flag: each record ends with a number. For a placeholder, it identifies the real record that the JVM holds;
+/// otherwise it is 0.
 const HAS_HELD_NUMBERS: u8 = 2;
 /// Encodes a missing timestamp.
 const NO_TIMESTAMP: i64 = i64::MIN;

@@ -41,8 +41,8 @@ impl RoundTrips {
     }
 }
 
-/// Returns an error that restarts the task from its committed offsets. Its kind prevents `errors.tolerance=all` from
-/// skipping the record.
+/// Returns an error that restarts the task from its committed offsets. The error's kind prevents `errors.tolerance=all`
+/// from skipping the record.
 pub(crate) fn unreachable_process(cause: &(dyn std::error::Error + Send + Sync + 'static)) -> ConnectorError {
     ConnectorError::bug("the process that runs the plugin is not ready")
         .with_source(Interruption(Chain(cause).to_string()))

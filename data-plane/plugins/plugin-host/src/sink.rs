@@ -79,12 +79,13 @@ impl Running {
                 FromHost::Pause { partitions } => self.context.pause(&all(partitions)),
                 FromHost::Resume { partitions } => self.context.resume(&all(partitions)),
                 FromHost::Timeout { ms } => {
-                    // As in Kafka Connect, only a positive timeout counts.
+                    // Ignore a timeout that is not positive, as Kafka Connect does.
                     if let Ok(wait @ 1..) = u64::try_from(ms) {
                         self.context.timeout(std::time::Duration::from_millis(wait));
                     }
                 }
-                // As in Kafka Connect, the commit in progress satisfies the request. Some sinks make one in every flush.
+                // Ignore a commit request during a commit, which already satisfies it, as in Kafka Connect. Some sinks
+                // request a commit in every flush.
                 FromHost::RequestCommit if self.is_committing => {}
                 FromHost::RequestCommit => self.context.request_commit(),
                 FromHost::FlushReports => self.link.send(&self.reports.flush().await),
@@ -264,7 +265,8 @@ impl SinkTask for HostedSinkTask {
             return;
         };
         running.link.send(&ToHost::Stop);
-        // The task may still send requests while it stops. The host logs any exception from `stop`.
+        // Keep serving requests until the task has stopped, because it may still send some. The host logs any exception
+        // from `stop`.
         while !matches!(running.answer().await, Ok(FromHost::Stopped) | Err(_)) {}
     }
 }

@@ -167,7 +167,7 @@ impl Running {
             Frame::Message(other) => return Err(failure::unexpected(&other)),
         };
 
-        // Transaction boundaries that the connector defines refer to its own batches.
+        // Do not regroup if the connector defines transaction boundaries, because they refer to its original batches.
         let records = match self.context.transactions() {
             Some(_) => records,
             None => self.key_changes.regroup(records),
@@ -235,7 +235,8 @@ impl SourceTask for HostedSourceTask {
     }
 
     async fn poll(&mut self, max_wait: Duration) -> Result<Vec<SourceRecord>> {
-        // With exactly-once, the task learns of its records together with their commit, between two polls.
+        // With exactly-once, do not report written records during a poll. They are reported together with their commit,
+        // between two polls.
         let is_exactly_once = self.running()?.context.is_exactly_once();
         let done = self.done.clone().filter(|_| !is_exactly_once);
         let running = self.running()?;
@@ -309,7 +310,8 @@ impl SourceTask for HostedSourceTask {
             return;
         };
         running.link.send(&ToHost::Stop);
-        // A batch can still arrive only if the task can replay it, or it has missed the deadline.
+        // Discard frames until the task has stopped. A batch can still arrive only if the task can replay it, or if the
+        // task has missed the deadline.
         while !matches!(
             running.next().await,
             Ok(Frame::Message(FromHost::Stopped)) | Err(_)
@@ -317,8 +319,8 @@ impl SourceTask for HostedSourceTask {
     }
 }
 
-/// Whether an offset is that of a Debezium snapshot with further records. Debezium's polls are empty while it waits for
-/// the next table.
+/// Whether an offset belongs to a Debezium snapshot that has more records to come. An empty poll does not show this,
+/// because Debezium's polls are also empty while it waits for the next table.
 fn is_in_snapshot(offset: &OffsetMap) -> bool {
     let is_true = |key| matches!(offset.get(key), Some(OffsetValue::Boolean(true)));
     let is_named = matches!(offset.get("snapshot"), Some(OffsetValue::String(kind)) if ["INITIAL", "BLOCKING"].contains(&&**kind));

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use towpath_kafka_api::{ClientError, ClientOwner, KafkaClients, Mark, ReadAs, Subscription, TopicReader};
 
-/// The last offsets of a partition may be tombstones or transaction markers.
+/// How many offsets are read from the end of each partition. One is not enough, because the last offsets may be
+/// tombstones or transaction markers.
 const OFFSETS_PER_PARTITION: i64 = 10;
 /// The values of `source.connector`, the field that follows `source.version`.
 const CONNECTORS: [&[u8]; 3] = [b"postgresql", b"mysql", b"mariadb"];
-/// What separates the two values in JSON. Avro has only a length, and Protobuf a tag and a length.
+/// The bytes between the values of `source.version` and `source.connector` in JSON. In Avro the separator is only a
+/// length, and in Protobuf a tag and a length.
 const JSON_SEPARATOR: &[u8] = br#"","connector":""#;
 const QUALIFIER: &[u8] = b".Final";
 
@@ -49,8 +51,8 @@ fn newest(reader: &dyn TopicReader, topics: &Subscription) -> Result<Option<Stri
     Ok(newest.filter(|_| unread.is_empty()).map(|(_, version)| version))
 }
 
-/// Finds `source.version` without a converter: JSON, Avro and Protobuf all store it as plain text. The last match
-/// counts, because the row's columns come first.
+/// Finds `source.version` without a converter: JSON, Avro and Protobuf all store it as plain text. The last match is
+/// used, because the row's columns come earlier and could also match.
 fn version_in(value: &[u8]) -> Option<String> {
     (0..value.len()).rev().find_map(|at| {
         let (before, rest) = value.split_at(at);

@@ -1,5 +1,5 @@
-//! Decides when a task has caught up in a run, and when it must commit early. Does nothing outside of
-//! a run. Whether a sink has caught up is read from its committed offsets, not decided here.
+//! Decides when a task has caught up in a run, and when it must commit early. Does nothing outside of a run. Whether a
+//! sink has caught up is read from its committed offsets, not decided here.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -25,7 +25,7 @@ const READING: &str = "reading records";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunGoal {
     pub run: u64,
-    /// How long a source task must return no records.
+    /// How long a source task must return no records to count as caught up.
     pub idle: Duration,
     /// Whether [`SourceActivity::Blocked`] counts as idle.
     pub is_blocked_idle: bool,
@@ -38,7 +38,8 @@ pub(crate) struct CatchUp {
     /// A std mutex: never held across an await.
     watch: Mutex<Option<Watch>>,
     is_sink_commit_requested: AtomicBool,
-    /// Whether a sink has yet to learn if an offset reset has skipped records. Its run must not succeed before that.
+    /// Whether a sink is still checking if an offset reset has skipped records. The run must not succeed until the
+    /// check ends.
     is_checking_losses: AtomicBool,
 }
 
@@ -46,7 +47,7 @@ pub(crate) struct CatchUp {
 struct Watch {
     goal: RunGoal,
     stage: Stage,
-    /// The end of the first of the consecutive empty polls.
+    /// When the first poll in the current series of empty polls ended.
     idle_since: Option<Instant>,
     /// The number of records read at the last check.
     read: u64,
@@ -94,7 +95,7 @@ impl CatchUp {
         self.is_checking_losses.load(Ordering::Acquire)
     }
 
-    /// Notes the run in which the task starts. Its idle period is unknown until the first check.
+    /// Records the run in which the task starts. The run's idle period is unknown until the first check.
     pub(super) fn expect(&self, run: u64) {
         let goal = RunGoal {
             run,
@@ -105,12 +106,14 @@ impl CatchUp {
         self.lock().get_or_insert_with(|| Watch::new(goal, 0));
     }
 
-    /// Watches the task for a run. Returns what a source task is doing, or `None` once it has caught up and committed.
+    /// Tracks the task's progress toward `goal`. Returns what a source task is doing, or `None` once it has caught up
+    /// and committed.
     pub(super) fn check(&self, goal: RunGoal, read: u64) -> Option<&'static str> {
         let mut watch = self.lock();
         watch.take_if(|watch| watch.goal.run != goal.run);
         let watch = watch.get_or_insert_with(|| Watch::new(goal, read));
-        // A leader of an earlier release may take over a run that the task already knows.
+        // Keep `notifies_task` once it is set, because a leader of an earlier release may take over a run that the task
+        // was already notified of.
         let notifies_task = goal.notifies_task || watch.goal.notifies_task;
         watch.goal = RunGoal {
             notifies_task,
@@ -206,7 +209,7 @@ impl CatchUp {
             .is_some_and(|watch| watch.stage == Stage::Committing)
     }
 
-    /// Call this when the offsets of all polled records are durable.
+    /// Records that the source task has committed. Call this when the offsets of all polled records are durable.
     pub(crate) fn mark_committed(&self) {
         if let Some(watch) = self
             .lock()

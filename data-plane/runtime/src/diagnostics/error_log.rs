@@ -14,19 +14,20 @@ const MAX_FAILURES: usize = 20;
 /// The maximum size of a stored message. The end is truncated, because the cause is at the start.
 pub(super) const MAX_MESSAGE_BYTES: usize = 2_000;
 
-/// Invariant: the number of entries and the size of their messages are bounded. The oldest entry is evicted first.
+/// A unit's latest failures and record errors. Invariant: the number of entries and the size of their messages are
+/// bounded. The oldest entry is evicted first.
 #[derive(Debug, Default)]
 pub(super) struct ErrorLog {
     failures: VecDeque<PastFailure>,
     /// The time of the automatic restart after the last failure, until the unit starts.
     next_start: Option<SystemTime>,
     record_errors: VecDeque<RecordError>,
-    /// Includes the evicted record errors.
+    /// The total number of record errors, including the evicted ones.
     record_error_count: u64,
 }
 
 impl ErrorLog {
-    /// `restart_delay` is `None` unless the unit restarts automatically.
+    /// Records a failure. `restart_delay` is `None` unless the unit restarts automatically.
     pub(super) fn add_failure(&mut self, message: &str, restart_delay: Option<Duration>) {
         let time = now();
         let message = truncate(message);

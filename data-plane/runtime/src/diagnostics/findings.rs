@@ -18,8 +18,8 @@ use crate::meter::TaskMeter;
 
 /// How often a task's loop asks its plugin and its consumer for their findings.
 pub(crate) const FINDINGS_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a sink's topic must be missing before that is reported. It leaves a broker time to auto-create the topic, and
-/// a source that was created together with the sink time to write to it.
+/// How long a sink's topic must be missing before it is reported. The delay gives a broker time to auto-create the
+/// topic. It also gives a source that was created together with the sink time to write to the topic.
 const MISSING_AFTER: Duration = Duration::from_secs(7);
 /// How long a pipeline's task may take to start. An ordered sink may receive nothing for the same time.
 const SLOW_START_AFTER: Duration = Duration::from_secs(30);
@@ -58,7 +58,8 @@ impl UnitFinding {
         Self::new(FindingKind::Unavailable.code(), Severity::Failing, message, fix)
     }
 
-    /// Returns `None` for a warning about the worker configuration, which the connector's owner cannot fix.
+    /// Converts a warning to a finding. Returns `None` for a warning about the worker configuration, which the
+    /// connector's owner cannot fix.
     pub(super) fn from_warning(warning: Warning) -> Option<Self> {
         let (code, severity, fix) = match warning.kind {
             WarningKind::Worker => return None,
@@ -93,17 +94,17 @@ impl From<&Finding> for UnitFinding {
 pub(super) struct Observed {
     plugin: Vec<Finding>,
     settings: Vec<UnitFinding>,
-    /// A sink's missing topics, and since when any has been missing.
+    /// The finding about a sink's missing topics, and the time since which at least one topic has been missing.
     missing_topics: Option<(Instant, Finding)>,
     /// An error that the unit retries without showing it in its status, and since when.
     retried_error: Option<(Instant, String)>,
-    /// The latest loss of each cause that the runtime has found, for notices and for a leader that stores no gaps.
-    /// Automatic restarts keep it.
+    /// The latest data loss that the runtime has found, by cause. Used for notices, and when the leader does not store
+    /// gaps. The entries survive automatic restarts.
     losses: BTreeMap<&'static str, Finding>,
 }
 
 impl Observed {
-    /// Returns whether the findings have changed.
+    /// Replaces the plugin's findings, and returns whether they have changed.
     pub(super) fn set_plugin_findings(&mut self, findings: Vec<Finding>) -> bool {
         let has_changed = self.plugin != findings;
         if has_changed {
@@ -162,7 +163,8 @@ impl Observed {
         missing_data(shown, queue)
     }
 
-    /// Describes what fails a run. The run of an ordered copy waits for its repairs instead.
+    /// Describes the missing data that makes a run fail. For an ordered copy, findings under repair are excluded,
+    /// because its run waits for the repairs.
     pub(super) fn missing_data(&self, queue: &GapQueue, config: &ConfigMap) -> Option<String> {
         let awaits_repairs = Handling::from_config(config).checks_own_delivery;
         let lasting = self
@@ -175,7 +177,8 @@ impl Observed {
     pub(super) fn findings(&self, state: UnitState, queue: &GapQueue) -> Vec<UnitFinding> {
         let is_current = |finding: &&Finding| match state {
             UnitState::Running => true,
-            // A paused task does not retry, so it would not notice that these problems are fixed.
+            // Hide these findings while the task is paused, because it does not retry and so would not notice that they
+            // are fixed.
             UnitState::Paused => !matches!(
                 finding.kind,
                 FindingKind::Unavailable | FindingKind::MissingInput | FindingKind::NoProgress
@@ -207,7 +210,8 @@ impl Observed {
     }
 }
 
-/// Whether the worker shows a finding. The leader shows the gaps that it stores, because only it knows which are cleared.
+/// Whether the worker shows a finding. Gaps that the leader stores are shown by the leader instead, because only the
+/// leader knows which gaps are cleared.
 fn is_shown(finding: &Finding, queue: &GapQueue) -> bool {
     let is_repair = finding
         .gaps
@@ -234,7 +238,7 @@ fn continue_with<T>(problem: &mut Option<(Instant, T)>, latest: Option<T>) {
 }
 
 impl Diagnostics {
-    /// Returns the findings of all units on this worker, also of those that have none, in no particular order.
+    /// Returns the findings of each unit on this worker, in no particular order. Units without findings are included.
     pub fn findings(&self) -> Vec<UnitFindings> {
         let histories: Vec<_> = self.lock().values().filter_map(Weak::upgrade).collect();
         histories
@@ -244,7 +248,8 @@ impl Diagnostics {
     }
 }
 
-/// Only for the tasks of pipelines, whose copy is stale meanwhile. Other plugins may be slow to start by design.
+/// Returns a finding if a pipeline's task is slow to start, because the copy is stale until the task has started. Other
+/// tasks are not reported, because their plugins may be slow to start by design.
 pub(super) fn slow_start(
     meter: &TaskMeter,
     config: &ConfigMap,

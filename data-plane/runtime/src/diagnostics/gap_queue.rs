@@ -11,11 +11,13 @@ use tokio::time::Instant;
 use towpath_connect::{Finding, GapScope};
 use towpath_types::{ConnectorName, Epoch, UnitId};
 
-/// The most gaps in one list of a report, so that it fits into a message. Beyond it, a cause covers the whole connector.
+/// The maximum number of gaps in one list of a report, so that the report fits into a message. If a cause's gaps exceed
+/// the limit, they are merged into one gap that covers the whole connector.
 pub(super) const MAX_REPORTED_GAPS: usize = 5_000;
-/// The most units with a queued report. Reports accumulate only while no leader stores them.
+/// The maximum number of units with a queued report. Reports accumulate only while no leader stores them.
 const MAX_UNITS: usize = 10_000;
-/// How long a task waits for the control plane, which a sink otherwise does not need.
+/// How long a task waits for the control plane to store gaps or return notes. A sink does not otherwise depend on the
+/// control plane.
 pub(super) const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The gaps that have one cause.
@@ -42,7 +44,8 @@ pub struct GapReport {
 pub struct GapQueue {
     /// A std mutex: never held across an await.
     units: Mutex<HashMap<UnitId, Entry>>,
-    /// Whether the last known leader stores gaps. If not, they are ordinary findings, and no task waits for them.
+    /// Whether the last known leader stores gaps. If it does not, gaps are ordinary findings, and no task waits for
+    /// them to be stored.
     is_supported: AtomicBool,
     due: Notify,
     handled: Notify,
@@ -54,12 +57,12 @@ struct Entry {
     /// The number of sent reports without a response.
     in_flight: usize,
     is_changed_since_sent: bool,
-    /// When the first gap was queued that a task might not find again.
+    /// When the first detected gap was queued. A task might not find such a gap again.
     detected_at: Option<Instant>,
 }
 
 impl GapQueue {
-    /// Makes all reports due, because those of an earlier session get no response.
+    /// Marks all queued reports to be resent, because reports sent in an earlier session get no response.
     pub fn begin_session(&self, is_supported: bool) {
         self.is_supported.store(is_supported, Ordering::Release);
         self.lock().values_mut().for_each(|entry| entry.in_flight = 0);
@@ -71,8 +74,9 @@ impl GapQueue {
         self.due.notified().await;
     }
 
-    /// Returns the reports to send. Each stays queued until [`Self::mark_handled`] confirms it. A change does not
-    /// wait for the previous response, because it must precede the unit's next commit and the report of its end.
+    /// Returns the reports to send. Each stays queued until [`Self::mark_handled`] confirms it. A changed report is
+    /// sent without waiting for the previous response, because it must precede both the unit's next commit and the
+    /// report that the unit has ended.
     pub fn take_due(&self) -> Vec<(UnitId, GapReport)> {
         let mut units = self.lock();
         let due = units

@@ -13,8 +13,8 @@ use super::gap_queue::{MAX_REPORTED_GAPS, STORE_TIMEOUT};
 use super::{GapGroup, GapQueue};
 use crate::offsets::OffsetStore;
 
-/// The minimum time between two reports that add no gap and end no cause, so that a repair does not cause a Raft write
-/// for every table.
+/// The minimum time between two reports that neither add a gap nor remove a cause, so that a repair does not cause a
+/// Raft write for every table.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 type Groups = BTreeMap<&'static str, GapGroup>;
@@ -46,7 +46,7 @@ impl QueuedGaps {
             let known = self.tracked.get(cause);
             group.gaps.iter().any(
                 |(scope, id)| match known.and_then(|known| known.gaps.get(scope)) {
-                    // Another occurrence can wait, unless this may be the task's last report.
+                    // A new occurrence of a known gap is reported later, unless this may be the task's last report.
                     Some(known) => known != id && listing == Listing::Partial,
                     None => true,
                 },
@@ -64,7 +64,7 @@ impl QueuedGaps {
     }
 }
 
-/// Returns the gaps of a finding, unless they are not stored.
+/// Returns the gaps of a finding, or `None` if it has none that the control plane should store.
 pub(super) fn stored_gaps(finding: &Finding) -> Option<&Gaps> {
     let gaps = finding.gaps.as_ref().filter(|gaps| !gaps.items.is_empty())?;
     (finding.severity > Severity::Notice || gaps.state == GapState::Repaired).then_some(gaps)
@@ -116,10 +116,11 @@ impl GapReporter {
         }
     }
 
-    /// Reports a source task that wrote after its lease had ended, as on a suspended or isolated worker. Its records may
-    /// have landed after those of its successor. Only the leader knows whether there is one.
+    /// Reports a source task that wrote after its lease had ended, as on a suspended or isolated worker. Its records
+    /// may have landed after those of the task that replaced it. Only the leader knows whether the task was replaced.
     pub(super) fn report_late_write(&self, epoch: Option<Epoch>) {
-        // A report that waits for the end of an upgrade could be mistaken for one about a later move.
+        // Queue the report only if the leader can store it now. If it stayed queued until the end of an upgrade, it
+        // could be mistaken for a report about a later move of the task.
         if self.gap_queue.is_supported() {
             self.gap_queue
                 .update(&self.unit, |report| report.late_writer_epoch = epoch);
@@ -182,7 +183,8 @@ impl GapReporter {
                 }
                 (&mut report.repaired, MAX_REPORTED_GAPS)
             } else {
-                // The queue merges the excess, because no loss may be dropped.
+                // Set no limit here, because no loss may be dropped. The queue merges the gaps that exceed its own
+                // limit.
                 (&mut report.detected, usize::MAX)
             };
 
@@ -196,7 +198,8 @@ impl GapReporter {
         });
     }
 
-    /// Invariant 8: secrets are masked here, because the report may be sent after the unit has ended.
+    /// Returns a group for the finding, with no gaps yet. Invariant 8: secrets are masked here, because the report may
+    /// be sent after the unit has ended.
     fn empty_group(&self, finding: &Finding) -> GapGroup {
         let scope = SecretScope::connector(self.unit.connector_name().as_str());
         let mut finding = finding.clone();
@@ -218,7 +221,8 @@ fn identified(gaps: &Gaps) -> impl Iterator<Item = (GapScope, u64)> {
         .map(|gap| (gap.scope.clone(), id(gaps.cause, gap)))
 }
 
-/// FNV-1a. IDs are stored, so another function would reopen acknowledged gaps after an upgrade.
+/// Returns a gap's ID, an FNV-1a hash. IDs are stored, so changing the hash function would reopen acknowledged gaps
+/// after an upgrade.
 fn id(cause: &str, gap: &Gap) -> u64 {
     let (name, partition) = gap.scope.parts();
     let text = format!("{cause}\0{name}\0{}\0{}", partition.unwrap_or(-1), gap.occurrence);

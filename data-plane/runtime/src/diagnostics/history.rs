@@ -1,4 +1,5 @@
-//! Passes what a unit's loop and its supervisor observe to the parts that keep it. [`reports`] reads those parts.
+//! Forwards the observations of a unit's loop and its supervisor to the parts of the history that store them.
+//! [`reports`] reads those parts.
 
 mod reports;
 
@@ -124,14 +125,15 @@ impl UnitHistory {
     }
 
     pub(crate) fn set_plugin(&self, plugin: &InstalledPlugin) {
-        // The plugin does not change on restart, because a new configuration creates a new unit.
+        // Keep the plugin if it is already set. It does not change on restart, because a new configuration creates a
+        // new unit.
         let _known = self.plugin.set(plugin.clone());
     }
 
     pub(crate) fn set_state(&self, state: UnitState) {
         let was_restarting = self.lifecycle().state() == UnitState::Restarting;
         if was_restarting && state != UnitState::Restarting {
-            // The start is no longer retried.
+            // Clear the wait, because the start is no longer being retried.
             self.clear_wait();
         }
 
@@ -187,7 +189,8 @@ impl UnitHistory {
     pub(crate) fn clear_wait(&self) {
         let mut state = self.lock();
         let ended = state.wait.take();
-        // The outage explained the lack of progress, which must not be reported in its place now.
+        // Discard the no-progress observation, because the outage explained it. It must not be reported now that the
+        // outage has ended.
         if ended.is_some_and(|wait| wait.duration() >= UNAVAILABLE_AFTER) {
             state.progress.clear_observation();
         }
@@ -198,7 +201,8 @@ impl UnitHistory {
         self.waits.notified().await;
     }
 
-    /// Records that the task is not advancing. Call this regularly while that lasts, because it expires.
+    /// Records that the task is not advancing. Call this regularly until the task advances again, because the
+    /// observation expires.
     pub(crate) fn note_no_progress(&self, kind: NoProgress, topics: Vec<Topic>) {
         self.lock().progress.observe(kind, topics);
     }
@@ -275,7 +279,7 @@ impl UnitHistory {
         self.lock().observed.set_missing_topics(finding);
     }
 
-    /// Records a failed attempt that the unit repeats until it succeeds. `failure` says what it cannot do.
+    /// Records a failed attempt that the unit repeats until it succeeds. `failure` says what the unit cannot do.
     pub(crate) fn set_retried_error(&self, failure: &str, error: &ConnectorError) {
         let message = format!("{failure}: {}", trace::summary(error));
         self.lock().observed.set_retried_error(Some(message));
@@ -297,12 +301,14 @@ impl UnitHistory {
         self.gaps.await_stored().await
     }
 
-    /// Returns `None` if the control plane is unavailable, or too old to store notes. Cancel safe.
+    /// Reads the connector's notes. Returns `None` if the control plane is unavailable, or too old to store notes.
+    /// Cancel safe.
     pub(crate) async fn read_notes(&self, store: &dyn OffsetStore) -> Option<BTreeMap<String, String>> {
         self.gaps.read_notes(store).await
     }
 
-    /// Queues changes, which are stored after the gaps that are queued so far. An empty value removes the note.
+    /// Queues changes to the connector's notes. They are stored after the gaps that are already queued. An empty value
+    /// removes the note.
     pub(crate) fn set_notes(&self, changes: BTreeMap<String, String>) {
         self.gaps.set_notes(changes);
     }
@@ -312,7 +318,8 @@ impl UnitHistory {
         self.lock().lease_end = Some(end);
     }
 
-    /// Called when a task that Kafka does not fence ends, with the last time at which it had records in flight.
+    /// Reports a late write if the task had records in flight after its lease ended. Called at the end of a task that
+    /// Kafka does not fence. `at` is the last time at which the task had records in flight.
     pub(crate) fn check_last_write(&self, at: Instant) {
         if self.lock().lease_end.is_some_and(|end| at >= end) {
             self.gaps.report_late_write(self.epoch());

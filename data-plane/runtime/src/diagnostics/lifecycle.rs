@@ -8,7 +8,8 @@ use towpath_types::UnitState;
 
 use crate::meter::Starts;
 
-/// Invariant: a start attempt counts as at most one success or failure, however often the state changes afterwards.
+/// Tracks a unit's state and its start attempts. Invariant: a start attempt counts as at most one success or failure,
+/// however often the state changes afterwards.
 #[derive(Debug)]
 pub(super) struct Lifecycle {
     began: Instant,

@@ -1,4 +1,4 @@
-//! The `no-progress` finding, for a task that has work and no error to wait for, but does not advance.
+//! The `no-progress` finding, for a task that has work and is not retrying after an error, but does not advance.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(super) struct Progress {
     observation: Option<(Instant, NoProgress)>,
     /// A sink's assigned topics at the last observation.
     topics: Vec<Topic>,
-    /// Why a sink's last `pre_commit` failed. Its records are delivered again until one succeeds.
+    /// Why a sink's last `pre_commit` failed. The sink's records are redelivered until a `pre_commit` succeeds.
     flush_error: Option<String>,
 }
 

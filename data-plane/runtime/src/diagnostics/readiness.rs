@@ -11,8 +11,9 @@ use crate::meter::TaskMeter;
 
 /// How long a source's first poll may block before the source counts as idle. Many sources block until they have records.
 const BLOCKED_POLL_WAIT: Duration = Duration::from_secs(5);
-/// How long a hosted source without records must have run. Its empty polls do not tell that it has connected, because
-/// many such plugins connect on another thread, and throw the error from a later poll.
+/// How long a hosted source without records must have run before it counts as ready. Empty polls do not prove that it
+/// has connected, because many hosted plugins connect on another thread, and throw a connection error from a later
+/// poll.
 const HOSTED_START_WAIT: Duration = Duration::from_secs(3);
 
 /// The readiness of one run of a task.
@@ -38,7 +39,7 @@ pub(crate) enum SinkInput {
     NoLag,
 }
 
-/// Invariant: each run of a task is asked to commit at most once.
+/// Tracks whether a task is ready. Invariant: each run of a task is asked to commit at most once.
 #[derive(Debug, Default)]
 pub(super) struct Readiness {
     stage: Stage,
@@ -52,7 +53,7 @@ enum Stage {
     /// A source has had no result from `poll`, or a sink has not looked at its input.
     #[default]
     Started,
-    /// A source's polls are empty because it is still doing this.
+    /// A source's polls are empty because it is still preparing. Holds what the source is doing.
     Preparing(&'static str),
     /// A source has polled its first records. Holds the `read` counter after them.
     Polled(u64),
@@ -78,7 +79,8 @@ impl Readiness {
         matches!(self.stage, Stage::Started | Stage::Preparing(_))
     }
 
-    /// `hosted_for` is how long the task has been in its state, if its plugin is hosted.
+    /// Records a source's empty poll. If the plugin is hosted, `hosted_for` is how long the task has been in its
+    /// current state.
     pub(super) fn note_empty_poll(&mut self, activity: SourceActivity, hosted_for: Option<Duration>) {
         self.stage = match activity {
             SourceActivity::Busy(activity) => Stage::Preparing(activity),

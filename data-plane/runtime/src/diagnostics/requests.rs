@@ -12,10 +12,11 @@ use towpath_types::{ConnectorName, UnitState};
 
 use super::Diagnostics;
 
-/// For this long after a commit request, another is likely, so the task's polls are short.
+/// How long a task uses short polls after a commit request, because another request is likely to follow.
 const SHORT_POLLS_FOR: Duration = Duration::from_secs(3);
 const SHORT_POLL: Duration = Duration::from_millis(100);
-/// The most repairs that may wait for one task. A verification sends one at a time, but a leader may repeat it.
+/// The maximum number of repairs queued for one task. A verification sends one repair at a time, but a leader may
+/// resend it.
 const MAX_REPAIRS: usize = 8;
 
 #[derive(Debug, Default)]
@@ -101,7 +102,7 @@ impl TaskRequests {
         }
     }
 
-    /// Waits for a request. It may also return for one that has been handled. Cancel-safe.
+    /// Waits for a request. May also return for a request that has already been handled. Cancel-safe.
     pub(crate) async fn arrival(&self) {
         self.arrived.notified().await;
     }

@@ -18,8 +18,8 @@ const MIN_STREAK: u64 = 5;
 /// Skipped records degrade a task until it has written a later record and has skipped none for this long (three
 /// samples), or until it restarts. The finding then remains as a notice.
 const RECOVERED_AFTER: Duration = Duration::from_secs(9);
-/// If a task that has recovered skips again within this time of its last skip, it needs this long to recover. A bad
-/// record every minute therefore keeps it degraded.
+/// If a recovered task skips another record within this time of its last skip, its next recovery takes this long. One
+/// bad record every minute therefore keeps the task degraded.
 const RECURRENCE_WINDOW: Duration = Duration::from_secs(300);
 
 /// The counters of a task at one moment.
@@ -81,9 +81,11 @@ pub(super) struct Skips {
     /// The skipped records at the last sample, including those of earlier runs.
     count: u64,
     episode: Option<Episode>,
-    /// The records read and written at the latest record error. A record is later only if it is in a later batch.
+    /// The numbers of records read and written at the time of the latest record error. A record counts as later than
+    /// the error only if it is in a later batch.
     at_last_error: (u64, u64),
-    /// The status trace while the task skips every record. The first is kept, because every status change is replicated.
+    /// The status trace while the task skips every record. The first trace is not updated, because every status change
+    /// is replicated.
     streak_trace: Option<String>,
 }
 
@@ -177,7 +179,8 @@ impl Skips {
         );
         let (key, fix) = advice(latest);
         Some(UnitFinding {
-            // A key makes the finding a warning about that setting, which a past error does not justify.
+            // Omit the key from a notice. A key makes the finding a warning about that setting, which a past error does
+            // not justify.
             key: key.filter(|_| severity > Severity::Notice).map(str::to_owned),
             ..UnitFinding::new("skipped-records", severity, message, &fix)
         })
@@ -198,14 +201,15 @@ fn position(origin: &RecordSource) -> String {
             "at offset {} of topic \"{}\", partition {}",
             place.offset, place.topic, place.partition
         ),
-        // A source offset can be large, and can contain primary keys. The diagnostics have it.
+        // Omit the source offset, because it can be large and can contain primary keys. It is available in the
+        // diagnostics.
         RecordSource::Source { partition, .. } => {
             format!("from source partition {}", json(partition.as_deref()))
         }
     }
 }
 
-/// Returns the key to change, if the stage has one, and the fix.
+/// Returns the configuration key to change, if the failed stage has one, and the suggested fix.
 fn advice(error: &RecordError) -> (Option<&'static str>, String) {
     let key = match error.stage {
         Stage::KeyConverter => "key.converter",

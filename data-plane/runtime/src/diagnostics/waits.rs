@@ -14,7 +14,7 @@ use crate::errors::trace;
 /// A unit that has waited this long is reported as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(30);
 /// A unit that has retried after errors for this long, without a success, has the finding `unavailable`. A leader
-/// election or a reconnection takes less.
+/// election or a reconnection takes less time.
 pub(super) const UNAVAILABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// A period during which the unit has work but is blocked.
@@ -44,7 +44,8 @@ impl Reason {
 }
 
 impl Wait {
-    /// Another reason does not begin another wait, so the result keeps the start of the `current` one.
+    /// Returns a wait for `reason`. It keeps the start time of `current`, because a change of reason does not begin a
+    /// new wait.
     pub(super) fn continuing(current: Option<&Self>, reason: Reason) -> Self {
         let (since, began) = match current {
             Some(wait) => (wait.since, wait.began),
@@ -74,8 +75,8 @@ impl Wait {
         })
     }
 
-    /// Returns the finding once the wait has lasted long enough. Only the `time_in_state` counts, so that a resumed
-    /// task gets to retry first.
+    /// Returns the `unavailable` finding once the wait has lasted long enough. At most `time_in_state` of the wait is
+    /// counted, so that a resumed task can retry before it is reported.
     pub(super) fn to_finding(&self, time_in_state: Duration) -> Option<UnitFinding> {
         let waited = self.began.elapsed().min(time_in_state);
         match &self.reason {

@@ -49,7 +49,8 @@ pub fn decide(stage: Stage, kind: ErrorKind, tolerance: Tolerance, retries: Retr
     match kind {
         ErrorKind::Retriable if !is_of_the_record || stage == Stage::KafkaProduce => Disposition::Retry,
         ErrorKind::Retriable if retries == Retries::Left => Disposition::Retry,
-        // A bug or an invalid configuration affects every record, so skipping would lose them all.
+        // Fail the task, because a bug or an invalid configuration affects every record, and skipping would lose them
+        // all.
         ErrorKind::Bug | ErrorKind::Config => Disposition::Fail,
         ErrorKind::Retriable | ErrorKind::Data | ErrorKind::External => match tolerance {
             Tolerance::All if is_of_the_record => Disposition::Skip,

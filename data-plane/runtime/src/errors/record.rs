@@ -54,7 +54,8 @@ impl RecordFailure<'_> {
         let cause = self.prefix() + &self.cause();
         let place = format!("{self} ({} in {})", self.stage.name(), self.class);
         let error = match kind {
-            // The trace ends with the cause. Verdicts recognize the line before it by its last words, and skip it.
+            // The trace ends with the cause. The verdict code recognizes the preceding line by its last words, and
+            // skips that line.
             ErrorKind::Config => ConnectorError::new(
                 kind,
                 format!("the task stopped at {place}, but not because of that record"),
@@ -71,13 +72,14 @@ impl RecordFailure<'_> {
         ConnectorError::external("Tolerance exceeded in error handler").with_source(error)
     }
 
-    /// The start of every message. The position comes last, because a source offset can be longer than a verdict.
+    /// Returns the start of every message, which names the topic. The record's position goes at the end of the message
+    /// instead, because a source offset can be longer than a whole verdict.
     fn prefix(&self) -> String {
         let topic = match &self.origin {
             RecordSource::Sink(place) => Some(&place.topic),
             RecordSource::Source { topic, .. } => topic.as_ref(),
         };
-        // A producer's error begins with the topic.
+        // Omit the topic for a producer's error, which already begins with it.
         let topic = topic.filter(|_| self.stage != Stage::KafkaProduce);
         topic.map_or_else(String::new, |topic| format!("topic \"{topic}\": "))
     }
@@ -86,8 +88,8 @@ impl RecordFailure<'_> {
         Chain(self.error).to_string().trim_end_matches('.').to_owned()
     }
 
-    /// Puts the converter first if that has failed. The usual cause is a topic in another format or a new schema, and
-    /// `errors.tolerance=all` would then skip every record.
+    /// Returns advice for a bad record. If a converter failed, the advice starts with the converter: the usual cause is
+    /// a topic in another format or a new schema, and `errors.tolerance=all` would then skip every record.
     fn bad_record_advice(&self) -> String {
         const SKIP: &str = "set `errors.tolerance=all` to skip such records and `errors.deadletterqueue.topic.name` to keep them";
         let converter = match self.stage {
@@ -184,7 +186,7 @@ pub(crate) fn json(map: Option<&OffsetMap>) -> String {
 pub(crate) struct RecordReporter {
     logs_each: bool,
     logs_details: bool,
-    /// Whether an error has been logged. The first always is, so that records are never dropped silently.
+    /// Whether an error has been logged. The first error is always logged, so that records are never dropped silently.
     has_logged: AtomicBool,
     history: Arc<UnitHistory>,
 }

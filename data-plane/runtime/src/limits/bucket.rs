@@ -1,7 +1,8 @@
 //! A token bucket that may go into debt. It reads no clock.
 //!
-//! A task pays for a batch after taking it, and takes the next one when the bucket has granted everything that was taken
-//! up to then. Tasks are therefore served in order without a queue, and a record larger than the bucket cannot block.
+//! A task pays for a batch after taking it. It takes its next batch once the bucket has granted all tokens that were
+//! taken up to that payment. Tasks are therefore served in order without a queue, and a record larger than the bucket
+//! cannot block.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use towpath_telemetry::metrics::number;
 
 /// Unused tokens are kept for this long, which bridges commits and scheduling delays. It is 2 % of ten seconds.
 const MAX_CREDIT: Duration = Duration::from_millis(200);
-/// A share counts as fully used from this fraction on.
+/// A share counts as fully used when at least this fraction of it is used.
 const SATURATED: f64 = 0.95;
 /// The shortest period for which usage is reported. A shorter one is too noisy.
 const MIN_PERIOD: Duration = Duration::from_millis(50);
@@ -35,7 +36,7 @@ pub(super) struct Bucket {
     share: Option<Share>,
     /// The tokens that tasks have taken since the bucket was created.
     taken: f64,
-    /// The tokens that have accrued until `refilled_at`. Below `taken`, the bucket is in debt.
+    /// The tokens that have accrued until `refilled_at`. The bucket is in debt while this is less than `taken`.
     granted: f64,
     refilled_at: Instant,
     period: Period,
@@ -69,7 +70,8 @@ impl Bucket {
         self.share
     }
 
-    /// Returns whether the connector's limit has changed, rather than only this worker's part of it.
+    /// Sets this worker's share. Returns whether the connector's limit has changed, rather than only this worker's part
+    /// of it.
     pub(super) fn set_share(&mut self, share: Option<Share>, now: Instant) -> bool {
         self.refill(now);
         let limit = |share: Option<Share>| share.map(|share| share.limit);
@@ -80,7 +82,7 @@ impl Bucket {
             return false;
         }
 
-        // Under a lower limit, the debt must take no longer to pay than it would have under the old one.
+        // Scale the debt down if the limit is lowered, so that it takes no longer to pay than under the old limit.
         let kept = match (before, after) {
             (Some(before), Some(after)) => (number(after) / number(before)).min(1.0),
             _ => 0.0,
@@ -90,7 +92,8 @@ impl Bucket {
         true
     }
 
-    /// Takes tokens, and returns the position that [`Self::wait_for`] needs before the caller takes more.
+    /// Takes tokens, and returns the total taken so far. The caller passes this position to [`Self::wait_for`] before
+    /// it takes more.
     pub(super) fn take(&mut self, tokens: f64, now: Instant) -> f64 {
         self.refill(now);
         if self.share.is_some() {
@@ -99,7 +102,7 @@ impl Bucket {
         self.taken
     }
 
-    /// Returns the seconds until the tokens up to `position` are granted, or `None` if they are.
+    /// Returns the seconds until the tokens up to `position` are granted, or `None` if they already are.
     pub(super) fn wait_for(&mut self, position: f64, now: Instant) -> Option<f64> {
         self.refill(now);
         let share = self.share.filter(|_| self.granted < position)?;

@@ -1,5 +1,6 @@
 //! Divides the worker's memory budget among its tasks. A task keeps the records that it has fetched, or is producing,
-//! within its share. The shares follow the process's resident memory, which covers what the tasks cannot count.
+//! within its share. The shares are adjusted to the process's resident memory, which includes memory that the tasks
+//! cannot count.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -13,17 +14,18 @@ use crate::meter::TaskMeter;
 /// The tasks' buffers get at most the budget divided by this. The rest is for clients, plugins, converted copies of
 /// the records, and memory that the allocator has not returned yet.
 const BUFFERS_DIVISOR: usize = 4;
-/// Buffers stop growing when the process has this percentage of the budget, and shrink above it.
+/// Buffers stop growing when the process uses this percentage of the budget, and shrink when it uses more.
 const TARGET_PERCENT: usize = 80;
 /// Memory pressure begins and ends at these percentages of the budget.
 const PRESSURE_PERCENT: (usize, usize) = (90, 85);
 /// Memory pressure lasts at least this long, because each change is an event in the replicated log.
 const MIN_PRESSURE: Duration = Duration::from_secs(10);
-/// Every task keeps this share, so that all make progress.
+/// The minimum share of a task, so that every task makes progress.
 const MIN_SHARE: usize = 64 << 10;
-/// A task is busy if it holds an equal share divided by this, which is one full batch of a sink.
+/// A task counts as busy if it buffers at least an equal share divided by this number. That amount is one full batch of
+/// a sink.
 const BUSY_DIVISOR: usize = 8;
-/// A task stays busy for this long, because a fast task's buffers are often empty.
+/// How long a task continues to count as busy, because a fast task's buffers are often empty.
 const BUSY_FOR: Duration = Duration::from_secs(5);
 
 /// Whether the process is close to its budget, as of the last change.
@@ -69,8 +71,8 @@ impl TaskMemory {
         self.share.load(Ordering::Relaxed)
     }
 
-    /// Whether the share is large enough for the task to prepare further batches while one is in progress. They are not
-    /// counted, but fit in it beside a Kafka client's default buffers.
+    /// Whether the share is large enough for the task to prepare further batches while one is in progress. Those
+    /// batches are not counted, but they fit in the share together with a Kafka client's default buffers.
     pub(crate) fn allows_work_ahead(&self) -> bool {
         const LEAST_BYTES: usize = 128 << 20;
         self.share() >= LEAST_BYTES
@@ -143,8 +145,8 @@ impl MemoryBudget {
 
     /// Recomputes the shares from the process's resident memory. Must be called several times a second.
     ///
-    /// Busy tasks divide the pool equally. Each of the others gets the share that it would have if all were busy, so
-    /// that many can wake up at once.
+    /// Busy tasks divide the pool equally. Every other task gets the share that it would have if all tasks were busy,
+    /// so that many idle tasks can become busy at once.
     pub fn adjust(&self, resident_bytes: u64) {
         let Some(budget) = self.bytes.map(size) else {
             return;

@@ -26,7 +26,7 @@ pub struct RateLimits {
 /// The buckets of one connector.
 #[derive(Debug)]
 pub(super) struct Limiter {
-    /// Lets a task without a limit avoid the lock.
+    /// Whether the connector has a limit, so that a task without one can avoid the lock.
     is_limited: AtomicBool,
     /// A std mutex: never held across an await.
     buckets: Mutex<Buckets>,

@@ -14,9 +14,9 @@ use super::rates::{Buckets, Limiter, RecordsAndBytes};
 use super::{Limits, ThrottledBy};
 use crate::meter::TaskMeter;
 
-/// The batches of a connector's tasks on this worker together hold this much of its rate.
+/// The minimum batch size, as time at the rate limit. It is divided among the connector's tasks on this worker.
 const SLICE: Duration = Duration::from_millis(100);
-/// The most of the rate that one batch holds, for a system that is slow per call.
+/// The maximum batch size, as time at the rate limit. Batches grow this large for a system whose calls are slow.
 const MAX_SLICE: Duration = Duration::from_secs(2);
 /// A slice grows by at most this factor per batch, so that a single slow call causes no burst.
 const MAX_GROWTH: u32 = 4;
@@ -31,11 +31,11 @@ const MIN_WAIT: Duration = Duration::from_millis(1);
 pub(crate) struct Throttle {
     limiter: Arc<Limiter>,
     meter: Arc<TaskMeter>,
-    /// The positions in the buckets at which the task's last batch is paid.
+    /// The positions that the buckets must reach for the task's last batch to be paid.
     due: RecordsAndBytes<f64>,
-    /// How much of the rate one batch holds.
+    /// The size of one batch, as time at the rate limit.
     slice: Duration,
-    /// The allowance that has not been used yet, or was used last. `None` without a limit.
+    /// The latest allowance, whether or not it has been used. `None` without a limit.
     grant: Option<Grant>,
     /// The mean size of the last records.
     record_bytes: Option<usize>,
@@ -82,7 +82,7 @@ impl Throttle {
             return Some(BatchLimit::UNLIMITED);
         }
 
-        // The worker's table holds the one reference that is not a task's.
+        // Count the connector's tasks by their references to the limiter, less the one that the worker's table holds.
         let tasks = u32::try_from(Arc::strong_count(&self.limiter) - 1).unwrap_or(u32::MAX);
         let mut buckets = self.limiter.buckets();
         let now = Instant::now();
@@ -93,7 +93,8 @@ impl Throttle {
 
         let is_in_debt = buckets.records.is_in_debt() || buckets.bytes.is_in_debt();
         match last {
-            // The task was busy for longer than its batch lasted, so it needs larger batches to reach the limit.
+            // Grow the slice. The task took longer to process its last batch than to pay for it, so it needs larger
+            // batches to reach the limit.
             Some(last) if last.is_used_up && !is_in_debt => {
                 self.slice = (now - last.at).min(self.slice * MAX_GROWTH).min(MAX_SLICE);
             }

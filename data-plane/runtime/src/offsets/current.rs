@@ -1,5 +1,5 @@
-//! Reads the offsets from which a source would resume, for the API. Exactly-once tasks send their copies to the control
-//! plane late and in no common order, so only the offsets topics can tell.
+//! Reads the offsets from which a source would resume, for the API. Exactly-once tasks send copies of their offsets to
+//! the control plane late and in no common order, so only the offsets topics show which offset is the latest.
 
 use std::collections::HashSet;
 
@@ -12,8 +12,8 @@ use super::topic_form::canonical;
 use super::topics::{OffsetsTopics, TopicsError};
 use crate::unit::{Environment, client_error};
 
-/// Returns each source partition's latest offset, chosen as a starting task would. `config` has unresolved secrets.
-/// Waits for open transactions on the offsets topics.
+/// Returns each source partition's latest offset, chosen by the same rules as when a task starts. The secrets in
+/// `config` are unresolved. Waits for open transactions on the offsets topics.
 ///
 /// # Errors
 /// When a secret of the Kafka clients cannot be resolved, or an offsets topic cannot be read.
@@ -27,7 +27,8 @@ pub async fn current_offsets(
         return Ok(kept.offsets);
     };
 
-    // The secrets of the external system are not needed here, and may be unavailable.
+    // Resolve only the secrets in the Kafka client overrides, because those of the external system are not needed here
+    // and may be unavailable.
     let needed = config
         .iter()
         .filter_map(|(key, value)| Some((key, value?)))

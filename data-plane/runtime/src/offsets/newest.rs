@@ -33,8 +33,8 @@ pub(crate) fn newest<'a>(
     };
 
     let Some(marks) = &kept.in_kafka else {
-        // Towpath never wrote this connector's offsets to Kafka, so any offset there is an older one from Kafka
-        // Connect.
+        // Prefer the control plane's offset. Towpath never wrote this connector's offsets to Kafka, so any offset in
+        // Kafka is an older one from Kafka Connect.
         return here().or(in_kafka.map(there));
     };
 

@@ -80,8 +80,8 @@ async fn read(
 /// created. A wrong cleanup policy is accepted, because the control plane stores the offsets too.
 ///
 /// # Errors
-/// When it is unknown whether the topic exists, or it is missing and the worker is configured not to create it. Its
-/// name may then be misspelled, and the source would start again from the beginning.
+/// When it is unknown whether the topic exists, or it is missing and the worker is configured not to create it. In the
+/// latter case the topic's name may be misspelled, and continuing would restart the source from the beginning.
 pub(super) async fn ensure_exists(
     clients: &dyn KafkaClients,
     admin: &ClientOwner,

@@ -25,8 +25,8 @@ impl SavedTopic {
     }
 }
 
-/// Returns the saved offsets of the selected partitions. Omits topics that were recreated since, in which these offsets
-/// would skip records. Contacts Kafka only if a selected partition has a saved offset.
+/// Returns the saved offsets of the selected partitions. Omits topics that were recreated after the offsets were saved,
+/// because the old offsets would skip records there. Contacts Kafka only if a selected partition has a saved offset.
 ///
 /// # Errors
 /// When the IDs of the topics cannot be read.
@@ -48,7 +48,8 @@ pub async fn restore(
     Ok(entries.filter(|(partition, _)| is_selected(partition)).collect())
 }
 
-/// Builds the copy of these offsets. Omits topics without an ID, whose recreation could not be detected.
+/// Builds the copy of these offsets for the control plane to save. Omits topics without an ID, because it would be
+/// impossible to detect that they were recreated.
 ///
 /// # Errors
 /// When the IDs of the topics cannot be read.

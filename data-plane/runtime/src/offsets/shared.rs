@@ -25,8 +25,8 @@ const PRODUCER_LIMITS: [(&str, &str); 3] = [
     ("delivery.timeout.ms", "10000"),
 ];
 
-/// Offsets are always partitioned by key, regardless of the connector's partitioner, because Kafka orders records only
-/// within a partition.
+/// Producer settings that partition offsets by key, regardless of the connector's partitioner, because Kafka orders
+/// records only within a partition.
 const PARTITION_BY_KEY: [(&str, &str); 2] = [("partitioner.class", ""), ("partitioner.ignore.keys", "false")];
 
 /// The task that the offsets belong to.
@@ -58,7 +58,7 @@ pub(crate) struct SharedOffsets {
     connector: Arc<str>,
     /// The header that identifies the run that wrote an offset.
     epoch: RawHeader,
-    /// The connector's own topic comes first, then the worker's.
+    /// The offsets topics and their contents: first the connector's own topic, then the worker's.
     topics: Vec<(Topic, TopicOffsets)>,
     /// One writer for each entry in `topics`.
     writers: Vec<Writer>,
@@ -140,7 +140,7 @@ impl SharedOffsets {
             return Ok(());
         };
         if matches!(cause, ClientError::Config(reason) if reason.contains(INTERNAL_TOPIC_CREATION)) {
-            // The topic is missing, and the cause says what to do.
+            // The topic is missing. Return the cause unchanged, because its message already tells the user what to do.
             return Err(crate::unit::client_error(cause.clone()));
         }
 

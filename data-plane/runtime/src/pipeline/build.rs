@@ -184,7 +184,8 @@ impl Plugins {
     ) -> Result<Box<dyn Converter>, ConnectorError> {
         let key = format!("{}.converter", role.name());
         let named = self.find(PluginKind::Converter, &key, class, own.clone());
-        // Return only the cause, because the caller knows which of its keys names the delegate.
+        // Return only the underlying cause of an error, because the caller knows which of its settings names the
+        // delegate converter.
         let made = named.and_then(|named| self.new_converter(&named, role));
         made.map_err(|error| match error {
             PipelineError::Configure { source, .. } => source,
@@ -294,8 +295,8 @@ impl Plugins {
         })
     }
 
-    /// The version of the JAR that would run in place of a native Debezium transform: the connector's own, or else the
-    /// newest one that is installed.
+    /// Returns the version of the Debezium JAR that a native transform imitates: the version of the connector's JAR, or
+    /// else the newest installed version of the Java transform.
     fn imitated_jar(&self, config: &ConfigMap, transform: &InstalledPlugin) -> Option<&'static str> {
         if !debezium::follows_jar(transform) {
             return None;

@@ -60,7 +60,7 @@ impl TransformChain {
         self.keeps_records = true;
     }
 
-    /// Applies all transforms; false if one dropped the record.
+    /// Applies all transforms. Returns `false` if one of them dropped the record.
     ///
     /// # Errors
     /// When a transform or predicate fails.

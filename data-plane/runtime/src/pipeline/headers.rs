@@ -1,5 +1,5 @@
 //! Converts the headers of records. A source often gives all of its records the same headers, so a stateless converter
-//! handles those only once.
+//! converts repeated headers only once.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use towpath_kafka_api::RawHeaders;
 pub(super) struct HeaderStage {
     converter: Box<dyn HeaderConverter>,
     is_stateless: bool,
-    /// The last record's headers in both forms.
+    /// The last record's headers, before and after serialization.
     last: (Headers, RawHeaders),
-    /// The serialized headers of the current source record. Its key and value converters may change them.
+    /// The serialized headers of the current source record. The key and value converters may change these headers.
     pub(super) current: Vec<RawHeader>,
     /// Whether `current` equals the serialized form in `last`.
     is_current_last: bool,

@@ -5,8 +5,8 @@ use towpath_plugin_catalog::stages::Stage;
 
 use super::Failure;
 
-/// Returns the lookup that the failed record needs, run concurrently with any pending lookup of the other (key or
-/// value) converter. Returns `None` if the failure is not caused by a pending lookup.
+/// Returns the lookup that the failed record needs, or `None` if the failure is not caused by a pending lookup. If the
+/// other converter (key or value) also has a pending lookup, the two run concurrently.
 pub(super) fn lookup_for<'a>(
     failure: &Failure,
     key: &'a mut dyn Converter,

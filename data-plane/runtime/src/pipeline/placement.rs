@@ -10,8 +10,8 @@ use towpath_plugin_catalog::stages::{Direction, Placement, StagePlugin, StageSpe
 
 /// The package of Kafka's built-in plugins. Every JVM has their classes, as a fallback for the native versions.
 const KAFKA_PACKAGE: &str = "org.apache.kafka.connect.";
-/// Keys that the native `ReplaceField` honours but Kafka's class ignores. With these keys there is no Java fallback,
-/// which would leak the fields that they remove.
+/// Keys that the native `ReplaceField` honours but Kafka's class ignores. A stage with one of these keys never falls
+/// back to Kafka's class, because that class would leak the fields that the keys remove.
 const NATIVE_ONLY_KEYS: [&str; 2] = ["blacklist", "whitelist"];
 /// Kafka's `Filter` transform, which does nothing but drop the records that its predicate selects.
 const FILTER: &str = "org.apache.kafka.connect.transforms.Filter";

@@ -45,7 +45,7 @@ pub struct SourcePipeline {
     pub(super) client_stamps: bool,
     /// The batch runner for the JVM stages. `None` if neither the task nor any stage runs in a JVM.
     pub(super) staged: Option<Box<Staged>>,
-    /// `None` if the connector may write to every topic.
+    /// The topics that the connector may write to, or `None` if it may write to every topic.
     pub(super) writable: Option<WritableTopics>,
 }
 
@@ -75,8 +75,8 @@ impl SourcePipeline {
         self.client_stamps = self.transforms.is_empty();
     }
 
-    /// Leaves a record empty if its topic is not one of the tenant's, because a converter could register a schema for
-    /// that topic. The caller must reject those records.
+    /// Restricts the pipeline to the tenant's topics. A record for any other topic is left empty, because a converter
+    /// could register a schema for that topic. The caller must reject such records.
     pub fn restrict_to(&mut self, tenant: Arc<Tenant>) {
         self.writable = Some(WritableTopics {
             tenant,
@@ -259,8 +259,8 @@ impl SourcePipeline {
             Err(failure) => return Err(failure.resuming_at(self.transforms.len(), record)),
         };
 
-        // Text and bytes may pass through as slices of the source's buffers. Such a slice is not unique, because the
-        // input is still alive.
+        // Determine whether the serialized value has its own buffer. Text and bytes may pass through as slices of the
+        // source's buffers. `is_unique` is false for such a slice, because the input record is still alive.
         let owns_value =
             matches!(record.value, Value::Struct(_)) || bytes.value.as_ref().is_some_and(Bytes::is_unique);
         dispose((

@@ -1,7 +1,8 @@
 //! Runs a batch through a pipeline that has stages in the JVM, with one round trip per group of consecutive JVM stages.
 //! The task loop still receives the results one by one and handles their errors.
 //!
-//! Every stage sees the records in order, so the records after a retriable failure wait until the task loop handles it.
+//! Every stage must see the records in order. After a retriable failure, later records therefore wait until the task
+//! loop has handled the failure.
 
 use std::collections::VecDeque;
 
@@ -89,7 +90,8 @@ impl Staged {
         let slots: Vec<Slot> = slots.collect();
         let is_entry = |index: &usize| match index.checked_sub(1) {
             Some(previous) => slots[*index].is_in_jvm && !slots[previous].is_in_jvm,
-            // A Java source's records may start in the JVM, if they cannot be transferred to the worker.
+            // The first stage is always an entry for a Java source, because its records start in the JVM if they cannot
+            // be transferred to the worker.
             None => slots[0].is_in_jvm || (plan.has_java_task && plan.direction == Direction::Source),
         };
         Self {

@@ -18,14 +18,15 @@ use towpath_kafka_api::{
 
 /// The maximum number of records in one read.
 const MAX_RECORDS: usize = 64;
-/// How long an idle reader is reused. It is never polled, so its queue of events would otherwise grow without limit.
+/// How long an idle reader is reused. An idle reader is never polled, so its event queue would grow without limit if it
+/// were kept forever.
 const READER_LIFETIME: Duration = Duration::from_secs(300);
 /// How long an admin client may take to explain why the reader failed.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Job = Box<dyn FnOnce(&dyn TopicReader) + Send>;
 
-/// A reader on its own blocking thread, which ends when this is dropped.
+/// A reader on its own blocking thread. The thread ends when this value is dropped.
 struct ReaderThread {
     jobs: mpsc::Sender<Job>,
     started_at: Instant,
@@ -69,7 +70,7 @@ pub(super) struct KafkaInbox {
     clients: Arc<dyn KafkaClients>,
     owner: ClientOwner,
     partition: TopicPartition,
-    /// The reader of the last read, if that succeeded and found no record.
+    /// The reader from the last read, kept only if that read succeeded and found no record.
     reader: Option<ReaderThread>,
     /// Whether the last successful read found the topic. `None` before the first one.
     topic_existed: Option<bool>,
@@ -105,7 +106,8 @@ impl KafkaInbox {
 
     fn error(&self, action: &str, error: ClientError) -> ConnectorError {
         let error = crate::unit::client_error(error);
-        // The settings reach the clients as overrides, but the user did not write them as such.
+        // Rewrite the keys in the message to `consumer.*`. The settings reach the clients as overrides, but the user
+        // did not write them that way.
         let cause = error.message().replace("`admin.override.", "`consumer.");
         let cause = cause.replace("`consumer.override.", "`consumer.");
         let topic = &self.partition.topic;
@@ -153,7 +155,8 @@ impl KafkaInbox {
         }
         let reset = self.owner.overrides.get("auto.offset.reset").unwrap_or_default();
         match reset.trim().to_ascii_lowercase().as_str() {
-            // Every record of a topic that was created after the task started is new.
+            // Skip to the end only if the topic existed when the task started. In a topic that was created later, every
+            // record is new.
             "latest" if self.topic_existed != Some(false) => Ok(range.end),
             "none" => Err(ClientError::Config(
                 "the consumer group has no offset, and `consumer.auto.offset.reset` is `none`".to_owned(),
@@ -190,7 +193,7 @@ impl KafkaInbox {
         let is_recreated = change == Some(TopicChange::Recreated);
         if is_recreated {
             tracing::warn!(topic = %self.partition.topic, "the topic was recreated; reading it from its start");
-            // The reader and the range may be those of the deleted topic.
+            // Replace the reader and the offset range, because both may belong to the deleted topic.
             reader = self.new_reader().await?;
             range = self.range(&reader).await?.unwrap_or(0..0);
         }
@@ -220,7 +223,7 @@ impl KafkaInbox {
                 .await?
         };
 
-        // Only a successful read gives the caller a position in this topic.
+        // Store the topic ID only now, because only a successful read gives the caller a position in this topic.
         self.topic_id = id.or(self.topic_id.take());
         Ok(Some(batch))
     }
@@ -267,7 +270,8 @@ impl TopicInbox for KafkaInbox {
             Ok(batch) => return Ok(batch),
             Err(error) => error,
         };
-        // Unlike the reader, an admin client reports why a login or a TLS handshake fails.
+        // Diagnose the failure with an admin client, because it reports why a login or a TLS handshake fails, and the
+        // reader does not.
         let exists = self.clients.topic_exists(&self.owner, &self.partition.topic);
         let diagnosis = timeout(DIAGNOSIS_TIMEOUT, exists).await;
         match diagnosis {

@@ -4,7 +4,7 @@ use towpath_config::secrets::masked;
 use towpath_kafka_api::ClientIdentity;
 use towpath_telemetry::spans::{Attribute, CommonAttributes};
 
-/// Returns `task` with the messaging attributes of `operation`.
+/// Returns the attributes in `task`, extended with the messaging attributes of `operation`.
 pub(super) fn message_attributes(
     task: &CommonAttributes,
     operation: &str,

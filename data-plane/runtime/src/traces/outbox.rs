@@ -1,4 +1,5 @@
-//! Recognizes a source whose records get their trace context from an outbox row, and so only during the transforms.
+//! Recognizes a source whose records get their trace context from an outbox row. For such a source, the context becomes
+//! known only during the transforms.
 
 use towpath_connect::ConfigMap;
 
@@ -32,8 +33,9 @@ impl OutboxRows {
     }
 }
 
-/// Keeps the native transform from reading its default column, unless the connector's records are traced. Debezium does
-/// not read it without OpenTelemetry either, so the records get no unrequested header.
+/// Stops the native outbox transform from reading its default trace context column, unless the connector's records are
+/// traced. This avoids an unrequested trace header, and matches Debezium, which does not read the column without
+/// OpenTelemetry.
 pub(crate) fn limit_default_column(connector: &mut ConfigMap, exports_traces: bool) {
     if exports_traces && !super::is_disabled(connector) {
         return;

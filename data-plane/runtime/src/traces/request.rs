@@ -1,4 +1,4 @@
-//! The client span of a request with which a sink writes traced records.
+//! The client span for a request that a sink sends to write traced records.
 
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -17,7 +17,7 @@ impl Sampling {
         sampling
     }
 
-    /// Returns `true` and counts the next record if it is not sampled. Otherwise changes nothing.
+    /// If the next record is not sampled, counts it and returns `true`. Otherwise changes nothing.
     #[inline]
     pub(super) fn skips_next(&mut self) -> bool {
         let is_skipped = self.to_skip > 0;

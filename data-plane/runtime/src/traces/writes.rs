@@ -1,5 +1,5 @@
 //! The `write` spans of a sink task, each of which lasts from `put` until the record is written or has failed. The task
-//! loop and the plugin's background tasks share them.
+//! loop and the plugin's background tasks share these spans.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,8 +19,8 @@ use towpath_types::ConnectorName;
 use super::request::RequestSpan;
 use super::{Consumed, MAX_LINKS, Period, TaskTraces, span};
 
-/// The maximum number of open `write` spans of a task. Further records get none. A commit can end all of them at once,
-/// so this is half of the exporter's default queue.
+/// The maximum number of open `write` spans of a task. Further records get no span. The limit is half of the exporter's
+/// default queue size, because a commit can end all open spans at once.
 const MAX_OPEN_WRITES: usize = 8192;
 
 const UNCONFIRMED: Failure<'static> = Failure {
@@ -49,8 +49,8 @@ struct Shared {
 #[derive(Default)]
 struct State {
     open: BTreeMap<Key, Write>,
-    /// The open spans whose records the sink has marked as written, with the time. They end only after the sink's
-    /// reports have been collected, because a report takes precedence.
+    /// The open spans whose records the sink has marked as written, each with the time of marking. These spans end only
+    /// after the sink's reports of failed records have been collected, because a reported failure takes precedence.
     written: Vec<(Key, SystemTime)>,
     /// The encoding buffer, reused between spans.
     spans: Spans,
@@ -81,7 +81,8 @@ impl Writes {
                 record.partition,
                 record.offset,
             );
-            // The sink has sought back to a record that it had not confirmed.
+            // End any span that is still open for this record. Such a span exists if the sink has sought back to a
+            // record that it had not confirmed.
             self.end(&mut state, &key, since, Some(UNCONFIRMED));
 
             if state.open.len() < MAX_OPEN_WRITES {

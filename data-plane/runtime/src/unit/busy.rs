@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use crate::meter::TaskMeter;
 
-/// Runs `future` and adds the duration of each poll to the meter. A poll handles at least a batch, so two readings of
-/// the clock are negligible.
+/// Runs `future` and adds the duration of each poll to the meter. The cost of reading the clock twice per poll is
+/// negligible, because a poll handles at least a batch.
 pub(super) fn timed<'a, F: Future>(
     mut future: Pin<Box<F>>,
     meter: &'a TaskMeter,

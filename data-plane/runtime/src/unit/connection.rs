@@ -23,8 +23,8 @@ impl Connection {
         self.is_blocked
     }
 
-    /// Updates the unit's wait state from the client's current connection error and from `stall`, the reason why
-    /// reachable brokers let it make no progress.
+    /// Updates the unit's wait state from the client's current connection error and from `stall`, which explains why
+    /// the client makes no progress although the brokers are reachable.
     ///
     /// # Errors
     /// `Config` when a certificate, credential or ACL must be changed.

@@ -35,8 +35,8 @@ struct RaisedEvents {
     wake: Notify,
     /// The events that the loop has not handled yet. A std mutex: never held across an await.
     state: Mutex<PendingEvents>,
-    /// The history that receives the instance's findings. Empty while the instance is stopped, because its threads may
-    /// still report.
+    /// The history that receives the instance's findings. It is unset while the instance is stopped, so that late
+    /// findings from the instance's threads are ignored.
     history: Mutex<Weak<UnitHistory>>,
 }
 
@@ -296,8 +296,8 @@ impl ConnectorUnit {
         self.tasks_due = false;
         self.check_count(configs.len(), max)?;
 
-        // Replace only passwords with their references. A provided user name may match an unrelated value, such as a
-        // schema name, which must not change when the credentials do.
+        // Replace only passwords with their config provider references. A user name from a provider may equal an
+        // unrelated value, such as a schema name, which must not change when the credentials do.
         let plugins = self.context.environment.plugins.set.current();
         let passwords = only_passwords(self.context.secrets.provided(), &self.config, &plugins);
         let configs = configs

@@ -30,7 +30,8 @@ impl UnitSecrets {
         self.remember(environment.resolved(raw), environment, raw)
     }
 
-    /// Like [`Self::resolve`], for a task configuration, which the connector generated from a checked configuration.
+    /// Like [`Self::resolve`], but for a task configuration. Skips the configuration checks, because the connector
+    /// generated it from a configuration that has passed them.
     pub(super) fn resolve_task(&self, environment: &Environment, raw: &ConfigMap) -> Result<ConfigMap> {
         self.remember(environment.resolved_unchecked(raw), environment, raw)
     }

@@ -89,7 +89,7 @@ pub(super) async fn run_with_restarts<'a>(
             () = stop.cancelled() => return Ok(()),
         }
         tokio::select! { () = tokio::time::sleep(backoff.next_wait()) => {}, () = stop.cancelled() => return Ok(()) }
-        // Clear the wait state that the old clients set, because the new clients would not.
+        // Clear the wait state that the previous run's clients set, because the new clients would not clear it.
         context.history.clear_wait();
     }
 }

@@ -63,8 +63,8 @@ use crate::pipeline::ErrorPolicy;
 /// The maximum duration of one consumer poll. A pause or stop interrupts it.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(1);
 
-/// Orders the calls to the parts of a running sink task, each of which keeps its own state. [`Processing`] is not a
-/// field, because a converter's lookup borrows it while the loop keeps running.
+/// The main loop of a running sink task. It sequences the calls to its components, each of which keeps its own state.
+/// [`Processing`] is not a field, because a converter's lookup borrows it while the loop keeps running.
 struct SinkLoop {
     context: UnitContext,
     policy: ErrorPolicy,
@@ -221,7 +221,7 @@ impl SinkLoop {
         Ok(())
     }
 
-    /// Reports losses and readiness at every call, and the other findings periodically.
+    /// Reports lost records and readiness on every call, and the other findings periodically.
     fn check_health(&mut self) {
         let history = &self.context.history;
         self.notes.collect_losses(&mut self.consumer);
@@ -277,7 +277,8 @@ impl SinkLoop {
         self.seek(sought).await
     }
 
-    /// Applies the task's seek. A waiting batch must not move these partitions' offsets.
+    /// Applies the seek that the task requested. A batch that is waiting for a retry must not advance these partitions'
+    /// offsets afterwards.
     async fn seek(&mut self, offsets: TopicPartitionOffsets) -> Result<()> {
         if offsets.is_empty() {
             return Ok(());
@@ -378,7 +379,8 @@ impl SinkLoop {
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions assigned");
         self.health.note_assignment(self.task.requests.keeps_copy());
-        // The group's leader computes the assignment, and it may be a consumer with other allowlists.
+        // Check that the task may read each topic, because the group leader that computed the assignment may have
+        // different allowlists.
         for partition in partitions {
             self.context
                 .environment
@@ -390,7 +392,8 @@ impl SinkLoop {
         let mut start = self.add_partitions(partitions, &offsets).await;
 
         let (task, beside) = self.split();
-        // Kafka Connect's context forgets the pauses of lost partitions even when the new assignment is empty.
+        // With Kafka Connect's call semantics, call `open` even for an empty assignment, because its context then
+        // clears the pauses of lost partitions.
         let is_news = !partitions.is_empty() || task.calls == SinkCalls::KafkaConnect;
         if is_news && !task.open(partitions, beside).await? {
             return Ok(());
@@ -401,16 +404,18 @@ impl SinkLoop {
             &start,
             LossCause::UnknownTopicEnd,
         );
-        // The task may have read its state in `open`, and its first `put` can take long.
+        // Collect findings now, because the task may have read its stored state in `open`, and its first `put` can take
+        // a long time.
         self.notes.collect_plugin_findings(&self.task);
 
-        // A task that stores its own offsets seeks to them in `open`.
+        // Apply the seeks requested in `open`, which is where a task that stores its own offsets restores them.
         let sought = self.task.requests.take_seeks(partitions);
         self.consumer.assignment.record_seeks(&sought);
         let mut skipped_to = offsets.skipped_to;
         skipped_to.retain(|partition, _| !sought.contains_key(partition));
         if !skipped_to.is_empty() {
-            // Commit now, or the next task would also skip the records that arrive before it starts.
+            // Commit the positions that `auto.offset.reset` chose. Otherwise the next task would reset again, and also
+            // skip the records that arrive before it starts.
             self.try_commit_offsets(skipped_to).await;
         }
 
@@ -437,7 +442,8 @@ impl SinkLoop {
         self.notes.open(&mut self.consumer, partitions, &start).await;
 
         if !offsets.restored.is_empty() {
-            // The plugin may read the group's offsets in `open`. If this fails, the next commit writes them.
+            // Commit the restored offsets now, because the plugin may read the group's offsets in `open`. If this
+            // commit fails, the next one writes them.
             self.try_commit_offsets(offsets.restored.clone()).await;
         }
         for uncommitted in [&offsets.restored, &offsets.skipped_to] {
@@ -447,8 +453,8 @@ impl SinkLoop {
         start
     }
 
-    /// Returns where the partitions start, or `None` if the task is stopping. Waits while Kafka is unavailable, because
-    /// the task cannot know where to resume without it.
+    /// Returns the offsets at which the partitions start, or `None` if the task is stopping. Waits while Kafka is
+    /// unavailable, because only Kafka knows where the task must resume.
     async fn fetch_start_offsets(&mut self, partitions: &[TopicPartition]) -> Result<Option<StartOffsets>> {
         let stop = self.context.stop.clone();
         let mut backoff = retry_backoff();
@@ -495,7 +501,8 @@ impl SinkLoop {
     async fn revoke(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         info!(partitions = partitions.len(), "partitions revoked");
         let Closed { commit, close } = self.commit_and_close(partitions).await;
-        // If no delivered offsets remain, `pre_commit` failed, so the task may have dropped buffered records.
+        // A failed `pre_commit` clears the delivered offsets. Detect that case, because the task may then have dropped
+        // buffered records.
         let must_rewind = commit.is_err() && self.consumer.assignment.delivered(|_| true).is_empty();
         self.release(partitions).await?;
 
@@ -523,7 +530,8 @@ impl SinkLoop {
         self.batch.remove_partitions(partitions);
         self.health.restart_idle_period();
         if self.consumer.assignment.count() == partitions.len() {
-            // A task without partitions does not commit, so no later `pre_commit` would clear the error.
+            // Clear the flush error now. A task without partitions does not commit, so no later `pre_commit` would
+            // clear it.
             self.context.history.set_flush_error(None);
         }
         if let Some(traces) = &mut self.traces {

@@ -58,8 +58,8 @@ fn topic_logs(context: &UnitContext, start: &TaskStart) -> Arc<TaskTopicLogs> {
 }
 
 fn current_run(context: &UnitContext) -> impl Fn() -> Option<u64> + Send + Sync + use<> {
-    // The reference is weak, because a unit is reported for as long as its history exists, and a plugin may keep its
-    // context.
+    // Hold the history weakly, because a plugin may keep its context after it stops, and a unit is reported for as long
+    // as its history exists.
     let history = Arc::downgrade(&context.history);
     move || history.upgrade()?.catch_up.current_run()
 }
@@ -200,7 +200,7 @@ async fn run_once(
 /// Saves the acknowledged offsets for a later commit, because an aborted task (as on lease expiry) skips its final one.
 impl Drop for SourceLoop {
     fn drop(&mut self) {
-        // After a panic the tracker may be inconsistent.
+        // Save nothing after a panic, because the tracker may be inconsistent.
         if std::thread::panicking() {
             return;
         }
@@ -216,8 +216,8 @@ impl Drop for SourceLoop {
     }
 }
 
-/// Refreshes the findings of a task while it is not polled. A paused CDC task, for example, retains more and more
-/// log.
+/// Refreshes a task's findings while the task is not being polled, because they can still change. For example, a paused
+/// CDC task makes its database retain more and more log.
 async fn refresh_findings(task: &mut dyn SourceTask, history: &UnitHistory) -> Infallible {
     loop {
         history.set_plugin_findings(task.findings());
@@ -240,12 +240,14 @@ impl SourceLoop {
                     has_unconfirmed = self.acknowledged.following.is_some();
                     self.dispatch_backlog(records).await?;
                 }
-                // A stopping task may have sent only part of the batch.
+                // Do not submit the batch's offset if the task is stopping, because only part of the batch may have
+                // been sent.
                 if let Some(offset) = self.polling.offset.take().filter(|_| !stop.is_cancelled()) {
                     self.acknowledged.tracker.submit_offset(offset);
                 }
             } else if has_unconfirmed && self.sending.in_flight() == 0 {
-                // A hosted task learns its records' outcomes only in a poll or a commit, and its queue may soon redeliver.
+                // Commit now, because a hosted task learns its records' outcomes only in a poll or a commit, and its
+                // message queue may soon redeliver unconfirmed records.
                 has_unconfirmed = false;
                 self.commit().await;
             } else {
@@ -328,10 +330,11 @@ impl SourceLoop {
         }
     }
 
-    /// Returns whether the acknowledged offsets are durable.
+    /// Commits the acknowledged offsets, and returns whether they are durable.
     async fn commit(&mut self) -> bool {
         self.polling.collect_findings(&self.context);
-        // If this times out, the session still sends the gaps before the offsets.
+        // Wait until detected gaps are stored. A timeout is harmless, because the session still sends the gaps before
+        // the offsets.
         self.context.history.await_gaps_stored().await;
         let began = self.traces.as_ref().map(|_| now());
 

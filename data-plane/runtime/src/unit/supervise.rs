@@ -475,7 +475,7 @@ async fn run(mut context: UnitContext) -> Result<(), UnitFailure> {
     let version = plugin.version;
     context.history.set_plugin(&plugin);
 
-    // As in Kafka Connect, a paused task is not started. A plugin may begin to consume its queue in `start`.
+    // Do not start a paused task, as in Kafka Connect, because a plugin may begin to consume its queue in `start`.
     let is_hosted_task = plugin.is_hosted() && context.spec.unit.task_number().is_some();
     if is_hosted_task && !await_resume(&mut context, version).await {
         return Ok(());

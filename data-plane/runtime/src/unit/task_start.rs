@@ -47,27 +47,30 @@ impl TaskStart {
         let mut config = secrets.resolve(environment, &spec.connector_config)?;
         super::warnings::check_task(context, &config);
         let mut task_config = secrets.resolve_task(environment, task_config)?;
-        // Stored task configurations lack these keys, because the REST API shows them.
+        // Copy these keys from the connector's configuration. They are left out of stored task configurations, which
+        // the REST API shows.
         for key in [BEHAVIOR_VERSION, POLL_AHEAD] {
             if let Some(value) = config.get(key) {
                 task_config.insert(key, value);
             }
         }
 
-        // Validation is not enough: links and referenced values change, and workers have different plugin folders.
+        // Repeat these checks after validation, because links and referenced values change, and workers have different
+        // plugin folders.
         let connector = environment.plugins.set.connector(&config);
         if let Ok(plugin) = &connector {
             reject(&ordered_copy::violations(&spec.connector_config, &config, plugin))?;
         }
 
-        // A task keeps running after its plugin is removed. Assume a sink then, whose rules include those for sources.
+        // A task keeps running after its plugin is removed. If the plugin is missing, assume a sink, because the rules
+        // for sinks include those for sources.
         let kind = connector.map_or(PluginKind::Sink, |connector| connector.kind());
         for config in [&config, &task_config] {
             reject(&written_files::violations(config, kind))?;
         }
 
         if kind == PluginKind::Source {
-            // The task also needs the brokers' limits, to size its records.
+            // Add the brokers' limits to the task's configuration too, because the task needs them to size its records.
             for config in [&mut config, &mut task_config] {
                 ordered_copy::inherit_broker_limits(config, &environment.plugins.worker);
             }

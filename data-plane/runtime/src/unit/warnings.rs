@@ -9,13 +9,14 @@ use tracing::warn;
 
 use super::supervise::UnitContext;
 
-/// Checks and logs for a connector instance, in whatever state it starts. `resolved` is `None` if a provider failed.
+/// Checks a connector instance's configuration and logs the warnings, whatever state the instance starts in. `resolved`
+/// is `None` if a config provider failed.
 pub(super) fn check_connector(context: &UnitContext, resolved: Option<&ConfigMap>) {
     let clients = &*context.environment.clients;
     context
         .history
         .set_warnings(warnings(context, resolved, Some(clients)));
-    // A control plane that enforces rate limits removes their keys.
+    // Warn about any remaining rate limit key, because a control plane that enforces rate limits removes these keys.
     for key in towpath_types::RateLimit::KEYS {
         if context.spec.connector_config.contains_key(key) {
             warn!(key, "this limit is not enforced: upgrade the control plane");
@@ -29,7 +30,8 @@ pub(super) fn check_connector(context: &UnitContext, resolved: Option<&ConfigMap
     }
 }
 
-/// Checks only a task's references, which may resolve differently on each worker. The instance reports the rest.
+/// Checks only a task's config provider references, which may resolve differently on each worker. The connector
+/// instance reports all other warnings.
 pub(super) fn check_task(context: &UnitContext, resolved: &ConfigMap) {
     let has_reference =
         |(_, value): (&str, Option<&str>)| references(value.unwrap_or_default()).next().is_some();

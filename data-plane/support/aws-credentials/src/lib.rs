@@ -16,7 +16,8 @@ pub use instance::InstanceRole;
 #[derive(Debug)]
 pub struct DefaultChain {
     configured: aws::DefaultCredentialProvider,
-    /// The EC2 provider. Its own chain turns the lookup error outside EC2 into a log line and "no credentials".
+    /// The EC2 provider. It is wrapped in its own chain, which turns the lookup error outside EC2 into a log line and a
+    /// "no credentials" result.
     instance: ProvideCredentialChain<aws::Credential>,
 }
 

@@ -1,5 +1,5 @@
 //! The part of `auto.backfill` that does not depend on the database: the reads that a connector queues for itself, and
-//! the tables whose changes it withholds. The connector decides when a table needs either.
+//! the tables whose changes it withholds. The connector decides when to read or withhold a table.
 
 mod withheld;
 
@@ -19,7 +19,8 @@ use crate::{Operation, SnapshotMode};
 
 pub const KEY: &str = "auto.backfill";
 pub(crate) const INTERVAL_KEY: &str = "auto.backfill.interval.ms";
-/// A worker cannot commit an offset above 1 MiB. The rest of that is left for the position.
+/// The maximum size of the tables' state in an offset. A worker cannot commit an offset above 1 MiB, and the remainder
+/// is left for the log position.
 const MAX_STATE_BYTES: usize = 1000 << 10;
 
 /// How much of a table an automatic read covers.
@@ -34,10 +35,10 @@ pub enum Extent {
     Trial,
 }
 
-/// Counts the automatic reads of whole tables since the queue last had none.
+/// Counts the automatic reads of whole tables since the queue last contained no such read.
 #[derive(Debug, Default)]
 pub(crate) struct BackfillCounts {
-    /// Includes the read in progress.
+    /// The number of queued reads, including the one in progress.
     queued: usize,
     ended: usize,
     /// The rows of the reads that have ended.
@@ -60,7 +61,7 @@ impl BackfillCounts {
     }
 }
 
-/// Returns a finding if the tables' state takes more bytes than an offset has.
+/// Returns a finding if the tables' state is too large to fit in an offset.
 pub fn size_finding(bytes: usize) -> Option<Finding> {
     (bytes > MAX_STATE_BYTES).then(|| {
         let message = format!(
@@ -101,7 +102,8 @@ pub(crate) fn read<F>(
     Ok(Some(values.duration_ms(INTERVAL_KEY)))
 }
 
-/// Tables have their qualified names, without quotes. Each method updates the offset's fields.
+/// The `auto.backfill` operations. Tables are identified by their qualified names, without quotes. Each method updates
+/// the offset's fields.
 impl Requests {
     /// Queues a read of the whole table, which replaces every other read of it, even one in progress. A withheld table is
     /// not read.
@@ -120,7 +122,7 @@ impl Requests {
 
     /// Queues a read of one row, which tells consumers the table's current columns.
     pub fn send_one_row(&mut self, table: &str) {
-        // The first read may already have fetched its last rows.
+        // Ignore the read in progress when looking for a duplicate, because it may already have fetched its last rows.
         let mut waiting = self.queue.iter().skip(1);
         if self.is_withheld(table) || waiting.any(|read| read.name == table && read.automatic.is_some()) {
             return;
@@ -135,7 +137,7 @@ impl Requests {
         reads.any(|read| read.name == table && read.is_automatic_backfill())
     }
 
-    /// `None` unless an automatic read of a whole table is queued or in progress.
+    /// Returns the backfill progress, or `None` unless an automatic read of a whole table is queued or in progress.
     pub(crate) fn backfill_progress(&self) -> Option<SnapshotProgress> {
         let BackfillCounts { queued, ended, rows } = self.backfills;
         let current = self.queue.first().filter(|read| read.is_automatic_backfill());
@@ -152,7 +154,7 @@ impl Requests {
         self.current_extent() == Some(Extent::OneRow)
     }
 
-    /// `None` unless the current read is automatic.
+    /// Returns the extent of the current read, or `None` unless that read is automatic.
     pub fn current_extent(&self) -> Option<Extent> {
         self.queue.first()?.automatic
     }
@@ -179,8 +181,8 @@ impl Requests {
         self.refresh();
     }
 
-    /// Like [`Self::withhold`], for a value that cannot be converted. Copies then keep their rows until all of the
-    /// table's rows have proved convertible.
+    /// Like [`Self::withhold`], for a table with a value that cannot be converted. Copies of the table keep their rows
+    /// until a trial read has converted all of the table's rows.
     pub fn withhold_inconvertible(&mut self, table: &str, reason: &str) {
         self.withhold(table, reason);
         self.withheld.set_needs_trial(table, true);
@@ -276,8 +278,9 @@ impl Requests {
         self.refresh();
     }
 
-    /// Call this when the task starts without `auto.backfill`. Automatic backfills become ordinary ones, which can be
-    /// canceled and withhold nothing if they fail. A reload first sends its truncate event, unless that is `skipped`.
+    /// Turns automatic backfills into ordinary ones, which can be canceled and withhold nothing if they fail. Call this
+    /// when the task starts without `auto.backfill`. A pending reload first sends its truncate event, unless `skipped`
+    /// includes truncates.
     pub fn disable_auto_backfill(&mut self, skipped: &[Operation]) {
         let mut stale = self.withheld_tables();
         for read in &mut self.queue {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use towpath_connect::{ConnectRecord, OffsetMap, SourceRecord, SourceTaskContext};
 
-/// The maximum input of one batch, so that wide rows do not multiply the memory use by `max.batch.size`.
+/// The maximum number of input bytes in one batch, so that wide rows do not multiply the memory use by
+/// `max.batch.size`.
 const MAX_BYTES: usize = 2 << 20;
 
 /// The maximum number of records that stay in the CPU's cache until they are serialized.
@@ -23,8 +24,8 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// The number of records for each poll, up to `max.batch.size`. Smaller polls are faster, unless each is a Kafka
-    /// transaction.
+    /// Returns the number of records per poll, at most `max.batch.size`. Smaller polls are faster, except with
+    /// exactly-once, where each poll is a Kafka transaction.
     pub(crate) fn size_for(max_batch_size: usize, context: &SourceTaskContext) -> usize {
         if context.is_exactly_once() {
             max_batch_size
@@ -68,7 +69,7 @@ impl Batch {
         self.bytes += bytes;
     }
 
-    /// Makes the batch full.
+    /// Marks the batch as full.
     pub fn close(&mut self) {
         self.max_records = 0;
     }
@@ -85,7 +86,7 @@ impl Batch {
         self.records.len() >= self.max_records || self.bytes >= MAX_BYTES
     }
 
-    /// Like [`Self::is_full`], but allows at least this many records if `max.batch.size` does.
+    /// Like [`Self::is_full`], but allows at least `records` records, up to `max.batch.size`.
     pub(crate) fn is_full_beyond(&self, records: usize) -> bool {
         self.is_full() && (self.len() >= records.min(self.configured_size) || self.bytes >= MAX_BYTES)
     }

@@ -1,4 +1,5 @@
-//! What the claims of CDC connectors have in common: comparable server addresses, and whether the log is read at all.
+//! Shared helpers for the resource claims of CDC connectors: comparable server addresses, and whether the log is read
+//! at all.
 //! The configuration may be invalid, or valid only for Debezium's Java class, so nothing here fails.
 
 use towpath_connect::ConfigMap;
@@ -26,18 +27,19 @@ pub fn reads_log(config: &ConfigMap) -> bool {
     !is_set_to(config, "snapshot.mode", "initial_only")
 }
 
-/// Whether the server is worth asking for its identity. With a selector, the address can mean another server on this
-/// worker than where the connector runs.
+/// Whether to query the server's identity. It is not queried if `worker.selector` is set, because the same address can
+/// then lead to different servers from this worker and from the one that runs the connector.
 pub fn needs_identity(config: &ConfigMap) -> bool {
     reads_log(config) && value(config, "worker.selector").is_none()
 }
 
-/// Returns each server in `database.hostname` as a normalized `host:port`. As in a JDBC URL, `database.port` belongs
-/// to the last host of a list. `localhost` is another server for each `worker.selector`.
+/// Returns each server in `database.hostname` as a normalized `host:port`. As in a JDBC URL, `database.port` applies to
+/// the last host of a list. `localhost` counts as a different server for each `worker.selector`.
 pub fn database_servers(config: &ConfigMap, default_port: u16) -> Vec<String> {
     let mut hosts = addresses(value(config, "database.hostname").unwrap_or_default());
     if let Some((_, last @ None)) = hosts.last_mut() {
-        // An unresolved reference must not count as the default port.
+        // Return no servers if the port does not parse, because an unresolved reference must not count as the default
+        // port.
         let Ok(port) = value(config, "database.port").map(str::parse::<u16>).transpose() else {
             return Vec::new();
         };

@@ -34,7 +34,7 @@ pub fn ignored_filters(config: &ConfigMap, kind: &str) -> Vec<ConfigWarning> {
     LISTS.into_iter().filter_map(check).collect()
 }
 
-/// Rejects a new connector that has `old` but not `new`, which it requires.
+/// Rejects a new connector that sets the key `old` but not its required replacement `new`.
 pub fn missing_replacement(config: &ConfigMap, old: &str, new: &str) -> Option<ConfigWarning> {
     lacks_replacement(config, old, new, "the connector requires that key")
 }
@@ -44,7 +44,7 @@ fn lacks_replacement(config: &ConfigMap, old: &str, new: &str, reason: &str) -> 
     is_lacking.then(|| ConfigWarning::blocking(old, format!("rename it to `{new}`: {reason}")))
 }
 
-/// Adds the keys that all connectors had.
+/// Adds the keys that all Debezium 1 connectors had.
 pub(crate) fn define(definition: ConfigDef) -> ConfigDef {
     let replaced =
         |old, advice: &str| UnsupportedKey::ignored(old, format!("it is from Debezium 1; {advice}"));

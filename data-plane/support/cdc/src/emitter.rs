@@ -47,9 +47,10 @@ impl Operation {
 pub struct Emitter {
     /// The transaction in progress, if `provide.transaction.metadata` is set.
     pub transactions: Option<Transactions>,
-    /// The emitter counts the changes that it is given, and the connector those that it drops.
+    /// The event totals. The emitter counts the changes that it receives, and the connector counts the changes that it
+    /// drops itself.
     pub counts: EventCounts,
-    /// Whether a key change gives its delete and its create even if those operations are skipped.
+    /// Whether a key change emits its delete and create records even if those operations are skipped.
     pub keeps_key_changes: bool,
     context_headers: Headers,
     skipped: Vec<Operation>,

@@ -37,7 +37,8 @@ impl FailureMode {
         let schema = column.schema.as_ref();
         let may_be_null =
             schema.is_none_or(|schema| schema.is_optional() || schema.default_value().is_some());
-        // A null or a default in the key would make the record replace another row.
+        // Never replace a key column's value, because a null or a default in the key would make the record overwrite
+        // another row.
         if self == Self::Fail || !may_be_null || layout.is_key_column(index) {
             return Err(ConnectorError::data(format!(
                 "a value of the column {table}.{name} ({kind}) cannot be converted: {error}; choose another handling \

@@ -60,7 +60,8 @@ impl Patterns {
     /// # Errors
     /// If a name is too long for an expression.
     pub fn of_names(names: &[String]) -> Result<Self, SettingError> {
-        // Code points keep commas, backslashes and trailing spaces literal in the list.
+        // Write every character as a code point escape, so that commas, backslashes and trailing spaces stay literal in
+        // the list.
         let escape = |character: char| format!(r"\x{{{:x}}}", u32::from(character));
         let exact = |name: &String| format!("(?-i){}", name.chars().map(escape).collect::<String>());
         Self::parse(

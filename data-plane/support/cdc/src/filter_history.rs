@@ -1,9 +1,9 @@
-//! Notices the tables that a change of the filters has added after the initial snapshot, whose existing rows are
-//! missing from the topics. With `auto.backfill`, the connector reads such tables itself. A table that is already
-//! unread stays so, whatever the settings are.
+//! Detects the tables that a filter change has added after the initial snapshot. They are *unread*: their existing rows
+//! are missing from the topics. With `auto.backfill`, the connector reads such tables itself. A table that is already
+//! unread stays unread, whatever the settings are.
 //!
-//! The offset at the end of each batch has the filters and the available tables. An offset without them, such as
-//! Debezium's, reports no table.
+//! The offset at the end of each batch stores the filters and the available tables. No table is reported for an offset
+//! that lacks them, such as Debezium's.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +17,10 @@ use crate::{CommonSettings, CommonState, SnapshotWhen, TableId};
 
 const FILTERS: &str = "towpath_table_filters";
 const KNOWN_TABLES: &str = "towpath_known_tables";
-/// Set while the initial snapshot has matched no table, and no row has been emitted since.
+/// The offset field that is set while the initial snapshot has matched no table, and no row has been emitted since.
 const EMPTY_SNAPSHOT: &str = "towpath_empty_snapshot";
-/// Longer filters are not stored, because every offset commit would repeat them.
+/// The maximum size of the stored filters. Longer filters are not stored, because every offset commit would repeat
+/// them.
 const MAX_FILTER_BYTES: usize = 16 << 10;
 /// The maximum number of added tables that are checked for rows and remembered.
 pub(crate) const MAX_ADDED_TABLES: usize = 1000;
@@ -36,7 +37,8 @@ pub struct FilterHistory {
     /// The tables that the stored offset reports.
     unread: BTreeSet<String>,
     is_snapshot_empty: bool,
-    /// Whether the stored offset follows a complete snapshot of no table, and no row.
+    /// Whether the stored offset was written after a completed snapshot that matched no table, and before any row was
+    /// emitted.
     follows_empty_snapshot: bool,
     /// See [`Self::with_hidden_tables`].
     is_all_unread: bool,
@@ -45,8 +47,9 @@ pub struct FilterHistory {
 }
 
 impl FilterHistory {
-    /// `namespace` is `schema` or `database`. Marks the initial snapshot in `stored` as unfinished if it matched no table
-    /// and the filters have changed. Repeating it is safe, because the connector has not emitted any row.
+    /// Restores the history from the `stored` offset. `namespace` is `schema` or `database`. Marks the initial snapshot
+    /// in `stored` as unfinished if it matched no table and the filters have changed. Repeating that snapshot is safe,
+    /// because the connector has not emitted any row.
     pub fn restore(
         connector: &str,
         config: &ConfigMap,
@@ -69,7 +72,7 @@ impl FilterHistory {
         let entry = |key: &String| Some((key.clone(), config.get(key)?.trim().to_owned()));
         let mut current: BTreeMap<String, String> = keys.iter().flatten().filter_map(entry).collect();
         current.retain(|_, list| !list.is_empty());
-        // Without filters, every table is captured, so none can be added.
+        // Store nothing if there are no filters, because every table is then captured and no later change can add one.
         let json = serde_json::to_string(&current).ok();
         let json = json.filter(|json| !current.is_empty() && json.len() <= MAX_FILTER_BYTES);
 
@@ -92,7 +95,7 @@ impl FilterHistory {
         }
 
         history.is_snapshot_empty = was_empty;
-        // An unfinished snapshot continues with the current filters.
+        // Ignore the earlier filters if the snapshot is unfinished, because it continues with the current filters.
         if Progress::from_offset(stored).is_none() {
             history.earlier = earlier.and_then(|earlier| selections(&earlier, &keys));
             history.unread = field(stored, UNREAD).unwrap_or_default();
@@ -104,8 +107,9 @@ impl FilterHistory {
         history
     }
 
-    /// For a server that hides the tables on which the user has no privilege: after an empty snapshot, every table is
-    /// unread. The snapshot is not repeated, because that could skip the logged changes of a table that is merely new.
+    /// Treats every table as unread after an empty snapshot. Use this for a server that hides the tables on which the
+    /// user has no privilege. The snapshot is not repeated, because that could skip the logged changes of a table that
+    /// is merely new.
     #[must_use]
     pub fn with_hidden_tables(mut self) -> Self {
         self.is_all_unread = self.follows_empty_snapshot;
@@ -117,7 +121,7 @@ impl FilterHistory {
         self.is_all_unread || self.earlier.is_some() || !self.unread.is_empty()
     }
 
-    /// Keeps those of the captured tables that no snapshot has read. The caller passes the ones that have rows to
+    /// Returns the captured `tables` that no snapshot has read. The caller passes the non-empty ones to
     /// [`Requests::add_unread`].
     pub fn unread_tables(&self, tables: Vec<TableId>, settings: &CommonSettings) -> Vec<TableId> {
         let is_stored = |id: &TableId| self.unread.contains(&id.to_string());
@@ -141,7 +145,8 @@ impl FilterHistory {
         }
     }
 
-    /// Forgets the deferred tables that the stream has seen created. The others are reported once it has caught up.
+    /// Forgets the deferred tables whose creation appeared in the stream. The remaining ones are reported once the
+    /// stream has caught up.
     pub fn forget_new_tables(
         &mut self,
         requests: &mut Requests,
@@ -157,7 +162,7 @@ impl FilterHistory {
         }
     }
 
-    /// Keeps those of the unread tables whose existing rows the configuration asks for.
+    /// Returns the unread `tables` whose existing rows the configuration asks for.
     pub fn reportable(mut tables: Vec<TableId>, settings: &CommonSettings) -> Vec<TableId> {
         if !reports_unread(settings) {
             return Vec::new();
@@ -225,7 +230,7 @@ fn reports_unread(settings: &CommonSettings) -> bool {
     mode.when == SnapshotWhen::Initially && mode.streams && settings.auto_backfill.is_none()
 }
 
-/// A malformed field is ignored, because it serves only a report.
+/// Parses a JSON field of the offset. A malformed field is ignored, because it is used only for reporting.
 fn field<T: serde::de::DeserializeOwned>(offset: &OffsetMap, key: &str) -> Option<T> {
     match offset.get(key) {
         Some(OffsetValue::String(json)) => serde_json::from_str(json).ok(),

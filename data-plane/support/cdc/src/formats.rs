@@ -1,4 +1,5 @@
-//! Chooses between the tasks of the two formats, because the runtime creates a task before it has a configuration.
+//! Chooses between the Debezium-format task and the ordered-copy task at startup, because the runtime creates a task
+//! before it has a configuration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,7 @@ struct EitherFormat {
 }
 
 impl<R: Running> CaptureTask<R> {
-    /// Returns a task that runs this one, or another if it is started with `copy.ordered`.
+    /// Returns a task that runs `self`, or the task from `new_ordered` if it is started with `copy.ordered`.
     pub fn or_ordered(self, new_ordered: fn() -> Box<dyn SourceTask>) -> impl SourceTask {
         EitherFormat {
             task: Box::new(self),

@@ -88,7 +88,8 @@ fn put_class(out: &mut Vec<u8>, tag: u8, ancestry: &[Class]) -> Option<()> {
     Some(())
 }
 
-/// Java's modified UTF-8 differs from UTF-8 for NUL and outside the basic plane, so such text is not written.
+/// Appends a string, or returns `None` if it contains NUL or a character outside the basic plane, for which Java's
+/// modified UTF-8 differs from UTF-8.
 fn put_text(out: &mut Vec<u8>, text: &str) -> Option<()> {
     if text
         .chars()

@@ -32,7 +32,8 @@ pub(crate) enum Mask {
     Replace(Value),
     /// The hash, and the column's length, to which it is cut.
     Hash(Arc<Hash>, usize),
-    /// The field's schema after a rule has changed it. Converters reject a struct whose own schema differs from that.
+    /// The field's schema after a rule has changed it. Converters reject a struct value whose own schema differs from
+    /// its field's schema.
     Schema(SchemaRef),
 }
 
@@ -61,7 +62,8 @@ impl Rules {
                 rules.push((Patterns::parse(key, value.unwrap_or_default())?, rule));
             }
         }
-        // Debezium lets a propagation rule override a hash, which publishes the value that the user wanted to hide.
+        // Sort the propagation rules last. Debezium lets them override a hash, which publishes the value that the user
+        // wanted to hide.
         rules.sort_by_key(|(_, rule)| match rule {
             Rule::Truncate(_) => 0,
             Rule::Asterisks(_) => 1,
@@ -87,7 +89,8 @@ impl CommonSettings {
         Some(self.text_masks(table, column).next()?.signature())
     }
 
-    /// The column's mask, whatever its type. A truncation comes last, because it shows a part of the value.
+    /// Returns the column's mask, whatever the column's type. Truncation has the lowest precedence, because it shows a
+    /// part of the value.
     pub fn text_mask(&self, table: &TableId, column: &str) -> Option<TextMask> {
         self.text_masks(table, column)
             .min_by_key(|mask| matches!(mask, TextMask::Truncate(_)))
@@ -110,7 +113,7 @@ impl CommonSettings {
 #[derive(Clone, Debug)]
 pub enum TextMask {
     Truncate(usize),
-    /// Also replaces null.
+    /// Replaces the value, even a null, with this many asterisks.
     Asterisks(usize),
     /// The hash is not cut to the column's length, so distinct values stay distinct.
     Hash(Arc<Hash>),

@@ -48,7 +48,7 @@ pub struct Metrics {
     tags: BTreeMap<String, String>,
     /// A std mutex: locked a few times per batch, never across an await.
     state: Mutex<State>,
-    /// Separate from `state`, which every scrape clones.
+    /// The status. It has its own lock, because every scrape clones `state`.
     status: Mutex<Status>,
 }
 
@@ -73,7 +73,8 @@ struct Snapshot {
     ended: Option<Instant>,
     is_aborted: bool,
     progress: SnapshotProgress,
-    /// The name and the rows read of each table that was left when the snapshot last started or resumed.
+    /// The name and the number of rows read of each table that remained to be read when the snapshot last started or
+    /// resumed.
     tables: Vec<(String, u64)>,
 }
 
@@ -124,7 +125,7 @@ impl Metrics {
         state.events = events;
     }
 
-    /// Updates the lag from an event that may give no record. `None` means that the server has nothing more to send.
+    /// Updates the lag from an event that may produce no record. `None` means that the server has nothing more to send.
     pub fn set_log_time(&self, commit_ms: Option<i64>) {
         let behind = commit_ms.map_or(0, |time| towpath_clock::now_ms().saturating_sub(time).max(0));
         self.state().behind_ms = Some(behind);
@@ -345,7 +346,7 @@ impl SourceMetrics for Metrics {
     }
 }
 
-/// Debezium's value for a time before the first event.
+/// The value that Debezium reports for the time since the last event when there has been no event yet.
 const NO_EVENT: f64 = -1.0;
 
 fn millis_since(event: Option<Instant>) -> f64 {

@@ -139,7 +139,8 @@ pub fn check_shared_topics<'a>(
             "the truncation before an automatic backfill of one table removes the rows of all",
             "remove this key, or turn off `auto.backfill`",
         ),
-        // Without the key field, the user has declared the keys to be unique across the tables.
+        // Do not warn if the key field is disabled, because the user has thereby declared that keys are unique across
+        // the tables.
         Some(_) => return,
         None => (
             "rows with equal keys replace each other",

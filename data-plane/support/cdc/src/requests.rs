@@ -99,7 +99,8 @@ impl Collection {
         !has_condition && self.automatic != Some(Extent::OneRow)
     }
 
-    /// Quoting the name would not help, because Debezium stores it again without quotes.
+    /// Whether Debezium can parse the table's name. Quoting the name would not help, because Debezium stores it again
+    /// without quotes.
     fn has_name_that_debezium_parses(&self) -> bool {
         let is_special = |letter: char| letter.is_whitespace() || "\"'`".contains(letter);
         self.name
@@ -201,8 +202,8 @@ impl Requests {
         self.refresh();
     }
 
-    /// Like [`Self::add_unread`], for a new loss. A table stays unread after its gap was acknowledged or verified, so
-    /// another loss needs another occurrence.
+    /// Like [`Self::add_unread`], but reports a new loss. A table stays unread after its gap was acknowledged or
+    /// verified, so a further loss must be reported as a new occurrence of the gap.
     pub fn add_missed(&mut self, tables: &[TableId]) {
         self.unread.add_missed(tables);
         self.refresh();
@@ -215,7 +216,8 @@ impl Requests {
         }
     }
 
-    /// Notes that copies may have earlier records, so that they are wrong until the initial snapshot is complete.
+    /// Notes that the initial snapshot is being repeated. Copies may hold earlier records, so they are wrong until it
+    /// is complete.
     pub fn mark_snapshot_repeated(&mut self) {
         self.gaps.set_snapshot_repeated(true);
         self.refresh();
@@ -232,7 +234,7 @@ impl Requests {
         self.gaps.report_discontinuity(settings);
     }
 
-    /// Reports that the task has skipped the log after `position`, and that no truncate events make up for that.
+    /// Reports that the task has skipped the log after `position`, without truncate events to compensate.
     pub fn report_lost_changes(&mut self, position: String) {
         self.gaps.report_lost_changes(position);
     }
@@ -274,7 +276,7 @@ impl Requests {
     }
 
     fn to_reads(&self) -> Reads {
-        // In reverse, so that the read in progress replaces a later one of its table.
+        // Iterate in reverse, so that the read in progress replaces any later read of the same table.
         let queued = self.queue.iter().enumerate().rev();
         let queued = queued
             .filter(|(_, read)| !read.is_unmatched && read.automatic != Some(Extent::OneRow))

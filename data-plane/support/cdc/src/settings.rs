@@ -33,7 +33,8 @@ pub struct CommonSettings {
     pub on_event_failure: FailureMode,
     pub signals: SignalSettings,
     pub reselect: Option<Reselect>,
-    /// Set if the topics have earlier records: the position before an offset reset, or empty after another connector.
+    /// Set if the topics have earlier records. Holds the position before an offset reset, or is empty if another
+    /// connector wrote those records.
     pub previous_position: Option<towpath_connect::OffsetMap>,
     pub(crate) notifications: NotificationSettings,
     /// The value of `guardrail.collections.max`, and whether exceeding it fails the task.
@@ -93,7 +94,7 @@ pub enum TableOrder {
 }
 
 impl CommonSettings {
-    /// `namespace` is `schema` or `database`: the first word of the keys that select namespaces.
+    /// Reads the settings. `namespace` is `schema` or `database`: the first word of the keys that select namespaces.
     ///
     /// # Errors
     /// If a value is invalid, or needs the Java connector.

@@ -34,7 +34,7 @@ pub struct SignalSettings {
 
 impl SignalSettings {
     pub(crate) fn read<F>(values: &Values<'_, F>) -> Result<Self, SettingError> {
-        // Nothing can write to `in-process` in Kafka Connect either, so it only gets a warning.
+        // Accept `in-process` with only a warning, because nothing can write to that channel in Kafka Connect either.
         let known = ["source", "file", "kafka", "in-process"];
         let [source, file, kafka, _] = channels(values, CHANNELS, known, "`source`, `kafka` and `file`")?;
         let tables = values.list("signal.data.collection").iter();
@@ -273,7 +273,7 @@ impl Scope {
         if let Some(filter) = &self.additional_condition {
             filters.extend(names.iter().map(|name| (name.clone(), filter.clone())));
         }
-        // The first condition that matches a table applies.
+        // Iterate in reverse, so that the first condition that matches a table takes precedence.
         for condition in self.additional_conditions.iter().rev() {
             let found = matching(&condition.data_collection, names).into_iter();
             filters.extend(found.map(|name| (name.clone(), condition.filter.clone())));

@@ -21,7 +21,7 @@ pub enum Marker {
 impl Marker {
     fn value(self) -> Value {
         Value::String(ByteString::from_static(match self {
-            // The schema's default says `false`.
+            // Use null, which stands for the schema's default of `false`.
             Self::Streamed => return Value::Null,
             Self::Snapshot => "true",
             Self::First => "first",
@@ -42,7 +42,8 @@ pub struct SourceBlock {
 }
 
 impl SourceBlock {
-    /// `connector` is Debezium's name for the database, and `fields` are the fields that follow the common ones.
+    /// Creates the block. `connector` is Debezium's name for the database, and `fields` are the fields that follow the
+    /// common ones.
     ///
     /// # Errors
     /// If `fields` repeats a name.
@@ -98,7 +99,8 @@ impl SourceBlock {
         self.connector
     }
 
-    /// The values of the common fields. Append the database's own, and pass them to [`Self::finish`].
+    /// Returns the values of the common fields. Append the database's own values, and pass them all to
+    /// [`Self::finish`].
     #[inline]
     pub fn begin(&self, database: ByteString, time_us: i64, marker: Marker, sequence: Value) -> Vec<Value> {
         let mut values = Vec::with_capacity(self.schema.fields().len());

@@ -18,7 +18,8 @@ use crate::{Batch, CommonSettings, Emitter, Heartbeats, Metrics, Notifier, Sourc
 
 /// How long a skipped change degrades the connector. Afterwards, it is a notice until the task restarts.
 const RECENT_SKIP: Duration = Duration::from_secs(10);
-/// Replaces `RECENT_SKIP` once skips recur within this time, so that sporadic ones do not make the verdict flap.
+/// Replaces `RECENT_SKIP` once skips recur within this time, so that sporadic skips do not make the connector's health
+/// flap.
 const RECURRING_SKIP: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
@@ -31,7 +32,7 @@ pub struct CommonState {
     version: OffsetValue,
     heartbeats: Option<Heartbeats>,
     signal_topic: Option<SignalTopic>,
-    /// Whether the task has been past its initial snapshot and its first check of the tables.
+    /// Whether the task has completed its initial snapshot and its first check of the tables.
     is_settled: bool,
     /// The number of changes and rows that were skipped.
     skipped: u64,
@@ -42,7 +43,7 @@ pub struct CommonState {
 }
 
 impl CommonState {
-    /// `plugin` is the connector's name in Debezium's metrics.
+    /// Creates the state. `plugin` is the connector's name in Debezium's metrics.
     pub fn new(settings: &CommonSettings, source: &SourceBlock, plugin: &str) -> Result<Self> {
         let metrics = Metrics::new(plugin, &settings.naming.prefix, &settings.metric_tags);
         Ok(Self {
@@ -87,7 +88,8 @@ impl CommonState {
         self.signal_topic = Some(SignalTopic::open(topic, signals.poll_interval, &**logs, position).await?);
         self.requests.note_topic_opened();
 
-        // The previous task may have ended between storing the offset and committing it to the consumer group.
+        // Commit the stored position, because the previous task may have ended before committing it to the consumer
+        // group.
         if let Some(stored) = stored {
             self.commit_signals(stored);
         }
@@ -107,7 +109,7 @@ impl CommonState {
         self.requests.poll_file(settings).await;
     }
 
-    /// Lets the signal topic's consumer group follow an offset that is durably stored.
+    /// Commits the signal topic position in a durably stored offset to the topic's consumer group.
     pub fn commit_signals(&self, offset: &OffsetMap) {
         if let Some(topic) = &self.signal_topic
             && let Some(position) = portable_topic_position(offset)
@@ -180,9 +182,10 @@ impl CommonState {
 
     /// Publishes the progress of the automatic backfills. Call it when the task starts, and after each read.
     ///
-    /// `is_checked` means that `auto.backfill` is off, or has examined everything that preceded the stream's start. Until
-    /// then, and until the initial snapshot is complete, a snapshot without tables is reported. `kcctl replicate --wait`
-    /// relies on there being no gap between the task's start, the snapshot and the backfills that follow it.
+    /// `is_checked` means that `auto.backfill` is off, or has examined everything that preceded the stream's start.
+    /// Until then, and until the initial snapshot is complete, a snapshot without tables is reported as in progress.
+    /// `kcctl replicate --wait` relies on there being no gap between the task's start, the snapshot and the backfills
+    /// that follow it.
     pub fn report_reads(&mut self, is_in_snapshot: bool, is_checked: bool) {
         self.is_settled = !is_in_snapshot && (self.is_settled || is_checked);
         let unknown = (!self.is_settled).then(SnapshotProgress::default);
@@ -202,7 +205,8 @@ impl CommonState {
             .end_blocking(outcome, &mut self.notifier, &self.metrics)
     }
 
-    /// Publishes the counts and notifications of a read, and passes its outcome on. `time_us` is the last event's.
+    /// Publishes the counts and notifications of a read, and returns its outcome. `time_us` is the time of the last
+    /// event.
     pub fn end_read(
         &mut self,
         outcome: Result<()>,

@@ -20,7 +20,8 @@ pub(crate) struct Reads {
     pub(crate) withheld: BTreeMap<String, String>,
 }
 
-/// A source's status. A read ends only when its poll does, because the position of its last row is unknown until then.
+/// A source's status. A table's read counts as ended only when the poll ends, because the position of its last row is
+/// unknown until then.
 #[derive(Debug, Default)]
 pub(crate) struct Status {
     /// `None` unless `auto.backfill` has listed the tables.
@@ -43,7 +44,7 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    /// `events` counts everything that was read from the log.
+    /// Records progress in the log. `events` is the total number of events that have been read from it.
     pub(crate) fn note_log(&mut self, events: u64, commit_ms: i64) {
         self.is_log_idle = std::mem::replace(&mut self.log_events, events) == events;
         if !self.is_log_idle && commit_ms > 0 {

@@ -99,7 +99,7 @@ impl Unit {
     /// saturates.
     #[inline]
     pub fn timestamp(self, days: i64, micros: i64) -> Option<Value> {
-        // The product can be out of range although the sum is not.
+        // Compute in `i128`, because the product can overflow `i64` although the sum does not.
         let total = |per_day: i64, of_day: i64| {
             i64::try_from(i128::from(days) * i128::from(per_day) + i128::from(of_day)).ok()
         };

@@ -24,8 +24,8 @@ impl QueryTimeout {
         }
     }
 
-    /// Returns the limit for the server to enforce, or zero for none. It is shorter than the client's, whose expiry could
-    /// also mean a lost connection.
+    /// Returns the timeout for the server to enforce, or zero for none. It is shorter than the client's timeout,
+    /// because the client cannot tell a slow query from a lost connection.
     pub fn for_statements(&self) -> Duration {
         self.limit / 5 * 4
     }

@@ -44,7 +44,8 @@ pub struct Findings {
     available: Option<Vec<Available>>,
 }
 
-/// What a connector's last validation has found: values for keys, the codes of its messages, and a copy's preparation.
+/// The results of a connector's last validation: suggested values for keys, the codes of its messages, and a copy's
+/// preparation.
 #[derive(Debug, Default)]
 pub struct Recommended {
     values: Mutex<Vec<(String, Vec<String>)>>,
@@ -150,7 +151,8 @@ impl Findings {
         }
     }
 
-    /// Recommends the tables that a copy omits, for the checks of a pipeline, which have the same limit.
+    /// Recommends the tables that a copy omits, for use by a pipeline's checks. The list has the same limit as that of
+    /// the captured tables.
     pub fn recommend_omitted<'a>(
         &mut self,
         tables: impl Iterator<Item = &'a TableId>,
@@ -181,7 +183,8 @@ impl Findings {
             .unwrap_or_else(PoisonError::into_inner) = self.preparation.map(|boxed| *boxed);
 
         for SettingError { key, .. } in &self.errors {
-            // The keys of masks and driver properties are not in the definition.
+            // Add a result for a key that has none, because the keys of masks and driver properties are not in the
+            // definition.
             if !results.iter().any(|result| result.name == *key) {
                 results.push(KeyResult {
                     name: key.clone(),
@@ -194,8 +197,9 @@ impl Findings {
         self.warnings
     }
 
-    /// Logs the errors and the warnings, all as warnings. Returns the findings about tables, with which the task starts.
-    /// The others can be outdated once the task has prepared the server, so [`CheckSchedule`] reads them again.
+    /// Logs the errors and the warnings, all as warnings. Returns only the findings about tables, with which the task
+    /// starts. The other findings can be outdated once the task has prepared the server, so [`CheckSchedule`] checks
+    /// them again.
     pub fn log(mut self) -> ServerFindings {
         self.running
             .retain(|finding| finding.kind != FindingKind::Setting);
@@ -211,7 +215,7 @@ impl Findings {
     }
 }
 
-/// The key of a hash mask ends with its salt, which is a secret.
+/// Removes the salt, which is a secret, from the end of a hash mask's key.
 fn without_salt(key: &str) -> &str {
     key.split(".with.salt.").next().unwrap_or(key)
 }

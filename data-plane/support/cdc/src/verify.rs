@@ -17,7 +17,8 @@ pub use self::repairs::{Repaired, Repairs};
 use crate::requests::ChunkReader;
 use crate::{Column, Layout, Row, Table, TableId};
 
-/// The most rows that a query of a scan asks for. For all but the narrowest rows, their size is the lower limit.
+/// The most rows that one query of a scan asks for. Unless the rows are very narrow, their total size limits the query
+/// first.
 pub const MAX_SCAN_ROWS: usize = 10_000;
 /// The rows that a scan's first query asks for, before their size is known.
 pub const FIRST_SCAN_ROWS: usize = 1024;

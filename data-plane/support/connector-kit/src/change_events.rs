@@ -107,7 +107,7 @@ pub fn is_placeholder(value: &Value) -> bool {
         Value::Map(map) => map.len() == 1 && map.get(UNCHANGED).is_some_and(is_placeholder),
         Value::Array(elements) => match &elements[..] {
             [only] => is_placeholder(only) || only.as_str() == Some(UNCHANGED_UUID),
-            // An array of integers or dates has the placeholder's bytes.
+            // In an array of integers or dates, the placeholder's bytes are the elements.
             numbers => {
                 let bytes = UNCHANGED.bytes().map(|byte| Some(i64::from(byte)));
                 numbers.iter().map(Value::as_integer).eq(bytes)

@@ -1,5 +1,5 @@
-//! One spelling for the values that MySQL's snapshots and its binlog write differently. A verification applies it
-//! to both sides of a comparison, but never to keys.
+//! Normalizes the values that MySQL's snapshots and its binlog write differently. A verification normalizes both sides
+//! of a comparison, but never keys.
 
 use std::ops::Range;
 use std::str::Chars;
@@ -7,7 +7,8 @@ use std::str::Chars;
 use serde_json::value::RawValue;
 use towpath_connect::{Decimal, Value};
 
-/// The doubles that Java writes without an exponent. Changes have all exact digits of the others.
+/// The range of doubles that Java writes without an exponent. Change events write all other doubles with all of their
+/// exact digits.
 const PLAIN_DOUBLES: Range<f64> = 1e-3..1e7;
 /// 2^64. JSON has exact integers below it.
 const INTEGER_LIMIT: f64 = 18_446_744_073_709_551_616.0;
@@ -19,7 +20,8 @@ pub fn normalize(logical_type: Option<&str>, value: &Value) -> Option<Value> {
         Some("io.debezium.data.Json") => Some(Value::string(compact_json(text))),
         Some("io.debezium.time.ZonedTimestamp") => trim_timestamp(text),
         Some(_) => None,
-        // MariaDB's `JSON` has its logical type only in changes. Targets and schemaless records have no logical types.
+        // Without a logical type, recognize JSON and timestamps by their text. MariaDB's `JSON` has its logical type
+        // only in change events, and targets and schemaless records have none.
         None => match text.trim_ascii_start().as_bytes() {
             [b'{' | b'[', ..] => {
                 let is_json = serde_json::from_str::<&RawValue>(text).is_ok();
@@ -73,7 +75,8 @@ fn trim_fraction(time: &str) -> Option<&str> {
         .then(|| time.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// Converts JSON from the server's notation to that of changes, which has no white space outside of strings.
+/// Converts JSON from the server's notation to the notation of change events, which has no white space outside of
+/// strings.
 fn compact_json(text: &str) -> String {
     let mut compact = String::with_capacity(text.len());
     let mut rest = text;
@@ -95,7 +98,8 @@ fn compact_json(text: &str) -> String {
     }
 }
 
-/// Appends the string whose opening quote has been read. Changes have upper-case escapes, and shorter times.
+/// Appends the string whose opening quote has been read, in the notation of change events: with upper-case escapes and
+/// shorter times.
 fn append_string(compact: &mut String, letters: &mut Chars<'_>) {
     compact.push('"');
     let start = compact.len();

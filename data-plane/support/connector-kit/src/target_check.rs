@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 use towpath_connect::error::Chain;
 use towpath_connect::{Finding, FindingKind, Severity};
 
-/// The interval between checks. Three checks fit into the 15 seconds for which an incomplete copy may be healthy.
+/// The interval between checks. Three checks fit into the 15 seconds for which an incomplete copy may still be reported
+/// as healthy.
 const INTERVAL: Duration = Duration::from_secs(3);
-/// The number of consecutive failures that is reported. A single one may be an idle connection that the server closed.
+/// The number of consecutive failures after which the failure is reported. A single failure may be only an idle
+/// connection that the server closed.
 const REPORTED_FAILURES: u32 = 2;
 
 #[derive(Debug)]

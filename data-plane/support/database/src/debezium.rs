@@ -9,7 +9,7 @@ use crate::iam::{Account, IamLogin};
 use crate::properties::{Properties, PropertyError};
 use crate::tls::TlsMode;
 
-/// Later prefixes take precedence.
+/// The key prefixes. Later prefixes take precedence.
 const PREFIXES: [&str; 2] = ["database.", "driver."];
 const DEFAULT_QUERY_TIMEOUT_MS: u64 = 600_000;
 
@@ -44,7 +44,8 @@ pub fn required<'a>(properties: &'a Properties, name: &str) -> Result<&'a str, S
     value.ok_or_else(|| SettingError::new(&format!("database.{name}"), "is required"))
 }
 
-/// Reads the RDS IAM login, if there is one, and makes `tls_mode` suitable for it. `tls_property` sets that mode.
+/// Reads the RDS IAM login, if there is one, and adjusts `tls_mode` for it. `tls_property` is the name of the property
+/// that sets the TLS mode.
 pub fn iam_login(
     properties: &mut Properties,
     hosts: &[(&str, u16)],

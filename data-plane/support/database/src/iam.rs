@@ -14,7 +14,7 @@ pub use towpath_token_logins::LoginError as TokenError;
 /// The pauses after rejected tokens. They are short, because a validation waits for them too.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
 const PLUGINS: &str = "wrapperPlugins";
-/// The properties that turn the login on, each with the value that does so.
+/// The properties that enable IAM authentication, each with the value that enables it.
 const SWITCHES: [(&str, &str); 3] = [
     (PLUGINS, "iam"),
     ("credentialType", "AWS-IAM"),
@@ -72,7 +72,7 @@ impl IamLogin {
                 "lists plugins that need the Java connector; keep only `iam`",
             ));
         }
-        // Ignoring the profile would log in with another identity.
+        // Reject `awsProfile`, because ignoring it would log in with another identity.
         if take("awsProfile").is_some() {
             return Err(PropertyError::new(
                 "awsProfile",
@@ -89,7 +89,8 @@ impl IamLogin {
         let host = signed_host.as_deref().unwrap_or(host);
         let port = signed_port.map_or(Ok(port), |text| text.parse::<u16>());
         let port = port.map_err(|_| PropertyError::new("iamDefaultPort", "must be a port number"))?;
-        // The server that receives a token could use it at the endpoint that it is signed for.
+        // Check the signed endpoint against the allowlist too, because the server that receives a token could use it at
+        // that endpoint.
         hosts::check(Some(host), Some(port)).map_err(|error| PropertyError::new("iamHost", error))?;
 
         let identity = Identity::new(settings, host).map_err(|error| match error {
@@ -106,7 +107,8 @@ impl IamLogin {
         }))
     }
 
-    /// Returns a mode that never sends a token unencrypted. `property` sets the `configured` mode.
+    /// Returns a TLS mode that never sends a token unencrypted. `property` is the name of the property that set the
+    /// `configured` mode.
     pub fn tls_mode(configured: TlsMode, property: &'static str) -> Result<TlsMode, PropertyError> {
         match configured {
             TlsMode::Off => Err(PropertyError::new(

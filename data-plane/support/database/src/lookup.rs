@@ -34,7 +34,7 @@ mod tests {
             .err()
             .unwrap();
         let words = cause.to_string();
-        // Without a network, the resolver reports a transient failure instead.
+        // Accept a transient failure too, which the resolver reports if there is no network.
         let is_transient = TRANSIENT_LOOKUP_ERRORS
             .iter()
             .any(|passing| words.contains(passing));

@@ -50,7 +50,8 @@ pub async fn connect(address: SocketAddr, has_keepalive: bool) -> io::Result<Tcp
             .with_interval(KEEPALIVE_INTERVAL)
             .with_retries(KEEPALIVE_PROBES);
         SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
-        // Keepalive probes only an idle connection. An unacknowledged query would be retransmitted for 15 minutes.
+        // Set a TCP user timeout too, because keepalive probes only an idle connection, and an unacknowledged query
+        // would be retransmitted for 15 minutes.
         #[cfg(target_os = "linux")]
         SockRef::from(&socket)
             .set_tcp_user_timeout(Some(TCP_KEEPALIVE + KEEPALIVE_INTERVAL * KEEPALIVE_PROBES))?;
@@ -71,7 +72,7 @@ pub async fn handshake(
             .into_ssl(host_name)
     });
 
-    // Without the buffer, OpenSSL makes two system calls for each record.
+    // Buffer the socket, because OpenSSL would otherwise make two system calls for each TLS record.
     let socket = BufReader::with_capacity(READ_BYTES, socket);
     let mut stream = session
         .and_then(|session| SslStream::new(session, socket))
@@ -103,7 +104,8 @@ pub async fn fill(
     if stream.read_buf(buffer).await? == 0 {
         return Ok(0);
     }
-    // TLS returns one record for each read. The end of the stream or an error recurs on the next call.
+    // Keep reading while data is ready, because each read returns only one TLS record. The end of the stream or an
+    // error can be ignored here, because it recurs on the next call.
     poll_fn(|context| {
         while buffer.len() < buffer.capacity()
             && matches!(pin!(stream.read_buf(buffer)).poll(context), Poll::Ready(Ok(1..)))

@@ -238,7 +238,8 @@ impl Material {
 /// Reads the files that the settings name and builds a client. The caller turns host name verification on or off for
 /// each connection.
 pub async fn connector(settings: &TlsSettings) -> Result<SslConnector, PropertyError> {
-    // Building a client parses the system's CA bundle, although it is then replaced, and that costs far more than a login.
+    // Reuse one connector for all clients without certificates or verification. Building a connector costs far more
+    // than a login, because it parses the system's CA bundle even though the bundle is then replaced.
     static ANONYMOUS: OnceLock<SslConnector> = OnceLock::new();
     let material = material(settings).await?;
     let is_anonymous = !settings.mode.verifies() && material.roots.is_empty() && material.identity.is_none();

@@ -36,7 +36,7 @@ impl Proxy {
         check_host(server.host_key, &url)?;
         let proxy = reqwest::Proxy::all(url).map_err(|_| server.invalid_address())?;
         Ok(builder.proxy(match &server.credentials {
-            // `basic_auth` would percent-decode the user and the password.
+            // Set the header directly, because `basic_auth` would percent-decode the user and the password.
             Some(credentials) => proxy.custom_http_auth(credentials.basic_header()),
             None => proxy,
         }))

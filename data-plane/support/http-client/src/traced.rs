@@ -14,8 +14,8 @@ pub struct RequestTrace<'a> {
     pub resend_count: u32,
 }
 
-/// Sends a request. With a `trace`, the request gets a span, which ends when the response headers arrive, and the
-/// span's trace headers, unless it already has a `traceparent`.
+/// Sends a request. With a `trace`, the request gets a span that ends when the response headers arrive. The span's
+/// trace headers are added too, unless the request already has a `traceparent`.
 ///
 /// # Errors
 /// If the request gets no response.
@@ -61,7 +61,7 @@ fn start_span(request: &Request, trace: RequestTrace<'_>) -> Box<dyn ClientSpan>
         span.set_number("server.port", port.into());
     }
 
-    // The path and query can contain a secret or record data.
+    // Record only the origin, because the path and query can contain a secret or record data.
     let origin = url.origin().ascii_serialization();
     span.set_text("url.full", &format!("{origin}/REDACTED"));
     if trace.resend_count > 0 {

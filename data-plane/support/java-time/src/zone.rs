@@ -144,15 +144,15 @@ fn lookup_time(moment: Moment) -> Option<NaiveDateTime> {
     within_zone_table(DateTime::from_timestamp(moment.seconds(), 0)?.naive_utc())
 }
 
-/// chrono-tz has no DST transitions after 2099, while Java applies a zone's last rules forever. Moves a later time to a
-/// year in which March to December have the same weekdays, and therefore the same transitions.
+/// Moves a time after 2099 to an earlier year in which March to December have the same weekdays, and therefore the same
+/// DST transitions. chrono-tz has no transitions after 2099, while Java applies a zone's last rules forever.
 fn within_zone_table(time: NaiveDateTime) -> Option<NaiveDateTime> {
     if time.year() < 2100 {
         return Some(time);
     }
     let march = |year| NaiveDate::from_ymd_opt(year, 3, 1);
     let own = march(time.year())?;
-    // Morocco's rules differ from year to year until 2087.
+    // Use only years from 2089 on, because Morocco's rules differ from year to year until 2087.
     let mut candidates = (2089..2100).filter_map(march);
     let equivalent = candidates.find(|other| other.weekday() == own.weekday())?;
     Some(time - (own - equivalent))

@@ -14,8 +14,8 @@ use towpath_connect::Value;
 
 /// The maximum nesting depth of arrays and objects.
 const MAX_DEPTH: usize = 1000;
-/// The maximum number of values that missing fields and defaults may add to a document, which take 160 MB. Without a
-/// limit, a few malicious bytes could expand to any size.
+/// The maximum number of values that missing fields and defaults may add to a document. That many values take 160 MB.
+/// Without a limit, a few malicious bytes could expand to any size.
 const MAX_ADDED_VALUES: usize = 4_000_000;
 /// The maximum length of a number literal.
 const MAX_NUMBER_BYTES: usize = 1000;

@@ -17,7 +17,7 @@ pub(crate) fn append_string(out: &mut Text, text: &str, ends: Ends) {
 }
 
 fn append_escaped(out: &mut Text, text: &str, ends: Ends) {
-    // Growing by doubling would leave a long record with much unused memory.
+    // Reserve the space up front, because growing by doubling would leave a long record with much unused memory.
     out.reserve(text.len() + text.len() / 16);
     let escape = |out: &mut Text, index: usize| match SHORT_ESCAPES.get(usize::from(text.as_bytes()[index])) {
         Some(&letter) if letter != 0 => {
@@ -30,7 +30,7 @@ fn append_escaped(out: &mut Text, text: &str, ends: Ends) {
         .expect("a run ends at the start of a character");
 }
 
-/// The letter of each two-character escape by the byte that it stands for, or 0. A lookup is faster than a `match`,
+/// Maps each byte to the letter of its two-character escape, or to 0 if it has none. A lookup is faster than a `match`,
 /// whose jumps are hard to predict.
 const SHORT_ESCAPES: [u8; 128] = {
     let mut letters = [0; 128];

@@ -1,4 +1,5 @@
-//! Writes the names of a struct's fields. Each schema caches them, because they can be most of a record's JSON.
+//! Writes the names of a struct's fields. Each schema caches the encoded names, because names can make up most of a
+//! record's JSON.
 
 use towpath_connect::data::Field;
 use towpath_connect::data::schema::JsonField;
@@ -24,7 +25,8 @@ pub(crate) fn prepare(field: &Field) -> JsonField {
     prepared
 }
 
-/// Appends a prepared name, with its comma unless it is the first. Returns false if it could not be prepared.
+/// Appends a prepared field name, which includes a leading comma unless it is the first field. Returns false if the
+/// name could not be prepared.
 #[inline(always)]
 pub(crate) fn append(out: &mut Text, prepared: &JsonField) -> bool {
     out.push_start(&prepared.name, prepared.name_length.into());

@@ -54,7 +54,7 @@ fn skip_and_return<T>(cursor: &mut Cursor<'_>, kind: Kind, value: T) -> Read<T> 
     Ok(value)
 }
 
-/// Converts a number with `nearest`, but keeps the sign of the literal that converters write for negative zero.
+/// Converts a number with `nearest`, except that `-0.0`, which converters write for negative zero, keeps its sign.
 fn float<'a, F: From<f32>>(number: Number<'a>, nearest: impl FnOnce(Number<'a>) -> F) -> F {
     if number.text() == "-0.0" {
         F::from(-0.0)
@@ -63,7 +63,7 @@ fn float<'a, F: From<f32>>(number: Number<'a>, nearest: impl FnOnce(Number<'a>) 
     }
 }
 
-/// Reads the strings that converters write for the floats that JSON lacks. Any other value is 0.
+/// Reads NaN or an infinity from the string that converters write for it. Any other value is read as 0.
 fn non_finite(cursor: &mut Cursor<'_>, kind: Kind) -> Read<f32> {
     if kind != Kind::String {
         return skip_and_return(cursor, kind, 0.0);

@@ -7,7 +7,7 @@ const HIGHS: u64 = u64::from_ne_bytes([0x80; 8]);
 const WORD: usize = size_of::<u64>();
 /// The width of a vector register.
 const BLOCK: usize = 16;
-/// The number of bytes that long strings are scanned and copied by.
+/// The number of bytes of a long string that are scanned and copied in one step.
 pub(crate) const STRIDE: usize = 2 * BLOCK;
 
 /// Which bytes need escaping, and so end a run of bytes that can be copied unchanged.

@@ -43,8 +43,8 @@ impl Text {
         }
     }
 
-    /// Appends `bytes`, but lets `replace` handle each byte that ends a run. It gets that byte's index, appends the
-    /// replacement, and returns how many bytes it has replaced, or `None` to fail.
+    /// Appends `bytes`, but lets `replace` handle each byte that ends a run. `replace` gets that byte's index, appends
+    /// the replacement, and returns how many bytes it has replaced, or `None` to fail.
     #[inline(always)]
     pub(crate) fn push_replacing(
         &mut self,
@@ -52,8 +52,8 @@ impl Text {
         ends: Ends,
         mut replace: impl FnMut(&mut Self, usize) -> Option<usize>,
     ) -> Option<()> {
-        // The strides are fixed, so that the processor can scan the next one while it copies this one. A window has
-        // twice their length, which lets every copy have one size.
+        // Advance by a fixed stride, so that the processor can scan the next stride while it copies this one. The
+        // window is two strides long, so that every copy can have the same size.
         let mut stride = 0;
         let mut written = 0;
         while let Some(window) = bytes[stride..].first_chunk::<{ 2 * STRIDE }>() {
@@ -85,7 +85,8 @@ impl Text {
         }
     }
 
-    /// Appends the first `length` bytes of `block`. Copying all of it needs no call to `memcpy`.
+    /// Appends the first `length` bytes of `block`. It copies the whole block and then truncates, because a fixed-size
+    /// copy needs no call to `memcpy`.
     #[inline(always)]
     pub(crate) fn push_start<const N: usize>(&mut self, block: &[u8; N], length: usize) {
         let end = self.bytes.len() + length;
@@ -103,7 +104,7 @@ impl Text {
         }
     }
 
-    /// Appends `N` to `2 * N` bytes as two pieces that may overlap. Returns false if there are fewer.
+    /// Appends `N` to `2 * N` bytes as two pieces that may overlap. Returns false if there are fewer than `N` bytes.
     #[inline(always)]
     fn push_ends<const N: usize>(&mut self, bytes: &[u8]) -> bool {
         let (Some(first), Some(last)) = (bytes.first_chunk::<N>(), bytes.last_chunk::<N>()) else {

@@ -27,7 +27,7 @@ fn append_unicode(out: &mut Text, text: &str) -> Option<usize> {
     Some(text.len() - rest.len())
 }
 
-/// The byte that a two-character escape stands for by its letter, or 0.
+/// Maps the letter of a two-character escape to the byte that it stands for. Other entries are 0.
 const UNESCAPED: [u8; 256] = {
     let mut bytes = [0; 256];
     bytes[b'"' as usize] = b'"';

@@ -327,13 +327,14 @@ impl Writer<'_> {
         let is_jackson = self.format.notation == Notation::Jackson;
 
         for (index, ((field, prepared), value)) in kept.enumerate() {
-            // A prepared name has the comma of its position among all fields.
+            // Do not use the prepared name if a field is skipped, because whether it has a comma depends on its
+            // position among all fields.
             if skip.is_some() || !member_name::append(self.out, prepared) {
                 self.comma(index);
                 self.string(&field.name);
                 self.out.push_byte(b':');
             }
-            // The most common fields bypass the checks in `value`, which has the same result for them.
+            // Write the most common fields directly. The checks in `value` would give the same result for them.
             match (value, prepared.plain) {
                 (Value::String(text), Some(Type::String)) if is_jackson => self.out.string(text),
                 (Value::Int32(n), Some(Type::Int32)) => self.out.integer(i64::from(*n)),

@@ -11,7 +11,7 @@ pub(crate) const KEY_FILE: &str = "sasl.oauthbearer.assertion.private.key.file";
 const ALGORITHM: &str = "sasl.oauthbearer.assertion.algorithm";
 const TEMPLATE_FILE: &str = "sasl.oauthbearer.assertion.template.file";
 
-/// The recipe for an assertion. The files are read each time, so they can be rotated.
+/// The settings from which an assertion is built. The files are read for each assertion, so they can be rotated.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Assertion {
     algorithm: String,

@@ -25,7 +25,7 @@ type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, LoginError>> + Send 
 
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// Defaults to the region in the service's host name, and then to the worker's region.
+    /// The AWS region. Defaults to the region in the service's host name, and then to the worker's region.
     pub region: Option<String>,
     pub access_key_id: Option<String>,
     pub secret_access_key: Option<Password>,
@@ -79,7 +79,7 @@ impl Identity {
         environment: Context,
     ) -> Result<Self, IdentityError> {
         let region = settings.region.clone().or_else(|| region_in(host));
-        // The region becomes part of the host name of STS.
+        // Validate the region, because it becomes part of the STS host name.
         let is_label = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
         if !region.as_deref().is_none_or(is_label) {
             return Err(IdentityError::Region);

@@ -19,7 +19,8 @@ use crate::{LoginError, Source, Token};
 
 /// How long a login is kept after its last use, so that short-lived clients share a token too.
 const IDLE_TIME: Duration = Duration::from_secs(60);
-/// The longest sleep. Expiry is a wall-clock time, which can jump, for example after a suspension.
+/// The maximum time that the refresh thread sleeps. Expiry is a wall-clock time, which can jump, for example after the
+/// machine is suspended.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const MIN_REFRESH_INTERVAL_MS: i64 = 1000;
 const FIRST_RETRY: Duration = Duration::from_millis(250);
@@ -139,8 +140,8 @@ impl Tokens {
         timeout(FETCH_TIMEOUT, fetched).await.ok();
     }
 
-    /// Returns the reason if clients have, or just had, no valid token because of a transient failure. A rejected login
-    /// is then not a configuration error.
+    /// Returns the reason if a transient failure has left clients without a valid token, now or just before. In that
+    /// case a rejected login is not a configuration error.
     pub fn outage(&self) -> Option<String> {
         let state = lock(&self.state);
         match (&state.error, state.current()) {
@@ -194,7 +195,8 @@ impl Tokens {
 
             let now_ms = towpath_clock::now_ms();
             let wait_ms = match &outcome {
-                // Brokers ask for a re-authentication after about 90% of the token's lifetime.
+                // Refresh after 80% of the token's lifetime, because brokers ask for a re-authentication after about
+                // 90%.
                 Ok(token) => {
                     backoff.reset();
                     ((token.expires_at_ms - now_ms) / 5 * 4).max(MIN_REFRESH_INTERVAL_MS)
@@ -209,7 +211,7 @@ impl Tokens {
     fn retire_if_idle(self: &Arc<Self>) -> bool {
         let mut logins = lock(&LOGINS);
         let mut state = lock(&self.state);
-        // `LOGINS` and the thread hold one reference each.
+        // The login is in use if it has more than two references: `LOGINS` and the refresh thread hold one each.
         if Arc::strong_count(self) > 2 {
             state.used_at = Instant::now();
         }

@@ -140,7 +140,7 @@ impl Endpoint {
         self.form.push((name.to_owned(), value));
     }
 
-    /// Loads the stores. The error is an option's name and the text that follows it.
+    /// Loads the stores. The error holds an option's name and the message that follows the name.
     fn tls(&self) -> Result<Tls, (String, String)> {
         let verification = match self.tls.get(HOST_NAME_CHECK) {
             Some(algorithm) if algorithm.is_empty() => Verification::WithoutHostName,
@@ -160,7 +160,8 @@ impl Endpoint {
 
     pub(crate) async fn fetch(&self) -> Result<Token, LoginError> {
         let url = Url::parse(&self.url).expect("the text came from a URL");
-        // The stores were valid when the login was read, so they are probably being rotated.
+        // Treat a failure to load the stores as transient. They were valid when the login was read, so they are
+        // probably being rotated.
         let tls = self
             .tls()
             .map_err(|(name, rest)| LoginError::transient(format!("the option `{name}` {rest}")))?;

@@ -73,7 +73,8 @@ pub(crate) async fn fetch(environment: &Context) -> Result<Token, LoginError> {
     Ok(Token::new(parts.map(jwt::encode).join("."), expiry * 1000))
 }
 
-/// Returns the source of plain access tokens if the file, by default the worker's, is federated or impersonated.
+/// Returns a source of plain access tokens if the credentials file is federated or impersonated. `path` defaults to the
+/// worker's credentials file.
 pub(crate) fn read_exchanged(
     path: Option<&str>,
     environment: &Context,
@@ -147,7 +148,7 @@ impl Account {
         Ok(account)
     }
 
-    /// Also returns the response that had the first token.
+    /// Returns the access token after all impersonations, and the response that contained the first token.
     async fn access_token(&self, environment: &Context, now_ms: i64) -> Result<(Token, Json), LoginError> {
         let (url, response) = self.credentials.request_token(environment).await?;
         let response: Json = serde_json::from_slice(&response).unwrap_or_default();
@@ -164,7 +165,7 @@ impl Account {
 }
 
 impl Credentials {
-    /// Returns the URL that was asked, and its response.
+    /// Requests the first access token. Returns the requested URL and its response.
     async fn request_token(&self, environment: &Context) -> Result<(Url, Vec<u8>), LoginError> {
         match self {
             Self::External(file, subject) => subject.exchange(file, environment).await,

@@ -26,7 +26,8 @@ const RETRIEVERS: [&str; 4] = [
     "FileJwtRetriever",
 ];
 
-/// An unknown handler or retriever class is replaced by Kafka's, with a warning, if the settings are complete for that.
+/// Reads a login's token source. An unknown handler or retriever class is replaced by Kafka's own, with a warning, if
+/// the settings are sufficient for Kafka's class.
 pub(crate) fn read(options: &mut Options<'_>) -> Result<Source, Finding> {
     let source = source(options);
     let retrievers = format!("one of `{}`", RETRIEVERS.join("`, `"));
@@ -118,7 +119,8 @@ fn client_secret(
     endpoint.basic = Some((encode(id), encode(secret)));
     endpoint.push("grant_type", Value::text("client_credentials"));
 
-    // Kafka puts the scope into the form as it is, so it may be encoded already, or append fields such as `&audience=`.
+    // Parse the scope as form data. Kafka puts it into the form unchanged, so it may already be encoded, or may append
+    // fields such as `&audience=`.
     let fields = scope.map(|scope| format!("scope={}", encode(scope)));
     for (name, value) in form_urlencoded::parse(fields.unwrap_or_default().as_bytes()) {
         endpoint.push(&name, Value::text(&value));

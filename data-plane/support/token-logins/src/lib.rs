@@ -73,7 +73,8 @@ pub struct LoginError {
 
 impl TokenLogin {
     /// Reads the login of a client whose `sasl.mechanism` is OAUTHBEARER or [`AWS_MSK_IAM`], and returns it with
-    /// warnings about what it ignores. `get` looks up the client's settings, and must return `None` for empty values.
+    /// warnings about the settings that it ignores. `get` looks up the client's settings, and must return `None` for
+    /// empty values.
     ///
     /// # Errors
     /// If a setting is missing or invalid, or asks for something that is not supported.
@@ -102,7 +103,7 @@ impl TokenLogin {
     /// credentials are federated or impersonated.
     ///
     /// # Errors
-    /// If they are, but are incomplete or not supported.
+    /// If the credentials are federated or impersonated, but are incomplete or not supported.
     pub fn google_exchange(path: Option<&str>) -> Result<Option<Self>, LoginError> {
         let source = google::read_exchanged(path, &Context::new().with_env(OsEnv))?;
         let extensions = Vec::new();

@@ -25,8 +25,9 @@ pub(crate) struct Msk {
     prefers_broker_region: bool,
 }
 
-/// Which credentials a login uses. Like the Java library, it falls back to the default chain if its profile or role is
-/// unusable. The first choice is final, because brokers reject a re-authentication as another principal.
+/// Which credentials a login uses. Like the Java library, a login falls back to the default chain if its profile or
+/// role is unusable. Once chosen, the identity never changes, because brokers reject a re-authentication as another
+/// principal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Identity {
     #[default]

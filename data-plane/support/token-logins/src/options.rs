@@ -74,7 +74,8 @@ impl<'a> Options<'a> {
         self.setting(key)?.rsplit('.').next()
     }
 
-    /// Returns a setting, after checking it against the list in the system property `list`, if `KAFKA_OPTS` has that.
+    /// Returns a setting. If `KAFKA_OPTS` has the system property named `list`, the setting must be one of that
+    /// property's values.
     pub(crate) fn listed(&self, key: &'static str, list: &str) -> Result<Option<&'a str>, Finding> {
         let java = JavaOptions::parse(&self.environment.env_var("KAFKA_OPTS").unwrap_or_default());
         match self.setting(key) {
@@ -117,7 +118,7 @@ impl<'a> Options<'a> {
         let mut extensions = Vec::new();
         for (name, value) in self.jaas.options_with(prefix) {
             let option = format!("{prefix}{name}");
-            // RFC 7628, section 3.1.
+            // Validate the extension as RFC 7628, section 3.1 specifies.
             let is_name =
                 !["", "auth"].contains(&name) && name.bytes().all(|byte| byte.is_ascii_alphabetic());
             let is_value = |byte: u8| byte.is_ascii_graphic() || b" \t\r\n".contains(&byte);

@@ -31,7 +31,8 @@ pub(crate) fn cloud_client(url: &Url) -> Result<Client, LoginError> {
     client(&tls, &proxy, [CONNECT_TIMEOUT, READ_TIMEOUT])
 }
 
-/// Names a service in a message. The rest of its URL may contain a secret.
+/// Returns the origin of a service's URL, for messages. The rest of the URL is omitted, because it may contain a
+/// secret.
 pub(crate) fn origin(url: &Url) -> String {
     url.origin().ascii_serialization()
 }
@@ -54,8 +55,8 @@ pub(crate) fn failure(url: &Url, error: TokenError) -> LoginError {
     }
 }
 
-/// Describes an error response. Only 400, 401 and 403 reject the credentials: a proxy in front of a restarting service
-/// can send any other status, including 404.
+/// Describes an error response. Only 400, 401 and 403 mean that the credentials were rejected, because a proxy in front
+/// of a restarting service can send any other status, including 404.
 pub(crate) fn rejection(url: &Url, status: StatusCode, code: Option<&str>) -> LoginError {
     let code = code.map(|code| format!(" ({code})")).unwrap_or_default();
     LoginError::new(

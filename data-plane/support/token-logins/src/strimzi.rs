@@ -81,7 +81,8 @@ fn missing(names: &str) -> Finding {
     Finding::new(JAAS, format!("must have the option {names}"))
 }
 
-/// As in Strimzi, a variable such as `OAUTH_CLIENT_ID` or `oauth.client.id` takes precedence over the JAAS option.
+/// Returns an option's value, even if it is empty. As in Strimzi, an environment variable such as `OAUTH_CLIENT_ID` or
+/// `oauth.client.id` takes precedence over the JAAS option.
 fn value_or_empty(options: &mut Options<'_>, name: &str) -> Option<String> {
     let option = options.option_or_empty(name).map(str::to_owned);
     let variables = [name.to_ascii_uppercase().replace('.', "_"), name.to_owned()];
@@ -117,7 +118,7 @@ fn flag(options: &mut Options<'_>, name: &str) -> Result<Option<bool>, Finding> 
     }
 }
 
-/// A number that is not positive counts as unset.
+/// Parses an option as a number of seconds. A number that is not positive counts as unset.
 fn seconds(options: &mut Options<'_>, name: &str) -> Result<Option<u32>, Finding> {
     let number = value(options, name).map(|value| value.parse::<i32>()).transpose();
     let number = number.map_err(|_| Finding::option(name, "must be a number of seconds"))?;

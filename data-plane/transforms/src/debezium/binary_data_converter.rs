@@ -23,7 +23,8 @@ struct BinaryDataConverter {
 pub(super) fn plugins() -> [Plugin; 2] {
     let plugin = |factory| Plugin {
         class: "io.debezium.converters.BinaryDataConverter",
-        // As a separate plugin class, this name would make the short name of Kafka's `ByteArrayConverter` ambiguous.
+        // This name is only an alias, because a separate plugin class would make the short name of Kafka's
+        // `ByteArrayConverter` ambiguous.
         aliases: &["io.debezium.converters.ByteArrayConverter"],
         version: env!("CARGO_PKG_VERSION"),
         config_def,

@@ -27,8 +27,8 @@ const SCHEMA_NAME_ADJUSTMENT: &str = "schema.name.adjustment.mode";
 const CACHE_SIZE: &str = "logical.table.cache.size";
 const NEW_CACHE_SIZE: &str = "logical.destination.cache.size";
 const PURPOSE: &str = "Updating schema";
-/// The minimum size of the route cache. With fewer cached routes than interleaved tables, nearly every record would get
-/// a new schema.
+/// The minimum size of the route cache. If the cache held fewer routes than there are interleaved tables, nearly every
+/// record would get a new schema.
 const LEAST_ROUTES: usize = 2048;
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct ByLogicalTableRouter {
     /// The key field to add. If `None`, only the name of the key schema changes.
     table_field: Option<TableField>,
     adjustment: Adjustment,
-    /// Whether null columns become their defaults, as before Debezium 3.5.
+    /// Whether nulls are replaced with their column's default, as before Debezium 3.5.
     replaces_nulls: bool,
     /// The maximum number of cached routes.
     limit: usize,

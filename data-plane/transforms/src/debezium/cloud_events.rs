@@ -1,5 +1,6 @@
 //! CloudEventsConverter writes change events as CloudEvents in the structured content mode, and reads them back. JSON
-//! is handled by JsonConverter, and Avro by whichever Avro converter the registry's key selects.
+//! is handled by JsonConverter. Avro is handled by Apicurio's or Confluent's converter, depending on which registry URL
+//! is configured.
 
 mod attributes;
 mod avro;

@@ -18,9 +18,10 @@ const UNCHANGED: &str = "header.unchanged.name";
 
 #[derive(Debug)]
 pub(super) struct ExtractChangedRecordState {
-    /// The name and schema of the header for changed columns, then of that for unchanged ones.
+    /// The name and schema of two headers: the one that lists changed columns, then the one that lists unchanged
+    /// columns.
     headers: [Option<(Arc<str>, SchemaRef)>; 2],
-    /// Whether events without both rows get no headers, as before Debezium 3.1.
+    /// Whether events that lack the `before` or `after` row get no headers, as before Debezium 3.1.
     needs_both_rows: bool,
     /// Whether a null equals its column's default, as before Debezium 3.0.8.
     replaces_nulls: bool,
@@ -66,7 +67,8 @@ impl ExtractChangedRecordState {
         })
     }
 
-    /// Returns the names of the changed and of the unchanged columns, each only if it has a header.
+    /// Returns the names of the changed columns and of the unchanged columns. A list stays empty if its header is not
+    /// configured.
     fn compare(&mut self, before: &Struct, after: &Struct) -> Result<[Vec<Value>; 2]> {
         let names = self.names.get_or_make(after.schema(), |schema| {
             Ok(schema

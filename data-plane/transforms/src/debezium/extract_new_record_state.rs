@@ -144,7 +144,7 @@ impl Transform for ExtractNewRecordState {
         let before = std::mem::take(&mut values[plan.before.index]);
         let is_deleted = after.is_null();
         if is_deleted && before.is_null() {
-            // A truncate event has no row.
+            // Drop an event that has no row, such as a truncate event.
             return Ok(None);
         }
 

@@ -29,7 +29,7 @@ pub(super) struct HeaderToValue {
     removes_headers: bool,
     /// Whether new fields follow the order of `headers`, as before Debezium 3.1, instead of that of the record's headers.
     uses_configured_order: bool,
-    /// Whether a missing parent struct is created. Before Debezium 3.5, its field is skipped.
+    /// Whether a missing parent struct is created. Before Debezium 3.5, a field whose parent is missing is skipped.
     creates_parents: bool,
     plans: Vec<(Vec<Source>, SchemaCache<Arc<Plan>>)>,
     /// The current record's matching headers and their values. The buffers are reused between records.

@@ -12,7 +12,7 @@ type ExpandError = String;
 
 /// Parses a payload as a JSON object.
 pub(super) fn read(text: &str) -> Result<Json, ExpandError> {
-    // Debezium does not expand top-level arrays either.
+    // Reject anything but an object, because Debezium does not expand top-level arrays either.
     if !text.starts_with('{') {
         return Err("it is not a JSON object".to_owned());
     }

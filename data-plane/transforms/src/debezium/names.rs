@@ -23,7 +23,7 @@ fn check(key: &str, value: &ConfigValue) -> Result<(), String> {
     ))
 }
 
-/// Returns the names of a key that [`key`] defines.
+/// Returns the names listed in a setting that was defined with [`key`].
 pub(super) fn list<'p>(parsed: &'p ParsedConfig, key: &str) -> impl Iterator<Item = &'p str> + use<'p> {
     let names = parsed.list(key).iter().map(String::as_str);
     names.filter(|name| !name.is_empty())

@@ -80,7 +80,7 @@ impl PartitionRouting {
             let (schema, value) = field(parent, last)?;
             Some(self.function.hash(schema, value))
         });
-        // The second step maps `i32::MAX` to 0, as Debezium does.
+        // The `% i32::MAX` maps `i32::MAX` to 0, as Debezium does.
         Some((hashes.reduce(i32::wrapping_add)? & i32::MAX) % i32::MAX % self.partitions)
     }
 }

@@ -24,7 +24,7 @@ impl Answering {
             Some(Step::DropResource(_)) => "the source database",
             _ => "Kafka",
         };
-        // The secrets are masked only while this value lives.
+        // Keep `resolved` alive, because its secrets are masked only until it is dropped.
         let resolved = match self
             .environment
             .resolved(&config_map(question.config.take().unwrap_or_default()))
@@ -101,8 +101,8 @@ impl Answering {
     }
 }
 
-/// Whether the connector's admin client creates its topics. If not, the override policy has not checked that client, or
-/// it may reach another cluster's topics of the same names.
+/// Whether the connector's admin client creates its topics. If not, that client is unsafe to use: the override policy
+/// has not checked it, or it may reach topics with the same names in another cluster.
 fn admin_creates_topics(config: &ConfigMap, worker: &ConfigMap) -> bool {
     let brokers = |client: &str| {
         config
@@ -114,7 +114,8 @@ fn admin_creates_topics(config: &ConfigMap, worker: &ConfigMap) -> bool {
     creates_topics && brokers("admin") == brokers("producer")
 }
 
-/// Whether the connector has left a resource to its owner. An error of the operating system does not mean that.
+/// Whether the error means that the connector has left a resource alone because someone else owns it. An error from the
+/// operating system never means that.
 fn is_not_owned(error: &ConnectorError) -> bool {
     let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
     cause.is_some_and(|cause| {

@@ -29,7 +29,7 @@ pub(super) fn set(change: &v1::SetLogLevel) -> Answer {
         return error(404, format!("invalid log level '{}'.", change.level));
     };
 
-    // An empty name, which only gRPC can send, would be a prefix of every logger.
+    // Reject an empty name, which only gRPC can send, because it would be a prefix of every logger.
     if change.logger.is_empty() {
         return error(
             404,

@@ -37,7 +37,8 @@ impl Answering {
 fn capture(meter: &TaskMeter, question: &v1::CheckPositions) -> Option<v1::CaptureStatus> {
     let metrics = meter.source_metrics()?;
     let status = metrics.capture_status()?;
-    // The plugin counts from its own start, but an epoch outlasts automatic restarts.
+    // Add the records read before the plugin's last start. The plugin counts from its own start, but an epoch spans
+    // automatic restarts.
     let in_epoch = |position: u64| meter.read_before_start() + position;
     let table = |table: CapturedTable| v1::CapturedTable {
         name: table.name,

@@ -70,7 +70,8 @@ impl Answering {
                 .await?;
         }
         if question.with_all_partitions {
-            // The last stable offset can precede a transaction that has just been committed.
+            // Read uncommitted offsets, because the last stable offset can still precede a transaction that has just
+            // been committed.
             group
                 .owner
                 .overrides
@@ -144,7 +145,7 @@ fn wire_topic(saved: SavedTopic) -> v1::SavedTopic {
     }
 }
 
-/// Awaits an answer that takes Kafka requests.
+/// Awaits an answer that requires requests to Kafka, until the deadline.
 async fn within(deadline: Duration, answer: impl Future<Output = Result<Answer, LagError>>) -> Answer {
     match tokio::time::timeout(deadline, answer).await {
         Ok(Ok(answer)) => answer,

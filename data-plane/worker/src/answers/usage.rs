@@ -158,8 +158,8 @@ fn task(activity: &UnitActivity, before: Counters, now: Counters, seconds: f64) 
     }
 }
 
-/// Divides the cores of each process among its tasks. The memory of a shared process is not divided, because it would
-/// stay behind if a task moved.
+/// Divides the cores of each process among its tasks. The memory of a shared process is not divided, because moving a
+/// task would not free it.
 fn divide(processes: &[(&Process, f64)], tasks: &mut [Task]) {
     let has_own_host = |task: &Task| {
         let mut hosts = processes.iter();

@@ -22,14 +22,15 @@ use super::records::sample::{SAMPLE_TOPICS, SampleRequest};
 use super::{Answering, error, rejection};
 use crate::session::config_map;
 
-/// Short enough that the response reaches a client with the default timeout of 90 seconds.
+/// The timeout for sampling records. It is short enough that the response reaches a client with the default timeout of
+/// 90 seconds.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Answering {
     pub(super) async fn validate(&self, mut question: v1::ValidateConfig, timeout: Duration) -> Answer {
         let began = Instant::now();
         let checks_target = question.check_target.is_some();
-        // A plugin's validation takes only a configuration.
+        // Move the check's options into the settings, because a plugin's validation takes only a configuration.
         question.move_check_to_settings();
 
         let mut raw = config_map(question.config.unwrap_or_default());
@@ -83,7 +84,7 @@ impl Answering {
                 .extend(topics::check(&self.environment, &resolved.config, &list, remaining).await);
         }
 
-        // A sink's server is identified only when a repair needs that.
+        // Connect only for a valid source. A sink's server is identified only when a repair needs its identity.
         let may_connect = validation.infos.error_count == 0 && validation.kind == PluginKind::Source;
         let claims = self.claims(&resolved.config, may_connect).await;
 
@@ -122,7 +123,8 @@ impl Answering {
     }
 }
 
-/// Also removes the preparation from the recommended values, where it would double the size of a large answer.
+/// Takes the source's preparation from the validation. Also removes its copy from the recommended values, where it
+/// would double the size of a large answer.
 fn take_preparation(validation: &mut Validation) -> Option<SourcePreparation> {
     let preparation = validation.preparation.take()?;
 

@@ -1,4 +1,5 @@
-//! Handles requests about a verification that runs on this worker, and any verification's requests to its tasks.
+//! Handles requests about a verification that runs on this worker, and the requests that any verification sends to this
+//! worker's tasks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Exports the MBeans that Java plugins register, and their equivalents of native tasks. Debezium's MBeans get the names
-//! and labels that its public dashboards query.
+//! Exports the MBeans that Java plugins register, and the equivalent metrics of native tasks. Debezium's MBeans get the
+//! names and labels that its public dashboards query.
 
 use std::collections::BTreeMap;
 

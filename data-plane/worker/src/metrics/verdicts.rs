@@ -1,4 +1,5 @@
-//! The verdicts that the leader sends to a worker with `status.failed.after.ms`. They affect only the metrics.
+//! The health verdicts that the leader sends to a worker that sets `status.failed.after.ms`. They affect only the
+//! metrics.
 
 use std::borrow::Cow;
 use std::collections::HashSet;

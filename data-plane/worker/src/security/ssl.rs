@@ -161,8 +161,8 @@ impl SslKeys {
         )
     }
 
-    /// Returns the entries of the list in `key` that rustls supports, or none if the key is not set. Skipping the other
-    /// entries is safe, because it only allows less.
+    /// Returns the entries of the list in `key` that rustls supports, or none if the key is not set. Skipping the
+    /// unsupported entries is safe, because that only narrows what is allowed.
     fn chosen<T: Copy>(&self, key: &str, known: &[(String, T)]) -> Result<Vec<T>, SettingError> {
         let Some(list) = self.get(key) else {
             return Ok(Vec::new());

@@ -1,4 +1,5 @@
-//! Sends the reports of this worker's ordered sinks to the leader, and passes the relayed ones to its sources.
+//! Sends the reports of this worker's ordered sinks to the leader, and passes the reports that the leader relays to
+//! this worker's sources.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,9 +19,10 @@ use super::health::safe_text;
 
 /// The minimum time between two batches of reports. It is short because reports pace the loads.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
-/// Large reports are sent less often, so that they take at most 250 kB a second.
+/// The rate limit for reports, 250 kB a second. Large reports are sent less often to stay within it.
 const BYTES_PER_MS: u64 = 250;
-/// The maximum total size of the reasons and fixes in a report. Further tables are sent without theirs.
+/// The maximum total size of the reasons and fixes in a report. Tables beyond the limit are sent without their reason
+/// and fix.
 const MAX_TEXT_BYTES: usize = 512 << 10;
 /// Once a report has this many bytes of load requests, it takes no further requests.
 const MAX_REQUEST_BYTES: usize = 256 << 10;
@@ -55,7 +57,7 @@ impl CopyRelay {
         self.exchange.end_session();
     }
 
-    /// Waits until reports may have changed, and returns the messages for those that have. Cancel safe.
+    /// Waits until reports may have changed, and returns the messages for the changed reports. Cancel safe.
     pub(super) async fn next(&mut self) -> Vec<FromWorker> {
         match self.ready_at {
             Some(ready_at) if ready_at <= Instant::now() => {}
@@ -175,7 +177,8 @@ fn encode_tables(tables: &[TableReport]) -> v1::ReportedTables {
     v1::ReportedTables { tables }
 }
 
-/// Hides wanted loads until earlier ones have been served. Omitting only the request would restart a load.
+/// Hides the wanted loads beyond `MAX_REQUEST_BYTES` until earlier ones have been served. The table's whole load status
+/// is hidden, because omitting only its request would restart the load.
 fn postpone_excess_requests(tables: &mut [v1::ReportedTable]) {
     let mut bytes = 0;
     for table in tables.iter_mut().filter(|table| table.load() == Load::Wanted) {

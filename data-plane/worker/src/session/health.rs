@@ -30,7 +30,7 @@ pub(crate) struct HealthReporter {
     diagnostics: Arc<Diagnostics>,
     /// When the findings are collected next. `None` if the leader takes no reports.
     due_at: Option<Instant>,
-    /// The last report of each unit. It outlasts a session, so that a new leader gets the same `since_ms`.
+    /// The last report of each unit. It is kept across sessions, so that a new leader gets the same `since_ms`.
     units: HashMap<UnitId, Reported>,
 }
 
@@ -53,7 +53,8 @@ impl Reported {
         self.findings.len() != findings.len() || self.findings.iter().zip(findings).any(differs)
     }
 
-    /// Returns when the problem was first collected. A notice that turns into a problem, or back, is a new one.
+    /// Returns when the finding's problem was first collected. A finding that changes from a notice to a problem, or
+    /// back, counts as new.
     fn since_ms(&self, finding: &UnitFinding) -> Option<i64> {
         let is_notice = |finding: &UnitFinding| finding.severity == Severity::Notice;
         let same = self.findings.iter().filter(|(old, _)| {
@@ -141,7 +142,8 @@ fn encode(unit: &UnitId, reported: &Reported) -> v1::UnitHealth {
         tasks: Vec::new(),
         since_ms: Some(*since_ms),
     };
-    // Masking another connector's secret would reveal it to the owner of this one.
+    // Mask only this connector's secrets, because masking another connector's secret would reveal it to this
+    // connector's owner.
     let scope = SecretScope::connector(unit.connector_name().as_str());
     v1::UnitHealth {
         unit: Some(unit.into()),
@@ -150,7 +152,8 @@ fn encode(unit: &UnitId, reported: &Reported) -> v1::UnitHealth {
     }
 }
 
-/// Invariant 8: masks before it truncates, because a part of a secret would not be recognized.
+/// Masks the secrets in `text`, and then truncates it. Invariant 8: masking comes first, because a truncated secret
+/// would not be recognized.
 pub(super) fn safe_text(text: &str) -> String {
     truncated(&masked(text)).to_owned()
 }

@@ -9,7 +9,8 @@ use towpath_runtime::limits::{Limits, MemoryPressure, RecordsAndBytes, Share, Us
 use towpath_wire::v1;
 use towpath_wire::v1::worker_message::Message as FromWorker;
 
-/// Each report may be answered with new shares, so shares follow the demand within two of these intervals.
+/// The interval between usage reports. Each report may be answered with new shares, so shares follow the demand within
+/// two intervals.
 const USAGE_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Finds the leader by asking all control plane nodes at once, so that a node that does not respond delays nothing.
 //!
-//! To ask a node is to open a session stream, which only the leader accepts. Nothing is sent on it, so asking has no
-//! effect on an existing session.
+//! The worker asks a node by opening a session stream, which only the leader accepts. Nothing is sent on that stream,
+//! so asking has no effect on an existing session.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(crate) struct Nodes {
 pub(super) struct Search {
     attempts: FuturesUnordered<Attempt>,
     asked: BTreeSet<String>,
-    /// When the current round ends, unless its caller has seen that already.
+    /// When the current round ends. `None` once the caller has seen it end.
     round_end: Option<Instant>,
 }
 
@@ -58,8 +58,9 @@ impl Nodes {
         is_new
     }
 
-    /// Asks each node that is not still being asked, and waits up to `period` for a leader. Returns the errors of that
-    /// period otherwise. A slower node's answer counts in a later round. A cancelled round resumes with the next call.
+    /// Asks each node that has no request pending, and waits up to `period` for a leader. If none answers, returns the
+    /// errors from that period. A slower node's answer counts in a later round. A cancelled round resumes with the next
+    /// call.
     pub(super) async fn ask_all(
         &mut self,
         search: &mut Search,
@@ -110,7 +111,8 @@ impl Nodes {
         loop {
             match self.ask_all(search, MAX_RECONNECT_IN_LEASE).await {
                 Ok(leader) if leader.term > term => return leader,
-                // The leader is only slow, so add little to its load.
+                // The current leader is only slow, so wait the maximum delay before asking it again, to add little to
+                // its load.
                 Ok(leader) => search.ask(&self.dialer, &leader.endpoint, MAX_RECONNECT),
                 Err(_) => {}
             }

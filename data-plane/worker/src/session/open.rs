@@ -81,7 +81,7 @@ impl Leader {
     /// Sends the registration and waits for its answer.
     pub(super) async fn register(&mut self, register: v1::Register) -> Result<v1::Registered, SessionError> {
         let registration = async {
-            // If the leader has closed the stream already, its reason follows.
+            // Ignore a send error. If the leader has already closed the stream, the next receive returns its reason.
             let _closed = send(&self.outgoing, FromWorker::Register(register)).await;
             let mut answer = self.receive().await?;
 

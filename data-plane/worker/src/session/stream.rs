@@ -170,7 +170,7 @@ impl Stream {
                 ))),
                 None => Ok(()),
             };
-            // If the task has stopped waiting, it will commit again.
+            // Ignore a send error, because a task that has stopped waiting will commit again.
             let _gone = waiter.send(result);
         }
     }

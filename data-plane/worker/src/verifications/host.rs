@@ -113,7 +113,7 @@ impl Connector {
         })
     }
 
-    /// Returns `None` for a hosted plugin, which has no reader.
+    /// Returns the plugin's constructor, or `None` for a hosted plugin, which has no reader.
     fn native_constructor(&self) -> Result<Option<Constructor>> {
         let plugin = self.environment.plugins.set.connector(&self.resolved.config)?;
         Ok((!plugin.is_hosted()).then_some(plugin.constructor))
@@ -135,7 +135,8 @@ impl WorkerHost {
             scratch: ScratchRegistry::default(),
             group: OnceLock::new(),
         };
-        // Rows must be converted as the task converts them.
+        // Apply the record format stored in the source's offsets, because rows must be converted as the task converts
+        // them.
         if let Some(partition) = format_partition(&host.source.environment, &host.source.resolved.config)
             && let Some(offset) = host.source_offset(&partition)?
             && let Some(version) = version_in_offset(&offset).filter(|version| !is_default(version))
@@ -279,8 +280,9 @@ impl Host for WorkerHost {
         Ok(self.sink.is_some() && self.group()?.subscribes_to(topic))
     }
 
-    /// Reads the control plane's offset. For an exactly-once source that is a copy, which is never ahead of Kafka's,
-    /// and which each requested commit updates. Reading the offsets topic instead would wait for all open transactions.
+    /// Reads the source's offset from the control plane. For an exactly-once source, that is a copy of the offset in
+    /// Kafka. The copy is never ahead, and each requested commit updates it. Reading the offsets topic instead would
+    /// wait for all open transactions.
     fn source_offset(&self, partition: &OffsetMap) -> Result<Option<OffsetMap>> {
         let source = &self.source;
         let read = read_from_store(&source.environment, &source.name);

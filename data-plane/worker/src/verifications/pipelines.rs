@@ -87,7 +87,7 @@ impl SinkDecoder {
         )
     }
 
-    /// Reads with the converters that a source writes with.
+    /// Creates a decoder that reads records with the converters that the source writes them with.
     pub(super) fn for_source(source: &Connector) -> Result<Self> {
         let mut plugins = native_only(&source.environment.plugins);
         plugins.worker = Arc::new(reading_as_written(&plugins.worker));
@@ -113,7 +113,8 @@ impl Decoder for SinkDecoder {
         let decoded = &mut self.decoded;
         let caller = &self.caller;
         caller.call(|| {
-            // Only converters have lookups, and they run first, so no transform sees the record twice.
+            // Repeating the whole pipeline after a lookup is safe. Only converters have lookups, and they run first, so
+            // no transform sees the record twice.
             while let Err(failure) = pipeline.process(record, decoded) {
                 let Some(lookup) = pipeline.lookup(&failure, std::iter::empty()) else {
                     return Err(to_error(failure));
@@ -169,7 +170,7 @@ fn not_native<T>() -> Result<T> {
 
 fn to_error(failure: Failure) -> ConnectorError {
     let kind = match failure.error.kind() {
-        // `errors.tolerance` skips both kinds of error.
+        // Treat both kinds as data errors, because `errors.tolerance` skips both.
         ErrorKind::Data | ErrorKind::External => ErrorKind::Data,
         kind @ (ErrorKind::Retriable | ErrorKind::Config | ErrorKind::Bug) => kind,
     };

@@ -34,7 +34,8 @@ impl TopicReader for SourceTopics {
         mark: Mark,
     ) -> Result<TopicPartitionOffsets, ClientError> {
         let offsets = self.reader.offsets(partitions, mark)?;
-        // The ends may include the source's open transaction, which no consumer gets past until it is committed.
+        // Request a commit, because the end offsets may include the source's open transaction, which no consumer gets
+        // past until it is committed.
         if matches!(mark, Mark::End) && self.environment.exactly_once().is_some() {
             self.verification.request_commit(Side::Source);
         }

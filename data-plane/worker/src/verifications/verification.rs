@@ -86,7 +86,7 @@ impl Verification {
             ..v1::VerificationResult::default()
         });
 
-        // A call that a cancellation interrupts returns an error.
+        // Report a failure after a cancellation as that cancellation, because an interrupted call returns an error.
         if let Some(reason) = self.cancel_reason.get()
             && [FAILED, CANCELLED].contains(&result.state.as_str())
         {
@@ -100,7 +100,7 @@ impl Verification {
         self.ended.cancel();
     }
 
-    /// Has no effect on a verification that has ended.
+    /// Cancels the verification, unless it has already ended.
     pub(super) fn cancel(&self, reason: &'static str) {
         self.cancel_reason.get_or_init(|| reason);
         self.progress.cancel();
@@ -110,7 +110,8 @@ impl Verification {
         self.lock().polled_at.elapsed()
     }
 
-    /// Returns the result so far without its details, and takes no request. At the end, it has the state of each table.
+    /// Returns the result so far without its details, and leaves pending requests in place. Once the verification has
+    /// ended, the summary includes the state of each table.
     pub(super) fn summary(&self) -> v1::VerifyAnswer {
         self.answer(|result| {
             let ended = result.tables.iter().filter(|table| table.state != "RUNNING");
@@ -167,8 +168,8 @@ impl Verification {
         }
     }
 
-    /// Offers a repair to the next polls, until one has its outcome or the future is dropped. It replaces a repair that
-    /// is still in progress.
+    /// Includes a repair in the answers to the next polls, until a poll brings its outcome or the future is dropped. It
+    /// replaces any repair that is still in progress.
     pub(super) async fn repair(&self, repair: Repair) -> Result<()> {
         let (answer, outcome) = oneshot::channel();
         {

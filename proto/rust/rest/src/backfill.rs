@@ -72,7 +72,7 @@ impl BackfillRequest {
 fn add_signal(offset: &mut Map<String, Value>, signal: Value) -> Result<(), &'static str> {
     let stored = offset.get(SIGNALS).and_then(Value::as_str).unwrap_or("[]");
     let mut signals: Vec<Value> = serde_json::from_str(stored).map_err(|_| reasons::INVALID_SIGNALS)?;
-    // An interrupted request is repeated, and may already have stored its signal.
+    // Do not add the same signal twice. An interrupted request is repeated, and may already have stored its signal.
     if signals.last() != Some(&signal) {
         signals.push(signal);
     }
@@ -94,7 +94,7 @@ pub fn retain_current<T>(
     server: impl Fn(&T) -> Option<&str>,
 ) {
     let prefix = config.get("topic.prefix");
-    // Only the worker can resolve a `${...}` reference.
+    // Keep a single offset if the prefix is a `${...}` reference, because only the worker can resolve it.
     if offsets.len() > 1 || prefix.is_some_and(|prefix| !prefix.contains("${")) {
         offsets.retain(|entry| server(entry) == prefix.map(str::trim));
     }

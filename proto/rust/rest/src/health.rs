@@ -111,7 +111,7 @@ impl From<v1::ConnectorHealth> for ConnectorHealth {
     fn from(health: v1::ConnectorHealth) -> Self {
         let verdict = match health.verdict() {
             v1::Verdict::Healthy => Verdict::Healthy,
-            // A value of a later release must not read as healthy.
+            // Treat an unknown value from a later release as degraded, so that it does not read as healthy.
             v1::Verdict::Degraded | v1::Verdict::Unspecified => Verdict::Degraded,
             v1::Verdict::Failing => Verdict::Failing,
         };

@@ -1,4 +1,5 @@
-//! Converts the checks of a pipeline's two ends between wire and domain types, and applies [`legacy_check`] to messages.
+//! Converts the checks of a pipeline's source and target between wire and domain types, and applies [`legacy_check`] to
+//! messages.
 
 use towpath_types::ConnectorConfig;
 use towpath_types::copy::check::{

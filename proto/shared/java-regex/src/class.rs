@@ -39,7 +39,7 @@ pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Syn
                 out.push('\\');
                 out.push(c);
             }
-            // `&&` has no effect before the first member of the class.
+            // Drop a leading `&&`, which has no effect before the first member of the class.
             '&' if source.eat('&') => out.push_str(if is_empty { "" } else { "&&" }),
             '&' => out.push_str("\\&"),
             // The regex engine would read `[:` as the start of a named class, even if escaped, so a one-character

@@ -1,4 +1,4 @@
-//! The regex engine's own syntax, which the HTTP sink and kcctl had up to release 688b69c.
+//! The *former* syntax: the regex engine's own, which the HTTP sink and kcctl used up to release 688b69c.
 
 use fancy_regex::Regex;
 
@@ -14,8 +14,8 @@ pub(crate) const LAZY: &str = "write lazy quantifiers such as `*?` if `(?U)` was
 pub(crate) const NAMED_CLASS: &str = "write ranges such as `a-zA-Z` for classes such as `[:alpha:]`";
 pub(crate) const SET_OPERATOR: &str = "write `&&[^…]` for `--` and `~~`";
 
-/// Returns the edits that restore the meaning which a pattern has in the syntax of Rust's `fancy-regex`. There are none
-/// if it means the same in Java's syntax, or is valid in only one of them.
+/// Returns the edits that make a pattern mean in Java's syntax what it meant in the syntax of Rust's `fancy-regex`. The
+/// list is empty if the pattern means the same in both, or is valid in only one of them.
 pub fn edits_for_former_meaning(text: &str) -> Vec<&'static str> {
     match translate::translate(text) {
         Ok(translation) if Regex::new(text).is_ok() => translation.edits.into_iter().collect(),
@@ -23,7 +23,8 @@ pub fn edits_for_former_meaning(text: &str) -> Vec<&'static str> {
     }
 }
 
-/// Like [`build`], but a pattern that is invalid in Java is read in the former syntax. An error is always Java's.
+/// Like [`build`], but a pattern that is invalid in Java is read in the former syntax. If that fails too, returns the
+/// error for Java's syntax.
 pub(crate) fn build_lenient(
     text: &str,
     prefix: &str,
@@ -31,7 +32,8 @@ pub(crate) fn build_lenient(
     backtrack_limit: usize,
 ) -> Result<Regex, PatternError> {
     build(text, prefix, suffix, backtrack_limit).or_else(|error| {
-        // A named character is valid in Java and only unsupported here. The engine would read something else.
+        // Do not fall back for a named character (`\N{…}`). It is valid in Java and only unsupported here, and the
+        // former syntax would give it another meaning.
         if text.contains(r"\N{") {
             return Err(error);
         }

@@ -60,7 +60,7 @@ const MONTH: Field = Field {
     ],
     ..Field::numeric("month", 1, 12)
 };
-/// Sunday is both 0 and 7.
+/// The weekday field, in which Sunday is both 0 and 7.
 const WEEKDAY: Field = Field {
     names: &["sun", "mon", "tue", "wed", "thu", "fri", "sat"],
     ..Field::numeric("day of the week", 0, 7)

@@ -28,7 +28,8 @@ pub const VERIFY_SINK: &str = "verify.sink";
 pub const VERIFY_TABLES: &str = "verify.tables";
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// Longer than the ten seconds for which Debezium returns empty polls before it reconnects.
+/// The default `run.idle.ms`. It is longer than the ten seconds for which Debezium returns empty polls before it
+/// reconnects.
 const DEFAULT_IDLE: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, PartialEq, Eq)]

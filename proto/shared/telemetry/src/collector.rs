@@ -1,8 +1,8 @@
 //! The gRPC or HTTP connection to an OpenTelemetry collector, used for both traces and metrics.
 //!
-//! `opentelemetry-otlp` cannot replace it. That exporter accepts only the SDK's own spans and metrics: record spans are
-//! already encoded, and the SDK's metric data has no public constructor. It also ignores
-//! `OTEL_EXPORTER_OTLP_CERTIFICATE`.
+//! `opentelemetry-otlp` cannot replace this module, because its exporter accepts only the SDK's own spans and metrics.
+//! Towpath's record spans are already encoded, and the SDK's metric data has no public constructor. That exporter also
+//! ignores `OTEL_EXPORTER_OTLP_CERTIFICATE`.
 
 use std::io::{self, Write as _};
 use std::sync::{Arc, Once};
@@ -264,7 +264,7 @@ fn grpc_client(target: &Target, verifier: Verifier) -> Result<Grpc<Channel>, ton
     }
     let client = Grpc::new(endpoint.connect_lazy());
     Ok(if target.is_compressed {
-        // Collectors compress the response if the request was compressed.
+        // Accept compressed responses too, because collectors compress the response if the request was compressed.
         client
             .send_compressed(CompressionEncoding::Gzip)
             .accept_compressed(CompressionEncoding::Gzip)

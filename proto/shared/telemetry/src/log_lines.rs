@@ -102,7 +102,8 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
     }
 }
 
-/// Masks the values of fields. Masking fixed text, such as a field's name or a line's target, would reveal the secret.
+/// Masks only the values of fields. Masking fixed text, such as a field's name or a line's target, would reveal the
+/// secret.
 struct MaskedValues<'writer>(DefaultVisitor<'writer>);
 
 impl Visit for MaskedValues<'_> {
@@ -150,7 +151,7 @@ where
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let mut line = line(event, &context);
         line.push(b'\n');
-        // There is nowhere to report a failure to write the log.
+        // Ignore a failure to write the log, because there is nowhere to report it.
         let _lost = self.0.make_writer().write_all(&line);
     }
 }

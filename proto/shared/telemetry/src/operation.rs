@@ -114,7 +114,8 @@ impl Operation {
 
     /// Starts a span for an incoming HTTP request. `route` is the route pattern that the path matched.
     pub fn http_server(headers: &HeaderMap, method: &Method, path: &str, route: Option<String>) -> Self {
-        // Any other method is a client mistake and could be an arbitrary string.
+        // Recognize only the standard methods, because any other method is a client's mistake and could be an arbitrary
+        // string.
         let is_known =
             ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"].contains(&method.as_str());
         let (method, named) = if is_known {
@@ -182,7 +183,7 @@ impl Operation {
 
     /// Runs a function within this operation, like [`Operation::run`].
     pub fn in_scope<T>(&self, part: impl FnOnce() -> T) -> T {
-        // Entering an exported span attaches its context.
+        // Attach the context only if there is no exported span, because entering an exported span already attaches it.
         let is_only_propagated = self.span.is_none() && self.context.has_active_span();
         let _attached = is_only_propagated.then(|| self.context.clone().attach());
         self.span.in_scope(part)

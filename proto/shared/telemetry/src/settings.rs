@@ -18,7 +18,7 @@ const SAMPLER_ARGUMENT: &str = "OTEL_TRACES_SAMPLER_ARG";
 const SERVICE_NAME: &str = "OTEL_SERVICE_NAME";
 const RESOURCE_ATTRIBUTES: &str = "OTEL_RESOURCE_ATTRIBUTES";
 
-/// The trace-specific variable takes precedence over the general one.
+/// The variable with the endpoint for traces. It takes precedence over the general endpoint.
 const TRACES_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT";
 const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 const PROTOCOL: [&str; 2] = [
@@ -277,7 +277,7 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
             match name {
                 "otlp" => return true,
                 "none" => is_none = true,
-                // Prometheus metrics are always available at `/metrics`.
+                // Accept `prometheus` without exporting, because Prometheus metrics are always available at `/metrics`.
                 "prometheus" if signal.exporter == METRICS.exporter => is_none = true,
                 other => self.ignore(unknown(signal.exporter, other, "`otlp` or `none`")),
             }
@@ -444,7 +444,7 @@ impl<F: Fn(&str) -> Option<String>> Variables<F> {
         for name in names.split(',').map(str::trim).filter(|name| !name.is_empty()) {
             match name {
                 "tracecontext" => propagates = true,
-                // Towpath never sends baggage.
+                // Accept `baggage` with no effect, because Towpath never sends baggage.
                 "baggage" | "none" => is_known = true,
                 other => self.ignore(unknown(PROPAGATORS, other, "`tracecontext`, `baggage` or `none`")),
             }

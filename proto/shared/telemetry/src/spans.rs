@@ -29,7 +29,7 @@ const fn key(number: u8, wire_type: u8) -> u8 {
 }
 
 const SCOPE_SPAN: u8 = key(2, DELIMITED);
-/// The trace ID and span ID have the same field numbers in a span and in a link.
+/// The tag of the trace ID. The trace ID and span ID have the same field numbers in a span and in a link.
 const TRACE_ID: u8 = key(1, DELIMITED);
 const SPAN_ID: u8 = key(2, DELIMITED);
 const TRACE_STATE: u8 = key(3, DELIMITED);

@@ -21,7 +21,7 @@ use crate::settings::Settings;
 /// # Panics
 /// If a global subscriber is already installed.
 pub fn init_subscriber(levels: impl Layer<Registry> + Send + Sync, log: impl Layer<Registry> + Send + Sync) {
-    // `Traces::start` reports invalid settings.
+    // Ignore invalid settings here, because `Traces::start` reports them.
     if Settings::from_env().is_ok_and(|settings| settings.target.is_some()) {
         exporting(levels, log, bridge::layer(GlobalTracer)).init();
     } else {
@@ -49,7 +49,7 @@ fn exporting(
 ) -> Dispatch {
     let levels = Arc::new(levels);
     let global = LoggedOrExported(Arc::clone(&levels));
-    // Only spans can pass the global filter without being logged.
+    // Filter only spans here, because every event that passes the global filter is also logged.
     let log = log.with_filter(dynamic_filter_fn(move |callsite, context| {
         !callsite.is_span()
             || (callsite.target() != bridge::COMMAND_TARGET && levels.enabled(callsite, context.clone()))

@@ -1,4 +1,5 @@
-//! The notice of programs that were built for a trial or for tests, so that nobody deploys or benchmarks them unawares.
+//! A notice that marks unoptimized builds, made for a trial or for tests, so that nobody deploys or benchmarks one by
+//! mistake.
 
 /// The notice, if this build is not optimized.
 pub fn notice() -> Option<&'static str> {

@@ -49,7 +49,7 @@ fn load(system_bundle: Option<&Path>) -> Vec<CertificateDer<'static>> {
             .ok()
     });
     for root in CertificateDer::pem_slice_iter(&pem.unwrap_or_default()).flatten() {
-        // One damaged entry must not disable TLS for every client.
+        // Skip a damaged entry, so that it cannot disable TLS for every client.
         if !roots.contains(&root) && RootCertStore::empty().add(root.clone()).is_ok() {
             roots.push(root);
         }

@@ -17,7 +17,7 @@ use crate::{ClientAuth, PemFile, SettingError, Subject, Tls, TlsSettings, random
 const NAME_PREFIX: &str = "Towpath CA ";
 /// The validity period of the authority's certificate and of in-process certificates: ten years.
 const LIFETIME_SECONDS: u64 = 3_650 * 86_400;
-/// Certificates are backdated to tolerate clock skew.
+/// How far certificates are backdated, to tolerate clock skew.
 const BACKDATED_SECONDS: u64 = 3_600;
 
 #[derive(Debug, thiserror::Error)]

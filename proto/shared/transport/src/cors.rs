@@ -75,7 +75,8 @@ impl Cors {
         };
 
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
-        // Only an origin that is listed exactly may use the browser's stored login. Any page can get the origin `null`.
+        // Allow the browser's stored login only for an origin that is listed exactly. Never allow it for `null`, an
+        // origin that any page can obtain.
         if origin != "null" && self.origins.iter().any(|listed| origin == listed) {
             headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
         }

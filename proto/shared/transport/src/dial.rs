@@ -90,7 +90,7 @@ impl Dialer {
         if !self.has_tls() {
             return Endpoint::from_shared(format!("{scheme}://{rest}"));
         }
-        // For an `https` address tonic would add its own TLS, which cannot reload certificates.
+        // Give tonic an `http` address, because for `https` it would add its own TLS, which cannot reload certificates.
         let origin = Endpoint::from_shared(format!("https://{rest}"))?.uri().clone();
         Ok(Endpoint::from_shared(format!("http://{rest}"))?.origin(origin))
     }

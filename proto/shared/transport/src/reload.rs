@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The files are checked when the value is used, and at most this often.
+/// The minimum time between checks of the files. They are checked only when the value is used.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An invalid security setting.

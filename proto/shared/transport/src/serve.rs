@@ -213,7 +213,8 @@ impl Server {
                 if error.kind() == std::io::ErrorKind::InvalidData {
                     (self.on_refusal)(&from, &format!("the TLS handshake failed: {error}"));
                 }
-                // Closing with unread data would reset the connection before the client has read the alert.
+                // Drain the socket, because closing it with unread data would reset the connection before the client
+                // has read the TLS alert.
                 socket.shutdown().await.ok()?;
                 let _drained = timeout(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await;
                 return None;

@@ -17,7 +17,8 @@ pub struct DatabaseUrl<'a> {
     pub query: &'a str,
 }
 
-/// A normalized address. Equal values certainly name one server, but two names of a remote host are not recognized.
+/// A normalized address. Equal values certainly name the same server, but two different names of one remote host are
+/// not recognized as equal.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Server {
     host: String,

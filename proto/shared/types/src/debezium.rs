@@ -7,8 +7,9 @@ use crate::ConnectorConfig;
 
 /// The key that selects the Debezium release that Towpath's native plugins follow.
 pub const DEBEZIUM_VERSION: &str = "debezium.version";
-/// The key that the control plane adds for a native CDC task whose topics have earlier records. Its value is the log
-/// position of the offset that was reset, as a JSON object, which is empty if another connector wrote the records.
+/// The key that the control plane adds for a native CDC task whose topics have earlier records. Its value is a JSON
+/// object with the log position of the offset that was reset. The object is empty if another connector wrote the
+/// records.
 pub const PREVIOUS_POSITION: &str = "towpath.previous.position";
 /// The field of a native CDC source's offset that names the Debezium release whose format its records have.
 pub const VERSION_FIELD: &str = "towpath_debezium_version";
@@ -31,7 +32,8 @@ pub enum Unpinned<'a> {
     Transform(&'a str),
 }
 
-/// Returns `None` if the configuration sets [`DEBEZIUM_VERSION`] or does not depend on it.
+/// Returns the class that determines the connector's Debezium release. Returns `None` if the configuration sets
+/// [`DEBEZIUM_VERSION`] or does not depend on it.
 pub fn unpinned(config: &ConnectorConfig) -> Option<Unpinned<'_>> {
     if config.contains_key(DEBEZIUM_VERSION) {
         return None;

@@ -35,8 +35,8 @@ pub fn description() -> &'static str {
     }
 }
 
-/// Whether a native plugin of this version satisfies `range`. A plugin that has Towpath's release number also stands
-/// for the earlier releases of the series, so that a configuration which names one of them survives an upgrade.
+/// Whether a native plugin of this version satisfies `range`. A plugin that has Towpath's release number also counts as
+/// each earlier release of the series, so that a configuration which names an earlier release survives an upgrade.
 pub fn native_version_satisfies(version: &str, range: &VersionRange) -> bool {
     range.contains(version) || (version == NUMBER && earlier_numbers().any(|number| range.contains(&number)))
 }

@@ -117,7 +117,8 @@ impl TargetDeclaration {
 }
 
 /// The built-in targets. They are declared here because the control plane must know them even if its workers are too
-/// old to report them. It also maps their parameters itself, as it does for sources and for a topic per table.
+/// old to report them. The control plane also maps their parameters itself, as it does for sources and for
+/// topic-per-table sinks.
 impl TargetDeclaration {
     pub fn postgres() -> Self {
         Self::server(

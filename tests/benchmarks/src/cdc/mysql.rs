@@ -8,7 +8,7 @@ use super::Table;
 use crate::Outcome;
 use crate::report::note;
 
-/// The server of the tests is too small for a million rows.
+/// Server options for larger InnoDB buffers, because the tests' server is too small for a million rows.
 pub(crate) const OPTIONS: &str = "--innodb-buffer-pool-size=512M --innodb-redo-log-capacity=1G";
 pub(crate) const DATABASE: &str = "app";
 const COLUMNS: &str = "id bigint PRIMARY KEY, customer varchar(40), city varchar(40), quantity int, \
@@ -18,7 +18,7 @@ const ROW: &str = "id, concat('Customer ', id), 'Rotterdam', id % 90, id % 900 +
 pub(crate) struct MySql<'s>(pub(crate) &'s Services);
 
 impl MySql<'_> {
-    /// Statements are separated by `//`.
+    /// Executes SQL statements, which are separated by `//`.
     pub(crate) async fn execute(&self, sql: &str) -> Outcome<()> {
         let sql = format!("CREATE DATABASE IF NOT EXISTS {DATABASE}// USE {DATABASE}// {sql}");
         self.0
@@ -81,7 +81,8 @@ impl MySql<'_> {
         .await
     }
 
-    /// The connector captures every table, but its snapshot reads the rows of only those that match `pattern`.
+    /// Returns the connector's configuration. It captures every table, but its snapshot reads the rows of only the
+    /// tables that match `pattern`.
     pub(crate) fn config(&self, connector: &str, pattern: &str) -> Value {
         let server = self.0.mysql();
         json!({

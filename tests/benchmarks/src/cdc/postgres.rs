@@ -36,7 +36,8 @@ impl Postgres {
         Self::connect_to(server, DATABASE).await
     }
 
-    /// Only statements run in `database`. Connectors and client programs use the default one.
+    /// Connects to the server. Only statements run in `database`; connectors and client programs use the default
+    /// database.
     pub(crate) async fn connect_to(server: Server, database: &str) -> Outcome<Self> {
         let mut config = Config::new();
         config.host(&server.host).port(server.port).dbname(database);
@@ -100,7 +101,8 @@ impl Postgres {
 
         let end = self.log_position().await?;
         self.tables.push((name, end));
-        // Otherwise the first reader would pay for setting hint bits, and autovacuum would start during a run.
+        // Vacuum now. Otherwise the first reader would pay for setting hint bits, and autovacuum would start during a
+        // run.
         self.execute(&format!("VACUUM ANALYZE {name}")).await
     }
 

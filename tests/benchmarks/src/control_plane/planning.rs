@@ -84,7 +84,7 @@ fn measure_by_load(workers: usize) -> Result<Vec<Planned>, ApplyError> {
     uneven.record_loads(|number| if number % 97 == 0 { 3.0 } else { 0.05 });
     times.push(("load: loads have changed", uneven.time_to_plan()));
 
-    // The leader wakes when a lease ends, and then does this. The two writes to its log are not included.
+    // Time the work that the leader does when a worker's lease ends. The two writes to its log are not included.
     let begin = Instant::now();
     let mut failed_over = cluster.clone();
     let copying = begin.elapsed();

@@ -86,7 +86,8 @@ impl Bench<'_> {
         self.time(self.postgres.run("psql", &arguments)).await
     }
 
-    /// Each batch is one transaction, and is sent in the binary format, which the server reads fastest.
+    /// Upserts the rows and returns the time taken. Each batch is one transaction, and is sent in the binary format,
+    /// which the server reads fastest.
     async fn upsert(&self, tables: &Tables) -> Outcome<Duration> {
         let batches = self
             .render_batches::<Vec<u8>>(tables, "array_send(array_agg(t))")
@@ -163,7 +164,8 @@ impl Bench<'_> {
         Ok(value.unwrap_or_default().to_owned())
     }
 
-    /// A client from the server's installation. Starting it through `tests/services` would add to the measured time.
+    /// Returns the command for a client from the server's installation. Starting it through `tests/services` would add
+    /// to the measured time.
     async fn mysql_client(&self, program: &str) -> Outcome<Command> {
         let installation = self.mysql_value("SELECT @@basedir").await?;
         let server = self.services.mysql();

@@ -7,7 +7,7 @@ use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use super::progress::STALL_TIMEOUT;
 use crate::Outcome;
 
-/// Each topic has one partition.
+/// Counts the committed records in the topics, each of which has one partition.
 pub(super) fn count(bootstrap: &str, topics: &[String]) -> Outcome<u32> {
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)

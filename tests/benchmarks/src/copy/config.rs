@@ -59,7 +59,7 @@ impl Bench<'_> {
             config["java.host"] = "none".into();
         }
         if run.fills_sink_input() {
-            // Topics with the tables' names need no transform in the measured sinks.
+            // Name the topics after the tables, so that the measured sinks need no transform.
             let route = json!({
                 "transforms": "route", "transforms.route.type": format!("{TRANSFORMS}.RegexRouter"),
                 "transforms.route.regex": ".*[.](.*)", "transforms.route.replacement": "$1",

@@ -73,7 +73,7 @@ impl Runtime<'_> {
         let mut progressed = began;
         let mut checked = began;
         while records < count {
-            // A quarter of the time that the rest would take at the average rate so far.
+            // Pause for a quarter of the time that the remaining records would take at the average rate so far.
             let pause = (began.elapsed() * (count - records) / 4).checked_div(records);
             tokio::time::sleep(pause.unwrap_or(MAX_PAUSE).clamp(MIN_PAUSE, MAX_PAUSE)).await;
             let arrived = destination.arrived(records).await?;
@@ -97,7 +97,7 @@ impl Runtime<'_> {
 }
 
 impl Destination<'_> {
-    /// `known` is the highest earlier result.
+    /// Returns the number of records that have arrived. `known` is the highest earlier result.
     async fn arrived(&self, known: u32) -> Outcome<u32> {
         match self {
             Self::Topics(kafka, topics) => Ok(u32::try_from(observer::sum(&kafka.ends(topics, 1)?)?)?),
@@ -107,7 +107,7 @@ impl Destination<'_> {
     }
 }
 
-/// Counts the rows up to the first incomplete copy, so that most polls query one table. The highest ID stands in for the
+/// Counts the rows up to the first incomplete copy, so that most polls query one table. The highest ID is used as the
 /// count until the last row has arrived.
 async fn copied_rows(postgres: &Postgres, tables: &Tables, known: u32) -> Outcome<u32> {
     let rows = tables.rows;

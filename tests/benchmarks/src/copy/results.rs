@@ -72,7 +72,7 @@ pub(crate) fn megabytes(bytes: u64) -> Outcome<f64> {
     Ok(f64::from(u32::try_from(bytes / 1000)?) / 1000.0)
 }
 
-/// `runs` has the runs of each of `sides`.
+/// Builds the result lines of a case. `runs` has the runs of each of `sides`.
 pub(super) fn lines(case: Case, records: u32, sides: &[Side], runs: &[Vec<Figures>]) -> Vec<Line> {
     let medians = runs.iter().map(|runs| Figures::from_runs(runs));
     let medians: Vec<(Side, Figures)> = sides.iter().copied().zip(medians).collect();

@@ -186,7 +186,7 @@ impl<'a> Bench<'a> {
         }
     }
 
-    /// Returns figures only if the run's output is complete.
+    /// Executes a run, and returns its figures only if its output is complete.
     async fn execute(&self, run: &Run<'_>) -> Outcome<Figures> {
         let tables = &run.input.tables;
         if run.writes_topics() {
@@ -217,7 +217,8 @@ impl<'a> Bench<'a> {
             Stage::Snapshot | Stage::Backlog if run.writes_topics() && !run.input.plan.is_exactly_once => {
                 self.verify_topics(run)?;
             }
-            // The server's own client has read to the end, or it would have failed. Transactions have been counted.
+            // Nothing is left to verify: the server's own client would have failed unless it read to the end, and
+            // transactional records have already been counted.
             Stage::Snapshot | Stage::Backlog => {}
         }
         Ok(figures)
@@ -238,7 +239,8 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    /// Transaction markers have offsets too, so the records have to be counted.
+    /// Verifies the number of committed records by counting them. End offsets would not do, because transaction markers
+    /// have offsets too.
     fn verify_committed(&self, run: &Run<'_>) -> Outcome<()> {
         let records = run.input.tables.records;
         match committed::count(self.services.kafka_bootstrap(), &run.topics)? {
@@ -256,7 +258,7 @@ impl<'a> Bench<'a> {
             pids: vec![pid],
         };
 
-        // All cases share the JVM.
+        // Reset the peak memory, because all cases share the JVM.
         if let Err(error) = runtime.reset_peaks() {
             note(&format!("  the JVM's peak memory includes earlier runs: {error}"));
         }
@@ -333,7 +335,8 @@ impl<'a> Bench<'a> {
         runtime.check(&run.name).await?;
 
         if run.input.plan.is_exactly_once {
-            // The markers can make a topic seem complete just before its last small transaction.
+            // Wait for the committed records too, because transaction markers can make a topic seem complete just
+            // before its last small transaction.
             let is_complete = || async { self.verify_committed(run) };
             wait_until("the last transaction", STALL_TIMEOUT, is_complete).await?;
         }
@@ -346,7 +349,8 @@ impl<'a> Bench<'a> {
         })
     }
 
-    /// MySQL has no replication slots, so each run writes its own backlog while its connector is stopped.
+    /// Writes a run's backlog while its connector is stopped. Each run needs its own backlog, because MySQL has no
+    /// replication slots.
     async fn write_mysql_backlog(&self, run: &Run<'_>, runtime: &Runtime<'_>) -> Outcome<()> {
         let database = MySql(&self.services);
         let topics = [format!("{}.{}.{MARKER}", run.name, mysql::DATABASE)];

@@ -11,7 +11,8 @@ use super::tables::Tables;
 use crate::Outcome;
 use crate::rest::Rest;
 
-/// A shard indexes each bulk request on one thread, so a single request would leave cores idle.
+/// The number of concurrent bulk requests. A shard indexes each request on one thread, so a single request would leave
+/// cores idle.
 const REQUESTS_IN_FLIGHT: usize = 4;
 const BULK_TIMEOUT: Duration = Duration::from_secs(120);
 

@@ -25,9 +25,9 @@ const RANDOM_VALUES: [&str; 6] = [
     "left(md5(random()::text), 20)",
     "TIMESTAMP '2026-01-01' + random() * interval '365 days'",
 ];
-/// The update rewrites `note`, because PostgreSQL omits an unchanged large value from the log.
+/// The `SET` list of an update. It rewrites `note`, because PostgreSQL omits an unchanged large value from the log.
 const CHANGE: &str = "quantity = quantity + 1, note = reverse(note)";
-/// Autovacuum would start during a run.
+/// Disables autovacuum, which would otherwise start during a run.
 const STORAGE: &str = "WITH (autovacuum_enabled = false)";
 
 pub(crate) struct Tables {
@@ -112,13 +112,13 @@ impl Tables {
             .join(", ")
     }
 
-    /// Returns the statement that inserts these rows, in PostgreSQL's dialect.
+    /// Returns the statement that creates a table, in PostgreSQL's dialect.
     pub(crate) fn create_statement(&self, name: &str) -> String {
         let definition = self.list(|column| format!("{} {}", column.name, column.kind));
         format!("CREATE TABLE {name} ({definition}) {STORAGE}")
     }
 
-    /// In PostgreSQL's dialect.
+    /// Returns the statement that inserts these rows, in PostgreSQL's dialect.
     pub(crate) fn insert_statement(&self, name: &str, ids: RangeInclusive<u32>) -> String {
         let row = self.list(|column| column.value.to_owned());
         let (first, last) = ids.into_inner();
@@ -138,7 +138,7 @@ impl Tables {
                 self.insert_statement(name, 1..=self.rows),
             ];
             postgres.execute(&statements.join("; ")).await?;
-            // Otherwise the first reader would pay for setting hint bits.
+            // Vacuum now, because the first reader would otherwise pay for setting hint bits.
             postgres.execute(&format!("VACUUM ANALYZE {name}")).await?;
         }
 
@@ -152,7 +152,7 @@ impl Tables {
     pub(crate) async fn create_in_mysql(&self, mysql: &MySql<'_>) -> Outcome<()> {
         let definition =
             self.list(|column| format!("{} {}", column.name, column.kind.replace("timestamp", "datetime")));
-        // MySQL 9.6 has no `md5`.
+        // Use `sha2`, because MySQL 9.6 has no `md5`.
         let hash = "left(sha2(concat('order ', id), 256), 32)";
         let row = self.list(|column| column.value.replace("md5(concat('order ', id))", hash));
         for name in &self.names {

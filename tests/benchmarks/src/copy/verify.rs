@@ -21,7 +21,7 @@ use crate::systems::Towpath;
 
 const CASE: Case = Case::NarrowSink;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Restores the default, so that the verification has to request the commits that it waits for.
+/// Restores the default flush interval, so that the verification has to request the commits that it waits for.
 const WORKER_LINES: &str = "offset.flush.interval.ms=60000\n";
 
 #[derive(Debug, clap::Args)]
@@ -37,7 +37,7 @@ pub(crate) struct Args {
     no_wait: bool,
 }
 
-/// The memory is that of the one worker, which also runs both connectors.
+/// One line of results. The memory is that of the only worker, which also runs both connectors.
 #[derive(Serialize)]
 struct Line {
     rows: u32,
@@ -104,7 +104,8 @@ async fn measure(args: &Args, rows: u32) -> Outcome<Line> {
         [Stage::Snapshot, Stage::Sink].map(|stage| bench.new_run(&input, Side::Towpath, stage));
     bench.observer.create(&source.topics, 1, 1).await?;
     let mut source_config = bench.config(&source);
-    // As `kcctl replicate` does. Ten million events with their schemas would otherwise take tens of gigabytes.
+    // Compress the records, as `kcctl replicate` does. Ten million events with their schemas would otherwise take tens
+    // of gigabytes.
     source_config["producer.override.compression.type"] = "lz4".into();
     let mut towpath = Towpath::start(
         bench.services.kafka_bootstrap(),

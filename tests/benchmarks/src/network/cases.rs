@@ -25,7 +25,7 @@ pub(super) struct Case {
     pub(super) compression: &'static str,
     pub(super) is_tls: bool,
     pub(super) is_exactly_once: bool,
-    /// Also the replication factor.
+    /// The number of brokers, which is also the replication factor.
     pub(super) brokers: i32,
     /// The number of connectors, each with one task.
     pub(super) tasks: usize,
@@ -108,7 +108,8 @@ impl Case {
         self.tasks == 1 && (is_light || self.direction == Direction::Sink)
     }
 
-    /// `client` holds the Java client's settings for reaching the brokers. Everything else has its default.
+    /// Builds the connector configuration. `client` holds the Java client's settings for reaching the brokers.
+    /// Everything else has its default.
     pub(super) fn config(&self, topic: &str, file: &Path, client: &[(&str, String)]) -> Value {
         let converter = "org.apache.kafka.connect.storage.StringConverter";
         let mut config = json!({ "file": file, "key.converter": converter, "value.converter": converter });

@@ -54,7 +54,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Broker 1 is also the controller.
+    /// Starts a broker. Broker 1 is also the controller.
     async fn start_broker(&self, id: i32, brokers: i32, controller: u16, folder: &Path) -> Outcome<Broker> {
         let address = || free_port().map(|port| format!("127.0.0.1:{port}"));
         let direct = address()?;

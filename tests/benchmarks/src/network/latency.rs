@@ -37,7 +37,7 @@ enum Ends {
     Sink(BaseProducer, File, Vec<u8>),
 }
 
-/// The connector must have been created with `topic` and `file`, which must exist.
+/// Measures the latency of a connector, which must have been created with `topic` and `file`. Both must exist.
 pub(super) async fn measure(observer: &Observer, case: &Case, topic: &str, file: &Path) -> Outcome<Latency> {
     let mut ends = Ends::open(observer, case, topic, file)?;
     let mut written = Vec::new();

@@ -79,7 +79,8 @@ impl Site {
         };
 
         if with_java {
-            // Fifty producer buffers of 32 MB exhaust Kafka Connect's default heap.
+            // Use a larger heap for several tasks, because fifty producer buffers of 32 MB exhaust Kafka Connect's
+            // default heap.
             let heap = if case.tasks > 1 { "-Xmx4g" } else { "-Xmx2g" };
             let started = site
                 .cluster

@@ -157,7 +157,7 @@ impl Site {
             "DO $$ BEGIN FOR low IN 1..{BACKLOG_ROWS} BY {TRANSACTION_ROWS} LOOP {inserts}; COMMIT; END LOOP; END $$"
         );
         self.postgres.execute(&fill).await?;
-        // Otherwise autovacuum would start during the run.
+        // Vacuum now, because autovacuum would otherwise start during the run.
         self.postgres.execute("VACUUM ANALYZE").await
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::pipeline::Pipeline;
 use crate::Outcome;
 
-/// A latency includes up to one interval.
+/// The interval between polls of the target. A measured latency includes up to one interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Adds `count` rows to a narrow table that has `existing` rows.

@@ -169,7 +169,8 @@ async fn measure(
     let began = Instant::now();
     tokio::select! {
         outcome = replica.perform(case) => outcome?,
-        // The checksum queries have no concurrent writes either.
+        // Do not write during the `verify` case, because the checksum queries that it is compared with have no
+        // concurrent writes either.
         outcome = watch.run(), if case != LoadCase::Verify => outcome?,
     }
     line.seconds = began.elapsed().as_secs_f64();

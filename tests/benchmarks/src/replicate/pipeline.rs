@@ -18,12 +18,12 @@ use crate::copy::progress::Runtime;
 use crate::systems::{self, LocalServer, Towpath, binary};
 use crate::{cdc, jdbc_sink};
 
-/// Restores the default.
+/// Restores the default flush interval.
 pub(super) const WORKER_LINES: &str = "offset.flush.interval.ms=60000\n";
 const FAR_ROUND_TRIP: Duration = Duration::from_millis(20);
 const FAILURE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
-/// A status can list thousands of tables.
+/// The maximum length of a printed status, because a status can list thousands of tables.
 const STATUS_CHARACTERS: usize = 1500;
 
 pub(super) struct Pipeline<'p> {
@@ -96,7 +96,7 @@ impl<'p> Pipeline<'p> {
         })
     }
 
-    /// Returns `None` for the database's own replication.
+    /// Returns the running Towpath or Kafka Connect, or `None` for the database's own replication.
     pub(super) fn runtime(&self) -> Option<Runtime<'_>> {
         if let Some(towpath) = &self.towpath {
             return Some(Runtime {
@@ -173,7 +173,7 @@ impl<'p> Pipeline<'p> {
         Ok(())
     }
 
-    /// A replica cannot copy existing rows, so it starts from a dump.
+    /// Creates a MySQL replica. A replica cannot copy existing rows, so it starts from a dump.
     async fn create_replica(&self) -> Outcome<()> {
         let Login { host, port, .. } = self.bench.source.login(Source::MySql);
         let target_port = self.bench.target.login(Source::MySql).port;
@@ -192,7 +192,7 @@ impl<'p> Pipeline<'p> {
         self.resume_source().await
     }
 
-    /// Waits until the first copy is over for the system too, and changes flow.
+    /// Waits until the system itself considers the first copy complete, and changes flow.
     pub(super) async fn await_streaming(&self) -> Outcome<()> {
         let mut queries = self.workload.mark(&self.source, self.system, &self.name).await?;
         if (self.system, self.workload.engine) == (System::Native, Source::Postgres) {

@@ -16,7 +16,7 @@ use crate::profiler::Profiler;
 use crate::report::note;
 use crate::{Outcome, quiet};
 
-/// All processes, at a frequency that costs little.
+/// The options that profile all processes, at a sampling frequency that costs little.
 const PERF_OPTIONS: [&str; 3] = ["-a", "-F", "499"];
 
 pub(super) struct Bench<'b> {
@@ -27,7 +27,8 @@ pub(super) struct Bench<'b> {
 }
 
 impl Bench<'_> {
-    /// A run without `results` is a warm-up. A failed phase is a result, and ends the run.
+    /// Takes a system through the phases of a workload. Without `results`, the run is a warm-up. A failed phase is
+    /// recorded as a result, and ends the run.
     pub(super) async fn run(
         &self,
         workload: &Workload,
@@ -64,7 +65,7 @@ impl Bench<'_> {
         pipeline.remove().await
     }
 
-    /// Fills `figures` even if the phase does not finish.
+    /// Runs one phase, and fills `figures` even if the phase does not finish.
     async fn phase(
         &self,
         pipeline: &Pipeline<'_>,

@@ -14,11 +14,11 @@ use crate::copy::cases::Source;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const POSTGRES_SETTINGS: [&str; 4] = [
-    // PostgreSQL's default. The server of the tests has less.
+    // Use PostgreSQL's default, because the test server is configured with less.
     "shared_buffers = '128MB'",
     // With the default of five seconds, a subscription would spend most of its time waiting to start workers.
     "wal_retrieve_retry_interval = '50ms'",
-    // Checkpoints and vacuums would hit random measurements.
+    // Avoid checkpoints and vacuums, which would slow down random measurements.
     "max_wal_size = '8GB'",
     "autovacuum = off",
 ];

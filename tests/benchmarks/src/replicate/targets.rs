@@ -42,7 +42,7 @@ struct Line {
     times_baseline: Option<f64>,
     median_ms: Option<f64>,
     p99_ms: Option<f64>,
-    /// Of the worker and the control plane together.
+    /// The peak memory of the worker and the control plane together.
     peak_mb: Option<f64>,
 }
 
@@ -117,7 +117,7 @@ fn print(args: &Args, mut lines: Vec<Line>) -> Outcome<()> {
 }
 
 impl Bench<'_> {
-    /// The system of each run. They alternate, so that background noise affects all of them equally.
+    /// Returns the system for each run. The systems alternate, so that background noise affects all of them equally.
     fn turns(&self, supported: &[System]) -> Vec<System> {
         let all = (0..self.args.runs).flat_map(|_| supported).copied();
         all.filter(|system| self.args.systems.contains(system)).collect()

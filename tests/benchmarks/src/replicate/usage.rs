@@ -92,7 +92,7 @@ fn server_seconds(pid: u32) -> Outcome<f64> {
         let exited = exited_children_seconds(pid)?;
         let processes = children_of(pid).into_iter().chain([pid]);
         let running: f64 = processes.filter_map(|pid| stat_seconds(pid, 14).ok()).sum();
-        // A backend that exited during the reading may be in neither sum.
+        // Accept the reading only if no backend exited during it, because such a backend may be in neither sum.
         if exited_children_seconds(pid)? <= exited {
             return Ok(running + exited);
         }

@@ -117,7 +117,7 @@ impl Workload {
             }
         }
 
-        // Otherwise each run would pay for setting hint bits.
+        // Vacuum now, so that no run pays for setting hint bits.
         postgres.execute("VACUUM ANALYZE").await?;
         let size = "SELECT sum(pg_relation_size(oid) + coalesce(pg_relation_size(reltoastrelid), 0))::text \
                     FROM pg_class WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace";
@@ -176,7 +176,7 @@ impl Workload {
             Case::Pgbench => self.pgbench_statement(),
             _ => self.changed.update_statement(),
         };
-        // Planning each update would take longer than running it.
+        // Use generic plans, because planning each update would take longer than running it.
         session
             .execute("SET plan_cache_mode = force_generic_plan")
             .await?;
@@ -224,7 +224,7 @@ impl Workload {
     pub(super) async fn mark(&self, source: &Session, system: System, marker: &str) -> Outcome<Vec<String>> {
         let probes = match system {
             System::Native | System::Ordered | System::Local => &self.probes[..1],
-            // These keep the order only within a table.
+            // Probe every table, because these systems keep the order only within a table.
             System::Default | System::Debezium => &self.probes[..],
         };
         let mut queries = Vec::new();

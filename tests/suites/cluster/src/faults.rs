@@ -164,7 +164,7 @@ impl Cluster {
     fn restart_exited(&self, journal: &Journal) -> Result<Vec<String>, FaultError> {
         let mut ended = Vec::new();
         for program in self.programs.values() {
-            // A locked program is currently affected by a fault.
+            // Skip a locked program, because a fault is currently affecting it.
             let Ok(mut program) = program.try_lock() else {
                 continue;
             };

@@ -32,8 +32,8 @@ pub async fn find(broker: &Broker, partitions: &[(String, u32)]) -> Result<BTree
         return Ok(before);
     }
     let unfinished = unfinished(&broker.tool(&[TOOL, "list"]).await?);
-    // List the open transactions again. One that is open both times was also open when the coordinator's list was
-    // taken.
+    // List the open transactions again. A transaction that is open both times was also open when the coordinator's list
+    // was taken.
     let after = open(broker, partitions).await?;
     let both = before.intersection(&after).cloned();
     Ok(both

@@ -57,7 +57,7 @@ async fn make_runs(args: &Args) -> io::Result<ExitCode> {
         let folder = tempfile::Builder::new()
             .prefix(&format!("towpath-cluster-{seed}-"))
             .tempdir()?;
-        // Some servers run as another user.
+        // Let other users enter the folder, because some servers run as another user.
         std::fs::set_permissions(folder.path(), std::os::unix::fs::PermissionsExt::from_mode(0o711))?;
 
         let outcome = if args.replicated {

@@ -34,7 +34,7 @@ enum Impairment {
     Slow(Machine),
 }
 
-/// Dropping it removes all namespaces and links.
+/// The network of a run. Dropping it removes all namespaces and links.
 #[derive(Debug)]
 pub struct Network {
     owner: u32,

@@ -1,5 +1,5 @@
-//! A run on three brokers. Keyed records flow while brokers restart, replicas are short and a topic is recreated, and
-//! while tasks move between workers.
+//! A run on three brokers. Keyed records flow while brokers restart, too few replicas are in sync and a topic is
+//! recreated, and while tasks move between workers.
 
 mod plan;
 
@@ -129,7 +129,8 @@ async fn disturb_workers(
     Ok(plan.faults.len())
 }
 
-/// Returns, for each recreated topic, the first number that was written afterwards. Earlier ones may be gone.
+/// Injects Kafka's faults. Returns, for each recreated topic, the first number that was written afterwards. Earlier
+/// numbers may be gone.
 async fn disturb_kafka(
     faults: &[KafkaFault],
     (cluster, admin): (&Cluster, &Admin),
@@ -169,7 +170,7 @@ async fn disturb_kafka(
 }
 
 async fn judge_topics(plan: &Plan, topics: &Topics, written: &Written, report: &mut Report) {
-    // A task that has restarted may still be sending records again, so the order is judged once it is right or final.
+    // Wait until the order is right or can no longer change, because a restarted task may still be resending records.
     let is_right = || async {
         let records = topics.read(written.keys().cloned().collect()).await;
         let records = records.map_err(|error| error.to_string())?;
@@ -197,8 +198,8 @@ fn topic(source: usize) -> String {
 }
 
 impl Admin {
-    /// The first topic needs all its replicas, so any stopped broker blocks it while its producer serves other topics.
-    /// The brokers may already have auto-created a deleted topic for its source.
+    /// Creates a source's topic. The first topic needs all its replicas, so any stopped broker blocks it while its
+    /// producer serves other topics. The brokers may already have auto-created a deleted topic for its source.
     async fn create(&self, source: usize) -> Result<(), TimedOut> {
         let name = topic(source);
         let min_in_sync = if source == 0 { 3 } else { 2 };

@@ -130,7 +130,7 @@ impl SilentLeader<'_> {
 
     fn repeats(&self) -> usize {
         let outputs = self.work.arrived();
-        // The last line may be half written, and then look like an earlier number.
+        // Ignore the last line, because if it is half written it can look like an earlier number.
         let complete = outputs.iter().filter_map(|(_, lines)| lines.split_last());
         complete.map(|(_, lines)| repeats(lines)).sum()
     }

@@ -46,7 +46,8 @@ impl Work {
             let input = folder.join(format!("{topic}.txt"));
             let mut config = source(&input, &topic);
             if plan.is_replicated {
-                // Each batch is a transaction, and those of 20 records are too slow for these rates on three brokers.
+                // Use the default batch size. Each batch is a transaction, and batches of 20 records are too slow for
+                // these rates on three brokers.
                 config.retain(|(key, _)| key != "batch.size");
                 config.extend(line_as_key());
             }

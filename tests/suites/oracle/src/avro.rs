@@ -76,7 +76,7 @@ pub(crate) fn converter_settings(role: &str, registry: &str) -> BTreeMap<String,
         (".apicurio.registry.url", registry),
         (".apicurio.registry.auto-register", "true"),
         (".apicurio.registry.schema-resolver", RESOLVER),
-        // Under load, the registry occasionally fails to respond.
+        // Use short timeouts, because under load the registry occasionally fails to respond.
         (".http.connect.timeout.ms", "2000"),
         (".http.read.timeout.ms", "3000"),
     ]

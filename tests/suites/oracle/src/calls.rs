@@ -1,6 +1,6 @@
 //! The `calls` test area. The plugins in `scripted/` record their calls under Kafka Connect and under Towpath, and both
-//! traces must obey the same rules. Timing is not compared. Kafka Connect's traces are checked too, so that every rule
-//! is known to be its own.
+//! traces must obey the same rules. Timing is not compared. Kafka Connect's traces are checked too, which proves that
+//! Kafka Connect itself obeys every rule.
 
 mod rules;
 mod run;

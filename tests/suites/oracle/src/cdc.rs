@@ -167,7 +167,7 @@ async fn compare_area(
     Ok(summary)
 }
 
-/// Every third group uses Avro, starting with the second.
+/// Generates the groups of cases. Every third group uses Avro, starting with the second.
 fn groups(dialect: Dialect, seed: u64, count: usize) -> Outcome<Vec<Group>> {
     let all_settings = read_table("cdc-settings.jsonl")?;
     let rng = &mut StdRng::seed_from_u64(seed);

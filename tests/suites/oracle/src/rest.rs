@@ -67,7 +67,7 @@ pub(crate) async fn run(systems: &Systems, script: &Script) -> Outcome<Vec<Diffe
             differences.push(Difference { request, what });
         }
         if is_over {
-            // The remaining steps depend on this one.
+            // Stop here, because the remaining steps depend on this one.
             break;
         }
     }

@@ -88,7 +88,7 @@ impl Environment {
         } else {
             "disabled"
         };
-        // Neither system obeys the rules after a timeout, so a busy machine must not cause one.
+        // Use generous timeouts. Neither system obeys the rules after a timeout, so a busy machine must not cause one.
         format!(
             "offset.flush.interval.ms={}\n\
              offset.flush.timeout.ms=15000\n\

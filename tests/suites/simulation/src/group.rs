@@ -162,7 +162,8 @@ impl Group {
         self.was_answered_within(node, Duration::from_millis(ELECTION_TIMEOUT_MS))
     }
 
-    /// Whether the node answers reads from its own state. The length of the lease is the real store's.
+    /// Whether the node holds the leader lease, and so answers reads from its own state. The lease is as long as in the
+    /// real store.
     pub(crate) fn has_leader_lease(&self, node: usize) -> bool {
         let lease = Timing::leader_lease(Duration::from_millis(ELECTION_TIMEOUT_MS));
         self.was_answered_within(node, lease * 100 / LEADER_CLOCK_PERCENT)

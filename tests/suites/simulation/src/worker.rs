@@ -203,8 +203,8 @@ impl Process {
         self.reconcile(now);
     }
 
-    /// The lease takes effect only with the session's first assignment, so that a stale assignment cannot start
-    /// anything.
+    /// Sets the lease. It takes effect only with the session's first assignment, so that a stale assignment cannot
+    /// start anything.
     fn set_lease(&mut self, until: Millis) {
         if self.has_assignment {
             self.lease_until = Some(until);

@@ -38,7 +38,8 @@ const CONVERGENCE_MS: Millis = 25_000;
 /// takes to stop, plus the time to commit that.
 const DRAINED_UNIT_MS: Millis = 1_200;
 const LOOK_MS: Millis = 250;
-/// A layout that lasts this long has outlasted a cooldown, the next check of the balance, and the autoscaler's windows.
+/// How long a layout must stay unchanged to count as at rest. This outlasts a cooldown, the next check of the balance,
+/// and the autoscaler's windows.
 const REST_MS: Millis = 12_000;
 /// The time allowed for coming to rest: a sink may try each number of tasks in turn, and each change may cause moves.
 const REST_DEADLINE_MS: Millis = 120_000;

@@ -46,7 +46,7 @@ pub async fn validate(plugin: &Plugin, config: &ConfigMap) -> Vec<(String, Strin
 
 /// Starts the connector, asks it for its tasks and stops it.
 pub async fn task_configs(plugin: &Plugin, config: &ConfigMap, max_tasks: usize) -> Result<Vec<ConfigMap>> {
-    // The two traits have these methods in common, but no supertrait.
+    // Use a macro, because the source and sink traits have these methods in common, but no supertrait.
     macro_rules! ask {
         ($connector:expr) => {{
             let mut connector = $connector;

@@ -15,7 +15,7 @@ use super::{NAME, Violation, configuration, in_time, require};
 
 const POLL_WAIT: Duration = Duration::from_millis(20);
 
-/// The offsets of these records, passed through JSON as in a real offset store.
+/// An offset store that holds the offsets of these records, passed through JSON as in a real store.
 struct Stored(Vec<SourceRecord>);
 
 #[async_trait]

@@ -309,7 +309,7 @@ fn same_order(expected: &Value, got: &Value, context: &OrderContext) -> Result<(
             }
 
             expected.iter().try_for_each(|(key, one)| {
-                // Partitions and offsets are unordered maps defined by the connector.
+                // Ignore the field order of partitions and offsets, which are unordered maps defined by the connector.
                 if key == "partition" || key == "offset" {
                     return Ok(());
                 }

@@ -93,7 +93,7 @@ pub(super) async fn dry_run(
 /// reads the connector's history, which needs the same role over both REST and gRPC.
 async fn missing_role(session: &Session<'_>, name: &str) -> Option<String> {
     let error = session.cluster.history(name).await.err()?;
-    // A proxy may forbid a request for other reasons.
+    // Check the error code, because a proxy may forbid a request for other reasons.
     error.has_code(ErrorCode::MissingRole).then(|| {
         format!(
             "you need the role editor for connector \"{}\"",

@@ -31,8 +31,8 @@ pub(super) fn obsolete(
     Ok(obsolete)
 }
 
-/// Removes the source from the documents whose source `--prune` would refuse, and warns. Recording it would make the
-/// directory look like the owner of the other directory's connectors, and the next `--prune` would delete them.
+/// Removes the source name from the documents whose source `--prune` would refuse, and warns. Recording that name would
+/// make this directory look like the owner of another directory's connectors, and the next `--prune` would delete them.
 pub(in crate::commands) fn withhold_doubtful_sources(
     input: &mut Input,
     given: Option<&str>,
@@ -93,7 +93,7 @@ fn no_longer_defined(
     let (kept, gone): (Vec<String>, Vec<String>) = applied
         .map(|(name, _)| name.clone())
         .partition(|name| defined.contains(name.as_str()));
-    // This is what a copied source file or a wrong checkout looks like.
+    // Refuse to prune if no connector would remain, which suggests a copied source file or a wrong checkout.
     if kept.is_empty() && !gone.is_empty() {
         let name = source.to_owned();
         return Err(ApplyError::NothingInCommon { name, gone });

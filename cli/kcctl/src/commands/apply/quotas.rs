@@ -50,7 +50,7 @@ impl Forecast {
             listed => listed.unwrap_or_default(),
         };
 
-        // Changes that free tasks make room for the others.
+        // Count the changes that free tasks first, because they make room for the others.
         changed.sort_by_key(|plan| tasks_of(&plan.config) > stored_tasks(plan));
         let mut exceeded = HashMap::new();
         for tenant in &tenants {

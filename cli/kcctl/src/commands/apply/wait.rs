@@ -1,5 +1,6 @@
-//! `apply --wait`: polls until every connector is ready, has failed, or the timeout has passed. The server says when the
-//! tasks have begun to move data. If it cannot, their status must stay the same for a while instead.
+//! `apply --wait`: polls until every connector is ready or has failed, or the timeout has passed. The server reports
+//! when the tasks have begun to move data. If the server cannot report that, the tasks' status must stay the same for a
+//! while instead.
 
 use std::collections::HashMap;
 use std::time::Duration;

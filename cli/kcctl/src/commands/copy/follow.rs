@@ -1,5 +1,5 @@
-//! Reports the tables, lag and health of an ordered pipeline for as long as it runs. Unlike `--wait`, it outlasts every
-//! problem of the copy.
+//! Reports the tables, lag and health of an ordered pipeline for as long as it runs. Unlike `--wait`, it keeps going
+//! whatever problem the copy has.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between lines in a log while nothing changes.
 const IDLE_INTERVAL: Duration = Duration::from_secs(300);
-/// How long a failure may still be that of the previous settings, such as an old password.
+/// How long after the start a failure may still be caused by the previous settings, such as an old password.
 const START_GRACE: Duration = Duration::from_secs(3);
 
 struct Follower<'a> {
@@ -33,7 +33,7 @@ struct Follower<'a> {
     logged: Option<(String, Instant)>,
 }
 
-/// Returns only if the pipeline is deleted or the cluster fails.
+/// Reports on the pipeline continuously. Returns only if the pipeline is deleted or the cluster fails.
 pub(crate) async fn follow(session: &Session<'_>, name: &str, is_new: bool, kcctl_hint: &str) -> ApiError {
     let mut follower = Follower {
         printer: session.printer,
@@ -94,7 +94,8 @@ impl Follower<'_> {
                 _ => format!(" in {}", sanitize_line(&target.url)),
             };
             let known = self.was_live.entry(target.sink.clone()).or_default();
-            // Until the source has listed its tables, an adopted copy reports those of the earlier pipeline.
+            // Skip this report, because an adopted copy reports the earlier pipeline's tables until the source has
+            // listed its own.
             if self.is_new && known.is_empty() && target.activity.is_some() {
                 continue;
             }

@@ -20,13 +20,14 @@ use crate::untrusted_text::{sanitize, sanitize_line};
 
 /// The shortest and the longest interval between polls.
 const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(500));
-/// The interval is at least the time waited so far divided by this, which bounds the share that it adds to a copy.
+/// The poll interval is at least the time waited so far divided by this number. Polling thus adds only a bounded
+/// fraction to a copy's duration.
 const POLLS_PER_WAIT: u32 = 50;
-/// The interval also grows with the size of a status.
+/// How much each table adds to the poll interval, because a status grows with the number of tables.
 const INTERVAL_PER_TABLE: Duration = Duration::from_micros(250);
 /// The interval between checks of the connectors.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval between lines of progress, and how long a copy stands still before its verdicts are printed.
+/// The interval between lines of progress, and how long a copy must make no progress before its verdicts are printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What to wait for.
@@ -89,7 +90,8 @@ impl Goal<'_> {
                 source_time_ms: None,
                 unblocked_at: now,
                 warned: BTreeSet::new(),
-                // Right after a resync, the status can still show the failure that the request has ended.
+                // Delay the first check, because right after a resync the status can still show the failure that the
+                // resync has resolved.
                 next_check: now + CHECK_INTERVAL,
                 next_report: now + REPORT_INTERVAL,
             })
@@ -177,8 +179,8 @@ impl Waiting<'_> {
         Ok(is_copied)
     }
 
-    /// Describes the part of the change that a full report lacks. Counting this as a problem ends the wait for a table
-    /// that never appears.
+    /// Describes the part of the requested change that a complete report still lacks. This counts as a problem, so that
+    /// the wait times out if a table never appears.
     fn describe_missing_change(&self, status: &CopyStatus) -> Option<String> {
         let reported: BTreeSet<_> = status.tables.iter().map(|table| &table.name).collect();
         let missing = self.goal.added.iter().filter(|name| !reported.contains(name));
@@ -195,7 +197,7 @@ impl Waiting<'_> {
 
     /// Prints the tables that have become live, and returns whether the copy is advancing.
     fn advance(&mut self, status: &CopyStatus, outcomes: &mut Outcomes<'_>) -> bool {
-        // A backlog can precede the request in the stream.
+        // Count an advancing source time as progress, because a backlog can precede the request in the stream.
         let mut is_advancing = !status.has_all_tables
             && (status.source_time_ms > self.source_time_ms || status.activity.is_some());
         self.source_time_ms = self.source_time_ms.max(status.source_time_ms);
@@ -242,7 +244,8 @@ impl Waiting<'_> {
             problems.push(text);
         }
 
-        // The verdicts would repeat the parked tables.
+        // Skip the verdicts if the tables' states explain the wait, because the verdicts would only repeat the parked
+        // tables.
         let is_explained = status.has_all_tables && status.tables.iter().all(|table| table.state != LOADING);
         for connector in [self.goal.source, self.sink] {
             problems.extend(self.state_problem(connector).await?);

@@ -139,7 +139,7 @@ async fn implementation(
         let mut config = config.clone();
         config.insert(JAVA_HOST, NO_JAVA);
         let mut native = sides.towpath.cluster.validate(class, &config).await?;
-        // A conflict does not depend on the implementation.
+        // Ignore conflicts with other connectors, because they do not depend on the implementation.
         native.assume_stopped();
         let keys = native.defaults();
         native.error_count == 0 && chosen.defaults().keys().all(|key| keys.contains_key(key))

@@ -31,7 +31,8 @@ impl Handover<'_> {
     pub(super) async fn move_to(&mut self, to: Side) -> Result<(), CommandError> {
         let recorded = self.journal.get(self.name);
         let mut entry = place::locate(self.sides, self.name, recorded).await?;
-        // The connector may have been moved manually since the journal entry was written.
+        // Update the journal if it disagrees with the clusters, because the connector may have been moved manually
+        // since the entry was written.
         if recorded.is_some_and(|recorded| {
             recorded.owner != entry.owner || recorded.is_finished != entry.is_finished
         }) {
@@ -193,7 +194,8 @@ impl Handover<'_> {
         }
     }
 
-    /// Returns `false` if that is unknown, because the move has already succeeded.
+    /// Whether the connector is a native CDC source. Returns `false` instead of an error if that is unknown, because
+    /// the move has already succeeded.
     async fn is_native_cdc_source(&self) -> bool {
         let cluster = &self.sides.towpath.cluster;
         let Ok(connector) = cluster.connector(self.name).await else {

@@ -22,7 +22,7 @@ pub(super) async fn copy(
     let origin = &sides.session(to.other()).cluster;
     let destination = &sides.session(to).cluster;
 
-    // A sink has the same consumer group on both sides.
+    // Copy nothing for a sink, because it has the same consumer group on both sides.
     if origin.connector(name).await?.kind == "sink" {
         return Ok(None);
     }

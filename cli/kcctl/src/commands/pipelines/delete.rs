@@ -54,7 +54,7 @@ pub(crate) async fn run(session: &Session<'_>, args: &DeletePipelineArgs) -> Res
 
     let resources = delete(session, &request(args.dry_run)).await?;
 
-    // `--quiet` must not hide a slot that is left, because it fills the source's disk.
+    // Report a remaining slot even with `--quiet`, because it fills the source's disk.
     let needs_attention = resources.iter().any(|resource| {
         resource.state == "FAILED" || (resource.state == "KEPT" && resource.kind == "replication slot")
     });

@@ -141,7 +141,8 @@ async fn wait(
     let selected: BTreeSet<_> = plan.tables.iter().collect();
     let mut added = BTreeSet::new();
     let mut removed = BTreeSet::new();
-    // After a switch, all tables are awaited. A plan has no tables if the source was not checked.
+    // Find the added and removed tables. Skip that after a switch to the ordered format, when all tables are awaited,
+    // and if the plan has no tables because the source was not checked.
     for target in before
         .targets
         .iter()

@@ -158,7 +158,7 @@ fn behind(lag_ms: Option<u64>, is_complete: bool) -> String {
     }
 }
 
-/// Such as `1 parked, 40 live`.
+/// Formats the number of tables in each state, such as `1 parked, 40 live`.
 fn counts(tables: &[CopyTable]) -> String {
     if tables.is_empty() {
         return "none reported".to_owned();

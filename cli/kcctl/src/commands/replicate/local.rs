@@ -74,7 +74,7 @@ pub struct Ending {
 
 impl std::fmt::Debug for LocalCopy {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The request has passwords.
+        // Print no fields, because the request has passwords.
         f.debug_struct("LocalCopy").finish_non_exhaustive()
     }
 }
@@ -211,7 +211,7 @@ impl LocalCopy {
             None => create(session, &self.request).await?,
         };
         for finding in &mut plan.findings {
-            // The next start would undo such a patch.
+            // Remove the advice to use `kcctl patch pipeline`, because the next start would undo such a patch.
             if let Some(start) = finding.message.find(", and `kcctl patch pipeline ") {
                 finding.message.truncate(start);
             }
@@ -318,7 +318,7 @@ fn local_request(
     let mut request = request(&args.pipeline)?;
     request.ordered = true;
     if args.remove {
-        // An unusable option must not leave the replication slot behind.
+        // Only warn about an unusable `--from`, because failing would leave the replication slot behind.
         request.source_url = resolve_variables(&request.source_url).unwrap_or_else(|error| {
             printer.warning(&format!("`--remove` ignores `--from`: {error}"));
             String::new()

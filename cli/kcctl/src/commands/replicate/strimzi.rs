@@ -22,7 +22,8 @@ pub(super) struct KafkaConnect<'a> {
 }
 
 impl<'a> KafkaConnect<'a> {
-    /// Also checks the pipeline's name, which cannot be adjusted, because a resource has the name of its connector.
+    /// Parses the resource's name. Also checks that the pipeline's name is valid in a resource name, because each
+    /// `KafkaConnector` must have exactly the name of its connector.
     pub(super) fn parse(text: &'a str, pipeline: &str) -> Result<Self, ReplicateError> {
         if !is_resource_name(&format!("{pipeline}-source")) {
             return Err(ReplicateError::ResourceName);
@@ -35,7 +36,8 @@ impl<'a> KafkaConnect<'a> {
     }
 
     pub(super) fn print(&self, printer: &Printer, plan: &PipelinePlan, format: Format) {
-        // Only the server's own creation checks and clears what a deleted pipeline has left.
+        // Warn about reusing a name, because only a pipeline that the server creates is checked for, and cleared of,
+        // what a deleted pipeline has left.
         if plan::is_new(plan) {
             printer.warning(
                 "if a deleted pipeline had this NAME, the resources continue from its offsets and topics, and may \
@@ -79,7 +81,7 @@ impl<'a> KafkaConnect<'a> {
         let planned = plan::config(connector, reference);
 
         let mut config = planned.clone();
-        // The operator ignores these keys in `config`.
+        // Move these keys from `config` to the resource's own fields, because the operator ignores them in `config`.
         let mut take = |key: &str| {
             config.remove(key);
             planned.get(key).map(str::trim)
@@ -135,7 +137,8 @@ fn is_resource_name(name: &str) -> bool {
     name.starts_with(is_plain) && name.ends_with(is_plain) && name.chars().all(|c| is_plain(c) || c == '-')
 }
 
-/// Each connector has its own Secret, so that adding a target changes no existing object.
+/// Returns the name of a connector's Secret. Each connector has its own, so that adding a target changes no existing
+/// object.
 fn secret_name(connector: &PlannedConnector) -> String {
     format!("{}-login", connector.name)
 }

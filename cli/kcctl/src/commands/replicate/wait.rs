@@ -124,7 +124,7 @@ impl Waiting<'_> {
             return Ok(Step::Blocked(sanitize_line(reason)));
         };
 
-        // A dropped or removed table keeps its topic.
+        // Ignore the topics of dropped or removed tables, which still exist.
         let current: BTreeSet<_> = tables.iter().map(|table| &table.name).collect();
         topics
             .tables
@@ -142,7 +142,8 @@ impl Waiting<'_> {
             self.report(&topics.tables);
         }
 
-        // The source also reports a reload that only waits for another table's backfill.
+        // Detect reading from actual progress, because the source also reports a reload that is only waiting for
+        // another table's backfill.
         let rows: u64 = tables.iter().map(|table| table.loaded_rows).sum();
         let queued = tables.iter().filter(|table| table.load == "WANTED").count();
         let (rows_before, queued_before) = std::mem::replace(&mut self.progress, (rows, queued));

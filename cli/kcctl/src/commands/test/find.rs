@@ -20,7 +20,7 @@ pub(super) fn test_files(path: &Path) -> Result<Vec<PathBuf>, TestError> {
     Ok(found)
 }
 
-/// `visited` holds canonical paths, because symbolic links can form cycles.
+/// Collects the test files under `directory`. `visited` holds canonical paths, because symbolic links can form cycles.
 fn walk(directory: &Path, visited: &mut HashSet<PathBuf>, found: &mut Vec<PathBuf>) -> Result<(), TestError> {
     let unreadable = |cause| TestError::Read(directory.to_owned(), cause);
     if !visited.insert(directory.canonicalize().map_err(unreadable)?) {
@@ -40,7 +40,7 @@ fn walk(directory: &Path, visited: &mut HashSet<PathBuf>, found: &mut Vec<PathBu
     Ok(())
 }
 
-/// A malformed test file counts as a test, so that it fails instead of being skipped.
+/// Whether the file is a test. A malformed test file counts as one, so that it fails instead of being skipped.
 fn is_test(path: &Path) -> Result<bool, TestError> {
     if !["json", "yaml", "yml"].iter().any(|end| has_extension(path, end)) {
         return Ok(false);

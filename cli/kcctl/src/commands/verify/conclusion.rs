@@ -10,7 +10,7 @@ use crate::untrusted_text::{sanitize, sanitize_line};
 /// The server's default for `max_deletes`.
 const DEFAULT_MAX_DELETES: u32 = 100;
 
-/// All texts are sanitized.
+/// The outcome of a verification. All of its texts are sanitized.
 pub(super) enum Conclusion {
     Equal(String),
     Different(String),
@@ -18,7 +18,7 @@ pub(super) enum Conclusion {
 }
 
 impl Conclusion {
-    /// Hints use the name of `pipeline`, if the request's sink is its only target.
+    /// Sums up a verification. Hints use the name of `pipeline`, if the request's sink is that pipeline's only target.
     pub(super) fn new(
         request: &StartVerificationRequest,
         result: &VerificationResult,

@@ -9,7 +9,8 @@ use towpath_telemetry::metrics::number;
 use towpath_types::{ConnectorName, UnitId, WorkerId};
 use towpath_wire::v1;
 
-/// One hour at the default interval. A connector's samples take 120 × 24 bytes, so 10,000 connectors take 29 MB.
+/// The number of samples kept, which is one hour at the default interval. A connector's samples take 120 × 24 bytes, so
+/// 10,000 connectors take 29 MB.
 const KEPT_SAMPLES: usize = 120;
 
 /// A chart value, or NaN if it is unknown. It takes half the memory of an `Option<f32>`.

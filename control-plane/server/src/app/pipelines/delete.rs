@@ -34,13 +34,13 @@ use crate::guard::Role;
 use crate::runs::Repetition;
 use crate::sessions::LiveSession;
 
-/// The limit for one step, so that an unreachable server leaves time for the others.
+/// The timeout for one step, so that an unreachable server leaves time for the other steps.
 const STEP_TIMEOUT: Duration = Duration::from_secs(12);
 /// The limit for deleting one batch of topics.
 const TOPICS_TIMEOUT: Duration = Duration::from_secs(30);
-/// The end of the request's time, which is reserved for resetting offsets and deleting the connectors.
+/// The last part of the request's time, which is reserved for resetting offsets and deleting the connectors.
 const RESERVED_TIME: Duration = Duration::from_secs(17);
-/// Kafka's controller limits the size of one operation.
+/// The maximum number of topics in one delete request, because Kafka's controller limits the size of one operation.
 const TOPICS_PER_REQUEST: usize = 500;
 
 struct Deletion<'a> {
@@ -97,7 +97,7 @@ impl Deletion<'_> {
 
         self.stop().await?;
         let task_set = self.stopped_task_set().await?;
-        // A running source could create more topics.
+        // Plan only after the source has stopped, because a running source could create more topics.
         self.plan().await?;
 
         self.drop_database_resources().await;
@@ -214,7 +214,7 @@ impl Deletion<'_> {
         Ok(())
     }
 
-    /// Identifies the source's last tasks. `None` if one may be running.
+    /// Returns the epoch of the source's last set of tasks, or `None` if a task may still be running.
     async fn stopped_task_set(&self) -> Result<Option<Epoch>, ApiError> {
         let source = self.members.source.as_str();
         let task_set = self.app.read(|state| {
@@ -243,7 +243,8 @@ impl Deletion<'_> {
             });
             let state = match (has_failed, self.is_forced) {
                 (true, false) => return,
-                // Another reader of the slot still needs the publication.
+                // Keep the publication if the slot could not be dropped, because another reader of the slot still needs
+                // the publication.
                 (true, true) => State::Failed("the replication slot must be dropped first".to_owned()),
                 (false, _) => match self.ask(step, STEP_TIMEOUT).await {
                     Ok(answer) => {
@@ -267,7 +268,8 @@ impl Deletion<'_> {
         }
     }
 
-    /// A worker refuses to drop an installed event trigger, and says how to. Older workers do not know it.
+    /// Reports an installed event trigger as kept. It asks a worker to drop the trigger; the worker refuses, with a
+    /// message that says how to drop it. Older workers do not know about the trigger.
     async fn report_trigger(&mut self) {
         const NAME: &str = "keep_replica_identity";
         let step = Step::DropResource(v1::DropResource {
@@ -292,7 +294,7 @@ impl Deletion<'_> {
 
         let mut outcome = Ok(v1::CleanedUp::default());
         for batch in planned.chunks_mut(TOPICS_PER_REQUEST) {
-            // After a failed request, the next would only wait for the same error.
+            // Send no more requests after a failure, because the next one would only wait for the same error.
             if outcome.is_ok() {
                 let topics = batch.iter().map(|topic| topic.name.clone()).collect();
                 outcome = self
@@ -314,7 +316,8 @@ impl Deletion<'_> {
         self.resources = resources;
     }
 
-    /// Returns the offsets if they remain. That is no failure, because creating a pipeline resets them too.
+    /// Resets a connector's offsets, and returns them as a kept resource if they remain. Remaining offsets are not a
+    /// failure, because creating a pipeline resets them too.
     async fn reset_offsets(&self, name: &str) -> Option<Resource> {
         const GROUP: &str = "consumer.override.group.id";
         let store = &self.app.node.store;
@@ -325,7 +328,7 @@ impl Deletion<'_> {
         let reset = timeout(STEP_TIMEOUT, self.app.change_offsets(name, OffsetRequest::Reset)).await;
         let cause = reset.unwrap_or(Err(ApiError::TimedOut)).err()?;
         let reason = format!("{cause}; `kcctl replicate` resets them if the name is used again");
-        // That broker cannot delete groups, which end with it.
+        // Report nothing for the built-in broker. It cannot delete groups, but they end when the broker does.
         (!self.is_on_built_in_broker).then(|| Resource::kept(Kind::Offsets, name, reason))
     }
 
@@ -359,7 +362,8 @@ impl Deletion<'_> {
         }
     }
 
-    /// If this node has lost its leadership, the new leader repeats the request.
+    /// Builds the error for a failed deletion. If this node has lost its leadership, returns that error instead, so
+    /// that the new leader repeats the request.
     fn error(&self, reason: String) -> ApiError {
         let name = self.members.name.clone();
         self.app
@@ -384,7 +388,8 @@ impl Deletion<'_> {
         }
     }
 
-    /// Returns the workers that may run the source. For others, its host names and secrets can mean another server.
+    /// Returns the workers that may run the source. On any other worker, the source's host names and secrets could
+    /// refer to a different server.
     async fn workers(&self) -> Result<Vec<Arc<LiveSession>>, ApiError> {
         let value = |key: &str| self.config.get(key).unwrap_or_default().trim();
         let mut workers = self.app.workers_with(value("connector.class")).await?;

@@ -95,7 +95,8 @@ impl App {
         }
 
         let has_state = |wanted: &TargetState| {
-            // A backfill request stops the source for a moment.
+            // During a backfill request, use the state that the source will return to, because the request stops the
+            // source for a moment.
             let own = source
                 .backfill
                 .as_ref()
@@ -176,7 +177,7 @@ impl App {
 
 fn with_totals(pipeline: v1::Pipeline) -> v1::Pipeline {
     let targets = &pipeline.targets;
-    // A target whose lag is unknown may be the slowest.
+    // The pipeline's lag is unknown if any target's lag is, because that target may be the slowest.
     let lags: Option<Vec<_>> = targets.iter().map(|target| target.lag_ms).collect();
     v1::Pipeline {
         lag_ms: lags.into_iter().flatten().max(),

@@ -1,4 +1,5 @@
-//! Checks, creates and changes pipelines. `towpath-pipelines` decides, and this module gives it the caller's cluster.
+//! Checks, creates and changes pipelines. `towpath-pipelines` makes the decisions, and this module gives it access to
+//! the cluster on the caller's behalf.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +19,11 @@ use crate::error::ApiError;
 use crate::guard::Role;
 use crate::runs::Repetition;
 
-/// Slow checks fail before the request does, so that the caller learns which end is slow, and nothing is created later.
+/// The timeout for checks. It is shorter than the request's, so that the caller learns which end is slow, and nothing
+/// is created after the request has failed.
 const CHECK_TIMEOUT: Duration = REQUEST_DEADLINE.saturating_sub(Duration::from_secs(10));
-/// Long enough for a worker's restart, and short enough to report a cluster without workers soon.
+/// How long to wait for a worker: long enough for a worker's restart, and short enough to report a cluster without
+/// workers soon.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -228,7 +231,7 @@ fn parse_cursor(cursor: &str) -> Option<Vec<PartitionEnd>> {
 
 impl From<ApiError> for ClusterError {
     fn from(error: ApiError) -> Self {
-        // Only the message reaches the API layer, which otherwise logs the cause.
+        // Log the cause here. The API layer would normally do that, but only the message reaches it.
         if let Some(cause) = std::error::Error::source(&error) {
             tracing::warn!(error = %Chain(cause), "a step of a pipeline request failed");
         }

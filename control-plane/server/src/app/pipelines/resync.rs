@@ -49,7 +49,8 @@ impl App {
 
     async fn require_reloads(&self, members: &Members) -> Result<(), ApiError> {
         let (_, source) = self.stored_connector(&members.source).await?;
-        // The task can restart on any of them, and an older one would skip the request.
+        // Check every worker with the source's class, because the task can restart on any of them, and an older worker
+        // would skip the request.
         let workers = self.workers_with(source.class()).await?;
         let old = workers
             .iter()

@@ -12,7 +12,7 @@ use super::client::{read_body, secure_url};
 
 /// How long the endpoints are cached.
 const FRESH: Duration = Duration::from_secs(300);
-/// How long a failure is cached, because anyone can start a login.
+/// How long a failure is cached. Failures are cached because anyone can start a login.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 pub(super) struct Discovery {

@@ -61,7 +61,7 @@ impl KeySet {
         if let Some(claims) = self.keys(FRESH).and_then(|keys| jwt.verify(&keys)) {
             return Ok(claims);
         }
-        // The provider may have rotated its keys, possibly even after the last fetch.
+        // Fetch the keys again, because the provider may have rotated them, possibly even after the last fetch.
         if let Some(next_fetch) = self.refresh().await
             && self.keys(USABLE).is_some_and(|keys| jwt.names_unknown_key(&keys))
         {

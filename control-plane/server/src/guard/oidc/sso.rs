@@ -68,7 +68,7 @@ pub(crate) struct Authorization {
     url: String,
     /// The `state` with which the provider must send the browser back.
     state: String,
-    /// A secret that the browser keeps until then.
+    /// A secret that the browser keeps until the provider sends it back.
     attempt: String,
 }
 
@@ -124,7 +124,7 @@ impl Sso {
             scope: scopes.join(" "),
             fingerprint: fingerprint(format!("{issuer} {}", settings.client_id).as_bytes()),
             discovery: Discovery::new(issuer.to_owned()),
-            // A redirect could take the code and the client secret to another server.
+            // Follow no redirects, because one could take the code and the client secret to another server.
             http: client::build(&issuer_url, ca_file, Policy::none())?,
             waiting: Semaphore::new(MAX_WAITING),
         })
@@ -229,7 +229,7 @@ impl Sso {
         let body = client::read_body(response.error_for_status()?).await?;
         let userinfo: Map<String, Value> = serde_json::from_slice(&body)
             .map_err(|_| "the response is not a JSON object; signed responses are not supported")?;
-        // OpenID Connect Core, section 5.3.2.
+        // The subjects must match (OpenID Connect Core, section 5.3.2).
         if userinfo.get("sub") != Some(subject) {
             return Err("the response is about another user (`sub`) than the ID token".into());
         }
@@ -293,7 +293,8 @@ impl Sso {
 }
 
 impl Callback {
-    /// The state is the signature of the attempt, so it also protects the expiry time and the redirect URL.
+    /// Checks the `state` parameter. It is the signature of the attempt, so it also protects the expiry time and the
+    /// redirect URL.
     fn check_state(&self, key: &SessionKey, now: u64) -> Result<(), SessionError> {
         let expiry = self
             .attempt

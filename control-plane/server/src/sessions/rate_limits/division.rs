@@ -1,8 +1,8 @@
 //! Divides one rate limit among workers by their demand (max-min fairness). It does no I/O.
 //!
 //! A worker that does not use its whole share keeps what it uses, plus room to grow. The others divide the rest in
-//! proportion to their tasks. Shares lag behind the demand, so the total misses the limit whenever the demand shifts. A
-//! balance records the difference, and the following shares make up for it.
+//! proportion to their tasks. Shares lag behind the demand, so the total rate deviates from the limit whenever the
+//! demand shifts. A *balance* records the deviation, and the following shares make up for it.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +15,16 @@ use towpath_wire::v1;
 const HEADROOM: f64 = 1.25;
 /// The fraction of the limit that workers hold together even if they are idle, so that each can signal new demand.
 const RESERVE: f64 = 0.02;
-/// The bounds of the balance, in seconds of the limit. It is settled over about one second.
+/// The bounds of the balance, in seconds of traffic at the limit. The balance is settled over about one second.
 const BALANCE_RANGE: (f64, f64) = (-0.5, 0.25);
 
 #[derive(Debug, Default)]
 pub(super) struct Division {
-    /// The limit per second. Without one there are no claims.
+    /// The limit per second. If there is no limit, `claims` is empty.
     limit: u64,
     claims: BTreeMap<WorkerId, Claim>,
-    /// What the workers could have used and did not, in seconds of the limit. Negative if they have used too much.
+    /// What the workers could have used and did not, in seconds of traffic at the limit. Negative if they have used too
+    /// much.
     balance: f64,
     balanced_at: Option<Instant>,
 }
@@ -74,7 +75,7 @@ impl Division {
 
     pub(super) fn note_usage(&mut self, worker: &WorkerId, mut usage: v1::ShareUsage, now: Instant) {
         self.update_balance(now);
-        // A report may have been measured under an earlier, higher limit.
+        // Cap the reported rate, because it may have been measured under an earlier, higher limit.
         usage.per_second = usage.per_second.min(number(self.limit) * 2.0).max(0.0);
         if let Some(claim) = self.claims.get_mut(worker) {
             claim.usage = Some(usage);
@@ -86,7 +87,7 @@ impl Division {
         let since = self.balanced_at.replace(now).unwrap_or(now);
         let usages = || self.claims.values().map(|claim| claim.usage);
         let used: f64 = usages().flatten().map(|usage| usage.per_second).sum();
-        // Only a rate that some worker wanted is owed, or else an idle period would allow a burst.
+        // Credit unused capacity only while some worker is saturated. Otherwise an idle period would allow a burst.
         let is_owed =
             usages().all(|usage| usage.is_some()) && usages().flatten().any(|usage| usage.is_saturated);
         let most = if is_owed { BALANCE_RANGE.1 } else { 0.0 };

@@ -1,6 +1,7 @@
 //! Asks workers whether sinks with different addresses write to one server. Each sink connects with its own credentials.
 //!
-//! A server that cannot be identified counts as another one, or an abandoned sink would block repairs for good.
+//! A server that cannot be identified counts as a different server. Otherwise an abandoned sink would block repairs
+//! forever.
 
 use std::sync::Arc;
 use std::time::Duration;

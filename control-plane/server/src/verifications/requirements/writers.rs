@@ -1,8 +1,8 @@
 //! Finds other writers of a verified table's topic or target, whose rows a repair would delete as extra.
 //!
 //! It reads only configurations and active topics, so that it also covers stopped and Java sinks, and needs no other
-//! connector's credentials. What it cannot evaluate, such as a custom router, may give any name. `aliases` decides about the
-//! sinks with other addresses.
+//! connector's credentials. A setting that it cannot evaluate, such as a custom router, is assumed to produce any name.
+//! The `aliases` module checks the sinks that have other addresses.
 
 use std::collections::BTreeSet;
 
@@ -65,8 +65,9 @@ enum Overlap {
     OtherAddress([Container; 2]),
 }
 
-/// `tables` are those of the verification, and `name` is the one whose extra keys are to be deleted. The error names no
-/// other connector, because the caller may not be allowed to view it.
+/// Fails if another connector writes to the topic or target of table `name`, whose extra keys are to be deleted.
+/// Returns the sinks that may write the same target through another address. `tables` are the verification's tables.
+/// The error names no other connector, because the caller may not be allowed to view it.
 pub(in crate::verifications) fn check_sole_writer(
     state: &ClusterState,
     source: &str,
@@ -128,7 +129,7 @@ pub(super) fn shared_target_error(target: &str, writer: &str) -> String {
     format!("\"{target}\" may also have the rows of another {writer}, {CONSEQUENCE}")
 }
 
-/// Whether `own` has taken over from `other`, whose records are then from the same tables.
+/// Whether `own` has taken over from `other`, in which case both connectors' records come from the same tables.
 fn is_predecessor(other: &Connector, own: &Connector) -> bool {
     let keys = [
         "topic.prefix",
@@ -209,7 +210,7 @@ impl Destination {
     }
 
     fn container_in(&self, name: &str) -> Container {
-        // Topics replace other characters, so a name that has one can be compared only as a pattern.
+        // Topic names replace all other characters, so treat a container name that has one as unknown.
         let is_plain = |text: &str| {
             text.bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
@@ -239,7 +240,7 @@ impl Destination {
     }
 }
 
-/// Parses an HTTP URL. Of an address without `://`, such as a JDBC URL of a file, only the last segment is compared.
+/// Parses an HTTP URL. For an address without `://`, such as the JDBC URL of a file, only the last segment is compared.
 fn server_and_path(address: &str) -> (Server, String) {
     let address = address.trim().trim_end_matches('/');
     let Some(url) = DatabaseUrl::parse(address) else {
@@ -311,7 +312,7 @@ fn route(config: &ConnectorConfig, topic: &str) -> Option<String> {
     })
 }
 
-/// Ignores case and the characters that topics and sinks replace.
+/// Whether `name` may match `pattern`, ignoring case and the characters that topics and sinks replace.
 fn may_equal(pattern: &str, name: &str) -> bool {
     let fold = |text: &str| {
         text.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")

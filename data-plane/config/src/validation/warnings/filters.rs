@@ -6,7 +6,8 @@ use towpath_connect::ConfigMap;
 use super::{Warning, WarningKind};
 
 const FILTERS: [&str; 2] = ["Filter$Value", "io.debezium.transforms.Filter"];
-/// A pipeline's source and sink each have one of these keys. Other consumers may want only some change events.
+/// The keys that identify a connector as part of a copy: a pipeline's source and sink each set one of them. Other
+/// connectors get no warning, because their consumers may want only some change events.
 const COPY_KEYS: [&str; 2] = ["auto.backfill", "change.events.unwrap"];
 const MESSAGE: &str = "filters change events, so a row that stops matching after an update stays in the target with \
     its old values; to copy only matching rows, use `kcctl replicate --ordered --where`";

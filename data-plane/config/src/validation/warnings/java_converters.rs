@@ -6,7 +6,7 @@ use towpath_types::Implementation;
 
 use super::{CONVERTERS, SettingsCheck, Warning, WarningKind};
 
-/// Kafka's own converters are not loaded from `plugin.path`.
+/// The package of Kafka's own converters. They get no advice, because they are not loaded from `plugin.path`.
 const KAFKA_PACKAGE: &str = "org.apache.kafka.connect.";
 
 /// Appends the advice to the blocking warnings about converters.
@@ -28,7 +28,8 @@ pub(super) fn suggest(warnings: &mut [Warning], check: &SettingsCheck<'_>) {
                 format!("put its jars on `plugin.path` and set `{key}.{PLUGIN_VERSION}` to their version")
             }
         };
-        // `plugin.version` has no effect on the worker's default converters.
+        // Advise copying an inherited converter's keys into the connector first, because `plugin.version` has no effect
+        // on the worker's default converters.
         let copy = match own {
             Some(_) => String::new(),
             None => format!("copy the `{key}` keys into the connector, then "),

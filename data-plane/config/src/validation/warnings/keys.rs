@@ -12,7 +12,8 @@ use super::{CONVERTERS, DELEGATE, Warning, WarningKind, spelling};
 use crate::validation::framework::{self, PREDICATES, TOPIC_CREATION_PREFIX, TRANSFORMS};
 use crate::validation::towpath_keys;
 
-/// Limits the size of the response for a configuration that is mostly garbage.
+/// The maximum number of unknown keys that are reported, which limits the size of the response for a configuration that
+/// is mostly garbage.
 const MAX_UNKNOWN_KEYS: usize = 100;
 const TOPIC_GROUPS: &str = "topic.creation.groups";
 const FILTER: &str = "org.apache.kafka.connect.transforms.Filter";
@@ -161,7 +162,8 @@ impl Scope {
         warnings.extend(self.replaced_jar.clone().filter(|_| behavior_version < 2));
 
         match &self.delegate {
-            // No upgrade has changed a native delegate: in release 688b69c, delegates ran in Java.
+            // Use the latest behavior version, because no upgrade has changed a native delegate: in release 688b69c,
+            // delegates ran in Java.
             Some(Ok(delegate)) => {
                 warnings.extend(delegate.declared_warnings(config, LATEST_BEHAVIOR_VERSION));
             }

@@ -1,5 +1,5 @@
-//! Warns about the defaults with which MirrorMaker 2's copy differs from the source topic. Any explicit value silences a
-//! warning, including the default.
+//! Warns about the defaults that make MirrorMaker 2's copy differ from the source topic. Setting the key explicitly,
+//! even to its default, silences the warning.
 
 use towpath_connect::ConfigMap;
 
@@ -8,7 +8,8 @@ use super::{Warning, WarningKind};
 const MIRROR_SOURCE: &str = "org.apache.kafka.connect.mirror.MirrorSourceConnector";
 /// The keys from which MirrorMaker's consumer takes its isolation level. It ignores `source.cluster.isolation.level`.
 const ISOLATION_LEVELS: [&str; 2] = ["source.consumer.isolation.level", "consumer.isolation.level"];
-/// The worker's producer writes the copies, so MirrorMaker's own `producer.*` keys do not apply to them.
+/// The key that sets the compression of the copied records. The worker's producer writes them, so MirrorMaker's own
+/// `producer.*` keys do not apply.
 const COMPRESSION: &str = "producer.override.compression.type";
 const WORKER_COMPRESSION: &str = "producer.compression.type";
 

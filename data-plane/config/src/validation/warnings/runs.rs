@@ -44,7 +44,8 @@ pub(super) fn check(
     if run.idle >= run.timeout {
         warn(IDLE, format!("every run will time out; set it below `{TIMEOUT}`"));
     }
-    // The native CDC sources, and the native JDBC source in `bulk` mode, know where a run ends.
+    // Skip the remaining checks for native connectors: the CDC sources, and the JDBC source in `bulk` mode, know where
+    // a run ends.
     if implementation == Some(Implementation::Native) {
         return warnings;
     }

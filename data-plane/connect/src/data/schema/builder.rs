@@ -13,7 +13,7 @@ use crate::error::{ConnectorError, Result};
 #[derive(Debug)]
 pub struct SchemaBuilder {
     schema: Schema,
-    /// The names of the attributes that have been set so far, among those that may be set only once.
+    /// The names of the set-once attributes that have already been set.
     set: Vec<&'static str>,
     error: Option<String>,
 }

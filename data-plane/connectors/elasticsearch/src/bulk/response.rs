@@ -101,7 +101,7 @@ fn verdict(outcome: Outcome, operation: &Operation) -> Verdict {
     let error = outcome.error.unwrap_or_default();
     match (outcome.status, operation.entry.action) {
         (200..=299, _) => Verdict::Written,
-        // The document was already deleted or never existed.
+        // Treat a 404 for a delete as success, because the document was already deleted or never existed.
         (404, Action::Delete) => Verdict::Written,
         (409, _) => conflict(&error, outcome.index, operation.entry.sharing),
         (status, _) => {

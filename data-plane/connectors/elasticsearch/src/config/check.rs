@@ -256,7 +256,7 @@ fn existing_resources(
 
     let pairs: Vec<(&str, &str)> = entries.iter().filter_map(|entry| entry.split_once(':')).collect();
     let is_mapped = |topic: &String| pairs.iter().filter(|(from, _)| from.trim() == topic).count() == 1;
-    // With `topics.regex`, the topics are not known in advance.
+    // Accept any mapping with `topics.regex`, because the topics are not known in advance.
     let covers_topics = topics.is_empty() || (topics.len() == pairs.len() && topics.iter().all(is_mapped));
     if !covers_topics {
         let message =

@@ -20,7 +20,7 @@ const USES_SCHEMA: &str = "documents and mappings are derived from the events' s
 const REPLACES: &str = "each event replaces or deletes its document";
 const USES_FORMAT: &str = "`change.events.index.format` names the index or alias";
 
-/// Keys of either class that change events cannot honor: each with the only value that is allowed, and the reason.
+/// The keys of either connector class that change events cannot honor, each with its only allowed value and the reason.
 const CONFLICTS: [(&str, &str, &str); 18] = [
     ("key.ignore", "false", USES_KEY),
     ("topic.key.ignore", "", USES_KEY),

@@ -12,7 +12,7 @@ use crate::config;
 
 const MAX_PREFIX_BYTES: usize = 100;
 
-/// The prefixes of the keys that apply.
+/// The prefixes of the keys that apply to an ordered copy.
 const USED: [&str; 12] = [
     "api.key.",
     "aws.",
@@ -27,7 +27,8 @@ const USED: [&str; 12] = [
     "max.retries",
     "retry.",
 ];
-/// Ignoring a key with one of these prefixes would write other documents, or write them elsewhere, than the user expects.
+/// The prefixes of the keys that are rejected. Ignoring such a key would write different documents than the user
+/// expects, or write them elsewhere.
 const REFUSED: [&str; 10] = [
     "change.events.",
     "data.stream",

@@ -1,4 +1,4 @@
-//! Tells a verification what a record would do to its index, when `change.events.unwrap` is off.
+//! Computes, for a verification, what a record would do to its index when `change.events.unwrap` is off.
 
 use std::sync::Arc;
 

@@ -23,7 +23,8 @@ use super::index::Index;
 
 /// The number of documents that one request deletes. Half of the default `index.max_result_window`.
 const DELETIONS_PER_REQUEST: usize = 5000;
-/// How long documents are deleted before a retriable error lets the runtime stop the task.
+/// How long one call keeps deleting documents before it returns a retriable error, which lets the runtime stop the
+/// task.
 const DELETION_SLICE: Duration = Duration::from_secs(5);
 
 /// An index and an ID.
@@ -91,7 +92,7 @@ impl Api {
         self.read(name).await?.ok_or_else(|| deleted_error(name))
     }
 
-    /// Succeeds too if another task creates the index first.
+    /// Creates the index. Also succeeds if another task creates it first.
     pub(super) async fn create(&self, index: &Index) -> Result<()> {
         let body = json!({ "mappings": index.mapping_body(&Object::new()), "aliases": index.aliases });
         let answer = self
@@ -163,7 +164,7 @@ impl Api {
         body["count"].as_u64().ok_or_else(missing)
     }
 
-    /// Deletes all documents, with at least this `version`.
+    /// Deletes all documents. Each delete has a version of at least `version`.
     ///
     /// # Errors
     /// `Retriable` if documents remain after a while. The next call continues with them.

@@ -84,7 +84,8 @@ impl Form {
                 "data.Json" => Self::Json,
                 "data.VariableScaleDecimal" => Self::Decimal(None),
                 "data.Bits" => {
-                    // An unlimited `bit varying` has the maximum int32 as its length.
+                    // Treat a length that does not fit in `u16` as unset. An unlimited `bit varying` has the maximum
+                    // int32 as its length.
                     let length = schema
                         .parameter("length")
                         .and_then(|length| length.parse::<u16>().ok());
@@ -104,7 +105,7 @@ impl Form {
                 "numeric" => Self::Decimal(fixed_scale(name)),
                 "date" => Self::Date,
                 "datetime" => Self::Timestamp(Unit::Micros),
-                // MySQL's `TIMESTAMP`. PostgreSQL's is never plain text.
+                // This is MySQL's `TIMESTAMP`, because PostgreSQL's type of that name is never sent as plain text.
                 "timestamp" => Self::ZonedTimestamp,
                 "time" if has_zone => Self::ZonedTime,
                 "time" => Self::Time(Unit::Micros),
@@ -136,7 +137,7 @@ impl Form {
             Self::Date | Self::Timestamp(_) | Self::ZonedTimestamp => Kind::Date,
             Self::Time(_) | Self::ZonedTime => Kind::Time,
             Self::Json | Self::Object => Kind::Json,
-            // Any field can hold several values.
+            // An array has its element's kind, because any field can hold several values.
             Self::Array(element) | Self::ArrayText(element) => element.kind(),
         }
     }
@@ -149,7 +150,8 @@ impl Form {
         }
     }
 
-    /// A name that two key columns share if equal values give equal document IDs. It is stored in the index's `_meta`.
+    /// Returns a name for this form, which two key columns share if equal values give equal document IDs. It is stored
+    /// in the index's `_meta`.
     pub(super) fn id_type(&self) -> String {
         match self {
             Self::Boolean => "boolean".to_owned(),
@@ -260,7 +262,7 @@ fn decimal_text(value: &Value) -> Option<String> {
 fn plain_notation(number: &Decimal) -> String {
     let unscaled = number.unscaled().to_string();
     let Ok(places) = u16::try_from(number.scale().unsigned_abs()).map(usize::from) else {
-        // No database has such a scale, and its zeros could exhaust the memory.
+        // Keep the default notation for a huge scale. No database has one, and writing its zeros could exhaust memory.
         return number.to_string();
     };
     let (sign, digits) = unscaled.split_at(usize::from(unscaled.starts_with('-')));

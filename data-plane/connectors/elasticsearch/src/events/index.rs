@@ -122,8 +122,8 @@ impl Index {
         json!({ "_meta": meta, "properties": properties })
     }
 
-    /// Whether the record is being redelivered, and a truncation that was already applied follows it. Without a
-    /// timestamp, it could also be from a recreated topic.
+    /// Whether the record is a redelivery that precedes an already applied truncation. A record without a timestamp
+    /// could instead be from a recreated topic.
     pub(super) fn is_superseded(&self, position: Position) -> bool {
         let precedes = |truncation| position.timestamp > 0 && position.precedes(truncation);
         self.meta.truncation.is_some_and(precedes)
@@ -175,7 +175,8 @@ impl Index {
                 continue;
             };
 
-            // The user may have reindexed with another mapping, and kept `_meta`.
+            // Trust the kind in `_meta` only if the mapping still matches it, because the user may have reindexed with
+            // another mapping and kept `_meta`.
             let is_unchanged = |own: &Kind| own.mapping()["type"] == mapping["type"];
             let mapped_for = meta.fields.get(name).map(|field| field.kind).filter(is_unchanged);
             let fits = match mapped_for {
@@ -190,7 +191,7 @@ impl Index {
         if meta.key.is_empty() {
             meta.key.clone_from(&layout.key_types);
         }
-        // The order of the columns may differ, because IDs keep the stored one.
+        // Compare the key columns as sets. Their order may differ, because document IDs keep using the stored order.
         let is_same_key = meta.key.iter().collect::<BTreeSet<_>>() == layout.key_types.iter().collect();
         if !layout.key_types.is_empty() && !is_same_key {
             return Err(Conflict::Key);

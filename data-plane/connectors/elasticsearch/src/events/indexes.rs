@@ -21,17 +21,18 @@ use super::{flush, marker, partition_of};
 use crate::config::events::{EventSettings, INDEX_FORMAT, RELOAD, TRUNCATE};
 use crate::writer::Writer;
 
-/// A document version is an epoch, followed by this many bits that count the writes in it.
+/// The number of low bits in a document version, which count the writes within an epoch. The high bits hold the epoch.
 const COUNTER_BITS: u32 = 21;
 /// The number of writes after which the next batch starts a new epoch. The remaining half finishes the current batch.
 const WRITES_PER_EPOCH: i64 = 1 << (COUNTER_BITS - 1);
-/// A pause between two writes skips one version for each such interval. That alone takes three hours to fill an epoch.
+/// The length of pause between two writes that skips one version. Pauses alone take three hours to fill an epoch.
 const MS_PER_VERSION: u128 = 10;
-/// The most versions that one pause skips. The write after a long pause overwrites this many manual edits.
+/// The maximum number of versions that one pause skips. The write after a long pause can overwrite this many manual
+/// edits.
 const MAX_VERSION_STEP: u8 = 100;
 /// How many indexes one request checks. Their names have to fit into a request line of 4 kB.
 const INDEXES_PER_CHECK: usize = 15;
-/// After this time without a write, an index is checked before the next one.
+/// An index that has had no write for this long is *quiet*, and is checked before its next write.
 const QUIET: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +76,8 @@ pub(super) struct Indexes {
     routing: Routing,
     sources: Sources<Arc<str>>,
     known: HashMap<Arc<str>, Known>,
-    /// The definitions of indexes that are being recreated. They outlast a retriable error between the two requests.
+    /// The definitions of indexes that are being recreated. They survive a retriable error between the delete and
+    /// create requests.
     successors: HashMap<Arc<str>, Index>,
 }
 
@@ -98,7 +100,8 @@ impl Indexes {
     pub(super) fn open(&mut self, partitions: &[TopicPartition]) {
         self.sources.add_partitions(partitions);
         self.assigned_at_ms = towpath_clock::now_ms();
-        // The previous owner of a partition may have changed its index, or written in a later epoch.
+        // Forget the cached indexes, because a partition's previous owner may have changed its index, or written in a
+        // later epoch.
         self.known.clear();
         if self.reloads {
             self.watch.open(partitions);
@@ -111,8 +114,8 @@ impl Indexes {
         self.compare(self.watch.expected(|_| true)).await
     }
 
-    /// Like [`Self::check`], for the quiet indexes that the records may go to. The search engine would guess the
-    /// mappings that a restored or deleted index lacks.
+    /// Like [`Self::check`], for the quiet indexes that the records may go to. Without this check, a write would make
+    /// the search engine guess the mappings that a restored or deleted index lacks.
     pub(super) async fn check_before(&mut self, records: &[SinkRecord]) -> Result<()> {
         if !self.reloads {
             return Ok(());
@@ -143,7 +146,8 @@ impl Indexes {
         }
     }
 
-    /// Returns `None` if the event needs [`Self::follow`].
+    /// Decides from the cached index whether to write or skip the event. Returns `None` if the event needs
+    /// [`Self::follow`] first.
     pub(super) fn admit(&mut self, record: &SinkRecord, layout: &Arc<Layout>) -> Option<Admission> {
         let known = self.known.get_mut(&layout.index)?;
         let has_versions = known.writes.is_some_and(|writes| writes < WRITES_PER_EPOCH);
@@ -212,7 +216,8 @@ impl Indexes {
                     index.meta = update.meta;
                     self.save(&mut index, &update.properties).await?;
                     if !update.properties.is_empty() {
-                        // Another task may already have started a later epoch, which this one must not share.
+                        // Keep this task's `_meta` when rereading the index, because another task may already have
+                        // started a later epoch, which this task must not share.
                         let meta = index.meta;
                         index = self.api.existing(&layout.index).await?;
                         index.meta = meta;
@@ -236,7 +241,7 @@ impl Indexes {
         };
 
         if self.reloads && !self.is_fenced(&index) {
-            // A marker that an interrupted task has left would hide the loss of the next documents.
+            // Discard any marker left by an interrupted task, because it would hide a later loss of documents.
             marker::discard(&self.api.admin, &index.name).await?;
         }
 
@@ -299,7 +304,8 @@ impl Indexes {
             let marker = marker::load(&self.api.admin, name).await?;
             match marker.and_then(|marker| marker.generation) {
                 Some(generation) => self.watch.remove_older(name, generation),
-                // Another task may have created the index and discarded its marker since the first request.
+                // Read the index again, because another task may have created it and discarded its marker since the
+                // first request.
                 None => index = self.api.read(name).await?,
             }
         }
@@ -310,7 +316,7 @@ impl Indexes {
         Ok(index)
     }
 
-    /// Creates the index without fields, so that those of index templates take precedence.
+    /// Creates the index without fields, so that fields from index templates take precedence.
     async fn create(&mut self, name: &Arc<str>) -> Result<Index> {
         let mut index = Index::new(name, &self.connector);
         if let Some(successor) = self.successors.get(name) {
@@ -325,19 +331,21 @@ impl Indexes {
         self.api.existing(name).await
     }
 
-    /// Whether a task that got its partitions later has written to the index. A time in the future is from a wrong clock.
+    /// Whether a task that was assigned its partitions later than this one has written to the index. An assignment time
+    /// in the future is attributed to a wrong clock.
     fn is_fenced(&self, index: &Index) -> bool {
         let other = index.meta.assigned_at_ms;
         self.assigned_at_ms < other && other <= towpath_clock::now_ms()
     }
 
-    /// Stops a task that has lost its partition without noticing, because nothing would redeliver the documents that it
-    /// removes. Skipping the event by its offset instead would lose the events of a recreated topic.
+    /// Returns an error if this task has lost its partition without noticing, because nothing would redeliver the
+    /// documents that it is about to remove. Skipping the event by its offset instead would lose the events of a
+    /// recreated topic.
     fn check_ownership(&self, index: &Index) -> Result<()> {
         if !self.is_fenced(index) {
             return Ok(());
         }
-        // The runtime drops the batch when it learns that the partition is lost.
+        // A retriable error is enough, because the runtime drops the batch when it learns that the partition is lost.
         Err(ConnectorError::retriable(format!(
             "a newer task has taken over index \"{}\"; if this error persists, restart the task",
             index.name
@@ -358,8 +366,8 @@ impl Indexes {
         self.create(&name).await
     }
 
-    /// Stores `_meta` and new fields, and starts a later epoch. The stored epoch protects against clocks that differ,
-    /// and the clock against tasks that overwrite each other's `_meta`.
+    /// Stores `_meta` and new fields, and starts a later epoch. The new epoch exceeds the stored one, in case the
+    /// workers' clocks differ. It is also at least the current time, in case tasks overwrite each other's `_meta`.
     async fn save(&self, index: &mut Index, properties: &Object<String, Json>) -> Result<()> {
         index.meta.epoch = towpath_clock::now_ms().max(index.meta.epoch.saturating_add(1));
         index.meta.generation = Some(index.meta.generation());
@@ -377,14 +385,16 @@ impl Indexes {
         truncation: Option<Position>,
     ) -> Result<Index> {
         let truncation = truncation.or(index.meta.truncation);
-        // Searches through an alias would fail between the deletion and the creation.
+        // Recreate the index only if it has no aliases, because searches through an alias would fail between the
+        // deletion and the creation.
         if index.is_created_by_sink() && index.aliases.is_empty() {
             index.meta.truncation = truncation;
             return self.recreate(index).await;
         }
 
         self.check_ownership(&index)?;
-        // The search engine remembers the versions of deleted documents, so later writes need a later epoch.
+        // Start a new epoch, because the search engine remembers the versions of deleted documents, and later writes
+        // must exceed them.
         self.save(&mut index, &Object::new()).await?;
         let version = index.meta.epoch << COUNTER_BITS;
         self.api.delete_documents(&index.name, version).await?;
@@ -428,9 +438,9 @@ impl Indexes {
         )))
     }
 
-    /// Checks that recreating the index loses no row permanently. Every event that was applied fits the mapping, so the
-    /// column's type has changed either in this event or, if it is redelivered, in a later one. A source with
-    /// `auto.backfill` sends the whole table after that.
+    /// Checks that recreating the index loses no row permanently. Every applied event fits the mapping, so the column's
+    /// type changed in this event or, if this event is redelivered, in a later one. A source with `auto.backfill` sends
+    /// the whole table after such a change.
     async fn check_recreation(
         &mut self,
         record: &SinkRecord,

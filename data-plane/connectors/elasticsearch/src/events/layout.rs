@@ -37,7 +37,8 @@ pub(super) struct Layout {
     pub(super) key_types: Vec<String>,
     /// Empty for a tombstone or a truncation.
     pub(super) columns: Vec<Column>,
-    /// Whether the events are from a snapshot other than a backfill, with which a source may have lost its state.
+    /// Whether the events are from a snapshot other than a backfill. Such a snapshot can mean that the source has lost
+    /// its state.
     pub(super) is_snapshot: bool,
 }
 
@@ -97,7 +98,8 @@ impl Layouts {
         Ok(Arc::new(without_columns(&self.format, &record.record, index)))
     }
 
-    /// Returns `None` for a tombstone whose index is unknown, because an earlier task applied its delete event.
+    /// Returns the layout of a change event or tombstone. Returns `None` for a tombstone whose index is unknown because
+    /// an earlier task applied its delete event.
     pub(super) fn for_change(&mut self, record: &SinkRecord) -> Result<Option<Arc<Layout>>> {
         let Latest { event, tombstone } = self.latest.entry(partition_of(record)).or_default();
         let record = &record.record;
@@ -108,7 +110,7 @@ impl Layouts {
             return Ok(Some(Arc::clone(&cached.layout)));
         }
 
-        // A tombstone does not name its table, but it follows its delete event.
+        // Use the index of the preceding delete event for a tombstone, which does not name its table.
         let index = match (is_tombstone && change_events::uses_source(format), &*event) {
             (true, Some(event)) => Arc::clone(&event.layout.index),
             (true, None) => return Ok(None),
@@ -198,7 +200,7 @@ fn columns(schema: &Schema) -> Vec<Column> {
         .collect()
 }
 
-/// Appends `_` to a reserved name, also before a dot.
+/// Returns a column's field name. Appends `_` to a reserved name, including one that precedes a dot.
 fn field_name(column: &Arc<str>) -> Arc<str> {
     let (first, rest) = column.split_at(column.find('.').unwrap_or(column.len()));
     if RESERVED_NAMES.contains(&first) {

@@ -1,7 +1,7 @@
 //! The sink recreates an index in two requests, and can stop between them. So it first stores a *marker*, in the `_meta`
 //! of an empty index. The marker tells other tasks that the deletion is no loss, and how to create the new index.
 //!
-//! The user may lack the privileges for the marker's name. A rejection therefore fails nothing.
+//! The user may lack the privileges for the marker's index name, so a rejected marker request does not fail the task.
 
 use reqwest::Method;
 use serde_json::{Map as Object, Value as Json, json};
@@ -23,7 +23,7 @@ pub(super) struct Marker {
 
 pub(super) async fn save(admin: &Admin, index: &Index) -> Result<()> {
     discard(admin, &index.name).await?;
-    // As text, the filters of the aliases are stored unchanged.
+    // Store the aliases as JSON text, so that their filters stay unchanged.
     let aliases = json!(index.aliases).to_string();
     let meta = json!({ "aliases": aliases, "generation": index.meta.generation });
     let body = json!({ "mappings": { "_meta": meta } });

@@ -1,4 +1,4 @@
-//! Tells a verification what a change event would do to its index. It never creates or changes one.
+//! Computes, for a verification, what a change event would do to its index. It never creates or changes an index.
 
 use std::sync::Arc;
 
@@ -57,7 +57,8 @@ impl Preview {
                 let mut key_order = layout.key_types.as_slice();
                 if let Some(stored) = definitions.check(&layout.index).await? {
                     if let Some(reason) = stored.misfit(record, &layout, self.reloads) {
-                        // The sink adapts an empty index, so an empty one cannot have a wrong key or mapping.
+                        // Ignore a mismatch if the index is empty, because the sink adapts an empty index's key and
+                        // mapping.
                         if stored.count(&self.api).await? > 0 {
                             let fix = if self.reloads {
                                 "; backfill the table, which rebuilds the index"
@@ -99,8 +100,8 @@ impl StoredIndex {
         })
     }
 
-    /// Returns why the event needs another index. With `reloads`, the sink would remove all documents for it, so the
-    /// repair of one row would lose the others.
+    /// Returns why the event does not fit the index, or `None` if it does. With `reloads`, the sink would remove all
+    /// documents to make the event fit, so repairing one row would lose the others.
     fn misfit(&mut self, record: &SinkRecord, layout: &Arc<Layout>, reloads: bool) -> Option<String> {
         if self
             .fitting

@@ -46,7 +46,7 @@ pub(super) fn id(layout: &Layout, key: &Value, order: &[String]) -> Result<Strin
             _ => write_key_value(&mut out, layout, column, value)?,
         }
         let text = String::from_utf8_lossy(out.as_bytes());
-        // JSON keeps its quotes, which tell the string "1" from the number.
+        // Keep the quotes of a JSON value, because they distinguish the string "1" from the number 1.
         let unquoted = (column.form != Form::Json).then(|| text.trim_matches('"'));
         return Ok(usable_id(unquoted.unwrap_or(&text).to_owned()));
     }
@@ -66,7 +66,8 @@ pub(super) fn id(layout: &Layout, key: &Value, order: &[String]) -> Result<Strin
     Ok(usable_id(String::from_utf8_lossy(out.as_bytes()).into_owned()))
 }
 
-/// Arrays that differ only in their bounds are different keys.
+/// Writes one value of a key. An array with explicit bounds is written as its text, because arrays that differ only in
+/// their bounds are different keys.
 fn write_key_value(out: &mut Text, layout: &Layout, column: &Column, value: &Value) -> Result<()> {
     let Some(text) = array_with_bounds(column, value) else {
         return write_value(out, layout, column, value);
@@ -93,7 +94,8 @@ pub(super) fn is_placeholder(value: &Value) -> bool {
     change_events::is_placeholder(value) || single.as_str().is_some_and(is_encoded)
 }
 
-/// Appends the document. With `stored`, a placeholder takes its value from there, or is omitted.
+/// Appends the document. If `stored` is given, each placeholder is replaced with the stored document's value, or
+/// omitted if there is none.
 pub(super) fn write(out: &mut Text, layout: &Layout, row: &Struct, stored: Option<Stored<'_>>) -> Result<()> {
     check_count(&layout.columns, row.values())?;
     let previous: Option<HashMap<String, &RawValue>> = stored

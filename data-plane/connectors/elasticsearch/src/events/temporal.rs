@@ -7,7 +7,7 @@ use towpath_connect::data::logical::MILLIS_PER_DAY;
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 const NANOS_PER_DAY: i128 = 86_400 * NANOS_PER_SECOND;
-/// Debezium's infinite dates, in days. The second is from before 3.7.
+/// Debezium's infinite dates, in days. The second entry is from releases before 3.7.
 const INFINITE_DATES: [(i64, &str); 3] = [
     (2_146_033_979, "infinity"),
     (-2_147_472_692, "infinity"),

@@ -1,5 +1,6 @@
-//! Notices that an index was deleted or restored after the connector wrote to it. An index has no offsets to continue from,
-//! so the loss is reported. The cluster keeps the watched indexes for later tasks. This module sends no requests.
+//! Detects that an index was deleted or restored after the connector wrote to it. An index stores no offsets to resume
+//! from, so the loss is only reported. The cluster stores the watched indexes for later tasks. This module sends no
+//! requests.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -39,7 +40,8 @@ impl Watched {
         }
     }
 
-    /// A task may have recreated the index, and crashed before its note was stored.
+    /// Whether `found` is the same index, or a later generation of it. A later generation counts because a task may
+    /// have recreated the index and crashed before its note was stored.
     fn is_continued_by(&self, found: Option<&Self>) -> bool {
         found.is_some_and(|found| found.identity == self.identity || found.generation > self.generation)
     }
@@ -88,7 +90,7 @@ impl Watch {
         self.load();
     }
 
-    /// Reads the notes of earlier tasks. They arrive after `open` if the cluster has no leader then.
+    /// Reads the notes of earlier tasks. If the cluster has no leader during `open`, they arrive later.
     pub(super) fn load(&mut self) {
         for (partition, note) in self.partitions.iter_mut().filter(|(_, note)| note.is_empty()) {
             let text = self.context.target_note(partition).unwrap_or_default();
@@ -124,7 +126,7 @@ impl Watch {
         watched.any(|watched| !watched.is_continued_by(found.as_ref()))
     }
 
-    /// Compares what the search engine has under a name with the index that was written, and watches it from now on.
+    /// Compares the index `found` under `name` with the one that was written to, and watches `found` from now on.
     pub(super) fn observe(&mut self, name: &str, found: Option<&Index>) {
         let found = found.map(Watched::from_index);
         for (partition, note) in &mut self.partitions {

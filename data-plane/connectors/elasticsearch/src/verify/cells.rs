@@ -38,7 +38,7 @@ pub(crate) fn value(json: &[u8]) -> Result<Value> {
     read(&mut Cursor::new(&text), 0).map_err(|cause| unreadable().with_source(cause))
 }
 
-/// Unlike [`towpath_json::schemaless::read`], this does not round fractions to doubles.
+/// Reads a JSON value. Unlike [`towpath_json::schemaless::read`], this does not round fractions to doubles.
 fn read(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, SyntaxError> {
     if depth > MAX_DEPTH {
         return Err(cursor.error("nested too deeply"));
@@ -63,14 +63,16 @@ fn read(cursor: &mut Cursor<'_>, depth: usize) -> Result<Value, SyntaxError> {
     }
 }
 
-/// Gives the strings the spelling that MySQL's snapshots and its binlog have in common.
+/// Normalizes the strings in a row, so that a value is spelled the same whether it came from a MySQL snapshot or from
+/// the binlog.
 pub(super) fn normalize(row: &mut TargetRow) {
     for (_, cell) in &mut row.cells {
         *cell = cell.take().map(normalized);
     }
 }
 
-/// With `change.events.unwrap`, a string may be part of a JSON column. Without it, it may be a whole one.
+/// Normalizes every string in a value. With `change.events.unwrap`, a string may be part of a JSON column. Without that
+/// setting, a string may be a whole JSON column.
 fn normalized(value: Value) -> Value {
     match value {
         Value::String(text) => {
@@ -88,7 +90,7 @@ fn normalized(value: Value) -> Value {
     }
 }
 
-/// A number whose exponent is out of range keeps its text.
+/// Converts a JSON number without losing digits. A number whose exponent is out of range is kept as text.
 fn exact(number: Number<'_>) -> Value {
     match number.text().parse() {
         Ok(integer) => Value::Int64(integer),

@@ -1,4 +1,4 @@
-//! Reads the definitions of indexes, and refuses those that do not return a document as the sink sent it.
+//! Reads the definitions of indexes, and rejects any index that would not return a document as the sink sent it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,7 +30,8 @@ impl Definitions {
         }
     }
 
-    /// Call this before each batch, because the sink may have created an index since the last one.
+    /// Removes missing indexes from the cache. Call this before each batch, because the sink may have created an index
+    /// since the previous batch.
     pub(super) fn forget_missing(&mut self) {
         self.known.retain(|_, index| index.is_some());
     }
@@ -44,7 +45,7 @@ impl Definitions {
         Ok(self.known.get_mut(name).and_then(Option::as_mut))
     }
 
-    /// Returns `None` if the index does not exist.
+    /// Reads an index's definition. Returns `None` if the index does not exist.
     ///
     /// # Errors
     /// `Config` if the index cannot be compared.

@@ -194,7 +194,8 @@ fn java_only() -> Vec<UnsupportedKey> {
     ]
 }
 
-/// The message omits the value, because a URL may contain a password.
+/// Validates a connection URL, and rejects SQLite. The error message omits the value, because a URL may contain a
+/// password.
 fn url(key: &str, value: &ConfigValue) -> Result<(), String> {
     let is_sqlite = |url: &str| JdbcUrl::parse(url).is_ok_and(|url| url.database == Database::Sqlite);
     match value {

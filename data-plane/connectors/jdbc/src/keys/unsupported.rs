@@ -105,7 +105,8 @@ fn check_properties(config: &ConfigMap) -> Vec<ConfigWarning> {
     warnings
 }
 
-/// Debezium's class reads driver properties only from its URL, and has no `db.timezone`.
+/// Returns warnings about the URL of Debezium's sink class. That class reads driver properties only from its URL, and
+/// has no `db.timezone`.
 pub(super) fn check_debezium_url(config: &ConfigMap) -> Vec<ConfigWarning> {
     const UNSHIFTED: [&str; 6] = ["", "LOCAL", "DISABLE", "DISABLED", "GMT", "Etc/UTC"];
     let config = [URL, PASSWORD]

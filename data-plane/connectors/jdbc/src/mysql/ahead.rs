@@ -19,7 +19,7 @@ pub(super) const READ_UNCOMMITTED: &str = "SET TRANSACTION ISOLATION LEVEL READ 
 pub(super) async fn ahead(session: &mut MySqlClient, upcoming: &Upcoming) -> Result<Option<Ahead>, DbError> {
     let column = &upcoming.column;
     let rows = upcoming.rows(None);
-    // Avoid a full scan before the first read of a large table.
+    // Limit the number of rows, to avoid a full scan before the first read of a large table.
     let source = if upcoming.is_table {
         format!("FROM (SELECT {column} {rows} ORDER BY {column} LIMIT {MAX_SCANNED_ROWS}) AS next_rows")
     } else {
@@ -64,8 +64,8 @@ pub(super) async fn ahead(session: &mut MySqlClient, upcoming: &Upcoming) -> Res
     Ok(Some(ahead))
 }
 
-/// InnoDB assigns an ID before it writes the row, and no read sees the row in between. So if the `count` rows up to
-/// `last` leave a gap, a running statement may be about to fill it.
+/// Returns `Delayed` if the `count` rows up to `last` leave a gap in the IDs, because a running statement may be about
+/// to fill it. InnoDB assigns an ID before it writes the row, and no read sees the row in between.
 fn coverage(after: Option<i64>, last: i64, count: i64) -> Coverage {
     // Generated IDs start at 1.
     let after = after.unwrap_or(0).max(0);

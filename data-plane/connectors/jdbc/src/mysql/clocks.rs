@@ -70,7 +70,8 @@ pub(super) async fn columns_use_db_timezone(
     if matches_db_timezone(session, zone).await? {
         return Ok(true);
     }
-    // `db.timezone` defaults to UTC, so UTC proves nothing. Assume that the columns hold the server's local time.
+    // For UTC, assume that the columns hold the server's local time. UTC is the default of `db.timezone`, so it says
+    // nothing about the columns.
     if zone == UTC {
         return Ok(false);
     }
@@ -105,7 +106,8 @@ pub(super) async fn set(
 
     let read_zone = if is_plain(session, table).await? {
         let kinds = are_moments(session, &statement.sql, timestamps).await?;
-        // A cursor that mixes TIMESTAMP and other columns needs them all in local time, or they could not be compared.
+        // Read in local time if the cursor mixes TIMESTAMP and other columns, because the columns could not be compared
+        // otherwise.
         match (kinds.contains(&true), kinds.contains(&false)) {
             (true, true) => ReadZone::Local,
             (cursor, _) => ReadZone::Utc { cursor },

@@ -1,5 +1,6 @@
 //! Finds the uncommitted rows in a range of timestamps, as [`super::ahead`] does for IDs. A statement that waits for a
-//! lock already has its timestamp but no row yet, so only `timestamp.delay.interval.ms` covers it.
+//! lock already has its timestamp but no row yet, so this check cannot see it. Only `timestamp.delay.interval.ms`
+//! protects against that case.
 
 use std::collections::HashMap;
 
@@ -33,7 +34,8 @@ pub(super) async fn ahead(
     let newest = statement::newest_positions(settings, table, cursor, range, MAX_COMPARED);
     let binds = super::bind_values(&newest, read_zone, zone);
 
-    // In the other order, every row that is updated between the two reads would look uncommitted.
+    // Read the committed rows first. In the opposite order, every row that is updated between the two reads would look
+    // uncommitted.
     let committed = positions(session, &newest.sql, &binds).await?;
     if committed.is_empty() {
         return Ok(None);
@@ -68,8 +70,9 @@ async fn positions(session: &mut MySqlSession, sql: &str, binds: &[Value]) -> Re
     Ok(positions)
 }
 
-/// Returns the positions that `all` has more often than `committed`. Both have the newest first, as `TIME/ID` or
-/// `TIME`. If `committed` is truncated, it says nothing about its oldest time and earlier ones.
+/// Returns the positions that occur more often in `all` than in `committed`. Both lists are sorted newest first, with
+/// entries of the form `TIME/ID` or `TIME`. If `committed` is truncated, positions at or before its oldest time are
+/// ignored, because it is incomplete there.
 fn uncommitted<'a>(all: &'a [String], committed: &[String], is_truncated: bool) -> Vec<&'a str> {
     fn time(position: &str) -> Option<&str> {
         position.split('/').next()

@@ -25,7 +25,7 @@ use repeated_hour::RepeatedHours;
 /// Enables strict mode, as the Java drivers do. Otherwise a value that does not fit is truncated instead of rejected.
 const BE_STRICT: &str = "SET sql_mode = CONCAT(@@session.sql_mode, ',STRICT_TRANS_TABLES')";
 
-/// The settings with which values, defaults and conversions do not depend on the server's configuration.
+/// Session settings that make values, defaults and conversions independent of the server's configuration.
 const BE_NEUTRAL: &str = "SET time_zone = '+00:00', sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION,\
      ALLOW_INVALID_DATES'";
 

@@ -1,7 +1,8 @@
-//! Finds open transactions that may still commit rows before the visible rows.
+//! Finds open transactions that may still commit rows with lower IDs or timestamps than the visible rows.
 //!
 //! A transaction locks the table or its sequence before a row gets its ID, and holds that lock until the row is visible.
-//! Timestamps need more: `now()` is the transaction's start, so a transaction that has not written yet counts too.
+//! For timestamps, locks are not enough: `now()` is the transaction's start, so a transaction that has not written yet
+//! counts too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,13 +42,14 @@ const STARTED: &str = "SELECT l.virtualxid, l.pid, EXTRACT(epoch FROM now() - a.
      AND l.pid NOT IN (SELECT pid FROM pg_catalog.pg_stat_progress_vacuum) \
      AND (a.backend_xid IS NOT NULL OR a.application_name NOT IN ('towpath', 'pg_dump'))";
 
-/// Replaces [`STARTED`] for a role that may not read `pg_stat_activity`. It lists a transaction once that has used a table.
+/// Replaces [`STARTED`] for a role that may not read `pg_stat_activity`. It lists only transactions that have used a
+/// table.
 const STARTED_BY_LOCKS: &str = "SELECT DISTINCT l.virtualtransaction, l.pid, NULL::float8 FROM pg_catalog.pg_locks l \
      JOIN pg_catalog.pg_database d ON d.oid = l.database WHERE d.datname = pg_catalog.current_database() \
      AND l.locktype = 'relation' AND l.pid <> pg_catalog.pg_backend_pid()";
 
-/// Returns the last committed ID and the open writers. The rows come from the first statement's initial snapshot, so
-/// the list of writers is at least as recent.
+/// Returns the last committed ID and the open writers. The ID comes from the snapshot taken at the start of the first
+/// statement, so the list of writers is at least as recent as the ID.
 pub(super) async fn of_ids(
     session: &mut PostgresSession,
     upcoming: &Upcoming,
@@ -115,7 +117,8 @@ async fn has_rows(session: &PostgresSession, upcoming: &UpcomingTimes<'_>) -> Re
 
     match session.db.rows(&newest.sql, &binds).await {
         Ok(rows) => Ok(!rows.is_empty()),
-        // Only the read itself lifts the role's `statement_timeout`.
+        // Assume that there are rows if this check times out. Only the read itself lifts the role's
+        // `statement_timeout`.
         Err(DbError::Busy(_)) => Ok(true),
         Err(error) => Err(error),
     }
@@ -152,7 +155,7 @@ async fn open_in_time_range(
         let process: i32 = row.get(1);
         let seconds: Option<f64> = row.get(2);
         let age = seconds.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
-        // A transaction that is younger than the delay has started after the end of the range.
+        // Ignore a transaction that is younger than the delay, because it started after the end of the range.
         if age.is_none_or(|age| age >= upcoming.settings.progress.delay) {
             open.insert(
                 format!("the transaction of process {process} ({id})"),

@@ -1,7 +1,8 @@
 //! Watches from a second connection whether a long read blocks another session.
 //!
-//! The worker then ends the read at a change of position, which neither loses nor repeats a row. A statement that
-//! terminates the read is already queued in the server, and takes effect only if the worker is frozen and fails to cancel it.
+//! If it does, the worker ends the read at a change of position, which neither loses nor repeats a row. As a fallback,
+//! a statement that terminates the read is already queued in the server. It takes effect only if the worker is frozen
+//! and fails to cancel it.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -45,14 +46,14 @@ impl Guard {
         format!("{head}{} {rest}", self.tag)
     }
 
-    /// Run this concurrently with a read.
+    /// Sets `is_blocking` once the read blocks another session. Run this concurrently with a read.
     pub(super) async fn watch(&self, is_blocking: &AtomicBool) -> Infallible {
         let started = Instant::now();
         loop {
             sleep(START_DELAY).await;
             let index_window = INDEX_WINDOW.saturating_sub(started.elapsed());
             match Box::pin(self.try_watch(is_blocking, index_window)).await {
-                // The role's `statement_timeout` also applies to the guard.
+                // Start again after a timeout, because the role's `statement_timeout` also applies to the guard.
                 Err(DbError::Busy(_)) => continue,
                 Err(error) if !self.has_warned.swap(true, Ordering::Relaxed) => tracing::warn!(
                     error = %Chain(&error),
@@ -78,7 +79,7 @@ impl Guard {
         let reported = session
             .followed_by(session.client().batch_execute(&report), Some(&terminate))
             .await;
-        // Closing then cancels the second statement.
+        // After an error, mark the session as reading, so that closing it cancels the queued `terminate` statement.
         session.is_reading = reported.is_err();
 
         let outcome = match reported {
@@ -93,8 +94,8 @@ impl Guard {
     }
 }
 
-/// The server shows only the start of a long query, but a hint for the planner or a proxy must be the first comment.
-/// Returns the end of that comment, if the tag has to follow it.
+/// Returns the end of the query's first comment if the tag has to follow it. The tag belongs near the start, because
+/// the server shows only the start of a long query, but a hint for the planner or a proxy must stay the first comment.
 fn tag_offset(sql: &str) -> Option<usize> {
     let (before, comment) = sql.split_once("/*")?;
     let end = sql.len() - comment.split_once("*/")?.1.len();

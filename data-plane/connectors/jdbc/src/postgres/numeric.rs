@@ -45,7 +45,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Decimal, FieldError> {
     let groups_behind_point = i32::try_from(count).map_err(|_| broken)? - 1 - weight;
     let unscaled = if sign == NEGATIVE { -magnitude } else { magnitude };
     let exact = Decimal::new(unscaled, groups_behind_point * GROUP);
-    // The groups may have trailing zeros beyond the display scale, or omit zeros within it.
+    // Rescale, because the groups may have trailing zeros beyond the display scale, or omit zeros within it.
     crate::number::rescaled(exact, shown_scale)
 }
 

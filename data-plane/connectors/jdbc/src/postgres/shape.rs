@@ -193,8 +193,8 @@ impl Shape {
         Ok(ranked[widest].clone())
     }
 
-    /// Rounds the upper time bound down to the precision of the timestamp columns. A `timestamp(0)` column gives new
-    /// rows the time of earlier ones until the second is over.
+    /// Rounds the upper time bound down to the precision of the timestamp columns. For example, until the current
+    /// second is over, new rows in a `timestamp(0)` column get the same time as earlier rows.
     pub(super) fn with_rounded_end(&self, binds: &[Bind], columns: &[String]) -> Vec<Bind> {
         let names: Vec<&str> = self.described.iter().map(|column| column.name.as_str()).collect();
         let indexes = columns

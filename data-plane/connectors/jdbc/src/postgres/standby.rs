@@ -8,8 +8,8 @@ use towpath_sql_client::error::DbError;
 
 use super::PostgresSession;
 
-/// The oldest transaction ID that may be open, and the first one that the standby has not seen. A snapshot's `xmax`
-/// only follows the last *ended* transaction, but `age` counts from the next ID.
+/// Selects the oldest transaction ID that may be open, and the first one that the standby has not seen. The second
+/// needs `age`, which counts from the next ID, because a snapshot's `xmax` only follows the last *ended* transaction.
 const ID_RANGE: &str = "SELECT pg_catalog.txid_snapshot_xmin(s), \
      xmax + pg_catalog.age((xmax % 4294967296)::text::xid) \
      FROM pg_catalog.txid_current_snapshot() s, pg_catalog.txid_snapshot_xmax(s) xmax";
@@ -18,7 +18,8 @@ const ID_RANGE: &str = "SELECT pg_catalog.txid_snapshot_xmin(s), \
 const STILL_OPEN: &str = "SELECT id FROM (SELECT pg_catalog.unnest($1) AS id \
      UNION ALL SELECT pg_catalog.generate_series($2, $3 - 1)) ids WHERE pg_catalog.txid_status(id) = 'in progress'";
 
-/// The seconds since the last replayed commit. Has no row if nothing waits for replay, because the primary may be idle.
+/// Selects the seconds since the last replayed commit. Returns no row if nothing waits for replay, because an old
+/// commit may then only mean that the primary is idle.
 const REPLAY_LAG: &str = "SELECT EXTRACT(epoch FROM now() - pg_catalog.pg_last_xact_replay_timestamp())::float8 \
      WHERE pg_catalog.pg_last_wal_receive_lsn() > pg_catalog.pg_last_wal_replay_lsn()";
 
@@ -71,6 +72,6 @@ pub(super) async fn replay_lag(session: &mut PostgresSession) -> Result<Duration
         .await?
         .unwrap_or_default();
     let seconds: Option<f64> = rows.first().and_then(|row| row.get(0));
-    // The lag is negative if the primary's clock is ahead.
+    // Treat a negative lag as zero. It occurs if the primary's clock is ahead.
     Ok(Duration::try_from_secs_f64(seconds.unwrap_or_default()).unwrap_or_default())
 }

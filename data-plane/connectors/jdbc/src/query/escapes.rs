@@ -65,7 +65,7 @@ pub(crate) fn translate(text: &str, database: Database) -> String {
                     sql.replace_range(start.., &format!(" {native} "));
                 }
             }
-            // `?` is a placeholder in JDBC, so PostgreSQL's operators double it.
+            // `?` is a placeholder in JDBC, so a `?` in a PostgreSQL operator is written as `??`.
             "?" if database == Database::Postgres => {
                 let second = tokens.next_if(|next| next.text == "?" && next.at == end);
                 copied += usize::from(second.is_some());
@@ -76,7 +76,8 @@ pub(crate) fn translate(text: &str, database: Database) -> String {
     sql + text.get(copied..).unwrap_or_default()
 }
 
-/// Translates the text between two braces. MySQL's server understands all escapes but one.
+/// Translates the text between two braces. For MySQL, only `escape` is translated, because the server understands all
+/// the others.
 fn escape(inner: &str, database: Database) -> Option<String> {
     let keyword = *tokens(inner, database).first()?;
     let rest = inner.get(keyword.at + keyword.text.len()..)?;
@@ -91,14 +92,14 @@ fn escape(inner: &str, database: Database) -> Option<String> {
     }
 }
 
-/// Returns `None` if the call needs no translation, or has none.
+/// Translates a JDBC function call for PostgreSQL. Returns `None` if the call needs no translation, or has none.
 fn postgres_function(call: &str) -> Option<String> {
     let tokens = tokens(call, Database::Postgres);
     let (name, list) = tokens.split_first()?;
     let arguments = arguments(call, list)?;
 
     match (name.text.to_ascii_lowercase().as_str(), &arguments[..]) {
-        // Unlike PostgreSQL's `concat`, the result is null if an argument is.
+        // Use `||`, because the result must be null if an argument is null, and PostgreSQL's `concat` ignores nulls.
         ("concat", _) => Some(format!("({})", arguments.join(" || "))),
         ("timestampadd", [unit, count, time]) => {
             let (_, unit) = unit
@@ -121,7 +122,7 @@ fn postgres_function(call: &str) -> Option<String> {
     }
 }
 
-/// Splits a list in parentheses at its own commas.
+/// Splits a parenthesized list at its top-level commas.
 fn arguments<'a>(text: &'a str, list: &[Token<'_>]) -> Option<Vec<&'a str>> {
     let [open, inner @ .., close] = list else {
         return None;

@@ -36,7 +36,7 @@ pub(crate) enum Order {
 pub(crate) struct Batch {
     pub(crate) steps: Vec<Step>,
     pub(crate) refused: Vec<Refused>,
-    /// The columns to widen, as indexes into their targets. Unless this is empty, the batch must not be written.
+    /// The columns to widen, each as a target and a column index. The batch must not be written unless this is empty.
     pub(crate) narrow: Vec<(Arc<Target>, usize)>,
     /// The columns that will round a value.
     pub(crate) rounded: Vec<(Arc<Target>, usize)>,
@@ -126,7 +126,8 @@ impl Filling<'_> {
         };
 
         let is_source_row = plan.has_source_rows(self.settings);
-        // An upsert would fail if one of the omitted columns is NOT NULL, even though the row exists.
+        // Use an update if one of the omitted columns is NOT NULL, because an upsert would fail even though the row
+        // exists.
         let is_required = |index: &usize| !target.columns[*index].is_nullable;
         let action = if is_source_row && unchanged.iter().any(is_required) {
             Action::Update
@@ -136,12 +137,13 @@ impl Filling<'_> {
         let reduced = (!unchanged.is_empty()).then(|| self.drop_columns(target, unchanged));
         let target = reduced.as_ref().unwrap_or(target);
 
-        // The database would also reject a delete whose key its column cannot store.
+        // Check the values of deletes too, because the database also rejects a delete whose key does not fit its
+        // column.
         if is_source_row {
             self.check_values(target)?;
         }
         if action == Action::Update && target.others().next().is_none() {
-            // There are no non-key columns to update.
+            // Skip the update, because there are no non-key columns to set.
             return Ok(());
         }
 
@@ -280,7 +282,7 @@ pub(crate) fn decide<'p>(
     let source = CellSource {
         record,
         row: change.row,
-        // In a change event, null is the actual value of the source column.
+        // Never replace a change event's null with a default, because it is the actual value of the source column.
         nulls_are_defaults: settings.fields.nulls_are_defaults && !plan.is_event,
     };
     row.clear();
@@ -324,9 +326,10 @@ fn unchanged_in_event(
         return Ok(unchanged);
     };
     match change::operation_code(&source.record.record, plan.is_event) {
-        // A snapshot reads whole rows, so this is the column's actual value.
+        // A snapshot reads whole rows, so a value that looks like the placeholder is the column's actual value.
         Some("r") => Ok(Vec::new()),
-        // An update of the key arrives as a delete and a create, so the old row is already gone.
+        // Reject a create event with a placeholder. An update of the key arrives as a delete and a create, so the old
+        // row that had the value is already gone.
         Some("c") => Err(format!(
             "changes the key of a row of table \"{}\", but lacks the unchanged large value of column \"{}\"; set \
              `REPLICA IDENTITY FULL` on the source table, skip the record, and backfill the table",

@@ -39,7 +39,8 @@ pub(crate) fn bind(settings: &SinkSettings, wanted: Wanted<'_>, number: usize, f
             }
             if let Some(copied) = field.copied.as_ref().filter(|_| !facts.is_view()) {
                 target.limit = Limit::new(column, copied, &target.field_type.kind).map(Box::new);
-                // The column has followed the source's type, so it needs no other check.
+                // Drop the check if the table evolves, because the column has then already been altered to the source's
+                // type.
                 target.check.take_if(|_| settings.events.evolves);
             }
 
@@ -102,13 +103,15 @@ fn adapt_to_events(database: Database, facts: &TableFacts, column: &mut TargetCo
         "double precision",
     ];
 
-    // MySQL's `BOOLEAN` is a number in snapshots, and a boolean once it has been declared again.
+    // Write a boolean to a numeric column as a number. MySQL's `BOOLEAN` arrives as a number in snapshots, but as a
+    // boolean once the column has been declared again.
     if column.field_type.kind == Kind::Boolean && NUMBERS.contains(&column.sql_type.as_str()) {
         column.field_type = FieldType::boolean_number();
     }
     column.check = Check::new(database, &column.declared, &column.field_type.kind);
 
-    // MySQL limits the length of a key, so the sink's type for it may be shorter than the column's.
+    // Do not widen a MySQL text or binary key column. MySQL limits the length of a key, so the sink's type for it may
+    // be shorter than the column's current type.
     let has_key_length = database == Database::MySql
         && is_key
         && ["char", "text", "binary", "blob"]
@@ -138,7 +141,7 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
     let holds_times = ["timestamp", "date", "time"]
         .iter()
         .any(|name| sql_type.starts_with(name));
-    // As text, the instant would be read in the session's time zone.
+    // Parse UTC text for a timestamp column, because the database would read the text in the session's time zone.
     let holds_instants = sql_type.starts_with("timestamp") || sql_type == "datetime";
     if holds_instants && field.copied.is_none() && source_types::is_utc_text(field) {
         return FieldType::utc_text();
@@ -185,7 +188,7 @@ fn type_for(field: &Field, column: &TableColumn) -> FieldType {
 
 /// The width of a PostgreSQL `bit(n)` column.
 fn bit_width(column: &TableColumn) -> Option<usize> {
-    // MySQL's type has the same declaration, but its name has no quotes.
+    // Require the quoted type name to exclude MySQL, whose `bit(n)` has the same declaration but an unquoted name.
     let width = column
         .declared
         .strip_prefix("bit(")

@@ -1,5 +1,5 @@
-//! Determines which values a column stores exactly, and which type would store the others. Databases silently round or
-//! cut off many values that do not fit, so the sink checks the values of change events itself.
+//! Determines which values a column stores exactly, and which wider type would store the values that do not fit.
+//! Databases silently round or cut off many such values, so the sink checks the values of change events itself.
 
 use std::ops::RangeInclusive;
 
@@ -57,8 +57,9 @@ pub(crate) struct Check {
 }
 
 impl Check {
-    /// Returns `None` if the column stores every value of the field, or if its type is left to the database, which
-    /// parses the value or rejects it. `declared` is the column's type as the catalog spells it.
+    /// Returns the check for a column. Returns `None` if the column stores every value of the field, or if checking its
+    /// type is left to the database, which parses the value or rejects it. `declared` is the column's type as the
+    /// catalog spells it.
     pub(crate) fn new(database: Database, declared: &str, kind: &Kind) -> Option<Self> {
         let capacity = Capacity::parse(database, declared).filter(|capacity| capacity.needs_check(kind))?;
         Some(Self {
@@ -131,7 +132,7 @@ pub(crate) fn covers(outer: &RangeInclusive<i128>, inner: &RangeInclusive<i128>)
 }
 
 impl Capacity {
-    /// Returns `None` for the types that are left to the database.
+    /// Parses a declared column type. Returns `None` for types whose values are left to the database to check.
     pub(crate) fn parse(database: Database, declared: &str) -> Option<Self> {
         match database {
             Database::Postgres => Self::from_postgres(declared),
@@ -223,7 +224,8 @@ impl Capacity {
                 (element.is_number() || matches!(**element, Self::Text(_))) && element.needs_check(kind)
             }
             (Self::Integer(range), _) => !integers.is_some_and(|integers| covers(range, &integers)),
-            // No type has more digits, and the server rejects an overflow.
+            // At the maximum precision, check only the scale: no type has more digits, and the server rejects an
+            // overflow.
             (Self::Decimal(Some((MYSQL_PRECISION, most))), Kind::Decimal(Some(scale))) => scale > most,
             (Self::Time(digits), Kind::Time)
             | (Self::Timestamp(digits) | Self::Instant(digits), Kind::Timestamp { .. } | Kind::Instant) => {
@@ -372,7 +374,7 @@ impl Capacity {
         stored.to_bits() == number.to_bits() && number.abs() < 10_f64.powi(precision - scale)
     }
 
-    /// `digits` is a result of [`digits_of`].
+    /// Whether the column stores this number exactly. `digits` is a result of [`digits_of`].
     fn holds_number(&self, digits: &str) -> bool {
         match self {
             Self::Integer(range) => digits.parse::<i128>().is_ok_and(|number| range.contains(&number)),
@@ -411,7 +413,8 @@ impl Capacity {
                 holds_nanos(*digits, i64::from(at.nanos()))
             }
             (_, Cell::Text(text)) if text.ends_with("infinity") => true,
-            // PostgreSQL would accept words such as `today`.
+            // Reject text that does not start with a digit or a sign, because PostgreSQL would accept words such as
+            // `today`.
             (_, Cell::Text(text)) if !text.starts_with(|c: char| c.is_ascii_digit() || "+-".contains(c)) => {
                 false
             }
@@ -426,7 +429,7 @@ impl Capacity {
     }
 }
 
-/// Repeats the rounding of MySQL's `FLOAT(m,d)` and `DOUBLE(m,d)`.
+/// Rounds a number as MySQL's `FLOAT(m,d)` and `DOUBLE(m,d)` do.
 pub(crate) fn round_as_mysql(number: f64, scale: i32) -> f64 {
     let whole = number.floor();
     let factor = 10_f64.powi(scale);
@@ -451,7 +454,8 @@ fn wider_than_integer(range: &RangeInclusive<i128>, kind: &Kind) -> Kind {
     wider.unwrap_or(Kind::Decimal(Some(0)))
 }
 
-/// Accepts the usual decimals without formatting them: those with the column's scale and at most 19 digits.
+/// A fast check that avoids formatting the number. It accepts only the usual decimals: those with the column's scale
+/// and at most 19 digits.
 fn is_small_and_within(number: &Decimal, (precision, scale): (i32, i32)) -> bool {
     let Ok(magnitude) = u64::try_from(number.unscaled().magnitude()) else {
         return false;
@@ -464,7 +468,7 @@ fn is_nan_or_infinite(cell: &Cell) -> bool {
     match cell {
         Cell::Float32(number) => !number.is_finite(),
         Cell::Float64(number) => !number.is_finite(),
-        // The spelling of `decimal.handling.mode=string`.
+        // `decimal.handling.mode=string` writes NaN as `NAN`.
         Cell::Text(text) => text == "NAN",
         _ => false,
     }

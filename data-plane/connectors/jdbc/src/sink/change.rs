@@ -6,7 +6,7 @@ use towpath_connector_kit::change_events::{self, UNCHANGED};
 use super::cell::Cell;
 use super::settings::Fields;
 
-/// The header of the create event that an update of the key produces.
+/// The header that marks a create event as the result of a key update.
 const OLD_KEY_HEADER: &str = "__debezium.oldkey";
 
 /// Returns the row schema if `schema` is a change event. Debezium's class accepts any name that contains `Envelope`.
@@ -35,7 +35,8 @@ pub(crate) fn row_to_unwrap<'s>(schema: &'s SchemaRef, fields: &Fields) -> Optio
     (has_all(row) || !has_all(schema)).then_some(row)
 }
 
-/// Whether a cell of a record that was already unwrapped, as by `ExtractNewRecordState`, is the placeholder.
+/// Whether a cell is the placeholder for an unchanged value. For records that were already unwrapped, as by
+/// `ExtractNewRecordState`.
 pub(crate) fn is_unchanged(cell: &Cell) -> bool {
     match cell {
         Cell::Text(text) => text == UNCHANGED,

@@ -38,7 +38,8 @@ fn copy_connector(config: &ConfigMap) -> Option<Box<dyn SinkConnector>> {
         .is_ordered_copy()
         .then(|| match OrderedSettings::parse(config) {
             Ok(settings) if settings.is_mysql() => CopyConnector::<MySqlTarget>::delegate(),
-            // Both targets report an invalid configuration in the same way.
+            // Use the PostgreSQL target for an invalid configuration too, because both targets report it in the same
+            // way.
             Ok(_) | Err(_) => CopyConnector::<PostgresTarget>::delegate(),
         })
 }

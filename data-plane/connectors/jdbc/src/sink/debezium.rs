@@ -28,7 +28,7 @@ const RENAMED: [(&str, &str); 6] = [
     (sink::MAX_RETRIES, own::FLUSH_RETRIES),
 ];
 
-/// The advice in the sink's messages that differs in more than the name of a key.
+/// The advice in the sink's messages that differs between the two classes in more than the name of a key.
 const ADVICE: [(&str, &str); 3] = [
     ("`auto.create` to `true`", "`schema.evolution` to `basic`"),
     ("`auto.evolve` to `true`", "`schema.evolution` to `basic`"),
@@ -48,7 +48,8 @@ pub(crate) fn settings(config: &ConfigMap) -> Result<SinkSettings> {
     let mut settings = SinkSettings::parse(class, &translate(&parsed, config))?;
     settings.names.is_debezium = true;
     if settings.database() == Database::MySql {
-        // The JAR never converts a time without a zone, even for a `TIMESTAMP` column.
+        // Turn off time zone conversion to match Debezium's JAR, which never converts a time without a zone, even for a
+        // `TIMESTAMP` column.
         settings.connection.properties.set("preserveInstants", "false");
     }
     settings.retry_backoff = parsed.duration_ms(own::FLUSH_DELAY);
@@ -73,7 +74,7 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
     .into_iter()
     .collect();
 
-    // The parsed values have Debezium's defaults.
+    // Copy these keys from the parsed values, so that Debezium's defaults apply.
     for (key, value) in [
         (sink::BATCH_SIZE, parsed.long(sink::BATCH_SIZE).to_string()),
         (sink::MAX_RETRIES, parsed.long(own::FLUSH_RETRIES).to_string()),
@@ -101,15 +102,15 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
         }
     }
 
-    // Debezium's columns for the Kafka coordinates have fixed names.
+    // Ignore the key fields in `kafka` mode, because Debezium's columns for the Kafka coordinates have fixed names.
     if parsed.string(own::KEY_MODE).eq_ignore_ascii_case("kafka") {
         translated.remove(sink::PK_FIELDS);
     }
     translated
 }
 
-/// Parses the translated configuration. Returns `None` if a value is invalid, which the definition of Debezium's key
-/// reports.
+/// Parses the translated configuration. Returns `None` if a value is invalid; the validation of Debezium's own key
+/// reports that error.
 fn parse_translated(parsed: &ParsedConfig, config: &ConfigMap) -> Option<(ParsedConfig, ConfigMap)> {
     let translated = translate(parsed, config);
     let parsed = sink::sink_definition(Flavour::Confluent)
@@ -168,8 +169,8 @@ pub(crate) fn reword(message: &str) -> String {
     })
 }
 
-/// Whether the record is a delete without `delete.enabled`, or a heartbeat or transaction marker that has no source
-/// table to name its table after.
+/// Whether to skip the record: a delete without `delete.enabled`, or a heartbeat or transaction marker if table names
+/// are derived from the source table, which those records lack.
 pub(crate) fn skips(record: &ConnectRecord, settings: &SinkSettings) -> bool {
     let schema = record.value_schema.as_ref();
     if !settings.deletes {

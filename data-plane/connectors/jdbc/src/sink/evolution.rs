@@ -21,8 +21,8 @@ use crate::table::TableId;
 /// The name of the MySQL user lock that tasks hold while they alter a table.
 const MYSQL_LOCK: &str = "'towpath.jdbc.sink.alter'";
 
-/// A change to a table. It is translated to SQL only once the table is locked, because another task may have made it or
-/// a wider one in the meantime.
+/// A change to a table. It is translated to SQL only once the table is locked, because another task may have made the
+/// same change or a wider one in the meantime.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Alteration<'a> {
     /// Allows nulls in the columns whose fields are optional or missing.
@@ -176,8 +176,9 @@ pub(crate) async fn alter_locked(
     Ok(())
 }
 
-/// Like [`attempt`], for a new primary key. [`Algorithm::Copy`] cannot make a column of a foreign key `NOT NULL` while foreign
-/// keys are checked. The statements in `before` keep the checks, and their cascades.
+/// Like [`attempt`], for a new primary key. On MySQL 8.0.27 and later, `sql` runs with foreign key checks off, because
+/// [`Algorithm::Copy`] cannot otherwise make a column of a foreign key `NOT NULL`. The statements in `before` still run
+/// with the checks and their cascades.
 async fn attempt_key(
     store: &mut dyn Store,
     database: Database,
@@ -206,7 +207,8 @@ async fn attempt_key(
     ran
 }
 
-/// Runs statements under a [`Lock`]. The inner error is their rejection, after which others may be tried.
+/// Runs statements under a [`Lock`]. The inner error means that the database rejected them, and other statements may
+/// still be tried.
 pub(crate) async fn attempt(
     store: &mut dyn Store,
     database: Database,
@@ -235,14 +237,14 @@ pub(crate) async fn undo(store: &mut dyn Store, database: Database) -> Result<()
     Ok(())
 }
 
-/// Excludes the alterations of other tasks.
+/// A lock that keeps other tasks from altering the table.
 #[must_use]
 pub(crate) struct Lock {
     unlock: String,
 }
 
 impl Lock {
-    /// Returns the result of the alteration.
+    /// Releases the lock, and returns the result of the alteration.
     pub(crate) async fn release<T>(
         self,
         store: &mut dyn Store,
@@ -273,7 +275,7 @@ pub(crate) async fn lock(
     if database == Database::Postgres {
         // The conversion of existing values uses the transaction's time zone.
         writer::begin_with(store, database, settings.clocks.zone, Pass::Optimistic, &limit).await?;
-        // After a failed statement, `COMMIT` rolls back.
+        // `COMMIT` also releases the lock after a failed statement, because it then rolls back.
         let lock = Lock {
             unlock: "COMMIT".to_owned(),
         };
@@ -365,7 +367,8 @@ async fn clauses(
 struct Clauses<'s> {
     database: Database,
     ddl: Ddl<'s>,
-    /// The result of MySQL's `SHOW CREATE TABLE`. `MODIFY` resets every attribute that it does not repeat.
+    /// The result of MySQL's `SHOW CREATE TABLE`. It is needed because `MODIFY` resets every column attribute that the
+    /// clause does not repeat.
     create_table: String,
 }
 
@@ -373,7 +376,7 @@ impl Clauses<'_> {
     /// Returns what follows the type in the definition of a MySQL column.
     fn attributes(&self, column: &TableColumn) -> Result<&str, DbError> {
         let quoted = |quote: &str| format!("{quote}{}{quote} ", column.name.replace(quote, &quote.repeat(2)));
-        // `ANSI_QUOTES` changes the quote character.
+        // Try both quote characters, because `ANSI_QUOTES` changes which one the server uses.
         let names = [quoted("`"), quoted("\"")];
         let mut lines = self
             .create_table
@@ -394,7 +397,7 @@ impl Clauses<'_> {
     fn allow_nulls(&self, column: &TableColumn) -> Result<String, DbError> {
         let name = self.database.quoted(&column.name);
         if self.database == Database::Postgres {
-            // An identity column cannot be nullable.
+            // Drop the identity first, because an identity column cannot be nullable.
             return Ok(match column.fallback {
                 Fallback::Sequence | Fallback::Identity => {
                     format!("ALTER {name} DROP IDENTITY IF EXISTS, ALTER {name} DROP NOT NULL")
@@ -431,9 +434,10 @@ impl Clauses<'_> {
         if self.database == Database::Postgres {
             let (before, via) = match (column.sql_type.trim_end_matches("[]"), kind) {
                 (_, Kind::Text) => (String::new(), ""),
-                // Booleans can be cast only to `int`, and PostgreSQL does not do that for the default.
+                // Cast via `int`, the only numeric type that a boolean can be cast to. Drop the default first, because
+                // PostgreSQL does not apply the cast to it.
                 ("boolean", _) => (format!("ALTER {name} DROP DEFAULT, "), "::int"),
-                // The direct cast from a float to `numeric` keeps only 6 or 15 digits.
+                // Cast via text, because the direct cast from a float to `numeric` keeps only 6 or 15 digits.
                 ("real" | "double precision", Kind::Decimal(_)) => (String::new(), "::text"),
                 _ => (String::new(), ""),
             };
@@ -442,7 +446,7 @@ impl Clauses<'_> {
             ));
         }
 
-        // A `DATETIME` would change the meaning of the existing values.
+        // Keep a `TIMESTAMP` column a `TIMESTAMP`, because `DATETIME` would change the meaning of the existing values.
         let is_instant = *kind == Kind::Instant && column.sql_type == "timestamp";
         let sql_type = if is_instant { "TIMESTAMP(6)" } else { &sql_type };
 

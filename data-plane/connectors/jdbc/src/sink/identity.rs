@@ -22,7 +22,7 @@ async fn identify(class: SinkClass, config: &ConfigMap) -> Option<Claim> {
     let (server, container) = match settings.database() {
         Database::Postgres => (POSTGRES, "SELECT COALESCE(current_schema()::text, '')"),
         Database::MySql => (MYSQL, "SELECT COALESCE(DATABASE(), '')"),
-        // Opening the file would create it.
+        // Do not query SQLite, because opening the file would create it.
         Database::Sqlite => return None,
     };
     let mut store = store::open(&settings).await.ok()?;

@@ -15,8 +15,8 @@ use super::store::Store;
 use super::{evolution, tables};
 use crate::table::TableId;
 
-/// Whether the key follows the source's. With `pk.fields`, it changes with the sink's configuration, which causes no
-/// backfill.
+/// Whether the table's key follows the source's key. It does not with `pk.fields`: the key then changes with the sink's
+/// configuration, which causes no backfill.
 fn follows_source(settings: &SinkSettings) -> bool {
     settings.events.reloads && settings.fields.keys.is_empty()
 }
@@ -31,8 +31,8 @@ pub(crate) fn sql(settings: &SinkSettings, table: &TableId, layout: &Layout) -> 
     }
 }
 
-/// Marks the key of a table that the user created, if the table is empty or `is_emptied` by the next event. A key that
-/// has the user's own comment keeps it. No transaction may be open.
+/// Marks the key of a table that the user created, if the table is empty or the next event empties it (`is_emptied`). A
+/// key that already has a user's comment keeps that comment. No transaction may be open.
 pub(crate) async fn adopt(
     store: &mut dyn Store,
     settings: &SinkSettings,
@@ -71,7 +71,8 @@ async fn mark_existing(store: &mut dyn Store, database: Database, table: &TableI
     };
     match evolution::attempt(store, database, &sql).await? {
         Ok(()) => tracing::info!(%table, sql, "table altered"),
-        // Only a later change of the key needs the mark, and it fails the task without one.
+        // Only warn, because the mark is needed only if the key changes later. Without the mark, that change fails the
+        // task.
         Err(error) => tracing::warn!(%table, error = %Chain(&error), "the primary key was not marked"),
     }
     Ok(())

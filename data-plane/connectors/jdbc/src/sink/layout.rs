@@ -39,7 +39,7 @@ pub(crate) struct Field {
     pub(crate) default: Option<Value>,
     /// Whether the source column has a default that the change event does not state correctly.
     pub(crate) has_unknown_default: bool,
-    /// Whether the schema has a name, unlike that of plain text.
+    /// Whether the field's schema has a name. The schema of plain text has none.
     pub(crate) has_logical_type: bool,
     /// The source's own spelling of the column's type. It is unchecked text.
     pub(crate) source_type: Option<String>,
@@ -199,7 +199,8 @@ impl Layout {
             .filter(|column| !self.has_exact_names || column.name == name)
     }
 
-    /// Removes the defaults, which existing rows would otherwise show until a backfill brings their actual values.
+    /// Removes the columns' defaults. Otherwise existing rows would show the defaults until a backfill brings their
+    /// actual values.
     pub(crate) fn remove_defaults(&mut self) {
         for field in &mut self.fields {
             field.default = None;

@@ -9,14 +9,15 @@ pub(crate) use towpath_sql_client::locks::{LockWait, is_timeout};
 use super::store::Store;
 use crate::table::TableId;
 
-/// The first long wait follows this many timeouts, and lasts this many seconds. Both numbers then double.
+/// The first long wait comes after this many timeouts, and lasts `FIRST_LONG_WAIT_SECONDS`. Both numbers then double.
 const FIRST_LONG_WAIT_AFTER: u32 = 4;
 const FIRST_LONG_WAIT_SECONDS: u32 = 5;
 /// Limits the wait to 40 seconds, far below the default of `max.poll.interval.ms`.
 const MAX_WAIT_FACTOR: u32 = 8;
 
-/// Counts each table's consecutive lock timeouts. A brief wait never succeeds while queries overlap, so some attempts wait
-/// longer. Most stay brief, because behind an idle transaction a long wait only blocks the readers.
+/// Counts each table's consecutive lock timeouts, to decide how long the next attempt waits. A brief wait never
+/// succeeds while queries overlap, so some attempts wait longer. Most attempts stay brief, because behind an idle
+/// transaction a long wait only blocks the table's readers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LockTimeouts(HashMap<TableId, u32>);
 

@@ -18,7 +18,7 @@ const POSTGRES_NAME_BYTES: usize = 63;
 const MYSQL_NAME_CHARS: usize = 64;
 const POSTGRES_SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
 
-/// The fix for a column that cannot be copied. Its events stay in the topic, and would fail the task again.
+/// The advice for a column that cannot be copied. Its events stay in the topic, and would fail the task again.
 pub(crate) const COLUMN_ADVICE: &str = "rename or exclude the column in the source, move this connector's offset for \
      the topic past the events from before that fix, and backfill the table";
 
@@ -77,7 +77,7 @@ impl TableNames {
             None => self.format.replace(TOPIC, topic),
         };
 
-        // Expand after parsing, so that the dots and quotes of a source's name have no meaning.
+        // Expand the placeholders after parsing, so that dots and quotes in a source's name are not interpreted.
         let parts = if self.is_debezium {
             parse_in_any_database(&name, database)?
         } else {
@@ -109,8 +109,8 @@ fn check_length(kind: &str, name: &str, database: Database) -> Result<(), String
     ))
 }
 
-/// Shortens the column names that PostgreSQL would cut off. A hash of the whole name keeps them apart, also from the
-/// columns that the source has dropped. It is FNV-1a, and must not change between releases.
+/// Shortens the column names that PostgreSQL would truncate. A hash of the whole name keeps them distinct from each
+/// other and from columns that the source has dropped. The hash is FNV-1a, and must not change between releases.
 pub(crate) fn shorten_postgres_columns(layout: &mut Layout) {
     let fields = layout.fields.iter_mut();
     for field in fields.filter(|field| field.name.len() > POSTGRES_NAME_BYTES) {
@@ -126,8 +126,9 @@ pub(crate) fn shorten_postgres_columns(layout: &mut Layout) {
 }
 
 /// # Errors
-/// Fails if the table has a long name as PostgreSQL cuts it off, instead of the shortened one. That column would go
-/// stale, and the sink cannot write it, because it may belong to another source column with the same prefix.
+/// Fails if the table has a column with a long name as PostgreSQL truncates it, instead of the sink's shortened name.
+/// That column would go stale, and the sink cannot write it, because it may belong to another source column with the
+/// same prefix.
 pub(crate) async fn check_cut_columns(
     store: &mut dyn Store,
     table: &TableId,
@@ -176,7 +177,7 @@ pub(crate) fn check_table(table: &TableId, database: Database) -> Result<(), Str
 }
 
 /// # Errors
-/// Fails if the database would reject or shorten a column's name, or take two names for the same.
+/// Fails if the database would reject or shorten a column's name, or treat two names as the same.
 pub(crate) fn check_columns(table: &TableId, layout: &Layout, database: Database) -> Result<(), String> {
     let mut folded = HashMap::new();
     let mut check = |name: &'_ String| {

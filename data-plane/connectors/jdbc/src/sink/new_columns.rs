@@ -21,7 +21,8 @@ pub(crate) struct NewColumns {
 }
 
 impl NewColumns {
-    /// Notes what the table's rows will lack once it has the record's columns. Call it before they are added.
+    /// Notes which values the table's existing rows will lack once the record's columns are added. Call this before
+    /// adding the columns.
     pub(crate) async fn note(
         &mut self,
         store: &mut dyn Store,
@@ -80,8 +81,9 @@ impl NewColumns {
     }
 }
 
-/// Whether the source may compute the field's default. PostgreSQL's events state a default such as `nextval(…)` as
-/// zero or empty text, exactly like that constant. A row that has this value shows that it is the constant.
+/// Whether the source may compute the field's default. PostgreSQL's events state a default such as `nextval(…)` as zero
+/// or empty text, just as they state a constant zero or empty default. If the record's row has that value, the default
+/// is taken to be the constant.
 fn may_be_computed(field: &Field, record: &ConnectRecord) -> bool {
     let Some(default) = &field.default else {
         return false;

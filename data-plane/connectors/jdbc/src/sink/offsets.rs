@@ -25,7 +25,7 @@ use crate::table::TableId;
 use position::{Position, Stored};
 use table::{OffsetsTable, Row, Rows, UNWRITTEN};
 
-/// The most tables that are watched for one partition, so that their names fit into a MySQL `TEXT`.
+/// The maximum number of tables watched for one partition, so that their names fit into a MySQL `TEXT`.
 const MAX_TABLES: usize = 100;
 
 const MIRROR_FIX: &str = "no row is missing if the mirror has preserved the offsets";
@@ -93,7 +93,8 @@ impl Offsets {
             let offset = committed.get(partition).filter(|offset| **offset > 0);
             let mut position = Position {
                 topic_id: self.context.topic_id(&partition.topic),
-                // An exact copy tolerates a replay, so it does not risk skipping the records of a rebuilt cluster.
+                // An exact copy trusts an offset from another cluster only if the group has an offset too. It tolerates
+                // a replay, and so need not risk skipping the records of a rebuilt cluster.
                 follows_mirror: offset.is_some() || !self.is_exact_copy,
                 tables: row.map(|row| row.tables.clone()).unwrap_or_default(),
                 ..Position::default()
@@ -110,9 +111,10 @@ impl Offsets {
                     seek(&self.context, partition, &position);
                 }
                 (Stored::Nothing, None) => {}
-                // `offsets.table` may have been added to a running connector, whose rows a replay would duplicate. The
-                // row stays without an ID, so that the next assignment decides the same. A row with an ID predates
-                // the group's offset, so the target has lost the records since.
+                // Continue at the group's offset: `offsets.table` may have been added to a running connector, and a
+                // replay would duplicate its rows. The offset row stays without a topic ID, so that the next assignment
+                // decides the same. This does not apply to a row that has an ID: it predates the group's offset, so the
+                // target has lost the records in between.
                 (Stored::Nothing, Some(offset)) if !has_id && (!self.is_exact_copy || row.is_some()) => {
                     tracing::warn!(
                         topic = %partition.topic, partition = partition.partition, offset,
@@ -121,8 +123,9 @@ impl Offsets {
                     );
                     topic_id = None;
                 }
-                // A recreated topic has no offset in the group, so it was restored with the same offsets. An exact
-                // copy tolerates a replay, so it does not risk that a restored offset is equal by chance.
+                // The group has the stored offset, and it would have none for a recreated topic, so the topic was
+                // restored with the same offsets. Continue there, except in an exact copy, which tolerates a replay and
+                // so need not risk that the offsets are equal by chance.
                 (Stored::DeletedTopic(next), Some(offset)) if next == *offset && !self.is_exact_copy => {
                     tracing::warn!(
                         topic = %partition.topic, partition = partition.partition, offset,
@@ -153,7 +156,8 @@ impl Offsets {
                 );
             }
 
-            // A restore can bring back a row from a cluster of which the group says nothing.
+            // From here on, trust another cluster's offsets only if this row came from another cluster. A later restore
+            // can bring back such a row, and the group's offset could not confirm it.
             position.follows_mirror &= is_moved;
             self.positions.insert(partition.clone(), position);
         }
@@ -161,8 +165,8 @@ impl Offsets {
         self.table.write_if_unchanged(store, &completed, &rows).await
     }
 
-    /// Returns whether the group's offset shows that `next` means the same in this cluster, and reports it otherwise. The
-    /// group can be one transaction marker ahead.
+    /// Returns whether the group's offset confirms that `next`, an offset from another cluster, is also valid in this
+    /// one. If not, reports that rows may be missing. The group's offset can be ahead by one transaction marker.
     fn confirm_mirror(&mut self, partition: &TopicPartition, next: i64, committed: Option<&i64>) -> bool {
         let is_confirmed = next == 0 || committed.is_some_and(|offset| (next..=next + 1).contains(offset));
         if !is_confirmed {
@@ -253,7 +257,7 @@ impl Offsets {
         Ok(survey.dropped.is_empty() && !related.iter().any(differs))
     }
 
-    /// Continues from what the database holds, and returns the partitions in which that needs a seek.
+    /// Continues from the offsets that the database holds, and returns the partitions that need a seek to get there.
     pub(crate) fn adopt(&mut self, survey: &StoredOffsets) -> Vec<TopicPartition> {
         let mut moved = Vec::new();
         for (partition, position) in &mut self.positions {
@@ -316,7 +320,7 @@ impl Offsets {
         records: &[SinkRecord],
         lock: &str,
     ) -> Result<Option<NextOffsets>, DbError> {
-        // All tasks lock in the same order.
+        // Sort the partitions, so that all tasks lock their rows in the same order.
         let partitions: BTreeSet<_> = runs(records).map(|run| partition_of(&run[0])).collect();
         let rows = self.table.read(store, &partitions, lock).await?;
 
@@ -328,7 +332,8 @@ impl Offsets {
             if position.needs_seek(stored) {
                 return Ok(None);
             }
-            // An unchanged offset must not skip records: without topic IDs, they may be from a recreated topic.
+            // Skip records only if the stored offset has changed. Without topic IDs, records below an unchanged offset
+            // may be from a recreated topic.
             if let Stored::UpTo(next) = stored
                 && stored != position.expected
             {
@@ -402,8 +407,8 @@ impl Offsets {
             .collect()
     }
 
-    /// Stores offsets from [`Self::skipped`], so that the expiry of those records does not look like a loss. Their dead
-    /// letters must be in Kafka. The row of a restored target stays as it is.
+    /// Stores offsets from [`Self::skipped`], so that the expiry of the skipped records does not look like a loss.
+    /// Their dead letters must already be in Kafka. If the target was restored, the offset row is left unchanged.
     pub(crate) async fn store_skipped(
         &mut self,
         store: &mut dyn Store,

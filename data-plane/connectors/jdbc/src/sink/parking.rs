@@ -1,5 +1,5 @@
 //! Holds the records of topics whose table is locked, so that the task's other topics continue. A partition with held
-//! records is paused, which limits them to one batch. Seeking back instead would repeat transforms and dead letters.
+//! records is paused, so at most one batch is held. Seeking back instead would repeat transforms and dead letters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::table::TableId;
 /// The pauses between attempts, in which the table's readers and the other tables run undisturbed.
 pub(crate) const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_secs(8);
-/// The most topics that have a finding.
+/// The maximum number of topics that get a finding.
 const MAX_FINDINGS: usize = 5;
 
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub(crate) struct Parking {
 struct Parked {
     table: TableId,
     backoff: Backoff,
-    /// `None` while the records are being retried.
+    /// The time of the next attempt. `None` while the records are being retried.
     retry_at: Option<Instant>,
     /// The unwritten records of earlier batches, in order.
     records: Vec<SinkRecord>,
@@ -112,7 +112,7 @@ impl Parking {
         });
     }
 
-    /// Changes the held records, and keeps exactly their partitions paused.
+    /// Changes the held records, and then pauses exactly the partitions that have held records.
     fn update(&mut self, change: impl Fn(&Topic, &mut Parked)) {
         self.topics.retain(|topic, parked| {
             let before: BTreeSet<_> = parked.records.iter().map(partition_of).collect();
@@ -154,8 +154,8 @@ impl Parking {
     }
 }
 
-/// Returns the pause until the clock is at a multiple of `period`, but at least a quarter of that. All tasks thus retry
-/// together, instead of blocking the table's readers one after the other.
+/// Returns the pause until the clock is at a multiple of `period`. The pause is at least a quarter of `period`. All
+/// tasks thus retry together, instead of blocking the table's readers one after the other.
 fn aligned_pause(period: Duration, now_ms: i64) -> Duration {
     let period = i64::try_from(period.as_millis()).unwrap_or(i64::MAX);
     let least = period / 4;

@@ -22,7 +22,7 @@ use crate::table::TableId;
 
 /// The size of the cache, unless the assigned partitions need more.
 pub(crate) const MAX_PLANS: usize = 4096;
-/// A table has plans for its snapshot, its changes, its tombstones and its truncations.
+/// The plans cached per partition: a table has plans for its snapshot, its changes, its tombstones and its truncations.
 const PLANS_PER_PARTITION: usize = 4;
 
 /// The write targets for records with one topic and schema.
@@ -102,7 +102,8 @@ pub(crate) struct Plans {
     pub(crate) new_columns: NewColumns,
     /// The number of assigned partitions.
     pub(crate) partitions: usize,
-    /// The most recently used entry of each topic is its last, since consecutive records usually share a schema.
+    /// The cached plans by topic. Each topic's most recently used entry is kept last, because consecutive records
+    /// usually share a schema.
     entries: HashMap<Topic, Vec<Entry>>,
     /// An upper bound on the number of entries.
     made: usize,
@@ -123,7 +124,7 @@ impl Plans {
         let last = entries.len() - 1;
         entries.swap(index, last);
         if entries[last].plan.has_no_table() {
-            // Another record may have created the table in the meantime.
+            // Discard a plan without a table, because another record may have created the table in the meantime.
             entries.pop();
             self.made -= 1;
             return None;
@@ -131,8 +132,8 @@ impl Plans {
         Some(Arc::clone(&entries[last].plan))
     }
 
-    /// Plans a record that [`Self::look_up`] does not know, and prepares its table. An error concerns the whole schema, so
-    /// it is no [`RejectionReason`], with which `errors.tolerance` could skip a whole topic.
+    /// Plans a record that [`Self::look_up`] does not know, and prepares its table. An error concerns every record of
+    /// the schema, so it is not a [`RejectionReason`], which would let `errors.tolerance` skip a whole topic.
     pub(crate) async fn add(
         &mut self,
         record: &SinkRecord,
@@ -158,7 +159,8 @@ impl Plans {
         if !is_skipped && let Some(refusal) = missing_part(record, settings) {
             return Some(Err(refusal.into()));
         }
-        // A tombstone has no source to name its table, and its delete event has already removed the row.
+        // Also skip a tombstone if table names come from `source`. A tombstone has no `source`, and its delete event
+        // has already removed the row.
         if is_skipped || (record.value.is_null() && settings.names.uses_source()) {
             return Some(Ok(Arc::clone(
                 self.skip.get_or_insert_with(|| Arc::new(Plan::default())),
@@ -329,7 +331,8 @@ impl Plans {
         if !retyping.columns.is_empty() {
             return Ok(Some(Precondition::NewTypes(retyping)));
         }
-        // A cached plan would hide a return to the earlier types from the history.
+        // Drop the table's cached plans when the types change. If the source returned to the earlier types, a cached
+        // plan would keep that from being recorded in the history.
         if self.types.history.record(table, &retyping.version) && arrival.is_ordered {
             for entries in self.entries.values_mut() {
                 entries.retain(|entry| entry.plan.table != *table);

@@ -12,7 +12,7 @@ use super::source_types::values::Form;
 use super::{json, text};
 
 const NANOS_PER_DAY: i64 = MILLIS_PER_DAY * 1_000_000;
-/// Debezium's infinite timestamps in milliseconds, and before 3.7 in microseconds too.
+/// Debezium's value for an infinite timestamp in milliseconds. Before 3.7, Debezium used it for microseconds too.
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
 

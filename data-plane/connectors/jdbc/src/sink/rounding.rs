@@ -10,7 +10,7 @@ use super::store::Target;
 use crate::keys::choices::Choice;
 use crate::keys::sink::ROUNDING;
 
-/// The most columns that have a finding.
+/// The maximum number of columns that get a finding.
 const MAX_REPORTED: usize = 5;
 
 /// `change.events.rounding`.
@@ -29,8 +29,8 @@ impl Choice for Rounding {
     ];
 }
 
-/// Whether a column may round its values. A column that the sink created rounds only after its source was widened,
-/// which nobody intends. A rounded key merges rows, and deletes miss it.
+/// Whether a column may round its values. A column that the sink created would round only after its source column was
+/// widened, and that rounding is never intended. Rounding a key would merge rows, and deletes would not find them.
 pub(crate) fn is_allowed(settings: &SinkSettings, check: &Check, is_key: bool) -> bool {
     let events = settings.events;
     match events.rounding {

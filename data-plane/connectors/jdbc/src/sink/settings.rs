@@ -21,7 +21,7 @@ use crate::keys::choices::Choice;
 use crate::keys::sink as keys;
 use crate::keys::{self as shared};
 
-/// Whose keys, names and column types apply.
+/// The connector class whose keys, names and column types apply.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SinkClass {
     Jdbc(Flavour),
@@ -258,7 +258,8 @@ fn fields(flavour: Flavour, parsed: &ParsedConfig) -> Fields {
 }
 
 fn clocks(parsed: &ParsedConfig, config: &ConfigMap) -> Clocks {
-    // Shift dates only if the user explicitly chose `DB_TIMEZONE`. That Java default is off by a day west of UTC.
+    // Shift dates only if the user explicitly chose `DB_TIMEZONE`. It is the Java connector's default, but west of UTC
+    // it makes dates wrong by a day.
     let date_zone = config.get(keys::DATE_ZONE).unwrap_or_default().trim();
     Clocks {
         zone: Zone::parse(parsed.string(shared::TIMEZONE)).unwrap_or(UTC),
@@ -321,7 +322,7 @@ pub(crate) fn problems(parsed: &ParsedConfig, config: &ConfigMap) -> Vec<KeyErro
     problems
 }
 
-/// Rejects settings for change events that others would leave without effect.
+/// Rejects settings for change events that would have no effect because of other settings.
 fn check_event_settings(parsed: &ParsedConfig, problems: &mut Vec<KeyError>) {
     let for_reload = [
         keys::UNWRAP_EVENTS,

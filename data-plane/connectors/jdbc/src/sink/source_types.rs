@@ -1,8 +1,9 @@
 //! `change.events.source.types`: gives columns the types that they have in the source, and follows their changes.
 //!
-//! `names` parses a type and `mapping` translates it for the target. `relation` compares it with an existing column,
-//! `history` notices a change, `retyping` alters the column, and `restoring` does so again after a backfill. `values`
-//! converts values for it, and `limits` finds those that it cannot store. `key_lengths` fits a key into MySQL's limit.
+//! `names` parses a type and `mapping` translates it for the target. `relation` compares the type with an existing
+//! column, `history` detects a type change, `retyping` alters the column, and `restoring` gives the column its source's
+//! type again after a backfill. `values` converts values for the column, and `limits` finds the values that it cannot
+//! store. `key_lengths` fits a key into MySQL's length limit.
 
 mod history;
 mod key_lengths;
@@ -92,7 +93,7 @@ impl CopiedType {
         let collation = match name.base() {
             _ if self.target != Database::MySql => return declared.to_owned(),
             "enum" | "set" if names::may_collide(&name.labels().unwrap_or_default()) => "COLLATE utf8mb4_bin",
-            // `CHAR` has no trailing spaces to compare.
+            // A plain binary collation is enough for a `CHAR` key, because `CHAR` has no trailing spaces to compare.
             "char" if self.key_length.is_some() => "COLLATE utf8mb4_bin",
             "varchar" if self.key_length.is_some() => KEY_COLLATION,
             base if ["char", "text", "enum", "set"]
@@ -106,7 +107,7 @@ impl CopiedType {
         format!("{declared} CHARACTER SET utf8mb4 {collation}")
     }
 
-    /// The type for a column that no more specific type suits. It stores every value of the field.
+    /// Returns the fallback type, which stores every value of the field. It is used when no more specific type fits.
     fn catch_all(&self) -> String {
         if self.target == Database::MySql && TypeName::new(&self.declared).is_binary() {
             self.mysql_bytes_type()
@@ -141,7 +142,7 @@ impl CopiedType {
         Some(self.define(&declared))
     }
 
-    /// Uses a type whose values MySQL stores outside the row, which has a size limit.
+    /// Switches to a type whose values MySQL stores outside the row, because rows have a size limit.
     pub(crate) fn move_off_row(&mut self) {
         match TypeName::new(&self.declared).base() {
             _ if self.key_length.is_some() => {}
@@ -213,7 +214,7 @@ impl SourceTypes {
                 None => self.generic(settings, field)?,
             };
 
-            // These defaults are not in the column's notation.
+            // Treat the default of a bit string or `hstore` as unknown, because it is not in the column's notation.
             let is_bits = field
                 .semantic
                 .as_ref()
@@ -283,8 +284,8 @@ impl SourceTypes {
         ))
     }
 
-    /// Returns the columns that have to be altered before the event is written. They may be none, if the task only has
-    /// to record the event's types in its history.
+    /// Returns the columns that have to be altered before the event is written. The list may be empty if the task only
+    /// has to record the event's types in its history.
     pub(crate) async fn compare(
         &mut self,
         store: &mut dyn Store,
@@ -306,7 +307,8 @@ impl SourceTypes {
             };
 
             let sight = self.history.sight(arrival, &version, &field.name);
-            // The events cannot name such a type, so the user's choice is kept until the source's type changes.
+            // If the wanted type is only a guess, keep a user-defined type that the user has given the PostgreSQL
+            // column, because such events cannot name one. Keep it until the source's type changes.
             let is_guess = field.source_type.is_none() || copied.engine.database() != copied.target;
             if is_guess
                 && copied.target == Database::Postgres
@@ -371,7 +373,8 @@ fn has_fixed_text(field: &Field, engine: Engine) -> bool {
     is_fixed && field.field_type.kind == Kind::Text && !field.has_logical_type
 }
 
-/// Whether the field is the text of a MySQL `TIMESTAMP`, which is in UTC. PostgreSQL's names include the kind of zone.
+/// Whether the field is the text of a MySQL `TIMESTAMP`, which is in UTC. PostgreSQL's timestamp types do not match,
+/// because their names end in `with time zone` or `without time zone`.
 pub(crate) fn is_utc_text(field: &Field) -> bool {
     let source = field.source_type.as_deref().map(TypeName::new);
     source.is_some_and(|name| name.words == "timestamp")
@@ -387,7 +390,7 @@ pub(crate) fn mysql_labels(declared: &str) -> Option<Vec<String>> {
 /// Returns the target's spelling of a PostgreSQL type, if it has that type.
 async fn find_postgres_type(store: &mut dyn Store, source: &str) -> Result<Option<String>, DbError> {
     let name = TypeName::new(source);
-    // The `reg*` types refer to objects of the source database.
+    // Reject the `reg*` types too, because their values refer to objects of the source database.
     if !name.is_postgres_syntax() || name.base().starts_with("reg") {
         return Ok(None);
     }
@@ -404,7 +407,8 @@ async fn find_postgres_type(store: &mut dyn Store, source: &str) -> Result<Optio
     );
     let row = match store.read(&sql).await {
         Ok(rows) => rows.concat(),
-        // An older server rejects some modifiers, such as a negative scale.
+        // Treat a permanent error as a missing type, because an older server rejects some modifiers, such as a negative
+        // scale.
         Err(error) if error.remedy() == Remedy::Fail => Vec::new(),
         Err(error) => return Err(error),
     };
@@ -418,7 +422,8 @@ async fn find_postgres_type(store: &mut dyn Store, source: &str) -> Result<Optio
     })
 }
 
-/// Returns `None` if the column has a built-in type, and no labels if its type is not an enum.
+/// Returns the labels of a column's user-defined type, which are empty unless it is an enum. Returns `None` for a
+/// built-in type.
 async fn user_defined_labels(
     store: &mut dyn Store,
     column: &TableColumn,

@@ -115,7 +115,7 @@ impl Tables {
         }
         if layout.is_event && !evolution::unwritable(settings, &facts, layout).is_empty() {
             facts = allow_writes(store, settings, wanted, &facts).await?;
-            // The plan was made without comparing the types of the generated columns.
+            // Invalidate the plan, because it was made without comparing the types of the generated columns.
             self.has_changed = true;
         }
         let may_alter = layout.is_event && settings.events.evolves && !facts.is_view();
@@ -179,7 +179,7 @@ pub(crate) async fn find_absent(
 
     let mut absent = BTreeSet::new();
     for table in unlisted {
-        // The database may ignore the case of names.
+        // Describe each unlisted table to confirm that it is absent, because the database may ignore the case of names.
         if store.describe(&table).await?.is_none() {
             absent.insert(table);
         }
@@ -211,7 +211,8 @@ pub(crate) async fn prepare_key(
     if let Some(facts) = store.describe(table).await? {
         check_kind(settings, table, &facts)?;
 
-        // A new column would be null in all rows, and would occupy the name that the fix needs.
+        // Fail if a table with rows has the key column only in another letter case. A new column would be null in all
+        // rows, and would take the name that the fix needs.
         let mut absent = layout
             .key_names()
             .filter(|name| layout.column(&facts, name).is_none());
@@ -248,7 +249,7 @@ pub(crate) async fn replace_key(
     )))
 }
 
-/// Returns the new description of the table.
+/// Makes the columns that are too strict for the records nullable, and returns the new description of the table.
 async fn allow_nulls(
     store: &mut dyn Store,
     settings: &SinkSettings,
@@ -264,7 +265,7 @@ async fn allow_nulls(
     Ok(store.describe(table).await?.unwrap_or(facts))
 }
 
-/// Returns the new description of the table, which has no unwritable columns.
+/// Makes the table's unwritable columns writable, and returns the new description of the table.
 async fn allow_writes(
     store: &mut dyn Store,
     settings: &SinkSettings,
@@ -355,7 +356,8 @@ async fn create(
 }
 
 async fn create_schema(store: &mut dyn Store, schema: &str) -> Result<(), DbError> {
-    // `IF NOT EXISTS` would need the privilege to create schemas even for an existing one.
+    // Check whether the schema exists, because `IF NOT EXISTS` would need the privilege to create schemas even for an
+    // existing one.
     let name = Database::Postgres.literal(schema);
     let find = format!("SELECT 1 FROM pg_catalog.pg_namespace WHERE nspname = {name}");
     if !store.read(&find).await?.is_empty() {
@@ -404,7 +406,7 @@ async fn add_columns(
     let ddl = Ddl::new(settings);
     let mut last_error = None;
     for _ in 0..ALTER_ATTEMPTS {
-        // The cached description may be stale.
+        // Describe the table again, because the cached description may be stale.
         let Some(facts) = store.describe(table).await? else {
             break;
         };

@@ -1,5 +1,6 @@
-//! The sink task. Each `put` is one transaction, which is committed before `put` returns. Only a change of a table's
-//! key or column types splits a batch into several, and only the records of a locked table stay for a later `put`.
+//! The sink task. Each `put` is one transaction, which is committed before `put` returns. There are two exceptions: a
+//! change of a table's key or column types splits a batch into several transactions, and the records of a locked table
+//! are held for a later `put`.
 
 mod positions;
 mod restoring;
@@ -45,12 +46,14 @@ struct Started {
     offsets: Option<Offsets>,
     /// Whether the positions were compared with the database during this attempt at a batch.
     are_positions_confirmed: bool,
-    /// Whether all partitions were compared since the last assignment, sighting or loss of the cached tables.
+    /// Whether all partitions have been compared with the database since the last assignment, detected difference or
+    /// loss of the cached tables.
     is_surveyed: bool,
     /// Whether a partition without any offset must be read from its first record.
     needs_beginning: bool,
     check: TargetCheck,
-    /// Whether the next periodic check acts on a difference, because it follows a sighting or an assignment.
+    /// Whether the next periodic check acts on a difference, because the previous check saw one too or an assignment
+    /// has just happened.
     acts_on_difference: bool,
     parking: Parking,
     rounded: RoundedColumns,
@@ -86,7 +89,8 @@ impl SinkTask for JdbcSinkTask {
         if settings.offsets_table.is_some() {
             context.use_own_offsets();
         }
-        // Any sink may receive change events, but only these settings show that before the first one.
+        // Declare that the sink keeps a copy if its settings imply change events. Any sink may receive change events,
+        // but only these settings reveal that before the first one arrives.
         if settings.deletes
             || settings.events.evolves
             || settings.events.reloads
@@ -123,7 +127,7 @@ impl SinkTask for JdbcSinkTask {
         let task = self.started()?;
         task.plans.sources.add_partitions(partitions);
         task.plans.partitions += partitions.len();
-        // A run may end before a second check.
+        // Check at once and act on the first difference, because a run may end before a second check.
         task.check.make_due();
         task.acts_on_difference = true;
         task.is_surveyed = false;
@@ -156,7 +160,7 @@ impl SinkTask for JdbcSinkTask {
         let mut findings: Vec<_> = task.offsets.iter().flat_map(Offsets::findings).collect();
         findings.extend(task.plans.new_columns.findings());
         findings.extend(task.rounded.findings(task.settings.events.rounding_severity));
-        // Omit these while waiting, because they would replace the runtime's finding for the error of `put`.
+        // Omit these findings while waiting, because they would replace the runtime's finding for the error of `put`.
         if !task.is_waiting {
             findings.extend(task.parking.findings().chain(task.check.finding()));
         }
@@ -189,7 +193,7 @@ impl Started {
         }
         let store = store::open(&self.settings).await?;
         self.has_connected = true;
-        // This may be another server, or a restored database.
+        // Forget the cached tables, because the new connection may lead to another server or a restored database.
         self.forget_tables();
         Ok(store)
     }
@@ -220,7 +224,8 @@ impl Started {
             if pending.is_empty() {
                 break;
             }
-            // A held record may be the parent row that a foreign key misses.
+            // Allow retries while records are held, because one of them may be the parent row that a foreign key is
+            // missing.
             let can_retry = self.retries.are_left(&self.settings) || self.parking.is_blocking();
             match self.write(&pending, can_retry).await {
                 Ok(()) => break,
@@ -231,7 +236,8 @@ impl Started {
                             self.parking.park(topic, &table);
                         }
                     } else {
-                        // A retriable error would pause the partitions, whose records then arrive in another order.
+                        // Wait here instead of returning a retriable error, which would pause the partitions and so
+                        // change the order in which their records arrive.
                         tracing::warn!(%table, "table is locked by another session; all topics wait, to keep the order for foreign keys");
                         tokio::time::sleep(parking::FIRST_PAUSE).await;
                     }

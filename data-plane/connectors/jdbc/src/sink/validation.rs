@@ -36,7 +36,8 @@ pub(crate) async fn validate(
     } else {
         check.target_names.iter().map(String::as_str).collect()
     };
-    // Only the records tell the table's name if it depends on their source, or if a transform can rename the topic.
+    // Check the tables only if their names are known now. A name that depends on the records' source, or on a transform
+    // that can rename the topic, is known only from the records.
     let has_transforms = config
         .get("transforms")
         .is_some_and(|names| !names.trim().is_empty());
@@ -70,7 +71,8 @@ pub(crate) async fn validate(
         add(results, sink::RELOAD, error);
     }
 
-    // `kcctl replicate` refuses a new pipeline on any warning for `change.events.reload`.
+    // Report tables with rows under `change.events.reload`, because `kcctl replicate` refuses a new pipeline on any
+    // warning for that key.
     let occupied = findings
         .occupied
         .into_iter()

@@ -166,8 +166,9 @@ impl<S: TargetSession> Reader<S> {
         }
     }
 
-    /// The sink alters a table only for a row, so the copy of an empty table can have an outdated key or type. If the
-    /// first records do not fit such a table, it is compared like one that does not exist yet.
+    /// Maps the records to changes. The sink alters a table only when it writes a row, so the copy of an empty table
+    /// can have an outdated key or type. If the first records do not fit an empty table, it is compared as if it did
+    /// not exist yet.
     async fn map_for_current_tables(&mut self, records: &[SinkRecord]) -> Result<Vec<TargetChange>, DbError> {
         let changes = self.map_records(records).await;
         let described = std::mem::take(&mut self.newly_described);

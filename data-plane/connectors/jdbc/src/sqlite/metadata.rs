@@ -91,7 +91,7 @@ fn type_from_declaration(declaration: &str) -> Option<SqlType> {
         | "NVARCHAR" | "TEXT" | "CLOB" => SqlType::Text,
         "BLOB" | "BINARY" | "VARBINARY" => SqlType::Binary,
         "DATE" => SqlType::Date,
-        // The Java driver instead treats DATETIME as a date and loses the time.
+        // Map DATETIME to a timestamp, unlike the Java driver, which treats it as a date and loses the time.
         "DATETIME" | "TIMESTAMP" => SqlType::Timestamp,
         _ => return None,
     })

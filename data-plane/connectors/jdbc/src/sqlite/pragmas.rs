@@ -4,7 +4,8 @@ use towpath_database::properties::Properties;
 
 use super::dates::{DateClass, TEXT_FORMAT};
 
-/// Pragmas and their supported values. `journal_mode=OFF` is missing, because a failed batch could not be rolled back.
+/// Pragmas and their supported values. `journal_mode=OFF` is omitted, because with it a failed batch could not be
+/// rolled back.
 const PRAGMAS: [(&str, &[&str]); 2] = [
     (
         "journal_mode",
@@ -31,7 +32,8 @@ fn find(values: &[&'static str], value: &str) -> Option<&'static str> {
 }
 
 pub(super) fn statements(properties: &Properties) -> Vec<String> {
-    // The bundled library enforces foreign keys by default, unlike SQLite itself and the Java driver.
+    // Set `foreign_keys` explicitly, because the bundled library enforces foreign keys by default, unlike SQLite itself
+    // and the Java driver.
     let enforces = properties.flag("foreign_keys") == Some(true);
     let chosen = PRAGMAS.iter().filter_map(|(name, values)| {
         let value = find(values, properties.get(name)?)?;

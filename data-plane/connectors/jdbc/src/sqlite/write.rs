@@ -44,7 +44,7 @@ impl SqliteStore {
         Self::open_with(connection, OpenFlags::SQLITE_OPEN_CREATE, pragmas).await
     }
 
-    /// `flags` are in addition to those for reading and writing.
+    /// Opens the file for reading and writing, with the additional `flags`.
     async fn open_with(
         connection: &Connection,
         flags: OpenFlags,
@@ -82,7 +82,7 @@ impl SqliteStore {
         let (answer, answered) = oneshot::channel();
         self.work.spawn_blocking(move || {
             let done = work(&db);
-            // The send fails only if the task is stopping.
+            // Ignore a send error, which happens only if the task is stopping.
             answer.send((db, done)).ok();
         });
         let (db, done) = answered
@@ -228,7 +228,7 @@ impl Store for SqliteStore {
 
     async fn close(mut self: Box<Self>) {
         if let Some(db) = self.db.take() {
-            // Closing the last connection checkpoints the WAL, which blocks.
+            // Close on a blocking thread, because closing the last connection checkpoints the WAL, which blocks.
             self.work.spawn_blocking(move || drop(db));
         }
         finish(self.work, &self.display_url).await;

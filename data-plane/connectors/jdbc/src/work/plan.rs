@@ -14,7 +14,8 @@ use crate::settings::Settings;
 use crate::statement::{self, Range};
 use crate::table::TableId;
 
-/// While rows are held back, a check is followed by a pause of at least this many times its duration.
+/// While rows are held back, the minimum pause after a check for open transactions, as a multiple of that check's
+/// duration.
 const PAUSE_FACTOR: u32 = 4;
 
 /// What to do with a range of rows.
@@ -73,7 +74,7 @@ impl Planner {
                 self.fence.release();
                 return Ok(Plan::Nothing);
             }
-            // If the table or the query is at fault, the read itself gives a better error.
+            // Read anyway, because if the table or the query is at fault, the read itself gives a better error.
             Err(error @ DbError::Statement(_)) => return Ok(Plan::ReadBlindly(range, error)),
             Err(error) => return Err(error),
         };

@@ -1,7 +1,7 @@
-//! Notices changes that a foreign key may have cascaded, for which the binlog has no rows.
+//! Detects changes that a foreign key may have cascaded to child rows, which the binlog does not record.
 //!
-//! The catalog has no foreign keys. They are added from statements and from the server, and are removed only when the
-//! stream has reached a moment at which the server no longer had them.
+//! The catalog has no foreign keys, so this module tracks them. They are added from statements and from the server. A
+//! key is removed only when the stream has reached a point at which the server no longer had it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ use crate::validation::is_denied;
 
 const FIELD: &str = "towpath_cascades";
 const STALE: &str = "towpath_cascaded_tables";
-/// An offset has the index of a propagation in this list.
+/// The kinds of propagation. An offset stores a propagation as its index in this list.
 const PROPAGATIONS: [Propagation; 3] = [
     Propagation::DeleteDeletes,
     Propagation::DeleteUpdates,
@@ -52,11 +52,13 @@ pub(crate) struct Cascades {
     field: Option<OffsetValue>,
     /// The captured children of the triggered actions, each with the time of its latest trigger in milliseconds.
     stale: StaleTables,
-    /// The actions that this poll has triggered, by parent. Once is enough, because findings are read between polls.
+    /// The actions that this poll has triggered, by parent. Recording each once per poll is enough, because findings
+    /// are read between polls.
     recent: BTreeMap<String, BTreeSet<Action>>,
 }
 
-/// MySQL 9.6 introduced the variable, and logs cascaded changes while it is off.
+/// Whether the server logs cascaded changes. MySQL 9.6 introduced the variable that is queried here, and logs them
+/// while it is off.
 pub(crate) async fn logs_cascades(connection: &mut Connection) -> Result<bool, Error> {
     let rows = connection
         .query("SHOW GLOBAL VARIABLES LIKE 'innodb_native_foreign_keys'")
@@ -64,12 +66,13 @@ pub(crate) async fn logs_cascades(connection: &mut Connection) -> Result<bool, E
     Ok(rows.iter().any(|row| row.text(1) == Some("OFF")))
 }
 
-/// Reads the keys of those tables that exist and may be read.
+/// Reads the foreign keys of those `tables` that exist and that the user may read.
 pub(crate) async fn read_keys(
     connection: &mut Connection,
     tables: &BTreeSet<TableId>,
 ) -> Result<Vec<CascadingKey>, Error> {
-    // Some servers hide `information_schema.referential_constraints` from a user who has only `SELECT`.
+    // Use `SHOW CREATE TABLE`, because some servers hide `information_schema.referential_constraints` from a user who
+    // has only `SELECT`.
     let statements = tables
         .iter()
         .map(|id| format!("SHOW CREATE TABLE {}", quoted(id)));
@@ -121,7 +124,7 @@ fn entry(key: &CascadingKey, settings: &Settings) -> (String, Action) {
     (settings.state_name(&key.parent), action)
 }
 
-/// Whether an update changes one of the columns. In case of doubt, it does.
+/// Whether an update changes one of the columns. Returns true if that cannot be determined.
 fn changes_columns(rows: &Rows, id: &TableId, columns: &[String], catalog: &Catalog) -> bool {
     let table = definition(catalog, id).filter(|_| !columns.is_empty());
     let indexes: Option<Vec<_>> = table.and_then(|table| {
@@ -154,7 +157,8 @@ fn changes_columns(rows: &Rows, id: &TableId, columns: &[String], catalog: &Cata
 }
 
 impl Action {
-    /// Whether the change that this action makes to its child triggers `next`, an action of which that is the parent.
+    /// Whether the change that this action makes to its child table triggers `next`, an action whose parent is that
+    /// table.
     fn triggers(&self, next: &Self) -> bool {
         if self.propagation == Propagation::DeleteDeletes {
             return next.propagation != Propagation::UpdateUpdates;
@@ -248,7 +252,7 @@ impl Cascades {
 
         self.field = (!entries.is_empty()).then(|| json!(entries).to_string().as_str().into());
         self.stale.retain(|name, _| stale.contains(name));
-        // An earlier release stored no times.
+        // Use 0 as the trigger time, because an earlier release stored no times.
         self.stale.extend(stale.into_iter().map(|name| (name, 0)));
     }
 
@@ -299,7 +303,7 @@ impl Cascades {
             return;
         }
 
-        // A foreign key follows its parent to a new name.
+        // Copy the actions to the new table names, because a foreign key follows its parent when that is renamed.
         for target in &targets {
             for action in &inherited {
                 let actions = self.actions.entry(settings.state_name(target)).or_default();

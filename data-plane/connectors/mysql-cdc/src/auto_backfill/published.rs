@@ -11,13 +11,14 @@ use crate::captured::Captured;
 use crate::hash::stable_hash;
 use crate::settings::Settings;
 
-/// For each table, its name in 16 hexadecimal digits, and its key and its fields in 8 each.
+/// The offset field that lists each table: the hash of its name in 16 hexadecimal digits, and the hashes of its key and
+/// its fields in 8 digits each.
 const TABLES: &str = "towpath_published_tables";
-/// For each retired column, its table and its name in 8 hexadecimal digits each.
+/// The offset field that lists each retired column: the hashes of its table and its name, in 8 hexadecimal digits each.
 const RETIRED: &str = "towpath_retired_columns";
 /// Above this number of retired columns, the entries of the table with the most are replaced by a wildcard.
 const MAX_RETIRED: usize = 8192;
-/// In place of a hash, this stands for every column or for every table.
+/// The wildcard hash, which stands for every column or every table.
 const ANY: u32 = 0;
 
 /// The hashes of the names, types and value modes in a table's records.
@@ -32,7 +33,7 @@ pub(super) struct Shape {
 #[derive(Default)]
 pub(crate) struct Published {
     tables: BTreeMap<u64, Shape>,
-    /// The columns that were dropped or renamed, also with their tables.
+    /// The columns that were dropped or renamed, including those whose whole table was dropped or renamed.
     retired: BTreeSet<(u32, u32)>,
     /// The offset's fields, which all records share. Empty until there is a baseline.
     fields: Vec<(&'static str, OffsetValue)>,
@@ -222,7 +223,8 @@ impl Published {
         self.retired.insert((table, ANY));
     }
 
-    /// Call this when a table has the column again, and consumers will get all of its values.
+    /// Removes a column from the retired ones. Call this when the table has the column again, and consumers will get
+    /// all of its values.
     pub(super) fn revive_column(&mut self, id: &TableId, column: &str) {
         self.retired.remove(&column_hashes(id, column));
     }

@@ -79,12 +79,14 @@ pub(crate) async fn connect(settings: &Arc<Settings>) -> Result<Database> {
     connection.query(REPEATABLE_READ).await?;
     connection.query(&limit_lock_waits(LOCK_TIMEOUT)).await?;
     limit_statements(connection, settings).await?;
-    // By default a sort compares only the start of a long key, and would disagree with the ranges.
+    // Raise the sort length, because by default a sort compares only the start of a long key, and would disagree with
+    // the key ranges.
     connection.query("SET SESSION max_sort_length = 8388608").await?;
     Ok(database)
 }
 
-/// A chunk is read without waiting for Kafka, so only a frozen worker is silent during its transaction.
+/// Begins a read-only transaction with an idle timeout. A chunk is read without waiting for Kafka, so the connection
+/// goes idle in this transaction only if the worker is frozen.
 async fn begin(connection: &mut Connection) -> Result<(), Error> {
     let statements = [
         limit_silence(FROZEN_TIMEOUT),
@@ -100,7 +102,8 @@ async fn roll_back(connection: &mut Connection) -> Result<(), Error> {
     results.into_iter().try_for_each(|result| result.map(drop))
 }
 
-/// The table of an automatic read, if its name is unambiguous. That saves listing all tables for each of many reads.
+/// Returns the table of an automatic read, if its name is unambiguous. This avoids listing all tables for each of many
+/// reads.
 fn exact_id(request: &Collection, settings: &Settings) -> Option<TableId> {
     let (namespace, name) = request
         .name
@@ -214,7 +217,7 @@ impl Reader {
                 .is_some_and(|primary| primary.indexes == key.indexes),
             java_types: columns().map(|column| java_type(&column.kind)).collect(),
             is_checked: !columns().any(|column| column.is_nullable),
-            // The line break ends a comment.
+            // The line break ends any trailing SQL comment in the condition.
             filter: format!("({}\n)", condition.unwrap_or("TRUE")),
             size: match request.automatic {
                 Some(Extent::OneRow) => 1,
@@ -269,7 +272,7 @@ impl Reader {
         self.end_transaction(database, outcome).await
     }
 
-    /// Also turns the error of a statement into the outcome of its read.
+    /// Ends the transaction, and turns a statement's error into the outcome of the read.
     async fn end_transaction<T>(
         &self,
         database: &mut Database,
@@ -369,7 +372,8 @@ impl Reader {
         let (sql, bound) = if self.is_unique {
             (format!("{select} {} LIMIT {size}", rest(maximum)?), None)
         } else {
-            // Only the server can tell where the rows that share a key end.
+            // Ask the server for the key at which the chunk ends, because only the server can tell where the rows that
+            // share a key end.
             let sql = format!(
                 "SELECT {key} FROM {table} {} LIMIT 1 OFFSET {}",
                 rest(maximum)?,
@@ -435,7 +439,7 @@ impl Reader {
     }
 }
 
-/// Abandons the result, and with it the connection, when the buffer is full.
+/// Runs a chunk's query. If the buffer fills up, abandons the result, and with it the connection.
 async fn query_chunk(database: &mut Database, sql: &str) -> Result<ChunkBuffer<TextRow>, ReadError> {
     let received = receive(&mut database.connection, sql);
     let received = database.settings.query_timeout.limit_chunk(received).await??;

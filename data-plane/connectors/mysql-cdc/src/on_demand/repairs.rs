@@ -26,7 +26,7 @@ pub(super) enum RepairWork {
 }
 
 impl OnDemand {
-    /// Returns `None` if the table is locked.
+    /// Returns the work for the next repair, or `None` if the table is locked.
     pub(super) async fn next_repair(
         &mut self,
         database: &mut Database,
@@ -46,7 +46,7 @@ impl OnDemand {
         Ok(live.map(|live| RepairWork::Open(table, Box::new(live))))
     }
 
-    /// Returns the work that remains for the gate.
+    /// Reads the next rows to repair, and returns the work that remains to be done at the gate.
     pub(super) async fn read_repair(
         &mut self,
         database: &mut Database,

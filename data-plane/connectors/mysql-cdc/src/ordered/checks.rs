@@ -16,7 +16,7 @@ const SURVEY_PAUSE: Duration = Duration::from_millis(100);
 /// How often the tables are listed, which reveals changed privileges.
 const LISTING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Takes effect when the stream has passed `end`, which was read last.
+/// The result of one check. It takes effect once the stream has passed `end`, which is read after the other fields.
 pub(super) struct Check {
     pub(super) time: i64,
     pub(super) survey: Option<CatalogSnapshot>,
@@ -103,7 +103,7 @@ impl Checks {
     }
 }
 
-/// In microseconds since 1970.
+/// Returns the server's time in microseconds since 1970.
 pub(super) async fn server_time(connection: &mut Connection) -> Result<i64> {
     let time = connection
         .query_value("SELECT CAST(UNIX_TIMESTAMP(NOW(6)) * 1000000 AS SIGNED)")
@@ -120,6 +120,6 @@ pub(super) async fn has_restarted_since(connection: &mut Connection, time: u64) 
         .and_then(|row| row.text(1)?.parse().ok())
         .unwrap_or_default();
     let elapsed = server_time(connection).await?.unsigned_abs().saturating_sub(time);
-    // The uptime is a difference of whole seconds, so it can be one too high.
+    // Subtract a second, because the uptime is a difference of whole seconds and can be one too high.
     Ok(seconds.saturating_sub(1) <= elapsed / 1_000_000)
 }

@@ -21,7 +21,8 @@ use crate::stream::start::{self, Gap};
 /// A stream that starts by GTID on an idle server learns its file position only from a heartbeat.
 const HEARTBEAT: Duration = Duration::from_millis(250);
 
-/// The server of a run. File positions are valid only there, although its address may lead to another one later.
+/// The server that a run reads. File positions are valid only on this server, although its address may later lead to
+/// another one.
 #[derive(Clone)]
 pub(super) struct Server {
     /// The settings, with the connector class that fits the server.
@@ -60,8 +61,8 @@ impl Server {
             .await
     }
 
-    /// Replaces a connection, because only a new one notices global grants and a changed address. The old one stays if
-    /// the server accepts no more.
+    /// Replaces a connection, because only a new one notices global grants and a changed address. The old connection is
+    /// kept if the server accepts no more connections.
     pub(super) async fn renew(&self, database: &mut Database) -> Result<()> {
         if let Ok(opened) = Box::pin(Database::open(&self.settings)).await {
             std::mem::replace(database, self.prepare(opened).await?)
@@ -83,8 +84,8 @@ impl Server {
         Ok(database)
     }
 
-    /// Starts to read the binlog, and makes the offset belong to this server. Returns why the copy may have data that
-    /// the server lacks instead, unless the operator has accepted that.
+    /// Starts to read the binlog, and ties the offset to this server. If the copy may have data that the server lacks,
+    /// returns the reason instead, unless the operator has accepted that.
     pub(super) async fn open_log(
         &self,
         database: &mut Database,
@@ -125,7 +126,8 @@ impl Server {
             offset.origin = self.id.to_string().into();
         }
         let end = database.snapshot_position().await?;
-        // MySQL's GTIDs can lag behind the file position. MariaDB would search the file for its own.
+        // Start by GTID on MySQL, whose GTIDs can lag behind the file position. Start by file position on MariaDB,
+        // which would otherwise search the file for the GTIDs.
         let start = match end.gtids.clone().filter(|set| set.flavor() == Flavor::MySql) {
             Some(gtids) => Start::Gtids(gtids),
             None => Start::File {
@@ -165,7 +167,7 @@ impl Server {
         };
         let mut offset = Offset {
             engine: self.settings.class.name().into(),
-            // That format does not identify the server.
+            // Assume this server, because an offset of the default format does not identify its server.
             server: self.id,
             file: position.file,
             pos: position.pos,
@@ -233,7 +235,7 @@ impl Server {
         match self.request(start).await? {
             Ok(reader) => Ok(Resumption::Resumed(Box::new(reader))),
             Err(error) if is_unavailable(&error) => {
-                // The server has one error code for all causes.
+                // Detect a purge from the message, because the server uses one error code for all causes.
                 let purges = ["have been purged", "purged required", "Could not find first log"];
                 let text = error.to_string();
                 let reason = text.split(" (error ").next().unwrap_or_default().to_owned();
@@ -247,7 +249,7 @@ impl Server {
         }
     }
 
-    /// The inner error is the server's answer.
+    /// Requests the binlog from `start`. The inner error is the server's rejection.
     async fn request(&self, start: Start) -> Result<Result<BinlogReader, Error>> {
         let request = DumpRequest {
             server_id: self.settings.server_id,
@@ -276,7 +278,7 @@ fn is_unavailable(error: &Error) -> bool {
     error.code() == Some(FATAL_ERROR_READING_BINLOG) && !error.is_transient() && error.key().is_none()
 }
 
-/// Makes an unavailable binlog retriable, because the next connection finds out why it is.
+/// Converts a stream error. An unavailable binlog is retriable, because the next connection determines the cause.
 pub(super) fn stream_error(error: Error) -> ConnectorError {
     if is_unavailable(&error) {
         ConnectorError::retriable(error.to_string())

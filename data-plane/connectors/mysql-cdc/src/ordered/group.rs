@@ -9,9 +9,11 @@ use towpath_mysql_wire::{Gtid, Rows, TableMap};
 use crate::stream::rollbacks::savepoint_name;
 use crate::stream::table_id;
 
-/// A larger transaction releases its oldest rows, and rolling those back costs a reload.
+/// The maximum size of the rows held for one transaction. A larger transaction releases its oldest rows, and rolling
+/// those back forces a reload.
 const MAX_HELD_BYTES: usize = 4 << 20;
-/// The limit for an XA transaction, and for all prepared ones together. Committing more costs a reload.
+/// The maximum size of the rows held for an XA transaction, and for all prepared ones together. Committing a
+/// transaction that exceeded it forces a reload.
 pub(super) const MAX_XA_BYTES: usize = 32 << 20;
 /// About the memory that an event needs besides its rows.
 const EVENT_BYTES: usize = 512;
@@ -28,7 +30,8 @@ pub(super) struct Group {
     pub(super) is_transaction: bool,
     /// Whether its statement only announces or revokes an `ALTER TABLE`.
     pub(super) is_void: bool,
-    /// Whether it has changed what the offset stores, although the offset is still before it.
+    /// Whether the group has changed state that the offset stores, although the offset's position is still before the
+    /// group.
     pub(super) has_statement: bool,
     pub(super) has_ended: bool,
     /// The ID of an XA transaction, which is empty until `XA END`.

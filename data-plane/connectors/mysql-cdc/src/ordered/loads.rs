@@ -25,7 +25,7 @@ use super::schema::{Definition, Schema};
 use super::snapshot::precedes;
 use crate::database::Database;
 
-/// No further family joins a snapshot with this many estimated bytes.
+/// Once a snapshot's tables reach this estimated size, no further family joins the snapshot.
 const MAX_GROUP_BYTES: u64 = 16 << 20;
 /// The maximum number of families in one snapshot. Each table costs a query while the stream waits.
 const MAX_GROUP_FAMILIES: usize = 64;
@@ -67,7 +67,7 @@ impl Family {
     /// Returns where the requested scan starts, or `None` after an offer or a refusal.
     fn prepare_scan(&mut self, writer: &mut Writer) -> Option<Cursor> {
         let (id, request) = writer.prepare_scan(&self.ids, self.scannable())?;
-        // The binlog's rows are complete, so no sink needs a scan by key.
+        // Refuse a scan by key. No sink needs one, because the binlog's rows are complete.
         let start = Cursor::new(&self.definitions[0]).filter(|_| request.keys.is_empty());
         let cursor = start.and_then(|start| start.resume(&request.cursor));
         match cursor {
@@ -166,7 +166,8 @@ impl Loads {
         });
     }
 
-    /// Returns families that can share a snapshot. One that has failed before comes last, and alone.
+    /// Returns families that can share a snapshot. A family that has failed before is tried last, in a snapshot of its
+    /// own.
     fn candidates(&mut self, writer: &Writer, schema: &Schema) -> Vec<Family> {
         let mut wanted = writer.wanted_families();
         self.delays.retain(&wanted.iter().flatten().copied().collect());
@@ -245,7 +246,8 @@ impl Loads {
                     .iter()
                     .filter(|family| tables.is_empty() || !family.watched.is_disjoint(&tables));
                 for id in failed.flat_map(|family| &family.loads) {
-                    // A table that the stream is about to drop or alter also fails, but only once.
+                    // Park a table only on its second failure, because a table that the stream is about to drop or
+                    // alter also fails, but only once.
                     let parks = is_permanent && self.delays.retry_at(id.table()).is_some();
                     writer.abort_load(*id, parks.then(|| problem.clone()));
                     self.delays.insert(id.table(), problem.clone());
@@ -333,7 +335,8 @@ impl Loads {
     }
 }
 
-/// Prepares the loads of the first families, which share a snapshot. A scan is alone, and its cursor is returned.
+/// Prepares the loads of the first families, which share a snapshot. A scan gets a snapshot of its own, and its cursor
+/// is returned.
 fn prepare(writer: &mut Writer, families: &mut [Family]) -> Option<Cursor> {
     let mut bytes = 0;
     for (index, family) in families.iter_mut().enumerate() {
@@ -366,7 +369,8 @@ async fn estimate(server: &Server, families: &mut [Family]) -> Result<Database> 
         .collect();
 
     let mut database = server.connect().await?;
-    // MySQL 8 caches sizes for a day, so a table that was just filled would not be scanned. Other servers reject this.
+    // Disable MySQL 8's cache of table sizes, which lasts a day and would keep a table that was just filled from being
+    // loaded in scans. Ignore the error with which other servers reject the setting.
     drop(
         database
             .connection
@@ -374,7 +378,7 @@ async fn estimate(server: &Server, families: &mut [Family]) -> Result<Database> 
             .await,
     );
 
-    // A locked table must not fail the others.
+    // Ignore errors, because one locked table must not fail the loads of the others.
     let mut results = database
         .connection
         .query_all(&queries)

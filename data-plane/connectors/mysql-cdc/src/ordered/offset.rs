@@ -37,7 +37,8 @@ pub(super) struct Offset {
     pub(super) last_gtid: Option<Gtid>,
     /// The databases and names of the tables that each prepared XA transaction has changed.
     pub(super) prepared: BTreeMap<String, Vec<(String, String)>>,
-    /// The server's address, and why it lacks what was copied. Its binlog can look valid again later.
+    /// The server's address, and why that server lacks what was copied. This is stored because its binlog can look
+    /// valid again later.
     pub(super) loss: Option<Arc<str>>,
     /// The GTIDs that the server last applied without logging them.
     pub(super) unlogged: Option<Arc<str>>,
@@ -134,7 +135,7 @@ impl Offset {
     pub(super) fn next_lineage(&self, gtid: Option<&Gtid>) -> u64 {
         let is_next = |gtid: &Gtid| self.last_gtid.as_ref().is_some_and(|last| gtid.follows(last));
         gtid.filter(|gtid| !is_next(gtid)).map_or(self.lineage, |gtid| {
-            // 53 bits survive tools that read JSON numbers as doubles, and 0 would mean no lineage.
+            // Keep 53 bits, which survive tools that read JSON numbers as doubles. Avoid 0, which means no lineage.
             (stable_hash([&*format!("{} {} {gtid}", self.lineage, self.position)]) >> 11).max(1)
         })
     }
@@ -174,7 +175,8 @@ pub(crate) async fn check_offset(class: Class, config: &ConfigMap, offset: &Offs
     };
     let settings = Arc::new(Settings::parse(class, config)?);
     let mut connection = Connection::open(&settings.connection).await?;
-    // A table can be newer than the offset, or have vanished from the server without being logged.
+    // Look in both the offset's tables and the server's, because a table can be newer than the offset, or have vanished
+    // from the server without being logged.
     let mut known = Schema::open(&mut connection, &settings, config, &stored, 0).await?;
     known.take_catalog();
     let current = Schema::current(&mut connection, &settings, config).await?;

@@ -53,7 +53,8 @@ pub(crate) struct Unreadable {
     pub(crate) problem: Problem,
 }
 
-/// Statements and surveys change the [`Tables`], a catalog publishes the result, and rows are read by what was published.
+/// The table definitions of an ordered source. Statements and surveys change the [`Tables`], a catalog publishes the
+/// result, and rows are decoded with the published definitions.
 pub(crate) struct Schema {
     tables: Tables,
     catalogs: Catalogs,
@@ -72,7 +73,7 @@ impl Schema {
         Self::new(Scope::read(connection, settings).await?, config, stored, run)
     }
 
-    /// The server's present definitions. Their IDs are not the stream's, and their foldings are not read.
+    /// Reads the server's current definitions. Their IDs differ from the stream's, and their foldings are not read.
     pub(crate) async fn current(
         connection: &mut Connection,
         settings: &Arc<Settings>,
@@ -127,7 +128,7 @@ impl Schema {
         self.tables.copied()
     }
 
-    /// Whether the table is among those that were dropped last, and its copy no longer waits for a successor.
+    /// Whether the table is one of the most recently dropped ones, and its copy no longer waits for a successor.
     pub(crate) fn was_dropped(&self, id: u64) -> bool {
         self.tables.was_dropped(id)
     }
@@ -176,7 +177,8 @@ impl Schema {
         }
     }
 
-    /// A restart of the server empties `MEMORY` tables, but it logs that only when a session next opens them.
+    /// Reloads the `MEMORY` tables. A server restart empties them, but the server logs that only when a session next
+    /// opens them.
     pub(crate) fn reload_memory_tables(&mut self) {
         self.tables.reload_memory_tables();
     }

@@ -1,5 +1,5 @@
-//! One connection's run: interleaves the binlog with checks and loads. After an error it is discarded, with whatever it
-//! has not emitted.
+//! The session of one connection, which interleaves the binlog with checks and loads. After an error, the session is
+//! discarded together with everything that it has not emitted.
 
 mod backoff;
 mod events;
@@ -48,7 +48,7 @@ pub(super) struct Session {
     group: Option<Group>,
     /// The rows of the XA transactions that were prepared during this session.
     prepared: BTreeMap<String, HeldRows>,
-    /// Whether the server may still be passing over transactions that the offset has.
+    /// Whether the server may still be skipping transactions that the offset already includes.
     is_seeking: bool,
     sinks: SinkPositions,
     stale: StaleTables,
@@ -77,7 +77,8 @@ impl Session {
             .ordered
             .clone()
             .expect("this task is chosen by `copy.ordered`");
-        // The server has ended any other task's stream by now, so none can start a run with a later time.
+        // Take the run's number from the server's clock. The server has ended any other task's stream by now, so no
+        // other task can start a run with a later time.
         let time = server_time(&mut database.connection).await?;
         let has_restarted = has_restarted_since(&mut database.connection, offset.run).await?;
         offset.run = time.unsigned_abs().max(offset.run + 1);
@@ -211,7 +212,8 @@ impl Session {
         Ok(())
     }
 
-    /// Sends what has changed in the definitions. It must follow every change, before any further row.
+    /// Sends a catalog with the changed definitions. Call this after every change of a definition, before any further
+    /// row is sent.
     async fn send_catalog(&mut self) -> Result<()> {
         if self.schema.lacks_foldings() {
             Box::pin(self.read_foldings()).await?;
@@ -238,7 +240,8 @@ impl Session {
 
     /// Returns the records of a poll, and sets `emitted` to their offset if they have one.
     pub(super) fn take_records(&mut self, emitted: &mut OffsetMap) -> Vec<SourceRecord> {
-        // An offset must not reflect a statement that a restart would repeat.
+        // Do not update the offset within a group that has a statement, because an offset must not reflect a statement
+        // that a restart would repeat.
         if !self.group.as_ref().is_some_and(|group| group.has_statement) {
             self.offset.tables = self.schema.stored();
             return self.writer.take_records(Instant::now(), |_| {

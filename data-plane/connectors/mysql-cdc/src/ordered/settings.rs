@@ -39,7 +39,7 @@ const RULES: KeyRules = KeyRules {
     ],
     implied: &[
         ("auto.backfill", "true"),
-        // The definitions are in the offset.
+        // No schema history is needed, because the definitions are stored in the offset.
         (
             "schema.history.internal",
             "io.debezium.relational.history.MemorySchemaHistory",

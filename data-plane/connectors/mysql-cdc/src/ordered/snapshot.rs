@@ -1,9 +1,10 @@
 //! Opens a snapshot whose place in the binlog is known.
 //!
-//! MariaDB reports that place. On MySQL, it lies between two positions that are read before and after the snapshot
-//! begins, which is exact for the tables that did not change in between. A load takes the changed rows of the others from
-//! the binlog. Where it cannot, it needs a moment without commits, or a lock. A lock on a busy table can deadlock with the
-//! application, whose transaction the server then rolls back, so it needs `snapshot.locking.mode=extended`.
+//! MariaDB reports that place. On MySQL, the place lies between two positions that are read before and after the
+//! snapshot begins. That is exact enough for the tables that did not change in between. For the tables that did change,
+//! a load takes the changed rows from the binlog. If it cannot, the snapshot needs a moment without commits, or a lock.
+//! A lock on a busy table can deadlock with the application, whose transaction the server then rolls back, so locks are
+//! used only with `snapshot.locking.mode=extended`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,10 +33,10 @@ pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_PAUSE: Duration = Duration::from_millis(1);
 /// The number of attempts between commits for each attempt that waits for commits.
 const QUICK_ATTEMPTS: usize = 20;
-/// With more events during an attempt, all tables count as changed.
+/// If more binlog events than this are written during an attempt, all tables count as changed.
 const MAX_EVENTS: usize = 1000;
 
-/// A file position as one number. Each server's numbers are far from those of the others.
+/// Encodes a binlog file and position as one number. Each server's numbers are far from those of other servers.
 pub(super) fn place(server_id: u64, file: &str, position: u64) -> u64 {
     let number: u64 = file
         .rsplit('.')
@@ -48,7 +49,8 @@ pub(super) fn place(server_id: u64, file: &str, position: u64) -> u64 {
         .wrapping_add(position)
 }
 
-/// Whether a transaction began before a [`place`], or was read from a former server. Only the next 65,536 files are later.
+/// Whether a transaction began before a [`place`], or was read from a former server. Only positions in the next 65,536
+/// binlog files count as later.
 pub(super) fn precedes(transaction: u64, place: u64) -> bool {
     transaction.wrapping_sub(place) >= 1 << 52
 }
@@ -100,7 +102,8 @@ impl Server {
         let mut view = self
             .snapshot(database, watched, LOCK_FREE_TIME, COMMIT_TIMEOUT)
             .await?;
-        // A read lock lets writers overtake it. Each later step is more likely to deadlock with a transaction.
+        // Escalate from a read lock, which writers can overtake, to a write lock on one table and then on all tables.
+        // Each step is more likely to deadlock with a transaction.
         for (mode, count) in [("READ", 1), ("WRITE", 1), ("WRITE", usize::MAX)] {
             if view.busy.is_empty() || self.settings.locking != Locking::Extended {
                 break;
@@ -194,7 +197,7 @@ impl Server {
         let mut barrier = Barrier::at_log_end(database).await?;
         let connection = &mut database.connection;
 
-        // A prepared XA transaction is awaited briefly, in case its commit has been logged.
+        // Wait only briefly for a prepared XA transaction, in case its commit has been logged.
         let mut is_visible = false;
         for limit in [BRIEF_TIME, commit_timeout] {
             is_visible =
@@ -291,11 +294,12 @@ async fn table_maps(
     let mut events = match connection.query(&sql).await {
         Ok(events) => events,
         Err(error) if error.is_transient() => return Err(error.into()),
-        // The listing can run into an event that is still being written.
+        // Treat the changed tables as unknown. The listing can fail on an event that is still being written.
         Err(_) => return Ok(None),
     };
 
-    // The events inside a compressed transaction are listed as starting at its end.
+    // Filter by end position, because the events inside a compressed transaction are listed as starting at the
+    // transaction's end.
     let end = |event: &TextRow| event.text(4).and_then(|text| text.parse().ok());
     events.retain(|event| end(event) <= Some(to.position));
 

@@ -94,7 +94,7 @@ impl Source {
         let mut offset = Offset::parse(&self.offset)?;
         let resyncs = Resync::parse_all(&self.offset, SIGNALS)?;
         offset.run = offset.run.max(self.run);
-        // An earlier listing can be from another server.
+        // Discard any earlier listing, because it can be from another server.
         self.backlog.take_listing();
 
         let (server, mut database) = Server::identify(&self.settings).await?;
@@ -103,7 +103,7 @@ impl Source {
 
         let loss = match self.hold.clone() {
             _ if is_accepted || offset.log != 0 => None,
-            // The binlog can look valid again later.
+            // Keep a loss that was already found, because the binlog can look valid again later.
             Some((reason, _)) => Some(reason),
             None => Box::pin(server.find_loss_before_switch(&mut database, &self.offset)).await?,
         };
@@ -205,13 +205,14 @@ impl SourceTask for OrderedTask {
 
     fn activity(&self) -> SourceActivity {
         match &self.source {
-            // A run must not end before it could have noticed a restore.
+            // Stay busy until the tables have been checked, because a run must not end before it could have noticed a
+            // restore.
             Some(source) if !source.backlog.has_checked() => SourceActivity::Busy("checking the tables"),
             Some(Source {
                 session: Some(session),
                 ..
             }) => session.activity(),
-            // The finding then fails the run.
+            // Report a held task as idle, so that the run ends and its finding fails the run.
             Some(Source { hold: Some(_), .. }) => SourceActivity::Idle,
             _ => SourceActivity::Busy("connecting"),
         }
@@ -239,8 +240,8 @@ impl SourceTask for OrderedTask {
         findings
     }
 
-    /// Returns the offset of an unstored loss. Every other offset belongs to a record, because a sink must have seen
-    /// the position at which a run starts.
+    /// Returns an offset only if it records a loss that has not been stored yet. Every other offset is attached to a
+    /// record, because a sink must have seen the position at which a run starts.
     fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {
         let source = self.source.as_mut()?;
         std::mem::take(&mut source.has_unstored_loss).then(|| {

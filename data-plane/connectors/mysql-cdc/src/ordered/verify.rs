@@ -28,7 +28,8 @@ use crate::snapshot::guard::Guard;
 use crate::snapshot::tables::{CREATION_TIME, list_tables, lock_definition};
 use crate::snapshot::view::RELEASE_TABLES;
 
-/// How long a verification waits for a logged transaction to become visible. Unlike a load, it is not retried.
+/// How long a verification waits for a logged transaction to become visible. Unlike a load, a verification is not
+/// retried.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Reader {
@@ -45,7 +46,7 @@ struct Reader {
     table: Option<OpenTable>,
     /// The place from which the snapshot sees no transaction.
     latest: u64,
-    /// Like `latest`, for the scan of each table without snapshots.
+    /// Like `latest`, for the scan of each table whose engine has no snapshots.
     scanned_at: BTreeMap<u64, u64>,
 }
 
@@ -218,8 +219,8 @@ impl SourceReader for Reader {
         Ok(self.definitions.iter().map(describe).collect())
     }
 
-    /// Begins the snapshot. Changes of rows with a key can be applied twice, so only a busy keyless table is worth a
-    /// lock.
+    /// Begins the snapshot. Only a busy table without a key justifies a lock, because changes to rows with a key can
+    /// safely be applied twice.
     async fn begin(&mut self) -> Result<SourceSnapshot> {
         let keyless: BTreeSet<_> = self
             .definitions

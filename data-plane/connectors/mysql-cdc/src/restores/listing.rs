@@ -11,10 +11,11 @@ use crate::settings::Settings;
 use crate::snapshot::tables::CREATION_TIME;
 use crate::validation::table_id;
 
-/// The most tables that a server without a data dictionary is asked for, because it opens each one.
+/// The maximum number of tables to list on a server without a data dictionary. Such a server opens each listed table.
 pub(super) const MAX_OPENED_TABLES: u64 = 1000;
 
-/// A time on one server, in seconds. Another server has other creation times for the same tables.
+/// A time on one server, in seconds. It is valid only for that server, because another server has different creation
+/// times for the same tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ServerTime {
     pub(super) server_id: i64,
@@ -44,7 +45,7 @@ async fn number(connection: &mut Connection, sql: &str, column: usize) -> Result
     number.ok_or_else(|| ConnectorError::external(format!("`{sql}` returned no number")))
 }
 
-/// Omits the databases without a captured table. Reads only names, for which the server opens no table.
+/// Returns the databases that have a captured table. Reads only table names, so that the server opens no table.
 async fn with_captured_tables(
     connection: &mut Connection,
     settings: &Settings,
@@ -76,7 +77,8 @@ impl ServerTime {
 }
 
 impl Listing {
-    /// `table_count` is the number of tables in the captured `databases`. Returns `None` if the server has no binlog.
+    /// Reads a listing, or returns `None` if the server has no binlog. `table_count` is the number of tables in the
+    /// captured `databases`.
     pub(crate) async fn read(
         connection: &mut Connection,
         settings: &Settings,
@@ -87,7 +89,8 @@ impl Listing {
         let time = ServerTime::read(connection).await?;
         let is_mysql = connection.flavor() == Flavor::MySql;
         let has_dictionary = is_mysql && connection.server_version() >= 80_000;
-        // Without a dictionary, the time is that of a file. Moving a stopped server's files or setting their owner changes it.
+        // Without a data dictionary, ignore creation times from before the server's start. They are file times, which
+        // change when a stopped server's files are moved or given another owner.
         let ignored_until = if has_dictionary {
             0
         } else {
@@ -115,7 +118,8 @@ impl Listing {
                     continue;
                 }
                 is_partial |= row.text(2).is_none();
-                // A `MEMORY` table is created when it is first opened after a restart.
+                // Ignore the creation time of a `MEMORY` table, because such a table is recreated when it is first
+                // opened after a restart.
                 let created = row
                     .text(3)
                     .filter(|_| row.text(2) != Some("MEMORY"))

@@ -1,5 +1,6 @@
-//! Finds the captured tables that the server may hide. It lists no table on which the user has no privilege, although the
-//! binlog has that table's changes. A database that only a pattern matches cannot be found if all its tables are hidden.
+//! Finds the captured tables that the server may hide. The server does not list a table on which the user has no
+//! privilege, although the binlog has that table's changes. A database that only a pattern matches cannot be found if
+//! all its tables are hidden.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +49,7 @@ pub(crate) fn included(config: &ConfigMap) -> Vec<Included> {
 
 /// Expands `a|b`, or one group such as `shop.(a|b)`, so that a list of names is not taken for a pattern.
 fn alternatives(entry: &str) -> Vec<String> {
-    // `kcctl replicate` starts each entry with a lookahead for its exclusions.
+    // Strip the lookahead for exclusions with which `kcctl replicate` starts each entry.
     let entry = entry.rsplit_once("$)").map_or(entry, |(_, rest)| rest);
     let parts: Vec<_> = entry.split(['(', ')']).collect();
     let (start, choices, end) = match parts[..] {
@@ -95,7 +96,8 @@ pub(crate) fn candidates(included: &[Included], visible: &[TableId]) -> BTreeSet
         if named.is_empty() {
             named.extend(database);
         }
-        // A pattern for the database does not say that each one has the table.
+        // Use the table's name only if the database is named literally, because not every database that matches a
+        // pattern need have the table.
         let table = table.as_deref().filter(|_| database.is_some());
         found.extend(named.into_iter().map(|namespace| TableId {
             namespace: namespace.clone(),
@@ -125,7 +127,7 @@ pub(super) fn seen_by_task(
     let written = topics
         .iter()
         .filter_map(|topic| parse(topic.strip_prefix(&start)?));
-    // Another dot more likely marks a derived topic, such as a DLQ, than a table's name.
+    // Skip names with another dot, which more likely belong to a derived topic, such as a DLQ, than to a table.
     let mut tables: Vec<_> = written.filter(|id| !id.name.contains('.')).collect();
     let known: BTreeSet<_> = visible.iter().map(|id| naming.topic(id)).collect();
     tables.retain(|id| !known.contains(&format!("{start}{id}")));
@@ -141,7 +143,7 @@ pub(super) fn seen_by_task(
 }
 
 /// Returns each name that may be hidden, with the reason and the fix. The server checks the privilege before it looks
-/// for a table, so this needs no interpretation of grants and roles.
+/// for a table, so a query reveals a missing privilege without any need to interpret grants and roles.
 pub(super) async fn find(
     database: &mut Database,
     candidates: BTreeSet<TableId>,

@@ -67,9 +67,9 @@ impl Barrier {
         Ok(self.prepared.insert(prepared).is_empty())
     }
 
-    /// MySQL does not report a visible position, but it counts the transactions that are logged and not yet committed.
-    /// They commit in the order of the binlog, so they are the last ones in it. This needs neither GTIDs nor a moment
-    /// without commits.
+    /// Returns whether all commits before `end` are visible. MySQL does not report a visible position, but it counts
+    /// the transactions that are logged and not yet committed. Transactions commit in binlog order, so the uncommitted
+    /// ones are the last ones in the binlog. This method needs neither GTIDs nor a moment without commits.
     async fn are_commits_visible(&mut self, connection: &mut Connection) -> Result<bool> {
         if connection.flavor() == Flavor::MariaDb {
             let (file, position) = visible_position(connection).await?;
@@ -92,7 +92,8 @@ impl Barrier {
         Ok(cell(1) == "1" && self.count_later(connection).await?)
     }
 
-    /// Returns whether the server has started another file, before which it completes all commits.
+    /// Counts the transactions that were logged after `end`. Returns whether the server has started another binlog
+    /// file, which it does only after completing all commits.
     async fn count_later(&mut self, connection: &mut Connection) -> Result<bool> {
         let file = quote_literal(&self.end.file);
         let from = self.counted_to;
@@ -100,7 +101,7 @@ impl Barrier {
         let events = match connection.query(&sql).await {
             Ok(events) => events,
             Err(error) if error.is_transient() => return Err(error.into()),
-            // Without the count, the barrier waits for a moment without commits.
+            // Ignore the error. Without the count, the barrier waits for a moment without commits instead.
             Err(_) => Vec::new(),
         };
 

@@ -23,7 +23,8 @@ use super::tables::{is_table_missing, lock_definition};
 
 /// How long a scan has to close its own connections before they are killed.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
-/// The longest pause between probes. The pause grows with their cost, but has to stay well below the lease's timeout.
+/// The longest pause between probes. The pause grows with the cost of the probes, but has to stay well below the
+/// lease's timeout.
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 const TABLES_PER_PROBE: usize = 64;
 const TOO_MANY_USER_CONNECTIONS: u16 = 1203;
@@ -39,8 +40,8 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    /// Call this before the connections lock any table, but after opening all that the scan needs: the user may have a limit.
-    /// `planned` has all tables that the scan may lock.
+    /// Starts the guard. Call this before the scan's connections lock any table, but after opening all of them, because
+    /// the user may have a connection limit. `planned` has all tables that the scan may lock.
     pub(crate) async fn start(
         settings: &Settings,
         scans: &mut [Connection],
@@ -91,7 +92,8 @@ impl Guard {
         self.tables.send_modify(|tables| tables.push(table.clone()));
     }
 
-    /// Accompanies [`super::view::RELEASE_TABLES`], after which MariaDB still has the lock.
+    /// Stops watching a table after [`super::view::RELEASE_TABLES`]. Does nothing on MariaDB, which still holds the
+    /// lock after that statement.
     pub(crate) fn release(&self, table: &TableId) {
         if self.flavor == Flavor::MySql {
             self.tables.send_modify(|tables| {
@@ -102,7 +104,7 @@ impl Guard {
         }
     }
 
-    /// Whether another session waits for the scan. The scan must then end, and also after an error.
+    /// Whether another session waits for the scan. The scan must end if this returns `true` or an error.
     pub(crate) fn is_blocking(&self) -> Result<bool> {
         match &*self.outcome.borrow() {
             None => Ok(false),
@@ -177,7 +179,8 @@ impl Watcher {
         }
         let killer = self.killer.map(|killer| killer.connection);
         for mut connection in [self.connection].into_iter().chain(killer) {
-            // Closing would open another connection to cancel the statements in flight.
+            // Wait for the statements in flight first, because closing would otherwise open another connection to
+            // cancel them.
             drop(timeout(GRACE_PERIOD, connection.query("DO 0")).await);
             connection.close().await;
         }
@@ -220,8 +223,9 @@ async fn report_waiter(
     sleep(GRACE_PERIOD).await;
 }
 
-/// Times out if a session waits for an exclusive lock, because all later users of the table queue behind that session.
-/// Unlike the process list, this needs no privilege.
+/// Probes the tables by trying to lock their definitions. This times out if a session waits for an exclusive lock,
+/// because all later users of the table queue behind that session. Unlike reading the process list, this needs no
+/// privilege.
 async fn probe(watcher: &mut Connection, tables: &[TableId]) -> Result<(), Error> {
     if tables.is_empty() {
         // Any statement renews the lease.

@@ -20,7 +20,8 @@ pub(crate) struct RangeKey {
 }
 
 impl RangeKey {
-    /// Keeps the columns before the first one whose comparison disagrees with its order, such as a `SET`.
+    /// Creates a key from the columns at `indexes`. It ends before the first column that compares differently than it
+    /// sorts, such as a `SET`.
     pub(crate) fn new(mut indexes: Vec<usize>, captured: &Captured, live: &LiveTable) -> Option<Self> {
         let usable = indexes
             .iter()
@@ -106,8 +107,9 @@ impl RangeKey {
     }
 }
 
-/// Spells out a key range, because the server uses no index range for `(a, b) > (1, 2)`. An empty bound is no limit.
-/// `compare` gets a column's index in the key, an operator and a value. If it fails, the error is that index.
+/// Builds the condition for a key range column by column, because the server uses no index range for `(a, b) > (1, 2)`.
+/// An empty bound is no limit. `compare` gets a column's index in the key, an operator and a value. If `compare` fails,
+/// the error is that index.
 pub(crate) fn range_condition<T>(
     after: &[T],
     through: &[T],
@@ -128,11 +130,11 @@ pub(crate) fn range_condition<T>(
     Ok(conditions.join(" AND "))
 }
 
-/// The start of a statement that reads a table. Naming the columns includes the invisible ones.
+/// Returns the start of a statement that reads a table. It names each column, so that invisible columns are included.
 pub(crate) fn select_all_sql(captured: &Captured, key: Option<&RangeKey>) -> String {
     let table = &captured.table;
     let used = captured.layout.used_columns();
-    // The user may have no right to read an excluded column.
+    // Select NULL in place of an excluded column, because the user may have no right to read it.
     let column = |index: usize| {
         if used[index] || key.is_some_and(|key| key.indexes.contains(&index)) {
             captured.converters[index].select(&quote_identifier(&table.columns[index].name))

@@ -1,7 +1,7 @@
 //! The lock under which a snapshot takes its position and reads the definitions.
 //!
-//! The lock has a connection of its own, so dropping it releases the lock on every path. For the same reason, table locks
-//! can be released early: `UNLOCK TABLES` would end the transaction of a connection that also reads rows.
+//! The lock has a connection of its own, so dropping it releases the lock on every path. The separate connection also
+//! lets table locks be released early: on a connection that also reads rows, `UNLOCK TABLES` would end the transaction.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use crate::keys::Class;
 use crate::settings::Settings;
 
 pub(crate) const LOCK_WAIT_TIMEOUT: u16 = 1205;
-/// The server ends a lock or a chunk after this time without a sign of its worker, because the application may be waiting.
+/// How long a worker may be unresponsive before the server ends its lock or its chunk, which the application may be
+/// waiting for.
 pub(crate) const FROZEN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest timeout that every platform accepts.
 pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(2_147_483);
@@ -72,7 +73,8 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    /// Returns `None` if the mode takes no lock. `tables` are locked if the server is busy or cannot be locked.
+    /// Takes the lock, or returns `None` if the mode takes no lock. Locks only `tables` if the server is busy or cannot
+    /// be locked.
     pub(super) async fn acquire(settings: &Settings, tables: &[TableId]) -> Result<Option<Self>> {
         let (statement, scope) = match settings.locking {
             Locking::None => return Ok(None),
@@ -88,8 +90,9 @@ impl Lock {
             connection.query(&limit_silence(FROZEN_TIMEOUT)).await?;
         }
 
-        // Behind a long statement, the global lock blocks all writes. In MySQL, it also blocks that table's readers until
-        // the statement ends, even after a timeout. Table locks can deadlock a transaction, so they stay the fallback.
+        // Try table locks first if the server stays busy, because a global lock that waits for a long statement blocks
+        // all writes. In MySQL, it also blocks the readers of that statement's table until the statement ends, even
+        // after a timeout. Table locks are not the default, because they can deadlock a transaction.
         let mut tables_error = None;
         if scope == Scope::Server && stays_busy(&mut connection, settings.common.snapshot.lock_timeout).await
         {
@@ -97,7 +100,8 @@ impl Lock {
                 let scope = Scope::Tables;
                 return Ok(Some(Self { connection, scope }));
             };
-            // Overlapping short statements look the same, and must not prevent the snapshot.
+            // Take the global lock anyway, because overlapping short statements look like one long statement, and must
+            // not prevent the snapshot.
             warn!(%error, "a table stays in use, so `{statement}` may block the application");
             tables_error = Some(error);
         }
@@ -135,7 +139,7 @@ impl Lock {
     }
 
     pub(super) async fn release(mut self) {
-        // Closing releases the lock too, but does not wait for that.
+        // Unlock explicitly. Closing releases the lock too, but does not wait until it is released.
         drop(self.connection.query("UNLOCK TABLES").await);
         self.connection.close().await;
     }
@@ -169,7 +173,7 @@ async fn lock_tables(connection: &mut Connection, settings: &Settings, tables: &
     let list: Vec<_> = tables.iter().map(|id| format!("{} READ", quoted(id))).collect();
     let lock_all = format!("LOCK TABLES {}", list.join(", "));
 
-    // Only without autocommit does InnoDB wait for the transactions that have written to the tables.
+    // Turn autocommit off, because only then does InnoDB wait for the transactions that have written to the tables.
     connection.query("SET autocommit = 0").await?;
     if !settings.has_explicit_lock_timeout {
         connection.query(&limit_lock_waits(FIRST_ATTEMPT_TIMEOUT)).await?;

@@ -80,7 +80,7 @@ impl TableRead {
         let select = select_all_sql(&self.captured, self.key.as_ref());
         let Some(key) = &self.key else { return Ok(select) };
         let condition = key.between(&self.captured, range.after.as_deref(), range.through.as_deref())?;
-        // Reading the index avoids a sort of the whole table before the first row.
+        // Force the primary index, to avoid a sort of the whole table before the first row.
         Ok(format!(
             "{select} FORCE INDEX (PRIMARY) WHERE {condition} ORDER BY {}",
             key.list()
@@ -88,9 +88,10 @@ impl TableRead {
     }
 }
 
-/// Identifies a table in the progress. The names of thousands of tables would make every offset large.
+/// Returns the number that identifies a table in the stored progress. Storing the names of thousands of tables would
+/// make every offset large.
 ///
-/// A table that has taken the name of another one has another id, so that it is read from its start.
+/// A table that has taken over another table's name gets a different ID, so that it is read from its start.
 fn progress_id(id: &TableId, renames: &Renames) -> u64 {
     let count = renames.count(id);
     let suffix = (count > 0).then(|| count.to_string());
@@ -105,7 +106,7 @@ pub(super) async fn list(
 ) -> Result<Vec<ListedTable>> {
     let connection = &mut database.connection;
     if connection.flavor() == Flavor::MySql && connection.server_version() >= 80_003 {
-        // The cached estimates can be a day old.
+        // Bypass the cached row estimates, which can be a day old.
         connection
             .query("SET SESSION information_schema_stats_expiry = 0")
             .await?;
@@ -148,7 +149,8 @@ pub(super) async fn plan(
     for table in tables {
         let folded = |id: &TableId| id.to_string().to_lowercase();
         let Some(live) = described.next_if(|live| folded(&live.definition.id) == folded(&table.id)) else {
-            // The table may have a new name, under which it would be missed. An orphaned definition stays listed.
+            // Skip a table that is still listed, since it has only an orphaned definition. Otherwise fail, because the
+            // table may have a new name, under which it would be missed.
             if captured_tables(database).await?.contains(&table.id) {
                 continue;
             }
@@ -156,7 +158,7 @@ pub(super) async fn plan(
         };
 
         let captured = Captured::new(declared.definition(&live.definition), &settings, source)?;
-        // The stream withholds the table when it reaches the statement that removed its key.
+        // Skip a table without a usable key. The stream withholds it on reaching the statement that removed the key.
         if settings.backfills_automatically(&table.id) && captured.key_problem(&settings).is_some() {
             continue;
         }
@@ -247,7 +249,8 @@ async fn bounds(
     Ok(bounds)
 }
 
-/// Splitting is optional, so an error of the statement is left to the reading of the table, which handles it.
+/// Returns a query's row, or `None` if the server rejects the query. Splitting is optional, so the error is handled
+/// later, when the table is read.
 async fn first_row(database: &mut Database, sql: &str) -> Result<Option<TextRow>> {
     match database.connection.query(sql).await {
         Ok(mut rows) => Ok(rows.pop()),

@@ -39,7 +39,8 @@ pub(crate) struct LiveColumn {
 pub(crate) struct Declared(HashMap<TableId, (Arc<TableDef>, Arc<TableDef>)>);
 
 impl Declared {
-    /// The stream must have passed the end that the binlog had after `live` was read.
+    /// Pairs each live definition with the stream's, if their column names match. The stream must have reached the
+    /// position at which the binlog ended after `live` was read.
     pub(crate) fn new(live: &[LiveTable], schemas: &Schemas) -> Self {
         let entry = |LiveTable { definition: live, .. }: &LiveTable| {
             let Known::Table(declared) = schemas.get(&live.id)? else {
@@ -101,7 +102,8 @@ pub(crate) async fn captured_tables(database: &mut Database) -> Result<Vec<Table
         .collect())
 }
 
-/// When a table was created or last altered, in seconds. It tells a table from another one that has taken its name.
+/// A SQL expression for the time at which a table was created or last altered, in seconds. It distinguishes a table
+/// from another one that has taken its name.
 pub(crate) const CREATION_TIME: &str = "CAST(UNIX_TIMESTAMP(create_time) AS SIGNED)";
 
 /// The value of an expression on the table's row in `information_schema.tables`, or 0.
@@ -128,7 +130,8 @@ pub(crate) async fn list_tables(database: &mut Database, expression: &str) -> Re
     let is_wanted =
         |name: &&str| settings.captures_database(name) || settings.common.signals.has_table_in(name);
 
-    // The server opens every table of the databases that a query does not exclude by name.
+    // Name the databases in the query, because the server opens every table of each database that is not excluded by
+    // name.
     let query = |name| {
         format!(
             "SELECT table_schema, table_name, {expression} FROM information_schema.tables WHERE table_schema = {} AND \

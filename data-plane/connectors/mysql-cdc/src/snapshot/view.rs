@@ -38,7 +38,8 @@ impl View {
         for _ in 0..count {
             let mut connection = Connection::open(&settings.connection).await?;
             connection.query(REPEATABLE_READ).await?;
-            // One connection can queue behind DDL that waits for another one. The server cannot detect that deadlock.
+            // Limit lock waits, because one connection can queue behind DDL that waits for another connection. The
+            // server cannot detect that deadlock.
             connection
                 .query(&limit_lock_waits(settings.common.snapshot.lock_timeout))
                 .await?;
@@ -61,7 +62,7 @@ impl View {
         Ok(())
     }
 
-    /// The current state, for a position that is known to be visible.
+    /// Opens a view of the current state, for a position whose changes are known to be visible.
     pub(crate) async fn current(database: &mut Database) -> Result<Self> {
         let settings = Arc::clone(&database.settings);
         let mut view = Self::connect(database, settings.common.snapshot.connections.max(1)).await?;
@@ -91,7 +92,8 @@ impl View {
         let tables: Vec<_> = before.iter().map(|table| table.id.clone()).collect();
         let keeps_lock = reads_rows && settings.locking == Locking::Extended;
 
-        // Writers wait while this connection waits for DDL on some other table.
+        // Limit lock waits, because writers are blocked for as long as this connection waits for DDL on some other
+        // table.
         let limit = limit_lock_waits(settings.common.snapshot.lock_timeout);
         database.connection.query(&limit).await?;
         let mut lock = Lock::acquire(&settings, &tables).await?;
@@ -99,7 +101,8 @@ impl View {
 
         let mut reading = Box::pin(async {
             let position = database.snapshot_position().await?;
-            // No commit is in progress under these locks, but an XA transaction can be prepared.
+            // Under these locks no commit is in progress, so the position is exact, unless a prepared XA transaction
+            // can commit after the lock is released.
             let is_exact = matches!(scope, Some(Scope::Server | Scope::Tables))
                 && (keeps_lock || prepared_transactions(&mut database.connection).await?.is_empty());
             if is_exact {
@@ -143,7 +146,8 @@ impl View {
     }
 }
 
-/// Waits until queries see everything that has been logged. They can then also see later changes, which the stream repeats.
+/// Waits until queries see everything that has been logged. Queries may then also see later changes, which the stream
+/// repeats.
 async fn await_visibility(database: &mut Database) -> Result<()> {
     let timeout = database.settings.common.snapshot.lock_timeout;
     let mut barrier = Barrier::at_log_end(database).await?;

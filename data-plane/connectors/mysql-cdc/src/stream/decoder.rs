@@ -25,8 +25,8 @@ pub(super) struct Decoder {
     transaction: Transaction,
     rows: Option<PendingRows>,
     changed: Changed,
-    /// Whether a stream that started by GTID is still passing over transactions that it already has. Its files are then
-    /// behind the position.
+    /// Whether a stream that started by GTID is still skipping transactions that it already has. The files that it
+    /// reads meanwhile precede the stored position.
     is_seeking: bool,
     /// Whether a group's GTID event has been read, and its end has not.
     is_in_group: bool,
@@ -186,7 +186,8 @@ impl Decoder {
         }
     }
 
-    /// While MariaDB passes over the transactions of a GTID position, it still sends the incidents between them.
+    /// Whether the current event precedes the position from which the stream resumes. While MariaDB skips the
+    /// transactions of a GTID position, it still sends the incidents between them.
     fn is_before_position(&self, records: &Records) -> bool {
         let file = &self.transaction.file;
         let position = &records.position;
@@ -378,7 +379,8 @@ impl Decoder {
         batch: &mut Batch,
     ) -> Result<Option<TableId>> {
         let records = &mut *state.records;
-        // A statement inside a transaction, such as `CREATE TABLE ... SELECT`, is applied again with that transaction.
+        // For a statement inside a transaction, such as `CREATE TABLE ... SELECT`, use the current position, because
+        // the statement is applied again if that transaction is repeated.
         let position = if self.is_inside_transaction() {
             records.position.to_offset()
         } else {

@@ -10,10 +10,10 @@ use super::tables::table_id;
 use crate::auto_backfill::Prepared;
 use crate::settings::Settings;
 
-/// Stays empty without `auto.backfill`.
+/// The tables that the current transaction has changed. Stays empty without `auto.backfill`.
 #[derive(Default)]
 pub(super) struct Changed {
-    /// By table id, each with the number of savepoints before its last change.
+    /// The table maps by table ID, each with the number of savepoints before the table's last change.
     maps: HashMap<u64, (Arc<TableMap>, usize)>,
     /// The number of each savepoint, starting at 1. A name that is set again keeps its first number, because a trigger can
     /// set the same name without replacing the transaction's savepoint.
@@ -55,7 +55,8 @@ impl Changed {
         self.savepoints.clear();
     }
 
-    /// The tables whose changes a rollback undoes. Without a known savepoint, those are all of the transaction's.
+    /// Returns the tables whose changes a rollback undoes. Without a known savepoint, returns all tables that the
+    /// transaction changed.
     pub(super) fn undone_by(&self, sql: &str, settings: &Settings) -> BTreeSet<String> {
         let savepoint = savepoint_name(sql).and_then(|name| self.savepoints.get(&name).copied());
         self.names_since(savepoint.unwrap_or_default(), settings)

@@ -22,7 +22,8 @@ pub(super) struct PendingRows {
 
 impl PendingRows {
     pub(super) fn new(mut rows: Rows, table: Arc<Captured>, repeated: i64) -> Self {
-        // A table map fits only if its columns in the old temporal formats have no fractional digits.
+        // Assume whole seconds, because a table map is accepted only if its columns in the old temporal formats have no
+        // fractional digits.
         rows.assume_whole_seconds();
         Self {
             rows,

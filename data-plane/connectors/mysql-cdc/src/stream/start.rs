@@ -37,18 +37,20 @@ fn resumed_gtids<'a>(position: &'a Position, settings: &Settings) -> Option<&'a 
         .filter(|set| !set.is_empty() && !settings.gtids.is_ignored)
 }
 
-/// Those of MySQL's purged transactions that the connector needs and has not read.
+/// Returns the transactions that MySQL has purged although the connector needs them and has not read them.
 pub(crate) fn unread(purged: &GtidSet, position: &Position, settings: &Settings) -> Option<GtidSet> {
     let mut unread = purged.subtract(resumed_gtids(position, settings)?);
     unread.retain_sources(&|source| settings.gtids.admits(source));
     (!unread.is_empty()).then_some(unread)
 }
 
-/// GTIDs are preferred, because they are also valid on another server. The server itself checks a file position.
+/// Finds where the stream starts, or the gap that prevents it. GTIDs are preferred, because they are also valid on
+/// another server. The server itself checks a file position.
 pub(crate) async fn find(database: &mut Database, position: &Position) -> Result<Result<Start, Gap>> {
     let settings = database.settings.clone();
     let stored = resumed_gtids(position, &settings);
-    // This is read first, because a transaction moves from here to the executed ones.
+    // Read the committing transactions before the executed ones, so that none is missed while it moves from one set to
+    // the other.
     let committing = committing(database).await?;
     let end = database.log_end().await?;
     let executed = match settings.class.flavor() {
@@ -60,7 +62,8 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
     };
 
     let (Some(stored), Some(executed)) = (stored, executed) else {
-        // The protocol cannot send a position beyond 4 GiB, so the stream would skip changes until it reached one.
+        // Check the position here, because the protocol cannot send one beyond 4 GiB. The stream would instead skip
+        // changes until it reached that position.
         if *end.file == *position.file && end.position < position.pos {
             return Ok(Err(Gap(format!("that file ends at {}", end.position))));
         }
@@ -78,7 +81,8 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
     if !missing.is_empty() && settings.class.flavor() == Flavor::MariaDb {
         remove_logged(database, &mut missing).await?;
     }
-    // A writable server is not catching up: it was promoted without these transactions, or its binlog was reset.
+    // Report a gap if the server is writable, because it is then not catching up: it was promoted without these
+    // transactions, or its binlog was reset.
     if !missing.is_empty() && matches!(&*database.variable("read_only").await?, "0" | "OFF") {
         return Ok(Err(Gap(format!(
             "it does not have the transactions {missing}, which the connector has already read"
@@ -103,8 +107,8 @@ pub(crate) async fn find(database: &mut Database, position: &Position) -> Result
     Ok(Ok(Start::Gtids(stored.union(&purged))))
 }
 
-/// Removes the transactions that MariaDB has although its domain ends with a lower sequence number, as on a replica with
-/// its own writes. `gtid_binlog_state` lists the last transaction of each server.
+/// Removes from `missing` the transactions that MariaDB has logged although their domain ends with a lower sequence
+/// number, as on a replica with its own writes. `gtid_binlog_state` lists the last transaction of each server.
 async fn remove_logged(database: &mut Database, missing: &mut GtidSet) -> Result<()> {
     let state = database.variable("gtid_binlog_state").await?;
     for entry in state.split(',').filter(|entry| !entry.is_empty()) {

@@ -31,7 +31,8 @@ pub(super) enum Found {
     Unfit(Arc<Captured>, String),
 }
 
-/// Tables are described when their first row arrives, so that a start with many tables is quick.
+/// The tables that the stream has seen. Each is described when its first row arrives, so that a start with many tables
+/// is quick.
 pub(crate) struct Tables {
     settings: Arc<Settings>,
     source: SchemaRef,
@@ -87,7 +88,8 @@ impl Tables {
         self.removed.truncate(MAX_REMOVED);
     }
 
-    /// Whether the stream has followed a table with this name until its end, like the helper tables of gh-ost.
+    /// Whether the stream followed a table with this name until it was dropped or renamed, as happens to gh-ost's
+    /// helper tables.
     pub(crate) fn was_removed(&self, id: &TableId) -> bool {
         self.removed.contains(id)
     }
@@ -132,7 +134,8 @@ impl Tables {
         Ok(self.abandoned.contains(id))
     }
 
-    /// Stops skipping the tables that a statement mentions. After their last one, the server's definition applies.
+    /// Stops skipping the tables that a statement mentions. After the last statement that mentions a table, the
+    /// server's current definition applies.
     pub(super) fn reconsider(&mut self, sql: &str, session: Session<'_>) {
         if self.abandoned.is_empty() && self.inconsistent.is_empty() {
             return;
@@ -189,7 +192,8 @@ impl Tables {
         Ok(found)
     }
 
-    /// The binlog's character sets take precedence over the definition's, because they are those of the logged bytes.
+    /// Returns the table with the binlog's character sets, which take precedence over the definition's because they
+    /// describe the logged bytes.
     fn with_logged_charsets(&mut self, table: Arc<Captured>, map: &TableMap) -> Result<Arc<Captured>> {
         let Some(definition) = table.corrected_charsets(map) else {
             return Ok(table);
@@ -229,7 +233,7 @@ pub(crate) fn table_id(map: &TableMap) -> TableId {
     }
 }
 
-/// MariaDB logs the state of a sequence as a row with these types.
+/// Whether the map has the column types with which MariaDB logs the state of a sequence.
 fn is_like_sequence(map: &TableMap) -> bool {
     let kinds = map.columns.iter().map(|column| (column.kind, column.is_nullable));
     kinds.eq([LONGLONG; 6]

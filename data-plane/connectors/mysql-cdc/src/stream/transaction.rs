@@ -76,7 +76,8 @@ impl Transaction {
     ) -> Result<()> {
         let position = &mut records.position;
         let gtid = self.gtid.as_ref().map(|(_, text)| text);
-        // Another server can split the same transaction into other events, so there it is repeated as a whole.
+        // Resume inside a transaction only at the same file position. Another server can split the transaction into
+        // different events, so there it is repeated as a whole.
         let is_resumed = position.pos == pos
             && position.file == self.file
             && position

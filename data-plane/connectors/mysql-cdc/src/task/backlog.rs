@@ -1,6 +1,6 @@
-//! Measures how much of the binlog follows the committed offset, in a Tokio task of its own. The stream cannot tell,
-//! because the server does not announce the end of its log, and a task that is paused or reading a snapshot has no stream.
-//! The same task repeats validation's checks.
+//! Measures how much of the binlog follows the committed offset, in a Tokio task of its own. The stream cannot measure
+//! this, because the server does not announce the end of its log, and a task that is paused or reading a snapshot has
+//! no stream. The same Tokio task repeats validation's checks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -131,7 +131,7 @@ async fn measure(settings: &Settings, offset: &OffsetMap) -> Result<(Option<u64>
     ))
 }
 
-/// A check that fails keeps the earlier finding.
+/// Updates the finding about a replica. If the check fails, the earlier finding stays.
 async fn check_replica(connection: &mut Connection, finding: &watch::Sender<Option<Finding>>) {
     match timeout(TIMEOUT, replica_finding(connection)).await {
         Ok(Ok(found)) => drop(finding.send_replace(found)),

@@ -43,7 +43,7 @@ pub(super) struct Capture {
     pending: Option<Pending>,
     /// Whether the initial snapshot is unfinished. It may consist of definitions only.
     is_in_snapshot: bool,
-    /// The progress of its rows, unless they are complete or not wanted.
+    /// The progress of the initial snapshot's rows, or `None` if they are complete or not wanted.
     snapshot: Option<Progress>,
     /// The renames since the position of an initial snapshot that has resumed.
     renames: Renames,
@@ -229,8 +229,9 @@ impl Capture {
         filters.forget_new_tables(&mut self.records.common.requests, &is_new, is_caught_up);
     }
 
-    /// Reports the tables that a grant has revealed, and forgets the dropped ones. Once the stream has passed `listed_at`,
-    /// it has defined the tables that are merely new, and still defines those that a revoked privilege hides.
+    /// Reports the tables that a grant has revealed, and forgets the dropped ones. Waits until the stream has passed
+    /// `listed_at`. By then, the stream has a definition for each table that is merely new, and still has one for each
+    /// table that a revoked privilege hides.
     pub(super) fn report_hidden_tables(&mut self, server: &ServerFindings, listed_at: &LogPosition) {
         if matches!(&self.phase, Phase::Streaming(stream, _) if stream.has_read(listed_at, &self.records)) {
             let is_defined = |name: &str| {
@@ -295,7 +296,8 @@ impl Capture {
             let is_locking = matches!(self.pending, Some(Pending::Snapshot));
             let outcome = Box::pin(self.start_snapshot(&mut database)).await;
             if outcome.is_err() && is_locking {
-                // Writers queue behind each attempt to take the lock, so the attempts may take only a small part of the time.
+                // Delay the next attempt, because writers queue behind each attempt to take the lock. The attempts may
+                // take only a small part of the time.
                 let lock_timeout = self.settings.common.snapshot.lock_timeout;
                 self.delayed_until = Instant::now() + began.elapsed().min(lock_timeout) * 9;
             }
@@ -335,7 +337,8 @@ impl Capture {
         }
 
         if self.pending.is_some() {
-            // The server has accepted the position. It allows only one reader for each server id.
+            // The server has accepted the position. Close the stream first, because the server allows only one reader
+            // for each server ID.
             stream.close().await;
             self.restore_definitions(start).await?;
         } else {
@@ -466,7 +469,7 @@ async fn scope(database: &mut Database, records: &Records) -> Result<Scope> {
     })
 }
 
-/// Returns an error that does not fail the task as its text.
+/// Runs `heartbeat.action.query`. Returns the text of an error that does not fail the task.
 async fn run_heartbeat_query(settings: &Settings) -> Result<Option<String>> {
     let Some(query) = &settings.common.heartbeat_query else {
         return Ok(None);

@@ -37,7 +37,7 @@ impl Checker<'_> {
                 continue;
             };
 
-            // Other consumers than copies may use a key only for partitioning.
+            // Report shared keys only for copies, because other consumers may use a key only for partitioning.
             if settings.backfills_automatically(id) {
                 shared_keys.extend(shared_key(&captured, &live));
             }
@@ -60,7 +60,7 @@ impl Checker<'_> {
     }
 }
 
-/// Describes a record key that several rows can share. Its fix changes the key, which reloads the table.
+/// Describes a record key that several rows can share. The suggested fix changes the key, which reloads the table.
 fn shared_key(captured: &Captured, live: &LiveTable) -> Option<String> {
     let table = &captured.table;
     let key = captured.layout.key_columns();

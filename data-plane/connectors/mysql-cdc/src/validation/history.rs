@@ -17,7 +17,8 @@ pub(super) async fn check_brokers(settings: &HistorySettings) -> Result<(), Sett
         .map(|(host, port)| (host, port.unwrap_or(DEFAULT_BROKER_PORT)))
         .collect();
 
-    // An allowlist need not name the worker's own brokers, so an unlisted broker is no error here, but is not probed.
+    // Skip the probe without an error if a broker is not on the allowlist, which need not name the worker's own
+    // brokers.
     let is_unlisted = |&(host, port): &(&str, u16)| hosts::check(Some(host), Some(port)).is_err();
     if brokers.is_empty() || brokers.iter().any(is_unlisted) {
         return Ok(());

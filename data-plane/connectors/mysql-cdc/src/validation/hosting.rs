@@ -55,7 +55,8 @@ impl Hosting {
 }
 
 impl Server {
-    /// Uses the server's variables, because a proxy or a private DNS name hides the service's host name.
+    /// Detects the hosted service from the server's variables, because a proxy or a private DNS name hides the
+    /// service's host name.
     pub(super) fn hosting(&self) -> Hosting {
         let contains = |name, part: &str| self.get(name).is_some_and(|value| value.contains(part));
         if contains("basedir", "/RDSDBBIN/") || self.get("aurora_version").is_some() {

@@ -75,7 +75,8 @@ impl Script {
 }
 
 impl Checker<'_> {
-    /// A table's problem is only a warning, because the task copies the other tables.
+    /// Checks the tables of an ordered copy. A table's problem is only a warning, because the task copies the other
+    /// tables.
     pub(super) async fn check_ordered(
         &mut self,
         tables: &BTreeSet<TableId>,
@@ -92,7 +93,7 @@ impl Checker<'_> {
         }
         self.check_visibility(tables, account);
 
-        // The task reads the definitions itself.
+        // Skip the rest except during validation, because the task reads the definitions itself.
         if purpose != Purpose::Validation {
             return Ok(());
         }
@@ -152,14 +153,16 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Returns the names that the user may not read. The server hides some of them, but checks the privilege for any name.
+    /// Returns the names that the user may not read. The server does not list some of them, but it checks the privilege
+    /// for any name in a query.
     async fn check_reading(
         &mut self,
         schema: &Schema,
         visible: &BTreeSet<TableId>,
     ) -> Result<BTreeSet<TableId>, Error> {
         let mut hidden = candidates(&included(self.config), &Vec::from_iter(visible.iter().cloned()));
-        // A user who may read single tables has been warned about the others.
+        // Ignore a database in which some tables are visible, because the user has already been warned about its other
+        // tables.
         hidden.retain(|name| match name.name.as_str() {
             ANY_TABLE => {
                 self.settings.captures_database(&name.namespace)
@@ -206,7 +209,8 @@ impl Checker<'_> {
         Ok(denied)
     }
 
-    /// Loads lock the tables that have no snapshots, and with `extended` also MySQL's busy InnoDB tables.
+    /// Checks that loads can lock the tables that need it: those whose engine has no snapshots, and with `extended`
+    /// also MySQL's busy InnoDB tables.
     async fn check_table_locks(
         &mut self,
         schema: &Schema,
@@ -282,7 +286,8 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// A misspelled table is an error, because the intended one would be copied whole.
+    /// Checks the table names in the row conditions. A misspelled name is an error, because the intended table would be
+    /// copied whole.
     fn check_conditions(&mut self, schema: &Schema) {
         let names = Vec::from_iter(
             schema

@@ -105,7 +105,8 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Warns only on a server that has prepared an XA transaction since it started.
+    /// Warns if the user may not run `XA RECOVER`, but only on a server that has prepared an XA transaction since it
+    /// started.
     pub(super) async fn check_xa_recovery(&mut self, account: &Account) -> Result<(), Error> {
         let prepared = self
             .connection

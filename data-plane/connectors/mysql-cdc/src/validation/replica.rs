@@ -1,4 +1,5 @@
-//! Checks that a server that is a replica follows its primary. Its own binlog looks current even if it does not.
+//! Checks that a replica keeps up with its primary. The replica's own binlog looks current even if replication has
+//! stopped.
 
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_mysql_wire::{Connection, Error, Flavor};
@@ -74,7 +75,7 @@ async fn read_channels(connection: &mut Connection) -> Result<State, Error> {
 
     let mut worst = State::Current;
     for row in connection.query(sql).await? {
-        // The rest of a column's name depends on the version.
+        // Match only a part of each column's name, because the rest depends on the version.
         let value = |part: &str| {
             let index = connection
                 .column_names()

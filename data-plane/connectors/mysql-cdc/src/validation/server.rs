@@ -63,7 +63,8 @@ impl Checker<'_> {
                     "the server's `{name}` is {value}, so its binlog lacks the rows' values; {fix}. Open sessions keep \
                      the old value, so reconnect the applications"
                 );
-                // A task checks this only when it connects, so it keeps running after the variable has changed.
+                // Also report a finding, because a task checks this only when it connects, and so keeps running after
+                // the variable has changed.
                 let finding = Finding::new(FindingKind::Setting, Severity::Degraded, &message, "");
                 self.findings.running_only(finding.with_key(HOSTNAME));
                 self.findings.error(HOSTNAME, message);
@@ -137,7 +138,7 @@ impl Checker<'_> {
     }
 
     async fn is_replica(&mut self) -> Result<bool, Error> {
-        // Debezium's usual privileges do not include MariaDB's SHOW REPLICA STATUS.
+        // Use a status counter for MariaDB, because Debezium's usual privileges do not allow its `SHOW REPLICA STATUS`.
         if self.connection.flavor() == Flavor::MariaDb {
             let rows = self
                 .connection
@@ -168,7 +169,7 @@ impl Checker<'_> {
             self.findings.warning(HOSTNAME, message.to_owned());
         }
 
-        // The server disregards the second list if the first is set.
+        // The server disregards `binlog_ignore_db` if `binlog_do_db` is set.
         let is_hidden = |name: &&String| match logged {
             "" => ignored.split(',').any(|entry| entry == *name),
             _ => !logged.split(',').any(|entry| entry == *name),

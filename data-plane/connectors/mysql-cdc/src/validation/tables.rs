@@ -72,7 +72,8 @@ impl Checker<'_> {
         Ok(Some(captured))
     }
 
-    /// A pipeline's filters are case-sensitive, so they can miss a name that the application's queries use.
+    /// Warns about capital letters in a case-sensitive filter if the server stores names in lower case. A pipeline's
+    /// filters are case-sensitive, so they can miss a name that the application's queries use.
     pub(super) async fn check_name_case(&mut self) -> Result<(), Error> {
         const KEY: &str = "table.include.list";
         let list = self.config.get(KEY).unwrap_or_default();
@@ -91,7 +92,7 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Returns whether there are expressions for columns too.
+    /// Checks the table expressions, and returns whether there are expressions for columns too.
     pub(super) fn check_table_expressions(&mut self, tables: &BTreeSet<TableId>) -> bool {
         let names: Vec<String> = tables.iter().map(TableId::to_string).collect();
         self.findings
@@ -140,7 +141,7 @@ impl Checker<'_> {
                 .await;
         }
 
-        // With `auto.backfill`, a stricter check of the keys follows.
+        // Skip this warning with `auto.backfill`, for which a stricter check of the keys follows.
         if !keyless.is_empty() && self.settings.common.auto_backfill.is_none() {
             let names: Vec<String> = keyless.iter().map(ToString::to_string).collect();
             let message = format!(
@@ -202,7 +203,7 @@ impl Checker<'_> {
             .map(|table| format!("SELECT * FROM {table} LIMIT 0"))
             .collect();
 
-        // The server checks the privilege before it waits for a table's lock.
+        // A short lock timeout is enough, because the server checks the privilege before it waits for a table's lock.
         self.connection.query("SET lock_wait_timeout = 1").await?;
         let outcomes = self.connection.query_all(&statements).await?;
         let denied = read

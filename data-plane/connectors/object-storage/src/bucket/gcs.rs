@@ -31,7 +31,8 @@ pub(super) fn unused_keys(values: &Values<'_>) -> Vec<String> {
     Vec::from_iter(values.optional(JSON).map(|_| PATH.to_owned()))
 }
 
-/// A credentials file is subject to the tenant's `files` instead.
+/// Returns the worker's identity unless the configuration has its own credentials. A credentials file is checked
+/// against the tenant's `files` instead.
 pub(super) fn worker_identity(values: &Values<'_>) -> Option<(&'static str, &'static str)> {
     let own = values.optional(JSON).or(values.optional(PATH));
     own.is_none().then_some((JSON, "google"))

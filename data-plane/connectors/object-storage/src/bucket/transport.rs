@@ -30,8 +30,8 @@ const MAX_ERROR_CHARS: usize = 1000;
 #[derive(Clone, Debug)]
 pub(super) struct Transport {
     client: Client,
-    /// The client that never uses a proxy. Through one, a credentials endpoint would be unreachable, or be that of the
-    /// proxy's machine.
+    /// The client that never uses a proxy. Through a proxy, a credentials endpoint would be unreachable, or would be
+    /// that of the proxy's machine.
     direct: Client,
     /// The store's URL, if the configuration sets one.
     endpoint: Option<Url>,

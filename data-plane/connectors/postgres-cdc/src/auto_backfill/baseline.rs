@@ -42,13 +42,13 @@ pub(crate) struct Baseline {
     pub(super) truncations: HashMap<TableKey, u64>,
     /// The oldest transaction that was running at the last check.
     pub(super) oldest_xid: Option<u32>,
-    /// True from the start with a stored offset until the first check.
+    /// Whether the task may be replaying changes. True from a start with a stored offset until the first check.
     pub(super) may_be_replay: bool,
     /// The tables that the last committed offset withholds.
     pub(super) durably_withheld: Vec<String>,
     /// The `text` from which a restarted task would continue, or `None` if it would take a new baseline.
     durable: Option<Arc<str>>,
-    /// The partitions that have had changes since the task started. The server may not announce them again.
+    /// The partitions that have had changes since the task started. The server might not announce a partition again.
     pub(super) streamed: BTreeSet<u64>,
     /// Names the tables that had uncaptured inheriting tables at the last check.
     pub(crate) inheritance: Option<Finding>,
@@ -95,7 +95,7 @@ impl Baseline {
         self.text.len()
     }
 
-    /// The fingerprints that follow these after a survey. `empty` has the partitions without rows.
+    /// Returns the fingerprints that replace the current ones after a survey. `empty` has the partitions without rows.
     pub(super) fn successors(
         &self,
         survey: &CatalogSnapshot,
@@ -154,8 +154,8 @@ impl Baseline {
         print.is_none_or(|print| print.evidence.reaction == Reaction::Reload)
     }
 
-    /// Reports the reloads that no check has queued yet, which takes until the stream has caught up. Only that check
-    /// knows the tables' names.
+    /// Returns a finding for the reloads that no check has queued yet. They are queued only once the stream has caught
+    /// up, and only the check that queues them knows the tables' names.
     pub(crate) fn reload_finding(&self) -> Option<Finding> {
         let mut prints = self.tables.values();
         prints.any(|print| print.evidence.reaction == Reaction::Reload).then(|| {
@@ -166,7 +166,8 @@ impl Baseline {
         })
     }
 
-    /// Compares the definition that a change has with the fingerprint. `key` names the columns of its record key.
+    /// Compares the table definition of a streamed change with the table's fingerprint. `key` names the columns of its
+    /// record key.
     pub(crate) fn observe(&mut self, table: TableKey, relation: &Relation, key: &[&str]) {
         let Some(print) = self.tables.get_mut(&table) else {
             self.is_check_wanted = true;
@@ -209,7 +210,7 @@ impl Baseline {
         }
     }
 
-    /// Notes that the partition has a change, even if that is not emitted.
+    /// Notes that the partition has a change, even if the change is not emitted.
     pub(crate) fn mark_streamed(&mut self, partition: u32) {
         let oid = u64::from(partition);
         self.streamed.insert(oid);
@@ -237,7 +238,8 @@ impl Baseline {
         self.truncations.insert(table, xid);
     }
 
-    /// A transaction that truncates a root and writes rows could then truncate a partition, without a trace.
+    /// Notes a streamed row, and forgets the table's truncation if it was in the same transaction. After truncating a
+    /// root and writing rows, the transaction could truncate a partition without leaving a trace.
     #[inline]
     pub(crate) fn observe_row(&mut self, table: TableKey, xid: u64) {
         if self.truncations.get(&table) == Some(&xid) {
@@ -267,7 +269,8 @@ pub(crate) async fn take_if_missing(database: &mut Database, records: &mut Recor
     Ok(())
 }
 
-/// `auto.backfill` prefers the replica identity's index, so enabling it can change the key of a table that has records.
+/// Builds the first baseline. On a resumed connector it checks for changed keys: `auto.backfill` prefers the replica
+/// identity's index, so enabling it can change the key of a table that already has records.
 async fn first_baseline(
     database: &mut Database,
     survey: &CatalogSnapshot,
@@ -322,7 +325,8 @@ pub(crate) async fn select_for_snapshot(
             let altered = altered_since_slot(database).await?;
             baseline.demand_reloads(|oid| altered.contains(&oid));
         }
-        // Without an offset, a restarted task repeats the snapshot and reloads what was altered.
+        // Treat the baseline as durable already: without an offset, a restarted task repeats the snapshot and reloads
+        // the altered tables.
         baseline.durable = Some(Arc::clone(&baseline.text));
         records.baseline = Some(baseline);
     }
@@ -346,8 +350,8 @@ fn withhold_flawed(survey: &CatalogSnapshot, database: &Database, records: &mut 
     }
 }
 
-/// The tables that DDL may have changed since the slot's position, when an earlier task may have read them without
-/// storing an offset. A partition that was removed leaves no trace, so all partitioned tables are among them.
+/// Returns the tables that DDL may have changed since the slot's position. An earlier task may have read them since
+/// then without storing an offset. All partitioned tables are included, because a removed partition leaves no trace.
 async fn altered_since_slot(database: &mut Database) -> Result<BTreeSet<u64>> {
     let sql = format!(
         "SELECT DISTINCT v.oid FROM pg_catalog.pg_replication_slots s, (SELECT oid, xmin FROM pg_catalog.pg_class \

@@ -20,7 +20,7 @@ use crate::records::Records;
 use crate::settings::Settings;
 use crate::slot::{FLUSHED_WAL_END, await_flush};
 
-/// By default, the server flushes an asynchronous commit within 600 ms.
+/// How long to wait for the server to flush its log. By default, it flushes an asynchronous commit within 600 ms.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(700);
 const AWAITS_COMMIT: &str =
     "it is reloaded after the next offset commit; a lower `offset.flush.interval.ms` shortens the wait";
@@ -69,7 +69,8 @@ impl Check {
             table.own.is_partitioned && matches!(action, Action::React((Reaction::Reload, _)))
         };
         if actions.iter().any(is_detaching) {
-            // The stream would otherwise send the last rows of a detached partition after the truncate event.
+            // Wait for the flush and use the later position. Otherwise the stream would send the last rows of a
+            // detached partition after the truncate event.
             position = await_flush(database, FLUSH_TIMEOUT).await?.flushed.max(position);
         }
 
@@ -77,7 +78,7 @@ impl Check {
         Ok(check)
     }
 
-    /// Call it between two transactions, at [`Self::position`].
+    /// Acts on the differences that the check found. Call it between two transactions, at [`Self::position`].
     pub(crate) fn finish(self, settings: &Settings, records: &mut Records) {
         let (Some(baseline), requests) = (&mut records.baseline, &mut records.common.requests) else {
             return;
@@ -109,8 +110,9 @@ impl Check {
         baseline.may_be_replay = false;
     }
 
-    /// A complete backfill must follow a truncate event, even after a crash. If a replay might not find the reason for a
-    /// reload, the table is therefore withheld until a committed offset says so.
+    /// Decides the action for each table. A complete backfill must follow a truncate event, even after a crash. So if a
+    /// restarted task might not find the reason for a reload again, the table is first withheld until a committed
+    /// offset records that.
     fn actions(
         &self,
         baseline: &Baseline,
@@ -136,7 +138,8 @@ impl Check {
                 truncation: baseline.truncations.get(&key).copied(),
                 may_be_replay: baseline.may_be_replay,
             });
-            // A copy can have rows under a new table's name: those of a dropped table, or of a task that crashed.
+            // Reload a new table, because a copy can already have rows under its name: from a dropped table, or from a
+            // task that crashed.
             let verdict = comparison
                 .as_ref()
                 .map_or((Reaction::Reload, "it is new"), Comparison::verdict);
@@ -167,7 +170,7 @@ impl Check {
     }
 }
 
-/// Also returns the end of the log and the oldest running transaction at the time of the survey.
+/// Surveys the catalog. Also returns the end of the log and the oldest running transaction at the time of the survey.
 pub(super) async fn read_survey(database: &mut Database) -> Result<(CatalogSnapshot, Lsn, u32)> {
     let sql = format!(
         "{BEGIN_CHECK}; SET LOCAL jit = off; SELECT {FLUSHED_WAL_END}, \

@@ -1,14 +1,14 @@
-//! Decides what the difference between a table's fingerprint and its current catalog rows needs.
+//! Decides which reaction is needed when a table's fingerprint differs from its current catalog rows.
 
 use std::collections::BTreeSet;
 
 use super::fingerprint::{Column, EXCLUDED, Fingerprint, Reaction, Storage, digest, is_same_name};
 use super::survey::{Attribute, Relation, Surveyed};
 
-/// A retired name that stands for one that is unknown.
+/// A wildcard among the retired names, for a former column whose name is unknown.
 const ANY_NAME: u64 = 0;
 
-/// A reaction, and its reason for the log.
+/// A reaction, and the reason to log for it.
 pub(crate) type Verdict = (Reaction, &'static str);
 
 pub(crate) struct Comparison<'a> {
@@ -19,7 +19,7 @@ pub(crate) struct Comparison<'a> {
     pub(crate) intact: &'a BTreeSet<u64>,
     /// The transaction of the table's last truncation in the stream.
     pub(crate) truncation: Option<u64>,
-    /// Whether an earlier task may have emitted records after the offset that has `old`.
+    /// Whether an earlier task may have emitted records after the offset in which `old` was stored.
     pub(crate) may_be_replay: bool,
 }
 
@@ -89,7 +89,8 @@ impl Comparison<'_> {
                 .collect::<Vec<_>>()
         };
         let key = || self.pairs().filter(|(old, _)| old.is_key);
-        // A longer `varchar` gets a new constraint.
+        // A new constraint does not count as a new key if a key column was lengthened, because a longer `varchar` gets
+        // a new constraint.
         let is_longer = key().any(|(old, new)| old.modifier != new.column.modifier);
         numbers(old) != numbers(new)
             || key().any(|(old, new)| !keeps_values(old, new))
@@ -111,14 +112,15 @@ impl Comparison<'_> {
                 && !find(old.oid)
                     .is_some_and(|new| new.storage.is_same_partition(old) && has_rows_of(new, old.file))
         });
-        // A new table's file is named after its OID.
+        // For a partition that only the stream has shown, expect its original file, which is named after its OID.
         let streamed = self.old.evidence.partitions.iter().copied();
         let streamed = streamed
             .filter(|&oid| !find(oid).is_some_and(|new| !new.may_be_attached && has_rows_of(new, oid)));
         known.map(|old| old.oid).chain(streamed).collect()
     }
 
-    /// An attached table can have partitions of its own, which were not attached themselves.
+    /// Whether a table with rows may have been attached as a partition. All new partitions are checked for rows,
+    /// because an attached table can have partitions of its own, which were not attached themselves.
     pub(crate) fn has_attached_rows(&self) -> bool {
         let is_new =
             |(_, new): &(&Relation, &Storage)| !self.old.storage.iter().any(|old| old.is_same_partition(new));
@@ -146,7 +148,8 @@ impl Comparison<'_> {
             .get(old.columns.len()..)
             .unwrap_or_default();
         let streamed = &old.evidence.columns;
-        // `VACUUM FULL` moves an added column's value from the catalog into the rows, which hides that it had one.
+        // Treat no table as intact if a column was added. `VACUUM FULL` moves an added column's value from the catalog
+        // into the rows, which hides that the column had a value.
         let intact = if added.is_empty() {
             self.intact
         } else {
@@ -174,7 +177,8 @@ impl Comparison<'_> {
         } else if self.has_attached_rows() {
             Some("a partition was attached")
         } else {
-            // The earlier task may have begun a reload for a change that has since been undone.
+            // During a replay, backfill if a key column was altered: the earlier task may have begun a reload for a
+            // change that has since been undone.
             (self.may_be_replay && old.key_version != new.key_version).then_some("a key column was altered")
         }
     }
@@ -194,7 +198,8 @@ impl Comparison<'_> {
             let mut current = self.new.storage.iter();
             !intact.contains(&old.oid) && current.any(|new| new.oid == old.oid && new.file != old.file)
         };
-        // A partition that is newer than the fingerprint can be the only one with rows.
+        // Also check the partitions that are newer than the fingerprint, because one of them can be the only partition
+        // with rows.
         let streamed = &self.old.evidence.partitions;
         self.old.storage.iter().any(is_replaced)
             || self
@@ -231,11 +236,13 @@ impl Fingerprint {
             .chain(self.retired.iter().copied())
     }
 
-    /// Takes over the names that the table's previous fingerprint or its stream had.
+    /// Stores as retired the column names that the previous fingerprint or the stream had, but that the table no longer
+    /// has.
     pub(crate) fn retire_names_of(&mut self, old: &Self, may_be_replay: bool) {
         let streamed = old.evidence.columns.iter().map(|column| column.name);
         let mut former: BTreeSet<u64> = old.names().chain(streamed).collect();
-        // An earlier task may have backfilled a column under a name that neither the catalog nor the stream shows.
+        // During a replay, retire `ANY_NAME` if a column was renamed, or added and dropped. An earlier task may have
+        // backfilled it under a name that neither the catalog nor the stream shows.
         let had_other_name = |(index, new): (usize, &Column)| match old.columns.get(index) {
             Some(old) => !new.is_dropped() && old.name != new.name,
             None => new.is_dropped(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// What a change of a table needs, in ascending order of effort.
+/// The reaction that a change of a table needs, in ascending order of effort.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reaction {
     #[default]
@@ -25,7 +25,8 @@ const PLAIN_TYPES: [u64; 8] = [16, 20, 21, 23, 25, 1042, VARCHAR, 2950];
 /// The [`Column::treatment`] of a column that the filters exclude.
 pub(crate) const EXCLUDED: u64 = 1;
 
-/// A version is the `xmin` of a catalog row, or a digest of several. It shows even a change that was undone.
+/// A summary of a table's catalog rows. Each version field is the `xmin` of a catalog row, or a digest of several, and
+/// so reveals even a change that was undone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fingerprint {
     pub(crate) oid: u64,
@@ -40,7 +41,7 @@ pub(crate) struct Fingerprint {
     pub(crate) columns_version: u64,
     /// A digest of the settings that decide how types are converted.
     pub(crate) modes: u64,
-    /// By attribute number. A dropped column has only zeros.
+    /// The columns, by attribute number. A dropped column has only zeros.
     pub(crate) columns: Vec<Column>,
     /// The table itself, and its partitions if it is published through its root.
     pub(crate) storage: Vec<Storage>,
@@ -53,7 +54,7 @@ pub(crate) struct Fingerprint {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Evidence {
     pub(crate) reaction: Reaction,
-    /// The columns that changes had after the known ones.
+    /// The columns that streamed changes had in addition to the known columns.
     pub(crate) columns: Vec<Column>,
     /// The unknown partitions that had changes.
     pub(crate) partitions: Vec<u64>,
@@ -63,7 +64,7 @@ pub(crate) struct Evidence {
 pub(crate) struct Column {
     pub(crate) name: u64,
     pub(crate) type_oid: u64,
-    /// The type modifier plus one, so that none is 0.
+    /// The type modifier plus one, so that 0 means no modifier.
     pub(crate) modifier: u64,
     pub(crate) is_key: bool,
     /// [`EXCLUDED`], a digest of the column's mask, or 0.
@@ -82,14 +83,14 @@ pub(crate) struct Storage {
     pub(crate) is_empty: bool,
 }
 
-/// FNV-1a. The result is stored, so the function must never change.
+/// Hashes bytes with FNV-1a. The result is stored, so the function must never change.
 pub(crate) fn hash(bytes: impl IntoIterator<Item = u8>) -> u64 {
     bytes.into_iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     })
 }
 
-/// A 32-bit hash, which is 0 for no numbers.
+/// Returns a 32-bit hash of the numbers, or 0 if there are none.
 pub(crate) fn digest(numbers: impl IntoIterator<Item = u64>) -> u64 {
     let mut bytes = numbers.into_iter().flat_map(u64::to_le_bytes).peekable();
     if bytes.peek().is_none() {
@@ -99,7 +100,8 @@ pub(crate) fn digest(numbers: impl IntoIterator<Item = u64>) -> u64 {
     (hash >> 32) ^ (hash & u64::from(u32::MAX))
 }
 
-/// The low half ignores case. The high half is 0 for a name in lower case.
+/// Hashes a name. The low 32 bits hash its lower-case form. The high 32 bits hash the exact name, and are 0 if it is
+/// already in lower case.
 pub(crate) fn name_digest(name: &str) -> u64 {
     let lower = name.to_lowercase();
     let short = |name: &str| digest([hash(name.bytes())]);
@@ -253,7 +255,7 @@ impl Fingerprint {
     }
 }
 
-/// Omits the trailing zeros of each tuple.
+/// Encodes items as tuples of numbers, omitting the trailing zeros of each tuple.
 pub(crate) fn pack<T: Copy, const N: usize>(items: &[T], numbers: impl Fn(T) -> [u64; N]) -> String {
     let tuple = |item: &T| {
         let text = numbers(*item).map(|number| format!("{number:x}")).join(".");

@@ -14,7 +14,7 @@ impl CatalogSnapshot {
             .or_else(|| self.identity_flaw(table))
             .or_else(|| self.layout_flaw(table, settings))
             .or_else(|| {
-                // A new table of another owner has both.
+                // Report both flaws together, because a new table that has another owner has both.
                 let flaws = [
                     table.privilege_flaw(&self.role, settings),
                     self.publication_flaw(table, settings),
@@ -52,7 +52,8 @@ impl CatalogSnapshot {
         ))
     }
 
-    /// The table or one of its partitions, if the server rejects its updates and deletes while it is published.
+    /// Returns the table or partition whose updates and deletes the server rejects while it is published, because it
+    /// has no replica identity.
     pub(super) fn without_identity<'a>(&self, table: &'a Surveyed) -> Option<&'a Relation> {
         table.relations().find(|relation| self.rejects_writes(relation))
     }
@@ -117,7 +118,7 @@ impl Surveyed {
         if self.own.has_partial_key {
             return Some(format!("its key comes from a partial unique index; {FIX}"));
         }
-        // A configured key is the user's responsibility.
+        // Do not check a configured key for nullable columns, because it is the user's responsibility.
         if let Some(column) = self.key().find(|one| !one.is_required && self.own.key != 0) {
             return Some(format!("its key column `{}` can be null; {FIX}", column.name));
         }

@@ -1,5 +1,5 @@
-//! Asks the server what a survey does not show: whether a table is empty, whether a new file has its old rows, and whether
-//! its key has changed since.
+//! Asks the server what a survey does not show: whether a table is empty, whether a table with a new file still has its
+//! old rows, and whether a table's key has changed since the last check.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,9 @@ use super::fingerprint::{Column, Reaction, Storage};
 use super::survey::CatalogSnapshot;
 use crate::database::{Database, is_true, parsed};
 
-/// `VACUUM FULL` and `CLUSTER` give a table a new file, as `TRUNCATE` and a rewrite by `ALTER TABLE` do. A row that is
-/// older than the previous check proves that it was neither of the latter.
+/// Returns the tables and partitions that have a new file but still have their rows. `VACUUM FULL` and `CLUSTER` give a
+/// table a new file, but so do `TRUNCATE` and a rewrite by `ALTER TABLE`. A row that is older than the previous check
+/// rules out the last two.
 pub(super) async fn intact_relations(
     database: &mut Database,
     baseline: &Baseline,
@@ -55,7 +56,7 @@ pub(super) async fn empty_partitions(
 ) -> Result<BTreeSet<u64>> {
     let mut empty = BTreeSet::new();
     for table in survey.tables.iter().filter(|table| !table.partitions.is_empty()) {
-        // The stream may have missed the inserts of a table that needs a reload.
+        // Ignore the old fingerprint of a table that needs a reload, because the stream may have missed its inserts.
         let old = baseline.tables.get(&TableKey::new(&table.name)).filter(|old| {
             Some(old.publication) == table.publication
                 && old.evidence.reaction != Reaction::Reload
@@ -88,7 +89,7 @@ pub(super) async fn empty_partitions(
     Ok(empty)
 }
 
-/// Returns `None` if the file cannot be measured.
+/// Returns whether a table's file is empty, or `None` if it cannot be measured.
 pub(crate) async fn is_file_empty(database: &mut Database, storage: Storage) -> Result<Option<bool>> {
     let Storage { oid, file, .. } = storage;
     // A truncation after the survey must not count, so the file is compared after it is measured.
@@ -120,7 +121,7 @@ pub(crate) async fn has_unchecked_key(
     Ok(!print.has_key(oid, &columns, &key))
 }
 
-/// Returns no row if the server rejects the query, for example because the table is locked.
+/// Runs a query for one row. Returns `None` if the server rejects the query, for example because the table is locked.
 pub(crate) async fn probe(database: &mut Database, sql: &str) -> Result<Option<Tuple>> {
     match database.connection.query(sql).await {
         Ok(mut rows) => Ok(rows.pop()),

@@ -12,7 +12,8 @@ use crate::database::{Database, quoted, rows_of};
 use crate::settings::Creation;
 
 impl CatalogSnapshot {
-    /// A partitioned table whose partitions were not surveyed could publish one without a replica identity.
+    /// Whether the table can be added to the publication. A partitioned table whose partitions were not surveyed
+    /// cannot, because one of them might lack a replica identity.
     fn may_publish(&self, table: &Surveyed) -> bool {
         table.own.is_logged
             && (self.publication.is_via_root || !table.own.is_partitioned)
@@ -64,7 +65,7 @@ pub(crate) async fn update_publication(database: &mut Database, survey: &Catalog
             lock = format!("SET LOCAL lock_timeout = 100; LOCK TABLE {rows} IN SHARE MODE; ");
         }
 
-        // The stream is stopped meanwhile, so the statement must not wait for a lock or for a standby.
+        // The stream is stopped while this statement runs, so the statement must not wait for a lock or for a standby.
         let sql =
             format!("{lock}SET LOCAL lock_timeout = 1; SET LOCAL synchronous_commit = local; {statement}");
         match database.connection.query(&sql).await {
@@ -81,8 +82,8 @@ pub(crate) async fn update_publication(database: &mut Database, survey: &Catalog
     Ok(has_changed)
 }
 
-/// Whether the server keeps omitting a table's changes if it is published while a transaction writes to it. The minor
-/// releases of May 2025 fixed that.
+/// Whether this server version keeps omitting a table's changes if the table is published while a transaction writes to
+/// it. The minor releases of May 2025 fixed that.
 fn misses_open_writers(version: u32) -> bool {
     matches!(version, ..130_021 | 140_000..140_018 | 150_000..150_013 | 160_000..160_009 | 170_000..170_005)
 }

@@ -17,8 +17,9 @@ use crate::writes::CHECKS_GENERATED;
 /// The lowest OID of a type that is not built in.
 pub(crate) const FIRST_USER_OID: u32 = 16384;
 
-/// The key's index is chosen as for records. `ATTACH PARTITION` updates the rows of all columns, so a table with a column
-/// that is as old as its system columns was never attached.
+/// The query for tables and partitions. It chooses the key's index in the same way as for record keys. `ATTACH
+/// PARTITION` updates the catalog rows of all columns, so a table with a column that is as old as its system columns
+/// was never attached.
 const RELATIONS: &str = "SELECT c.oid, c.oid::regclass, c.relfilenode, c.xmin, t.xmin, c.relowner, \
     (SELECT h.xmin FROM pg_catalog.pg_inherits h WHERE h.inhrelid = c.oid AND c.relispartition), \
     NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_attribute s ON s.attrelid = a.attrelid \
@@ -61,7 +62,7 @@ pub(crate) struct Publication {
     pub(crate) exists: bool,
     pub(crate) is_via_root: bool,
     pub(crate) has_all_operations: bool,
-    /// Whether it has stored generated columns and the comment [`DISCARD_GENERATED`].
+    /// Whether the publication has stored generated columns and the comment [`DISCARD_GENERATED`].
     pub(crate) discards_generated: bool,
     /// The last transaction that changed the publication's options, name or owner.
     version: u64,
@@ -186,7 +187,8 @@ impl CatalogSnapshot {
 }
 
 impl Publication {
-    /// Before the publication exists, it is described as the task would create it, but without tables.
+    /// Reads the publication. If it does not exist yet, it is described as the task would create it, but without
+    /// tables.
     pub(crate) async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self> {
         let sql = format!(
             "SELECT oid, puballtables, (pg_catalog.to_jsonb(p) ->> 'pubviaroot')::bool, \
@@ -228,11 +230,12 @@ impl Publication {
         })
     }
 
-    /// Changes whenever the publication may have omitted changes of the table, even if that was undone since. A table
-    /// that it does not name may have left the published schema.
+    /// Returns a digest that changes whenever the publication may have omitted changes of the table, even if the cause
+    /// was undone since. For a table that the publication does not name, the digest includes its name version, because
+    /// it may have left the published schema.
     pub(crate) fn coverage(&self, table: &Surveyed, is_named: bool) -> u64 {
         let schema = (!is_named && self.for_all_tables.is_none()).then_some(table.own.name_version);
-        // A comment does not change the version.
+        // Include the comment separately, because a comment does not change the publication's version.
         let comment = self.discards_generated.then_some(1);
         digest(
             [table.publication, Some(self.version), schema, comment]
@@ -376,7 +379,8 @@ impl Attribute {
     }
 }
 
-/// The result is stored, so another order of these values or of their variants would make tasks read tables again.
+/// Returns a digest of the type conversion settings. It is stored, so reordering these values or their variants would
+/// make tasks read tables again.
 fn modes_digest(options: &TypeOptions) -> u64 {
     let modes = &options.modes;
     digest([

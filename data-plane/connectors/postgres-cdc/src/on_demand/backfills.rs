@@ -61,7 +61,8 @@ async fn check_published(database: &mut Database, reader: &Reader) -> Result<()>
     let fix = if is_set(0) {
         format!("ALTER TABLE {} SET LOGGED", quoted(id))
     } else if is_set(1) || matches!(publication.creation, Creation::Filtered) {
-        // The task adds the captured tables to a `filtered` publication when it starts.
+        // An unpublished table is fine here, because the task adds the captured tables to a `filtered` publication when
+        // it starts.
         return Ok(());
     } else {
         format!(

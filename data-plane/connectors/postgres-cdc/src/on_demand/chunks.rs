@@ -112,7 +112,7 @@ impl Reader {
                 .iter()
                 .map(|&index| java_type(&captured.table.columns[index]))
                 .collect(),
-            // The line break ends a comment.
+            // Add a line break, which ends a trailing SQL comment in the filter.
             filter: filters.fold("true".to_owned(), |all, filter| format!("{all} AND ({filter}\n)")),
             captured,
             key,
@@ -237,7 +237,8 @@ impl Reader {
         self.size = received.next_size(self.max_size);
         let rows = received.rows;
         let is_cut = received.is_cut;
-        // Only the server can tell where the rows that share a key end.
+        // Retry with a smaller chunk if the result was cut off and rows can share a key, because only the server can
+        // tell where the rows with one key end.
         if is_cut && has_ties {
             self.size = self.size.min(size / 2).max(1);
             return Ok(if size > 1 {
@@ -280,7 +281,7 @@ impl Reader {
     fn select_all_sql(&self) -> String {
         let table = &self.captured.table;
         let used = self.captured.layout.used_columns();
-        // The role may have no right to read an excluded column.
+        // Select NULL for unused columns, because the role may have no right to read an excluded column.
         let columns = joined(table.columns.iter().enumerate().map(|(index, column)| {
             if used[index] || self.key.contains(&index) {
                 quote_identifier(&column.name)
@@ -303,7 +304,8 @@ impl Reader {
                 sql = format!("{sql} AND ({key}) {operator} ({values})");
             }
         }
-        // The default order differs from `>` if the type's operators are outside `search_path`, and rows would be skipped.
+        // Sort with `USING <`. If the type's operators are outside `search_path`, the default order differs from that
+        // of `>`, and rows would be skipped.
         format!("{sql} ORDER BY {}", self.key_list(" USING <"))
     }
 
@@ -395,7 +397,7 @@ fn definition(oid: u32) -> String {
     )
 }
 
-/// The class of the JDBC driver's values.
+/// Returns the Java class that the JDBC driver uses for the column's values.
 fn java_type(column: &Column) -> Option<JavaType> {
     Some(match column.type_name.as_str() {
         "int2" | "int4" | "smallserial" | "serial" => JavaType::Integer,

@@ -1,4 +1,5 @@
-//! Reads the rows that a verification wants sent again. They take their place in the stream as a chunk does.
+//! Reads the rows that a verification asks to have sent again. They are inserted into the stream in the same way as a
+//! chunk.
 
 use tokio::time::Instant;
 use towpath_cdc::auto_backfill::Extent;

@@ -11,7 +11,8 @@ use crate::database::{Database, joined, parsed};
 pub(crate) const HORIZON: &str = "pg_catalog.txid_current_snapshot(), CASE WHEN pg_catalog.pg_is_in_recovery() \
      THEN pg_catalog.pg_last_wal_replay_lsn() ELSE pg_catalog.pg_current_wal_flush_lsn() END";
 
-/// The pauses while the stream stands still for a commit to become visible. They cover a synchronous standby's reply.
+/// The pauses during which the stream is stopped to wait for a commit to become visible. Together they allow for a
+/// synchronous standby's reply.
 const PAUSES_MS: [u64; 5] = [0, 1, 4, 10, 25];
 
 /// The transactions that every later statement sees.
@@ -20,13 +21,14 @@ pub(crate) struct Horizon {
     /// The first transaction id that had not ended.
     xmax: u32,
     running: Vec<u32>,
-    /// The end of the log. A standby does not list running transactions, but it shows all that commit before this.
+    /// The end of the log. A standby does not list running transactions, but every transaction that committed before
+    /// this position is visible on it.
     pub(crate) end: Lsn,
 }
 
 impl Horizon {
     pub(crate) fn parse(row: Option<&Tuple>) -> Result<Self> {
-        // The stream's ids have no epoch.
+        // Keep only the low 32 bits, because the stream's transaction ids have no epoch.
         let xid = |text: &str| u32::try_from(text.parse::<u64>().ok()? & u64::from(u32::MAX)).ok();
         let horizon = row.and_then(|row| {
             let mut parts = row.text(0)?.split(':').skip(1);
@@ -47,7 +49,7 @@ impl Horizon {
         may_split_record(self.end)
     }
 
-    /// Whether no transaction has ended between the two. This does not hold on a standby.
+    /// Whether no transaction has ended between the two horizons. The result is not reliable on a standby.
     pub(crate) fn sees_same_as(&self, other: &Self) -> bool {
         self.xmax == other.xmax && self.running == other.running
     }
@@ -78,7 +80,7 @@ pub(crate) enum Until {
     Horizon(Horizon),
 }
 
-/// Controls the stream while a requested snapshot needs that.
+/// Controls where the stream stops while a requested snapshot is in progress.
 #[derive(Default)]
 pub(crate) struct Gate {
     pub(super) until: Until,
@@ -112,8 +114,9 @@ impl Gate {
         }
     }
 
-    /// Accounts for what was streamed before the gate existed, possibly by another task. A transaction keeps its locks
-    /// until it is visible, so every such transaction is among those that hold a write lock on the tables now.
+    /// Adds to `unseen` the transactions that may have been streamed before the gate existed, possibly by another task.
+    /// A transaction keeps its locks until it is visible, so any that is not visible yet still holds a write lock on
+    /// the tables.
     pub(crate) async fn add_writers(&mut self, database: &mut Database, tables: &[u32]) -> Result<()> {
         let sql = format!(
             "WITH RECURSIVE tree (oid) AS (SELECT pg_catalog.unnest(ARRAY[{}]::oid[]) \
@@ -144,7 +147,8 @@ impl Gate {
                 break;
             }
             if pause > 0 {
-                // A long transaction must not slow the stream down at every attempt.
+                // Stop waiting if the same transaction timed out last time, so that a long transaction does not slow
+                // the stream down at every attempt.
                 if self.unseen.first().copied() == oldest {
                     break;
                 }

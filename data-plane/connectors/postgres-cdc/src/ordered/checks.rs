@@ -1,4 +1,5 @@
-//! Checks the catalog. A check costs one checksum if any transaction has ended, and only a new checksum causes a survey.
+//! Checks the catalog. A check computes one checksum if any transaction has ended, and surveys the catalog only if the
+//! checksum has changed.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -28,7 +29,7 @@ const PAUSE_FACTOR: u32 = 20;
 /// The longest pause between surveys while a table waits for something that the checksum does not show.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
-/// The open transactions that may have written to each table.
+/// The query for the open transactions that may have written to each table.
 const WRITERS: &str = "WITH locks AS (SELECT * FROM pg_locks WHERE granted) SELECT r.relation, x.transactionid \
     FROM locks r JOIN locks x USING (virtualtransaction) WHERE x.locktype = 'transactionid' \
     AND r.mode IN ('RowExclusiveLock', 'AccessExclusiveLock') \
@@ -106,10 +107,11 @@ impl Checks {
         })
     }
 
-    /// Replaces the last check, even if that is pending.
+    /// Runs a check, which replaces the last one even if that is still pending.
     pub(super) async fn run(&mut self) -> Result<()> {
         let began = Instant::now();
-        // Row versions never return, so an equal checksum also holds for the earlier moment.
+        // Read the moment before the checksum. A row version never reappears, so a checksum that is unchanged now was
+        // also unchanged at that moment.
         let mut moment = Moment::read(&mut self.database.connection).await?;
         let has_changed = !moment.horizon.sees_same_as(&self.moment.horizon)
             && checksum(&mut self.database).await? != self.latest.checksum;
@@ -173,8 +175,8 @@ impl Checks {
     }
 }
 
-/// The server sends only flushed WAL, and can leave the records of open transactions unflushed for long. An empty commit
-/// makes its WAL writer flush them.
+/// Makes the server flush its WAL up to `moment`, by committing an empty transaction. The server sends only flushed
+/// WAL, and can leave the records of open transactions unflushed for a long time.
 async fn request_flush(database: &mut Database, moment: &Moment) -> Result<()> {
     if moment.end > moment.horizon.end {
         let sql = format!(
@@ -251,7 +253,7 @@ async fn read_catalog(database: &mut Database, previous: Option<&Definitions>) -
     }
 }
 
-/// Returns `None` after an attempt to update the publication.
+/// Makes one attempt to read the catalog. Returns `None` if it tried to update the publication instead.
 async fn try_read(
     database: &mut Database,
     previous: Option<&Definitions>,

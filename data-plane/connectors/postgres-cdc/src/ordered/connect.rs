@@ -22,8 +22,8 @@ use crate::slot::{self, PendingSlot};
 pub(crate) const NEEDS_PRIMARY: &str = "the server is a standby, but an ordered copy needs the primary, because a \
     standby does not tell which transactions a snapshot sees; set `database.hostname` to the primary";
 
-/// Fixes the remaining settings that affect the texts of values and expressions. Row security then fails a query
-/// instead of hiding rows.
+/// Sets the remaining session settings that affect the text of values and expressions. Also makes row security fail a
+/// query instead of hiding rows.
 pub(crate) async fn prepare_session(connection: &mut Connection) -> Result<()> {
     let settings = [
         "search_path = pg_catalog",
@@ -66,7 +66,7 @@ pub(super) async fn find_loss(
     let mut loss = None;
     let mut is_continuous = false;
     if offset.database() == origin {
-        // A restored backup usually has no slot, and its log must be examined all the same.
+        // Use position 0 if there is no slot. A restored backup usually has none, and its log must still be examined.
         let restart = slot::find(database)
             .await?
             .and_then(|slot| slot.restart)
@@ -124,7 +124,8 @@ pub(super) async fn find_upgrade(database: &mut Database, offset: &Offset) -> Re
     if is_same_system || offset.gap.is_some() {
         return Ok(None);
     }
-    // A slot of another database is an error only once the operator has chosen this server.
+    // Ignore errors here: a slot that belongs to another database is an error only once the operator has chosen this
+    // server.
     let slot = slot::find(database).await.ok().flatten();
     let Some(slot) = slot.filter(|slot| slot.restart.is_some() && slot.confirmed > offset.position) else {
         return Ok(None);
@@ -142,7 +143,7 @@ pub(super) async fn find_upgrade(database: &mut Database, offset: &Offset) -> Re
     Ok(Some((upgraded, slot.confirmed)))
 }
 
-/// Returns why the server lacks what the connector had read in the default format, if it does.
+/// If the server lacks changes that the connector had read in the default format, returns the reason.
 pub(super) async fn find_loss_before_switch(
     database: &mut Database,
     position: &mut Position,
@@ -153,7 +154,7 @@ pub(super) async fn find_loss_before_switch(
         let gap = server
             .find_gap(database, position, restart.or(Some(Lsn(0))))
             .await?;
-        // The log can look valid again later.
+        // Store the gap in the position, because the log can look valid again later.
         position.gap = gap.map(|gap| gap.reason().into());
     }
     Ok(position.gap.as_deref().map(str::to_owned))
@@ -186,7 +187,8 @@ impl SlotSetup {
             }
             match slot::find(database).await? {
                 Some(slot) if slot.restart.is_some() && !self.is_unreadable => {
-                    // If the slot is ahead, each sink knows whether it has the changes in between.
+                    // If the slot is ahead, move the offset up to it. Each sink can tell for itself whether it has the
+                    // changes in between.
                     if self.trusted_start != Some(slot.confirmed) {
                         offset.position = offset.position.max(slot.confirmed);
                     }

@@ -1,5 +1,6 @@
 //! Builds the stream's table definitions from a survey, after column filters and masks. The number of queries does not
-//! depend on the number of tables, and none waits for a locked table. They need [`super::prepare_session`].
+//! depend on the number of tables, and no query waits for a locked table. The session must have been set up with
+//! [`super::prepare_session`].
 
 mod conditions;
 mod expressions;
@@ -29,7 +30,7 @@ use crate::auto_backfill::survey::{Attribute, CatalogSnapshot, Relation, Surveye
 use crate::database::{joined, parsed, quoted};
 use crate::settings::Settings;
 
-/// The most statements that a table's problem shows, because a table can have thousands of partitions.
+/// The maximum number of statements shown in a table's problem, because a table can have thousands of partitions.
 const MAX_STATEMENTS: usize = 20;
 
 pub(crate) struct Definitions {
@@ -37,7 +38,7 @@ pub(crate) struct Definitions {
     pub(crate) survey: CatalogSnapshot,
     pub(crate) tables: BTreeMap<u32, Definition>,
     pub(super) types: Types,
-    /// The tables whose expressions could not be read, so that they lack an index or are withheld.
+    /// The tables whose expressions could not be read. Such a table lacks an index or is withheld.
     pub(super) incomplete: BTreeSet<u32>,
     expressions: Expressions,
 }
@@ -114,7 +115,7 @@ impl Definitions {
         let expressions =
             expressions::read(connection, objects, previous.map(|all| &all.expressions)).await?;
         let mut incomplete = BTreeSet::new();
-        // In reverse, so that removing an index does not move those that are still to come.
+        // Iterate in reverse, so that removing an index does not move the ones that are still to be visited.
         for (object, text_owner) in wanted.into_iter().rev() {
             let texts = expressions.get(&object);
             incomplete.extend(texts.is_none().then_some(object.table));
@@ -137,7 +138,7 @@ impl Definitions {
         self.tables.values().map(super::tables::stored_bytes).sum()
     }
 
-    /// Whether both describe the table alike, or both lack it.
+    /// Whether `self` and `other` have the same definition of the table, or both lack it.
     pub(super) fn agrees_on(&self, other: &Self, oid: u32) -> bool {
         let [own, others] = [self, other].map(|all| {
             move || {
@@ -177,7 +178,8 @@ impl Definition {
             ..Table::default()
         };
 
-        // Only the partitions of a partitioned table have the values of added columns.
+        // Take the `fill` of added columns from the partitions too, because a partitioned table does not store it
+        // itself.
         let members = surveyed
             .relations()
             .filter_map(|relation| columns.get(&oid_of(relation)))
@@ -193,7 +195,7 @@ impl Definition {
             .flatten()
             .zip(&mut surveyed.own.attributes)
         {
-            // Columns are identified by number, so a fingerprint must not change with a name.
+            // Clear the name, because columns are identified by number, and a rename must not change the fingerprint.
             attribute.column.name = 0;
             attribute.is_enum = !attribute.is_generated && types.labels(member.type_oid).is_some();
             if attribute.column.is_dropped() || attribute.column.treatment == EXCLUDED {
@@ -232,13 +234,14 @@ impl Definition {
         }
     }
 
-    /// Frees spare capacity. The task keeps every table's definition, whose short lists have more capacity than items.
+    /// Frees spare capacity, which adds up because the task keeps every table's definition, and short lists have more
+    /// capacity than items.
     fn shrink_to_fit(&mut self) {
-        // `Vec::shrink_to_fit` would keep any block that is at least half used.
+        // Clone, because `Vec::shrink_to_fit` would keep any block that is at least half used.
         self.table = self.table.clone();
     }
 
-    /// Chooses the best unique index whose columns every update and delete has.
+    /// Chooses as the key the best unique index whose columns are present in every update and delete.
     fn choose_key(&mut self, indexes: &[IndexRow]) {
         let identifies = |id: u32| {
             self.attribute(id).is_some_and(|(attribute, treatment)| {
@@ -271,7 +274,7 @@ impl Definition {
         }
     }
 
-    /// Omits the indexes that need an excluded column, or the original type of a masked one.
+    /// Adds the table's indexes, except those that need an excluded column or the original type of a masked one.
     fn add_indexes(&mut self, rows: Vec<IndexRow>, wanted: &mut Vec<(Object, TextOwner)>) {
         for mut row in rows {
             let is_copied = |id: u32| self.table.column(id).is_some();
@@ -294,7 +297,7 @@ impl Definition {
         }
     }
 
-    /// The target computes the generated columns that are not streamed.
+    /// Adds the expressions of the generated columns that are not streamed, so that the target can compute them.
     fn add_generators(&mut self, members: &[Member], wanted: &mut Vec<(Object, TextOwner)>) {
         for member in members {
             let Some((oid, referenced)) = member.generator.as_ref().filter(|_| !self.is_streamed(member.id))
@@ -326,7 +329,8 @@ impl Definition {
         }
     }
 
-    /// Returns `None` if the copy lacks the original values of a referenced column.
+    /// Describes an index or a generated column's expression. Returns `None` if the copy lacks the original values of a
+    /// column that it references.
     fn object(&self, oid: u32, referenced: &[u32]) -> Option<Object> {
         let name = |id: &u32| {
             Some(
@@ -347,7 +351,7 @@ impl Definition {
     fn set_texts(&mut self, text_owner: TextOwner, texts: Option<&Vec<String>>) {
         match (text_owner, texts.and_then(|texts| texts.split_first())) {
             (TextOwner::Column(index), Some((text, _))) => {
-                self.table.columns[index].expression.clone_from(text)
+                self.table.columns[index].expression.clone_from(text);
             }
             (TextOwner::Column(_), None) => self.flaws.push(Flaw::with_advice(
                 FlawKind::Unsupported,
@@ -410,7 +414,8 @@ impl Definition {
 
     /// Why the table is withheld.
     pub(crate) fn problem(&self) -> Option<Problem> {
-        // The task publishes the table once the other flaws are fixed, and the statement would then fail.
+        // Hide the statement that publishes a managed table while it has other flaws. The task publishes the table
+        // itself once those are fixed, and the statement would then fail.
         let is_shown = |flaw: &&Flaw| {
             !self.is_managed
                 || flaw.kind != FlawKind::Unpublished
@@ -443,7 +448,7 @@ impl Definition {
         })
     }
 
-    /// Selects the columns of [`Table::layout`]. The query ends in a condition.
+    /// Returns the query that selects the columns of [`Table::layout`]. It ends in a condition.
     pub(crate) fn select(&self) -> String {
         format!("{} WHERE {}", self.select_all_sql(), self.condition())
     }
@@ -489,7 +494,7 @@ fn mask_column(column: &mut Column, mut mask: TextMask) -> Option<TextMask> {
             .and_then(|length| length.parse::<usize>().ok());
         match original.kind() {
             _ if original.is_array || length.is_some_and(|length| length <= *limit) => return None,
-            // The text has `\x` and two digits for each byte.
+            // Convert the limit from bytes to characters: the text has `\x` and then two digits for each byte.
             TypeKind::Binary => {
                 *limit = limit.saturating_add(1).saturating_mul(2);
                 masked = (TypeKind::Binary, "bytea");
@@ -529,7 +534,7 @@ pub(super) fn field<T: FromStr + Default>(row: &Tuple, index: usize) -> T {
     parsed(row, index).unwrap_or_default()
 }
 
-/// A system column's negative number becomes 0, which no copied column has.
+/// Parses a list of column numbers. A system column's negative number becomes 0, which no copied column has.
 fn numbers(row: &Tuple, index: usize) -> Vec<u32> {
     let words = row.text(index).unwrap_or_default().split_whitespace();
     words.map(|word| word.parse().unwrap_or_default()).collect()
@@ -539,7 +544,8 @@ fn name_at(row: &Tuple, index: usize) -> Option<Name> {
     Some(Name::new(row.text(index)?, row.text(index + 1)?))
 }
 
-/// SQL for the numbers of the columns in a stored expression. `pg_depend` records them differently in each release.
+/// Returns SQL that extracts the column numbers from a stored expression. `pg_depend` is not used, because each release
+/// records them differently there.
 fn referenced_columns(tree: &str) -> String {
     format!(
         "array_to_string(ARRAY(SELECT v[1] FROM regexp_matches({tree}, ':varattno (-?[0-9]+)', 'g') v), ' ')"

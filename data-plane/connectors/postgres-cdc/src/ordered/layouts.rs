@@ -1,7 +1,9 @@
-//! Finds the column IDs of a `Relation` message, which has only the names and types that the columns had at its time.
+//! Finds the column IDs for a `Relation` message, which has only the names and types that the columns had when it was
+//! logged.
 //!
-//! Names prove nothing, because columns can exchange them. But columns keep their order, new ones come last, and one whose
-//! catalog row is the same in the checks before and after the change was the same in between.
+//! Names alone cannot identify columns, because columns can swap names. The mapping relies on three facts instead:
+//! columns keep their order, new columns come last, and a column whose catalog row is the same in the checks before and
+//! after the change was also the same in between.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -90,11 +92,13 @@ impl Mapping {
             enums,
             tests,
         };
-        // The server logs a partition's changes with that partition's identity.
+        // Skip the identity check for a partitioned table, because the server logs each change with the identity of its
+        // partition.
         (definition.surveyed.own.is_partitioned || mapping.is_identified_by(relation)).then_some(mapping)
     }
 
-    /// Whether the old rows of the table or partition have what identifies a row of the copy. A row condition needs them whole.
+    /// Whether the logged old rows of the table or partition have the columns that identify a row of the copy. With a
+    /// row condition, the old rows must be complete.
     pub(super) fn is_identified_by(&self, relation: &Relation) -> bool {
         let is_logged = |name: &String| {
             relation
@@ -133,7 +137,8 @@ impl Mapping {
     }
 }
 
-/// An array whose labels contain its punctuation counts as unknown, which only costs a check.
+/// Whether a value, or every element of an array, is a known label. An array with a label that contains array
+/// punctuation counts as unknown, which only costs an extra check.
 fn is_known(text: &[u8], labels: &HashSet<Vec<u8>>) -> bool {
     let mut elements = text.split(|byte| b"{,}\"".contains(byte));
     labels.contains(text)
@@ -146,9 +151,10 @@ fn is_known(text: &[u8], labels: &HashSet<Vec<u8>>) -> bool {
 enum Slot<'a> {
     /// The column was dropped before the change, or is not published.
     Absent,
-    /// It was dropped before or after the change. Its type had this size, because another would have needed a rewrite.
+    /// The column was dropped, either before or after the change. Holds the size of its type, which cannot have changed
+    /// without a table rewrite.
     Dropped(i16),
-    /// It exists now. The name is set if it cannot have been another.
+    /// The column exists now. The name is set if the column cannot have had another name at the time of the change.
     Live(Option<&'a str>, Column),
 }
 
@@ -194,7 +200,7 @@ fn column_ids(
         })
     };
 
-    // Whether the slots from the first index on can explain the columns from the second on.
+    // `fits[i][j]` is whether the slots from index `i` on can explain the columns from index `j` on.
     let mut fits = vec![vec![false; columns.len() + 2]; slots.len() + 1];
     fits[slots.len()][columns.len()] = true;
     for slot in (0..slots.len()).rev() {

@@ -24,8 +24,8 @@ use super::tables::Tables;
 use crate::database::LOCK_NOT_AVAILABLE;
 use crate::settings::Settings;
 
-/// The limits of a snapshot's group of tables, in estimated bytes and in locks. The application's sessions need locks
-/// from the same pool.
+/// The limits on the group of tables in one snapshot: estimated bytes, and locks. Locks are limited because the
+/// application's sessions take theirs from the same pool.
 const MAX_GROUP: (i64, usize) = (16 << 20, 400);
 /// How long DDL may wait for a load. A migration often has a short `lock_timeout`.
 const MAX_DDL_WAIT: Duration = Duration::from_millis(200);
@@ -76,8 +76,9 @@ impl Loads {
             }
             Ok((snapshot, ..)) if group.is_empty() => snapshot.connection.close().await,
             Ok((snapshot, moment, plans)) => {
-                // A table that is unchanged now that it is locked had this definition and these files in the snapshot.
-                // The check also flushes the log, so that an idle stream reaches the snapshot's position.
+                // Check the catalog again now that the tables are locked: a table that is still unchanged had this
+                // definition and these files in the snapshot. The check also flushes the log, so that an idle stream
+                // reaches the snapshot's position.
                 checks.run().await?;
                 let latest = &checks.latest.definitions;
                 group.retain(|one| latest.agrees_on(&tables.reading.definitions, one.surveyed.listed.oid));
@@ -137,14 +138,14 @@ impl Loads {
                 continue;
             }
 
-            // The smaller tables would stay locked until a large one has been read.
+            // Do not add a large table to a group, because the smaller tables would stay locked until it has been read.
             if listed.bytes >= MAX_GROUP.0 && !group.is_empty() {
                 break;
             }
 
             group.push(definition);
             bytes += listed.bytes;
-            // Planning a query also locks the indexes of each partition.
+            // Count the indexes too, because planning a query also locks the indexes of each partition.
             locks += definition.surveyed.relations().count() * (1 + definition.table.indexes.len());
             let is_full = bytes >= MAX_GROUP.0 || locks >= MAX_GROUP.1 || group.len() >= MAX_LOADS;
             if is_full || writer.is_resumed(definition.table.id) {
@@ -249,9 +250,11 @@ fn begin_work(
     })
 }
 
-/// Returns the server's error, if any. Unlike `LOCK TABLE`, a query needs privileges only on its columns.
+/// Locks the tables by querying them, and returns the server's error, if any. Unlike `LOCK TABLE`, a query needs
+/// privileges only on the columns that it reads.
 ///
-/// The first plan of a table inlines and caches the SQL functions in its indexes, which can need the usual search path.
+/// The queries use the default search path, because the first plan of a table inlines and caches the SQL functions in
+/// its indexes, which may depend on that path.
 async fn lock(connection: &mut Connection, group: &[&Definition]) -> Result<Option<Error>> {
     let queries: String = group
         .iter()

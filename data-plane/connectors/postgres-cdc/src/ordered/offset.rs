@@ -1,4 +1,5 @@
-//! The offset of an ordered source. It has none of Debezium's position fields, so no release reads it as one of those.
+//! The offset of an ordered source. It has none of Debezium's position fields, so no release mistakes it for a Debezium
+//! offset.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,13 +21,15 @@ pub(crate) struct Offset {
     /// Like `origin`, after an accepted `pg_upgrade`. The stream keeps `origin`, so that sinks continue.
     pub(super) upgraded: Option<Arc<str>>,
     pub(super) server: Option<Run>,
-    /// Why the server no longer has the history that was sent. Its log can look valid again later.
+    /// Why the server no longer has the history that was sent. The reason is stored because the server's log can look
+    /// valid again later.
     pub(super) gap: Option<Arc<str>>,
     /// 0 if the next run starts a new log.
     pub(super) log: u64,
     pub(super) run: u64,
     pub(super) position: Lsn,
-    /// The position of the last change of rows or definitions. A server that has it has lost nothing that a copy has.
+    /// The position of the last change of rows or definitions. A server whose log reaches this position has lost
+    /// nothing that a copy has.
     pub(super) changed: Lsn,
     /// The last request to resync all tables.
     pub(super) resync: u64,
@@ -46,7 +49,8 @@ impl Offset {
         self.upgraded.as_deref().unwrap_or(&self.origin)
     }
 
-    /// An offset of the default format counts as none, because no ordered sink has its rows.
+    /// Parses a stored offset. An offset of the default format counts as no offset, because no ordered sink has the
+    /// rows that it covers.
     pub(super) fn parse(offset: &OffsetMap) -> Result<Self> {
         if !offset::is_readable(offset)? {
             return Ok(Self::default());

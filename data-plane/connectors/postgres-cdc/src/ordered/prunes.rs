@@ -1,5 +1,5 @@
-//! Remembers the bounds of partitions, so that a dropped one's rows can be deleted without a reload. They are kept only
-//! in memory, because they are values, and an offset has none.
+//! Remembers the bounds of partitions, so that a dropped partition's rows can be deleted without a reload. The bounds
+//! are kept only in memory, because they are column values, which an offset must not contain.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -22,12 +22,12 @@ pub(super) struct Bounds(HashMap<u32, TableBounds>);
 struct TableBounds {
     /// See [`verbatim_columns`].
     columns: Vec<(u32, String)>,
-    /// By partition. Empty if a target could evaluate the condition differently.
+    /// The condition for each partition's rows. Empty if a target could evaluate the condition differently.
     predicates: HashMap<u64, String>,
 }
 
 impl Bounds {
-    /// Reads the bounds that are missing. Those of a locked table wait for the next call.
+    /// Reads the bounds that are missing. The bounds of a locked table are read by a later call.
     pub(super) async fn update(&mut self, database: &mut Database, definitions: &Definitions) -> Result<()> {
         self.0.retain(|oid, _| definitions.tables.contains_key(oid));
         for (oid, definition) in definitions
@@ -109,8 +109,9 @@ impl Bounds {
             return Ok(None);
         }
 
-        // The stream is stopped meanwhile, and a default partition can be large. The transaction ID advances even an
-        // idle server's log, so that a sink that misses the prune also misses a position.
+        // Limit the query's time, because the stream is stopped meanwhile and a default partition can be large. Take a
+        // transaction ID to advance even an idle server's log, so that a sink that misses the prune also misses a
+        // position.
         let sql = format!(
             "SET LOCAL lock_timeout = 0; SET LOCAL statement_timeout = '2s'; SET LOCAL synchronous_commit = local; \
              SELECT txid_current() WHERE NOT EXISTS (SELECT FROM {} WHERE ({}))",
@@ -131,8 +132,9 @@ fn verbatim_columns(definition: &Definition) -> Vec<(u32, String)> {
     columns.map(|column| (column.id, column.name.clone())).collect()
 }
 
-/// A hash refers to the table's OID, a range of texts depends on the collation, and a default partition's condition
-/// changes with its siblings.
+/// Returns the query for the partitions' conditions. It omits the conditions that a target cannot use: a hash refers to
+/// the table's OID, a range of texts depends on the collation, and a default partition's condition changes with its
+/// siblings.
 fn bounds_query(definition: &Definition, columns: &[(u32, String)], partitions: Vec<u32>) -> String {
     let names = columns
         .iter()

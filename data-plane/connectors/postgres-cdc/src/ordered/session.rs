@@ -1,5 +1,5 @@
-//! One connection's run: interleaves the log with catalog checks and loads. After an error it is discarded, with whatever
-//! it has not emitted.
+//! The session of one connection, which interleaves the log with catalog checks and loads. After an error, the session
+//! is discarded together with whatever it has not emitted.
 
 mod catalog;
 mod changes;
@@ -65,7 +65,8 @@ impl Session {
     ) -> Result<Self> {
         let fingerprint = adoption::fingerprint(&offset.database(), &database.settings.connection);
         let feed = Feed::start(monitor, offset.position).await?;
-        // The slot is held by now, so no other task can start a run with a later time.
+        // The run's number comes from the time of this check. The slot is held by now, so no other task can start a run
+        // with a later time.
         let checks = Checks::start(database, ordered.check_interval).await?;
 
         offset.run = checks.moment.time.unsigned_abs().max(offset.run + 1);
@@ -216,7 +217,8 @@ impl Session {
         })
     }
 
-    /// An offset must not reflect the catalogs of an open transaction.
+    /// Copies the tables' state into the offset, but only between transactions, because an offset must not reflect the
+    /// catalogs of an open transaction.
     #[inline]
     fn store_tables(&mut self) {
         if self.stored_version != self.tables.version && !self.writer.is_in_transaction() {

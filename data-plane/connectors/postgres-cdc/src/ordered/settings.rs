@@ -42,7 +42,8 @@ const SHARED: [&str; 21] = [
     "table.",
     "topic.prefix",
 ];
-/// The keys that keep data out of the topic or bound the slot's life, so that ignoring them would do harm.
+/// The keys that are rejected, because ignoring them would do harm: they keep data out of the topic or limit the slot's
+/// lifetime.
 const REFUSED: [&str; 6] = [
     "skipped.operations",
     "slot.drop.on.stop",

@@ -21,9 +21,10 @@ use crate::on_demand::visibility::Horizon;
 pub(super) struct Tracked {
     pub(super) generation: u64,
     refresh: u64,
-    /// Its `modes` is the digest of the column filters and masks.
+    /// The table's fingerprint. Its `modes` is the digest of the column filters and masks.
     print: Fingerprint,
-    /// The IDs of the columns that those settings have ever hidden. They match names, which a migration can change.
+    /// The IDs of the columns that a filter or mask has ever hidden. Filters and masks match column names, which a
+    /// migration can change.
     hidden: BTreeSet<u32>,
     /// The row condition, which protects the rows even after a rename.
     condition: Option<Mark>,
@@ -59,7 +60,8 @@ impl Tables {
             .flat_map(|table| [table.generation, table.refresh])
             .fold(offset.run, u64::max);
         for table in tracked.values_mut() {
-            // The earlier run may have gone on to load an unsettled table, and this one would skip its changes.
+            // Reset the generation of an unsettled table too, because the earlier run may have gone on to load it, and
+            // this run would skip its changes.
             if offset.log == 0 || table.settled.is_none() {
                 table.generation = 0;
             }
@@ -184,7 +186,8 @@ impl Tables {
         marks.collect()
     }
 
-    /// A detached partition is a new table with its parent's rows, which the parent's masks no longer match.
+    /// Marks the parent's hidden columns as hidden in each detached partition. A detached partition is a new table that
+    /// holds its parent's rows, but the parent's masks no longer match it.
     fn hide_in_detached_partitions(&mut self) {
         let definitions = &self.reading.definitions.tables;
         let mut found = Vec::new();
@@ -351,7 +354,8 @@ impl Tracked {
             && definition.surveyed.partitions.is_empty()
             && comparison.is_rewritten(intact)
         {
-            // It may have been unlogged meanwhile. A streamed truncation proves nothing, because one transaction can do both.
+            // Reload, because the table may have been unlogged meanwhile. A streamed truncation does not rule that out,
+            // because one transaction can do both.
             Need::Refresh("it was truncated or rewritten, and the publication does not name it")
         } else {
             Some(comparison.lost_partitions())
@@ -360,8 +364,9 @@ impl Tracked {
         }
     }
 
-    /// Three parts separated by `/`: the refresh with a flag for `settled`, those versions, and the fingerprint with the
-    /// generation. Each version is XORed with the previous one, which is usually equal. A row condition adds a fourth part.
+    /// Encodes the table's state as three parts separated by `/`: the refresh with a flag for `settled`, the column
+    /// versions in `settled`, and the fingerprint with the generation. Each version is XORed with the previous one,
+    /// which is usually equal. A row condition adds a fourth part.
     fn encode(&self) -> String {
         let versions = self.settled.iter().flatten();
         let deltas: Vec<_> = versions

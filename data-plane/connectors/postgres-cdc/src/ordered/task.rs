@@ -32,7 +32,7 @@ use crate::stream::silence_error;
 use crate::task::backlog::Backlog;
 use crate::{resources, validation};
 
-/// Long enough to read a response that has already arrived.
+/// The final wait for a slot that is being created. It is long enough to read a response that has already arrived.
 const LAST_SLOT_WAIT: Duration = Duration::from_millis(20);
 const UPGRADE_ADVICE: &str = ". If `pg_upgrade` has kept the slot, and the schema and the publication have not changed, \
     set `offset.mismatch.strategy=trust_slot` instead, and remove it once the copy continues";
@@ -117,7 +117,7 @@ impl Source {
     async fn connect(&mut self) -> Result<()> {
         let mut database = Database::open(&self.settings).await?;
         prepare_session(&mut database.connection).await?;
-        // The stream is stopped while this connection waits for a lock.
+        // Limit lock waits, because the stream is stopped while this connection waits for a lock.
         database.connection.set(&["lock_timeout = 500"]).await?;
 
         let had_gap = self.offset.gap.is_some();
@@ -192,7 +192,8 @@ impl Source {
             return Ok(Vec::new());
         };
 
-        // The feed cannot notice silence while the session waits for a catalog query.
+        // Apply a timeout here, because the feed cannot detect an unresponsive server while the session waits for a
+        // catalog query.
         let limit = deadline.saturating_duration_since(Instant::now()) + self.settings.replication_timeout;
         let outcome = timeout(limit, session.read(&self.context, deadline)).await;
         let outcome = outcome.unwrap_or_else(|_| Err(silence_error(&self.settings)));
@@ -217,7 +218,8 @@ impl Source {
         Ok(records)
     }
 
-    /// The key may have been set long before the upgrade, by someone who knew nothing of this slot.
+    /// Returns a notice if `trust_slot` has accepted an upgraded server, because the setting may have been made long
+    /// before the upgrade, by someone who knew nothing of this slot.
     fn upgrade_finding(&self) -> Option<Finding> {
         let is_trusted = self.settings.slot.when_ahead == WhenAhead::TrustSlot;
         (is_trusted && self.offset.upgraded.is_some()).then(|| {
@@ -250,7 +252,8 @@ impl OrderedTask {
 
 #[async_trait]
 impl SourceTask for OrderedTask {
-    /// If open transactions block the creation of the slot, the task starts anyway, and its polls report the wait.
+    /// Starts the task. If open transactions block the creation of the slot, the task starts anyway, and its polls
+    /// report the wait.
     async fn start(&mut self, context: SourceTaskContext, config: &ConfigMap) -> Result<()> {
         let source = self.0.insert(Source::new(context, config).await?);
         match Box::pin(source.connect()).await {
@@ -278,7 +281,7 @@ impl SourceTask for OrderedTask {
                 session: Some(session),
                 ..
             }) => session.activity(),
-            // The finding then fails the run.
+            // Report a task on hold as idle, so that its finding fails the run.
             Some(Source { hold: Some(_), .. }) => SourceActivity::Idle,
             _ => SourceActivity::Busy("connecting"),
         }
@@ -297,7 +300,8 @@ impl SourceTask for OrderedTask {
         findings
     }
 
-    /// Every other offset belongs to a record, because a sink must have seen the position at which a run starts.
+    /// Returns an offset only to store a newly found gap. Every other offset belongs to a record, because a sink must
+    /// have seen the position at which a run starts.
     fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {
         let source = self.0.as_mut()?;
         std::mem::take(&mut source.has_unstored_gap).then(|| {

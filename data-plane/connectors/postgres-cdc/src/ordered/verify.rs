@@ -20,10 +20,11 @@ use crate::database::{Database, joined, rows_of};
 use crate::row_reader::await_visibility;
 use crate::settings::Settings;
 
-/// The idle timeout releases the snapshot of a worker that has frozen.
+/// Begins the reader's transaction. The idle timeout releases the snapshot of a worker that has frozen.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = '2s'; \
     SET LOCAL idle_in_transaction_session_timeout = '30s'";
-/// A worker that is not frozen yields sooner, and keeps its connection.
+/// How long DDL may wait before the guard terminates the reader. A worker that is not frozen yields sooner, and keeps
+/// its connection.
 const MAX_DDL_WAIT: Duration = Duration::from_secs(2);
 
 struct Reader {
@@ -59,12 +60,12 @@ impl Reader {
         self.database.as_mut().expect("a closed reader is not used")
     }
 
-    /// Returns the number of rows.
+    /// Runs a statement and returns the number of rows.
     async fn run(&mut self, sql: &str) -> Result<usize> {
         Ok(self.database().connection.query(sql).await?.len())
     }
 
-    /// Call it after an error.
+    /// Whether the guard has terminated the connection. Call this after an error.
     async fn was_terminated(&mut self) -> bool {
         match &mut self.guard {
             Some(guard) => guard.caused_error().await,
@@ -84,8 +85,8 @@ impl SnapshotReader for Reader {
         self.encoder =
             definition.encoder_for(&table.columns.iter().map(|column| column.id).collect::<Vec<_>>());
 
-        // The rollback releases the previous table's lock, but keeps the snapshot. The planner inlines the SQL functions
-        // of indexes, which may omit schemas.
+        // The rollback releases the previous table's lock, but keeps the snapshot. Use the default search path, because
+        // the planner inlines the SQL functions of indexes, which may use unqualified names.
         let sql = format!(
             "ROLLBACK TO unlocked; SET LOCAL search_path TO DEFAULT; \
              DECLARE verified NO SCROLL CURSOR FOR SELECT {} FROM {} WHERE {}; SET LOCAL search_path = pg_catalog",
@@ -196,7 +197,7 @@ impl SourceReader for Reader {
 fn source_table(definition: &Definition) -> SourceTable {
     let storage = definition.surveyed.relations().map(|relation| relation.storage);
     SourceTable {
-        // A new index or foreign key is no reason to compare a table again.
+        // Omit indexes and foreign keys, because a new one is no reason to compare a table again.
         definition: Table {
             indexes: Vec::new(),
             foreign_keys: Vec::new(),

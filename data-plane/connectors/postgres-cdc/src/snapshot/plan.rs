@@ -125,7 +125,7 @@ impl TableRead {
         let table = &self.captured.table;
         let is_key = |index| self.key.as_ref().is_some_and(|key| key.indexes.contains(&index));
         let used = self.captured.layout.used_columns();
-        // The role may have no right to read an excluded column.
+        // Select `NULL` for an excluded column, because the role may have no right to read it.
         let columns = table.columns.iter().enumerate().map(|(index, column)| {
             if used[index] || is_key(index) {
                 quote_identifier(&column.name)

@@ -17,7 +17,7 @@ use crate::monitor::Monitor;
 use crate::settings::Settings;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
-/// A shorter time between reads is ordinary backpressure.
+/// The time between reads from which the task counts as paused or blocked. A shorter time is ordinary backpressure.
 const MAX_READ_PAUSE: Duration = Duration::from_secs(3);
 /// How long DDL may wait for the snapshot: long enough to finish a small table instead of yielding.
 const MAX_DDL_WAIT: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ impl Yields {
         self.progress = progress;
     }
 
-    /// After a long pause, DDL is not the reason for the lack of progress.
+    /// Resets the count after a long pause, because DDL is then not the reason for the lack of progress.
     pub(super) fn note_pause(&mut self, pause: Duration) {
         if pause >= MAX_READ_PAUSE {
             self.count = 0;
@@ -64,7 +64,8 @@ impl Yields {
             return None;
         }
 
-        // An index build is not worth repeating the rows of a table that cannot be resumed.
+        // Yield to index builds only if every table can be resumed, because a build is not worth reading a table's rows
+        // again.
         let index_window = if tables.iter().all(|table| table.key.is_some()) {
             Guard::INDEX_WINDOW
         } else {

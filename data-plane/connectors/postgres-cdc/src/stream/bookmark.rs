@@ -1,5 +1,6 @@
 //! Remembers how far a feed has been read, so that another connection can continue at exactly that message. The server
-//! can only start at a transaction, so the part of it that was already delivered is skipped.
+//! can only start at the beginning of a transaction, so the messages of that transaction that were already delivered
+//! are skipped.
 
 use towpath_postgres_wire::{Error, Lsn, Message, Received};
 
@@ -15,7 +16,7 @@ pub(super) struct Bookmark {
     pub(super) restarts: u32,
     /// The last change of the open transaction on the current connection.
     current: ChangePosition,
-    /// The last change that was delivered, until the current connection has reached it.
+    /// The last change that was delivered. Cleared once the current connection has reached it.
     skip_through: Option<ChangePosition>,
 }
 
@@ -158,7 +159,7 @@ mod tests {
                     delivered.extend(sent.filter(|one| bookmark.admit(one).unwrap()).filter(is_data));
                 }
 
-                // The announcement of the next change may be repeated.
+                // Ignore a repeated table announcement before the next change, which is allowed.
                 delivered.dedup_by(|a, b| {
                     a == b
                         && matches!(

@@ -116,7 +116,8 @@ impl Completion {
             None => new.cells().collect(),
         };
 
-        // An update has an old row if it changes the key, and a sink has no value to keep under the new key.
+        // Find the omitted values that a sink cannot keep. That includes an update with an old row, which changes the
+        // key, because a sink has no value to keep under the new key.
         let is_lost = |&index: &usize| {
             cells[index] == Cell::Unchanged
                 && captured.layout.used_columns()[index]
@@ -138,7 +139,7 @@ impl Completion {
         )
         .await?;
 
-        // If the row is gone, a later change deletes it.
+        // A missing row counts as complete, because a later change deletes it.
         let mut is_complete = !matches!(selected, Selected::Failed(_));
         self.lock_timeout = if is_complete { LOCK_TIMEOUT } else { NO_WAIT };
 
@@ -147,7 +148,7 @@ impl Completion {
         }
         if let Selected::Row(row) = &selected {
             for (&index, cell) in missing.iter().zip(row.cells()) {
-                // The column may have another type by now.
+                // Use the value only if it converts, because the column may have another type by now.
                 if self.can_convert(index, cell, row) {
                     cells[index] = cell;
                 } else {
@@ -166,8 +167,8 @@ impl Completion {
             .is_ok()
     }
 
-    /// Gives `captured` optional fields for the row's nulls, which would otherwise become zero values. Returns false if
-    /// one is in the key.
+    /// Makes the fields of `captured` optional where the row has nulls, which would otherwise become zero values.
+    /// Returns false if a key column is null.
     #[inline]
     pub(super) fn allow_nulls(
         &mut self,

@@ -22,7 +22,7 @@ pub(super) struct Decoder {
     messages: Messages,
     message_prefixes: Selection,
     pub(super) is_in_transaction: bool,
-    /// What this stream repeats. The position does not move until that has been skipped.
+    /// The events that this stream repeats after a restart. The position does not move until they have been skipped.
     repeated: Option<Repeated>,
     /// The end of the log when the stream started. The repeated transaction commits before it.
     initial_wal_end: Lsn,
@@ -61,7 +61,8 @@ impl Decoder {
 
     /// Notes that the server has sent everything that commits before `wal_end`.
     pub(super) fn keepalive(&mut self, wal_end: Lsn, records: &mut Records) {
-        // While a transaction may still be repeated, the position must keep naming it.
+        // Do not advance while a transaction may still be repeated, because the position must keep naming that
+        // transaction.
         if !self.is_in_transaction && (self.repeated.is_none() || wal_end >= self.initial_wal_end) {
             self.repeated = None;
             records.position.advance_while_idle(wal_end);
@@ -115,7 +116,8 @@ impl Decoder {
         false
     }
 
-    /// With `auto.backfill`, a change whose key is in doubt makes its table reload instead of failing the task.
+    /// Checks whether a change's key can be trusted. With `auto.backfill`, a doubtful key reloads the table instead of
+    /// failing the task.
     fn inspect_key(&mut self, message: &Message, records: &mut Records) -> Option<Doubt> {
         let doubt = self.relations.inspect_key(message, &mut self.new_keys)?;
         if let Message::Insert { relation, .. }
@@ -282,7 +284,8 @@ impl Decoder {
 
         let is_dropped = self.drop_or_observe(kind, relation, records);
         let Some(table) = self.relations.get(relation)?.filter(|_| !is_dropped) else {
-            // With `auto.backfill`, such a partition is withheld.
+            // Skip this check with `auto.backfill`, which withholds a captured partition of an uncaptured table
+            // instead.
             if kind != Kind::Truncate && records.baseline.is_none() {
                 self.check_uncaptured(relation)?;
             }

@@ -11,7 +11,8 @@ use crate::publication::discarded_columns;
 pub(super) struct Discarded(Vec<usize>);
 
 impl Discarded {
-    /// Removes the columns from `relation`. Those in the record key stay, because different rows would share a key.
+    /// Removes the discarded columns from `relation`. Columns in the record key stay, because without them different
+    /// rows would share a key.
     pub(super) async fn take_from(
         relation: &mut Relation,
         xid: Option<i64>,

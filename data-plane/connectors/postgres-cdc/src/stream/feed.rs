@@ -25,7 +25,8 @@ use crate::standby_names::StandbyMatch;
 const READ_PAUSE: Duration = Duration::from_millis(4);
 /// The longest wait for input. It is short enough that a waiting task still counts as reading.
 const MAX_WAIT: Duration = Duration::from_secs(5);
-/// Under a wildcard, a connection streams for this many times `status.update.interval.ms`: a minute by default.
+/// With a wildcard in `synchronous_standby_names`, how long a connection streams, in multiples of
+/// `status.update.interval.ms`. That is a minute by default.
 const ADVANCE_INTERVALS: u32 = 6;
 /// How long a task that is stopping waits for the slot to advance, unless `replication.timeout.ms` is raised.
 const LAST_ADVANCE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,7 +35,8 @@ pub(crate) struct Feed {
     monitor: Arc<Monitor>,
     /// `None` while the feed reconnects.
     link: Option<Link>,
-    /// A Tokio task, because polls can cease at any time, and must not leave a half-opened stream behind.
+    /// The reconnection in progress. It runs in a Tokio task, because polls can cease at any time, and must not leave a
+    /// half-opened stream behind.
     reconnection: JoinSet<Result<Link>>,
     server_start: String,
     bookmark: Bookmark,

@@ -99,7 +99,8 @@ impl KeyGuard {
         }))
     }
 
-    /// Must see every change of a transaction, including those that a restarted stream repeats.
+    /// Returns why a change's key cannot be trusted, if it cannot. Must be called for every change of a transaction,
+    /// including those that a restarted stream repeats.
     #[inline]
     pub(super) fn inspect(&self, message: &Message, new_keys: &mut NewKeys) -> Option<Doubt> {
         let (old, new) = match message {
@@ -130,8 +131,8 @@ impl KeyGuard {
         Some(Reason::Unchanged(column.name.clone()))
     }
 
-    /// Checks the row's cells, because a partition's replica identity can differ from that of the table under whose name
-    /// it is published.
+    /// Checks that the old row has its key. This inspects the row's cells, because a partition's replica identity can
+    /// differ from that of the table under whose name it is published.
     fn check_old_row(&self, old: &Tuple, is_update: bool) -> Option<Reason> {
         let is_missing = |column: &&KeyColumn| {
             (column.is_required || !column.is_identity) && old.cells().nth(column.index) == Some(Cell::Null)
@@ -148,8 +149,9 @@ impl KeyGuard {
         })
     }
 
-    /// Notes the key that a change gives to a row, and returns whether it takes away one that was given earlier. The log
-    /// does not tell whether that is the same row again, or the row that had the key before.
+    /// Records the key that a change gives to a row, and returns whether the change removes a key that this transaction
+    /// gave earlier. The log does not say whether it removes that key from the same row, or from the row that had the
+    /// key before.
     fn track(&self, old: Option<&Tuple>, new: Option<&Tuple>, new_keys: &mut NewKeys) -> bool {
         let old_key = old.map(|old| self.hash(old.cells()));
         let new_key = new.map(|new| match old {

@@ -29,7 +29,8 @@ impl Link {
     /// Returns the last position that was reported as flushed.
     pub(super) async fn close(self) -> Lsn {
         let reported = self.status.close().await;
-        // Closing a socket that has unread data resets the connection, which can discard the last report.
+        // Wait for the server to close first, because closing a socket that has unread data resets the connection,
+        // which can discard the last report.
         self.reader.wait_closed().await;
         reported
     }
@@ -38,7 +39,7 @@ impl Link {
 /// A replication connection that does not stream yet.
 pub(super) struct Login {
     pub(super) connection: Connection,
-    /// The time at which the server started. While that is the same, so is its log.
+    /// The time at which the server started. While this time is unchanged, the server has the same log.
     pub(super) server_start: String,
     pub(super) standby_match: StandbyMatch,
     application_name: String,
@@ -66,8 +67,8 @@ impl Login {
         })
     }
 
-    /// Waits until the slot is free. Fails unless the same server still has all changes from `resume` on; the task then
-    /// reconnects with its full checks, which know what to do.
+    /// Logs in again and waits until the slot is free. Fails unless the same server still has all changes from `resume`
+    /// on. After such a failure the task reconnects with its full checks, which handle the cause.
     pub(super) async fn reopen(settings: &Settings, server_start: &str, resume: Lsn) -> Result<Self> {
         let mut login = Self::open(settings).await?;
         let slot = &settings.slot.name;
@@ -93,8 +94,8 @@ impl Login {
 
     /// Advances the slot. A failure only retains WAL, which the task reports separately.
     ///
-    /// A cancelled advance loses its progress, so there is no timeout while the server is seen to work. After that, the
-    /// next query waits for the result, and its timeout detects a broken connection.
+    /// A cancelled advance loses its progress, so there is no timeout while the server is seen to be working on it.
+    /// Once it is not, the next query waits for the result, and that query's timeout detects a broken connection.
     pub(super) async fn advance_slot(&mut self, monitor: &Monitor, durable: Lsn) {
         let slot = &monitor.settings.slot.name;
         let sql = format!(
@@ -169,9 +170,9 @@ async fn wait_while_active(monitor: &Monitor, pid: u32) {
 
 /// Lowers the session's `wal_sender_timeout` if it is disabled or too long, and returns its value.
 ///
-/// While the server skips a large transaction that is not published, it answers only after half of that time. The task
-/// would take a longer silence for a broken connection, and never get past the transaction. The timeout also releases the
-/// slot from a connection that is really broken.
+/// While the server skips a large transaction that is not published, it answers only after half of this timeout. The
+/// task would mistake a longer wait for a broken connection, and never get past the transaction. The timeout also
+/// releases the slot from a connection that is really broken.
 async fn limit_server_timeout(connection: &mut Connection, client_timeout: Duration) -> Result<Duration> {
     let limit = server_timeout_limit(client_timeout).as_millis();
     let setting = "FROM pg_catalog.pg_settings WHERE name = 'wal_sender_timeout'";

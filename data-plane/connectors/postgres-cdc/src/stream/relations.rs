@@ -23,7 +23,7 @@ pub(super) struct Relations {
     excluded: HashSet<u32>,
     /// With `auto.backfill`, the names of the captured tables that could not be described.
     undescribed: HashMap<u32, String>,
-    /// Whether any table has had discarded columns. Most streams then need no lookup per change.
+    /// Whether any table has had discarded columns. This spares most streams a lookup per change.
     has_discarded: bool,
 }
 
@@ -217,7 +217,8 @@ impl Relations {
         let (Message::Insert { new, .. } | Message::Update { new, .. }) = message else {
             return Ok(Reaction::Nothing);
         };
-        // The table has been described again for this row, so a label that is still unknown has been renamed.
+        // Backfill if an enum label is still unknown. The table has been described again for this row, so the label
+        // must have been renamed.
         Ok(
             if !completion.allow_nulls(new, captured, &database.settings, records.source.schema())? {
                 Reaction::Reload

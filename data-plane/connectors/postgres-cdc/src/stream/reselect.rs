@@ -111,8 +111,9 @@ pub(super) enum Selected {
     Failed(String),
 }
 
-/// Reads columns of the row with this key. It is read only when the change's transaction `xid` is visible: the server
-/// logs a commit first, and until then a query gets the old row. A lock that outlasts `lock_timeout` is a failure.
+/// Reads columns of the row with this key. Waits until the change's transaction `xid` is visible, because the server
+/// logs a commit before making it visible, and a query in between gets the old row. A lock that outlasts `lock_timeout`
+/// is a failure.
 pub(super) async fn select(
     table: &Table,
     columns: &[usize],

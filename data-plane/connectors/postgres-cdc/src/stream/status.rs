@@ -1,9 +1,10 @@
 //! Reports positions to the server, and releases the connection if the task stops reading or the server shuts down. This
 //! runs in its own Tokio task, because a paused or blocked task is not polled.
 //!
-//! The server can choose any client as a synchronous standby whose last report has a flush position. Unless
-//! `synchronous_standby_names` names the connector, a position is therefore reported only directly after a check that the
-//! setting has no wildcard, and is then withdrawn, so that a later wildcard finds none.
+//! The server can choose any client whose last report has a flush position as a synchronous standby. So unless
+//! `synchronous_standby_names` names the connector, a flush position is reported only directly after a check that the
+//! setting has no wildcard. The position is then withdrawn, so that a wildcard added later does not select the
+//! connector.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -19,7 +20,8 @@ use tracing::{Instrument, info};
 use crate::monitor::Monitor;
 use crate::standby_names::{STANDBY_NAMES, StandbyMatch};
 
-/// The shortest interval between reports. A server that is shutting down asks again after every reply.
+/// The shortest interval between reports. It is needed because a server that is shutting down asks again after every
+/// reply.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest pause between checks of the server, and the time that a task gets to read the rest of the log at a shutdown.
@@ -91,8 +93,9 @@ impl Status {
         Self { shared, sender }
     }
 
-    /// Postpones the release. Each restart of the open transaction doubles the time, so that a slow reader does not make
-    /// the server send a large transaction again and again.
+    /// Notes that the task has read, which postpones the release of the connection. Each restart of the open
+    /// transaction doubles the delay, so that a slow reader does not make the server send a large transaction again and
+    /// again.
     #[inline]
     pub(super) fn note_read(&self, restarts: u32) {
         let seconds = IDLE_SECONDS << restarts.min(MAX_IDLE_DOUBLINGS);
@@ -115,7 +118,8 @@ impl Status {
         });
     }
 
-    /// Lets the server discard the transactions that commit before `lsn`, except under a wildcard.
+    /// Lets the server discard the transactions that commit before `lsn`, unless `synchronous_standby_names` has a
+    /// wildcard.
     pub(super) fn confirm(&self, lsn: Lsn) {
         self.shared.durable.send_replace(lsn);
     }
@@ -154,8 +158,8 @@ impl Shared {
         }
     }
 
-    /// Reads the setting, and passes the durable position on. After an error, the last known setting applies, because the
-    /// slot has to advance even if the role cannot open another connection.
+    /// Reads `synchronous_standby_names`, and passes the durable position on. After an error, the last known setting
+    /// applies, because the slot has to advance even if the role cannot open another connection.
     async fn check(&self) -> Result<(), Error> {
         let durable = *self.durable.borrow();
         let outcome = self.monitor.query(&format!("SELECT {STANDBY_NAMES}")).await;
@@ -177,7 +181,7 @@ impl Reporter {
         tokio::select! {
             biased;
             () = shared.closing.notified() => {}
-            // The reader notices a broken connection too, and reports it.
+            // Just return, because the reader also notices a broken connection, and reports it.
             () = self.until_broken(&shared, interval) => return self.reported,
             () = shared.until_idle() => info!("releasing the replication connection until the task reads again"),
             () = shared.until_shutdown() => info!("releasing the replication connection, because the server is shutting down"),
@@ -206,7 +210,8 @@ impl Reporter {
         }
     }
 
-    /// Every periodic report asks for a reply, so that a silent connection is a broken one.
+    /// Sends a status report. Every periodic report asks for a reply, so that a lack of input shows a broken
+    /// connection.
     async fn send(&mut self, report: Report, is_periodic: bool) -> Result<(), Error> {
         let flushed = match report.standby_match {
             StandbyMatch::Named => flushed_position(report.confirmed, self.reported, !is_periodic),
@@ -231,8 +236,9 @@ impl Reporter {
     }
 }
 
-/// A server that is shutting down asks for replies until the flushed position reaches the end of its log, which would take
-/// until the next offset commit. If a reply has no such position, the server uses the received one and keeps the slot as it is.
+/// Returns the flush position to report, or 0 for a reply that has no new one. A server that is shutting down asks for
+/// replies until the flush position reaches the end of its log, which would take until the next offset commit. If a
+/// reply has no flush position, the server uses the received position instead and leaves the slot unchanged.
 fn flushed_position(confirmed: Lsn, reported: Lsn, is_reply: bool) -> Lsn {
     if is_reply && confirmed == reported {
         Lsn(0)

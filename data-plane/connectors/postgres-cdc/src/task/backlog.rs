@@ -1,6 +1,6 @@
-//! Measures the slot's lag and retained WAL, in a Tokio task with the [`Monitor`] connection. The stream cannot tell: its
-//! keepalives carry the position that the server has decoded, not the end of the log, and a task that is paused or
-//! reading a snapshot receives none. The same task repeats validation's checks.
+//! Measures the slot's lag and retained WAL, in a Tokio task with the [`Monitor`] connection. The stream cannot provide
+//! these figures: its keepalives carry the position that the server has decoded, not the end of the log, and a task
+//! that is paused or reading a snapshot receives none. The same Tokio task also repeats the validation checks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +24,10 @@ use crate::validation::RunningChecks;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// A task that has not read for this long is paused or blocked, so its slot cannot advance.
 const MAX_READ_PAUSE: Duration = Duration::from_secs(10);
-/// A shorter transaction is part of the normal load, however much it writes.
+/// The age at which a transaction counts as long. A shorter one is part of the normal load, however much it writes.
 const LONG_TRANSACTION: Duration = Duration::from_secs(60);
-/// How long the lag may stay above the threshold without a new low. It falls only at an offset commit, so this is
-/// several times the default `offset.flush.interval.ms`.
+/// How long the lag may stay above the threshold without reaching a new minimum. The lag falls only at an offset
+/// commit, so this is several times the default `offset.flush.interval.ms`.
 const MAX_TIME_BEHIND: Duration = Duration::from_secs(300);
 
 /// For a slot `s`, the missing or inactive standby slots for which the server holds back its changes.
@@ -36,7 +36,7 @@ const ABSENT_STANDBYS: &str = "SELECT pg_catalog.string_agg(name, ', ') FROM pg_
     WHERE name <> '' AND pg_catalog.to_jsonb(s) ->> 'failover' = 'true' AND NOT pg_catalog.pg_is_in_recovery() \
     AND NOT EXISTS (SELECT FROM pg_catalog.pg_replication_slots p WHERE p.slot_name::text = name AND p.active)";
 
-/// Measures until it is dropped.
+/// The background measurement of the slot, which runs until this value is dropped.
 pub(crate) struct Backlog {
     settings: Arc<Settings>,
     retention: watch::Sender<Retention>,
@@ -57,8 +57,8 @@ struct Sample {
     oldest_xid: Option<u64>,
 }
 
-/// What the measurements show. The amount alone is no evidence: a slot that keeps up on a busy server exceeds the
-/// threshold before every offset commit.
+/// The conclusions from the measurements. The amount of retained WAL alone is no evidence of a problem: on a busy
+/// server, even a slot that keeps up exceeds the threshold before every offset commit.
 #[derive(Clone, Copy, Debug, Default)]
 struct Retention {
     /// The slot has used more than half of `max_slot_wal_keep_size`.
@@ -139,7 +139,8 @@ impl Backlog {
         }
     }
 
-    /// After a snapshot or a pause, the task gets the full time to catch up from the lag that it has by then.
+    /// Notes that the task has read. After a snapshot or a pause, this restarts the time that the task has to catch up,
+    /// from its current lag.
     pub(crate) fn note_read(&mut self, is_in_snapshot: bool) {
         let now = Instant::now();
         if is_in_snapshot || now - self.read_at >= MAX_READ_PAUSE {
@@ -163,7 +164,8 @@ impl Backlog {
         ))
     }
 
-    /// A slot cannot advance during a snapshot, so that is reported only if the server may invalidate the slot.
+    /// Returns a finding about the WAL that the slot retains. A slot cannot advance during a snapshot, so retention is
+    /// then reported only if the server may invalidate the slot.
     pub(crate) fn finding(&self, is_in_snapshot: bool) -> Option<Finding> {
         let slot = &self.settings.slot;
         let retention = *self.retention.borrow();
@@ -269,7 +271,8 @@ mod tests {
 
     const THRESHOLD: u64 = 100;
 
-    /// The seconds with a finding in ten minutes of a reading task, on a server that writes 10 bytes a second.
+    /// Simulates ten minutes of a reading task on a server that writes 10 bytes a second, and returns the seconds that
+    /// have a finding.
     fn reported(lag_at: fn(u64) -> u64, xid_at: fn(u64) -> Option<u64>) -> Vec<u64> {
         let start = Instant::now();
         let mut retention = Retention::default();

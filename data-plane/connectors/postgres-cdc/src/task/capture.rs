@@ -38,7 +38,7 @@ pub(super) struct Capture {
     has_position: bool,
     /// The progress of the snapshot, unless that is complete or not wanted.
     snapshot: Option<Progress>,
-    /// Whether the snapshot counts as the first, so that it leaves the rows that copies already have.
+    /// Whether the snapshot counts as the first one, which does not truncate the rows that copies already have.
     is_first_capture: bool,
     /// The position of the newest offset that is durably stored.
     durable: Option<Lsn>,
@@ -93,7 +93,7 @@ impl Capture {
 
         let mut discarded_baseline = None;
         if settings.common.auto_backfill.is_none() {
-            // An invalid baseline must not fail a task that does not use it.
+            // Ignore a parse error, because an invalid baseline must not fail a task that does not use it.
             discarded_baseline = stored.and_then(|stored| Baseline::from_offset(stored).ok()?);
             let skipped = &settings.common.skipped_operations;
             records.common.requests.disable_auto_backfill(skipped);
@@ -242,7 +242,7 @@ impl Capture {
         }
 
         self.phase = if Instant::now() < self.delayed_until {
-            // An exported snapshot would hold back vacuum for the whole delay.
+            // Disconnect during the delay, because an exported snapshot would hold back vacuum for all of it.
             Phase::Disconnected
         } else if let Some(progress) = &self.snapshot {
             if !self.records.position.has_streamed() {
@@ -253,8 +253,8 @@ impl Capture {
             self.records.position.time = towpath_clock::now_ms().saturating_mul(1000);
             let exported = created.as_ref().map(|created| created.snapshot.as_str());
             let mut snapshot = Snapshot::start(database, exported, progress, &mut self.records).await?;
-            // Every offset with progress follows the truncate events, so a crash can neither skip them nor repeat them
-            // without the rows.
+            // Truncate only if the snapshot has no progress yet. Every offset with progress follows the truncate
+            // events, so a crash can neither skip them nor repeat them without the rows.
             if self.settings.truncates_copies && !self.is_first_capture && *progress == Progress::default() {
                 snapshot.needs_truncations = true;
                 self.records.common.requests.mark_snapshot_repeated();
@@ -284,7 +284,8 @@ impl Capture {
         };
         let mut unread = FilterHistory::reportable(added, &self.settings.common);
         if self.has_position && self.snapshot.is_none() && !unread.is_empty() {
-            // An error must not discard the tables, because the next attempt finds them published.
+            // Keep all tables if the connection fails. The next attempt would find them already published, and not
+            // detect them again.
             if let Ok(other) = Database::open(&self.settings).await {
                 unread = without_empty_tables(other, unread).await;
             }
@@ -408,7 +409,7 @@ impl Capture {
         }
     }
 
-    /// Returns the gap's error, unless the offset has to remember the gap first.
+    /// Returns the gap's error. If the offset has to record the gap first, records it and delays the failure instead.
     fn fail_at(&mut self, gap: &Gap) -> Result<()> {
         let error = gap.error(&self.records.position, &self.settings, &self.connector);
         let (Gap::Rewound(reason) | Gap::Consumed(reason)) = gap else {
@@ -543,7 +544,7 @@ impl Capture {
             return;
         }
         let lsn = stored.confirmable();
-        // An offset from before the task started over can lie beyond the new position.
+        // Ignore an offset beyond the current position. It can be from before the task started over.
         if lsn > self.records.position.resume {
             return;
         }

@@ -21,8 +21,8 @@ pub(super) fn grantable_role(owner: &str) -> String {
     )
 }
 
-/// How `role` can act as the `owners`, or else what an administrator can run in its place. Transferring the ownership
-/// would lock the previous owner out.
+/// Returns advice on how `role` can act as the `owners`, or else what an administrator can run in its place. It does
+/// not advise transferring the ownership, which would lock the previous owner out.
 pub(super) fn without_ownership(owners: Option<BTreeSet<String>>, role: &str, statements: &str) -> String {
     let manual =
         format!("as a superuser or the owner, run `{statements}`, and publish later tables yourself");
@@ -43,7 +43,8 @@ pub(super) fn publication_list(tables: &[&Table]) -> String {
     }))
 }
 
-/// As many tables as a message names. Their statement must be harmless without the others.
+/// Returns the first tables, as many as a message lists. A statement for these tables must be harmless without the
+/// remaining ones.
 pub(super) fn first_listed<'a, 'b>(tables: &'a [&'b Table]) -> &'a [&'b Table] {
     tables.get(..MAX_LISTED).unwrap_or(tables)
 }

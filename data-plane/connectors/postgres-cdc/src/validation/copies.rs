@@ -21,7 +21,8 @@ pub(super) async fn check(
     findings: &mut Findings,
 ) -> Result<()> {
     let survey = CatalogSnapshot::read(connection, settings).await?;
-    // A migration can queue a read of every table. Each name is stored with escaped quotes and a comma.
+    // Include the size of a full read queue, because a migration can queue a read of every table. Each name is stored
+    // with escaped quotes and a comma.
     let queue: usize = survey.tables.iter().map(|table| table.name.len() + 5).sum();
     if let Some(finding) = size_finding(Baseline::from_survey(&survey).stored_bytes() + queue) {
         findings.error(TABLES, format!("{}; {}", finding.message, finding.fix));
@@ -29,7 +30,7 @@ pub(super) async fn check(
     }
 
     let flaws = survey.tables.iter().filter_map(|table| {
-        // The task may still set another identity.
+        // Ignore an identity flaw if a replica identity is configured, because the task may still set that one.
         let is_final = settings.replica_identity(&table.listed.id).is_none();
         let key_flaw = table
             .key_flaw()

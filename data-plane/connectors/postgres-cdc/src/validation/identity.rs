@@ -124,7 +124,8 @@ impl<'a> Identities<'a> {
         let unwritable = unwritable_tables(connection, self.publication.settings, &full).await?;
         let affected = unwritable.iter().filter_map(|found| {
             let table = published.iter().find(|table| table.oid == found.oid)?;
-            // Another configured identity replaces the current one before the table is published.
+            // Skip a table that is configured for an identity other than full, because that identity replaces the
+            // current one before the table is published.
             (self.configured(table).is_none() || is_full(&table)).then_some((found, *table))
         });
         for (found, table) in affected.take(MAX_LISTED) {

@@ -56,7 +56,7 @@ pub(super) async fn check(
         if !is_enabled && !is_required {
             check_conditions(tables, settings, findings);
         }
-        // Without the trigger, every table has this risk.
+        // Name these tables only if the trigger is enabled, because without it every table has this risk.
         if is_enabled && let Some(names) = captured_table_names(connection, tables, &unpublished).await? {
             let fix = format!(
                 "the trigger cannot protect tables with {kind} columns, so replace their keys in one statement"
@@ -97,7 +97,8 @@ pub(super) async fn check(
     Ok(Some(sql))
 }
 
-/// A row condition needs a full identity, which can never include a virtual column.
+/// Warns about tables with a row condition. A row condition needs a full replica identity, which can never include a
+/// virtual column.
 fn check_conditions(tables: &Tables, settings: &Settings, findings: &mut Findings) {
     let filtered = tables.matching(&|table: &Table| {
         let filter = settings

@@ -63,7 +63,8 @@ const OMITTED: [(&str, &str); 8] = [
     ),
 ];
 
-/// A flaw is only a warning, because the task copies the other tables, and its configuration must stay editable.
+/// Checks the tables of an ordered copy. A table's flaw is only a warning, because the task copies the other tables,
+/// and its configuration must stay editable.
 pub(super) async fn check(
     connection: &mut Connection,
     server: &Server,
@@ -125,7 +126,7 @@ pub(super) async fn check(
     publication.tables.check_copied_parents(findings);
 
     let schema = read_schema(connection, &definitions).await?;
-    // A refused replication login has been reported.
+    // Ignore an error, because a refused replication login has already been reported.
     let fingerprint = Box::pin(read_fingerprint(publication.settings)).await.ok();
     findings.set_preparation(SourcePreparation {
         script: SetupScript::from_template(&script.text()),
@@ -150,7 +151,8 @@ fn need(kind: FlawKind) -> Option<&'static str> {
     }
 }
 
-/// A misspelled table is an error, because the intended one would be copied whole.
+/// Checks that the row conditions name existing tables. A misspelled name is an error, because the intended table would
+/// be copied whole.
 fn check_conditions(definitions: &Definitions, settings: &Settings, findings: &mut Findings) {
     let names = definitions.tables.values().map(|table| &table.surveyed.listed.id);
     let names = Vec::from_iter(names.map(|id| (id.namespace.as_str(), id.name.as_str())));

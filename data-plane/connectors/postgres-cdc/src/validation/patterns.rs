@@ -14,7 +14,7 @@ use crate::database::{joined, parsed};
 use crate::settings::Settings;
 
 fn expressions<'a>(settings: &'a Settings, config: &'a ConfigMap) -> Expressions<'a> {
-    // A connector for logical decoding messages selects their prefixes, or excludes every table.
+    // Recognize a connector for logical decoding messages: it selects their prefixes, or excludes every table.
     let excludes_all = |key| config.get(key).is_some_and(|list| list.trim() == ".*");
     let is_for_messages = !settings.message_prefixes.included.is_empty()
         || excludes_all("table.exclude.list")
@@ -83,7 +83,7 @@ pub(super) async fn check(
 
     let expressions = expressions(settings, config);
     expressions.check_columns(&columns, findings);
-    // An ordered copy masks every type, and keys too.
+    // Skip this check for an ordered copy, which masks every type, including keys.
     if !masked.is_empty() && settings.ordered.is_none() {
         let mut listed = list_tables(connection).await?;
         listed.retain(|table| masked.contains(&table.id));

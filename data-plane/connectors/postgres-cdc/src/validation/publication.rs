@@ -139,15 +139,17 @@ impl<'a> Publication<'a> {
     /// Whether the table's changes are published now.
     pub(super) fn publishes(&self, table: &Table) -> bool {
         let mut lineage = self.tables.with_ancestors(table);
-        // `published` was read after the tables, so it lacks one that was dropped in between.
+        // Check an all-tables publication separately, because `published` was read after the tables, and lacks any
+        // table that was dropped in between.
         self.existing.as_ref().is_some_and(|existing| {
             (existing.is_for_all_tables && table.is_logged)
                 || lineage.any(|table| existing.published.contains(&table.oid))
         })
     }
 
-    /// The captured tables that were added by name. A row filter is part of the identity, because another one can admit
-    /// older rows. `SET TABLE` drops an entry before it adds the new one, so that is never a transaction's first command.
+    /// Returns the captured tables that were added to the publication by name. A row filter is part of an entry's
+    /// identity, because a different filter can admit older rows. `SET TABLE` drops an entry before it adds the new
+    /// one, so such an addition is never a transaction's first command.
     pub(super) async fn entries(&self, connection: &mut Connection) -> Result<Vec<Available>, Error> {
         let sql = format!(
             "SELECT prrelid, r.oid, to_jsonb(r) ->> 'prattrs', r.cmin::text <> '0', \
@@ -230,7 +232,8 @@ impl<'a> Publication<'a> {
         if common.auto_backfill.is_some() {
             return;
         }
-        // A publication that the user manages is the intended selection among the tables that patterns match.
+        // If the user manages the publication, require only the tables that are listed by name. The publication is then
+        // the intended selection among the tables that patterns match.
         let is_required = |table: &&Table| {
             (self.creation() == Creation::Filtered || self.tables.is_named(table, self.settings))
                 && !common.signals.is_table(&table.id)
@@ -357,7 +360,8 @@ impl<'a> Publication<'a> {
                     "only a superuser can create a publication for all tables; run {create} as one, or set `{MODE}` to \
                      `filtered`"
                 );
-                // Hosted services relax this rule in different ways.
+                // This is an error only on a self-managed server, because hosted services relax the rule in different
+                // ways.
                 findings.error_if(server.hosting == Hosting::SelfManaged, MODE, message);
             }
             Creation::Filtered if captured.is_empty() => {
@@ -378,7 +382,8 @@ impl<'a> Publication<'a> {
         }
     }
 
-    /// The task alters a `filtered` publication only if its tables differ from the captured ones.
+    /// Checks the task's update of a `filtered` publication, which happens only if its tables differ from the captured
+    /// ones.
     fn check_update(
         &self,
         existing: &Existing,
@@ -434,7 +439,8 @@ impl<'a> Publication<'a> {
         }
     }
 
-    /// `statements` are those that the task would run to publish `added`.
+    /// Checks that the role has the ownership needed to publish `added`. `statements` are the ones that the task would
+    /// run.
     fn check_ownership(&self, added: &[&Table], statements: &str, server: &Server, findings: &mut Findings) {
         let tables: Vec<_> = added.iter().copied().filter(|table| !table.is_owned).collect();
         let publication = self.existing.as_ref().filter(|existing| !existing.is_owned);

@@ -12,7 +12,8 @@ use crate::ordered::{Flaw, FlawKind};
 use crate::publication::create_statement;
 use crate::settings::Settings;
 
-/// The timeout exceeds the default `deadlock_timeout`, after which autovacuum yields its lock.
+/// The start of the script. Its lock timeout exceeds the default `deadlock_timeout`, after which autovacuum yields its
+/// lock.
 const HEADER: &str = "\
 -- Prepares the source of a copy. Run it in the source database, as a superuser or the tables' owner.
 -- If a table is busy, its line fails instead of blocking the application; repeat the command for the remaining lines.
@@ -29,7 +30,7 @@ pub(super) struct Script {
     lines: Vec<String>,
     /// Printed only if the source needs something else too.
     optional: Option<String>,
-    /// Tables can share a statement.
+    /// The statements added so far. Several tables can need the same statement.
     seen: BTreeSet<String>,
 }
 
@@ -91,7 +92,7 @@ impl Script {
         }
     }
 
-    /// Empty if the source needs nothing.
+    /// Returns the script, which is empty if the source needs nothing.
     pub(super) fn text(&self) -> String {
         if self.grants.is_empty() && self.lines.is_empty() {
             return String::new();

@@ -221,7 +221,7 @@ impl Server {
         })
     }
 
-    /// Returns the statement that lets the role replicate, if it may not.
+    /// Checks that the role may replicate. If it may not, returns the statement that would allow it.
     pub(super) async fn check_replication(
         &self,
         settings: &Settings,
@@ -268,7 +268,8 @@ impl Server {
         }
 
         if error.code() == Some(TOO_MANY_CONNECTIONS) && error.to_string().contains("max_wal_senders") {
-            // A running connector already has its WAL sender. Another one waits until a sender is free.
+            // Report nothing if the slot is active, because a running connector already has its WAL sender. Any other
+            // connector waits until a sender is free.
             if !self.slot.as_ref().is_some_and(|slot| slot.is_active) {
                 let max = self.max_senders;
                 let fix = self
@@ -317,12 +318,13 @@ impl Server {
                 };
                 findings.error(KEY, format!("the slot `{name}` {conflict}; {alternatives}"));
             }
-            // A copy can reload after the server has invalidated its slot. Other consumers would lose changes.
+            // Advise a retention limit only for a copy, which can reload after the server has invalidated its slot.
+            // Other consumers would lose changes.
             None if self.is_retention_unlimited && settings.common.auto_backfill.is_some() => {
                 let message = "a stopped copy can fill the source's disk with WAL; set the server's `max_slot_wal_keep_size`";
                 findings.validation_only(HOSTNAME, message.to_owned());
             }
-            // An ordered source replaces such a slot.
+            // Do not report an invalidated slot for an ordered source, which replaces it.
             Some(slot) if slot.is_invalidated && settings.ordered.is_none() => {
                 let message = format!(
                     "the server has invalidated the slot `{name}`, so its changes are lost; start over with \
@@ -346,7 +348,8 @@ impl Server {
 
     pub(super) fn recommend_slot(&self, settings: &Settings, findings: &mut Findings) {
         if self.slot.is_some() {
-            // This is no problem for an existing connector, but `kcctl replicate` must not adopt another pipeline's slot.
+            // Signal that the slot exists. That is no problem for an existing connector, but `kcctl replicate` must not
+            // adopt another pipeline's slot.
             findings.recommend("slot.name", vec![settings.slot.name.clone()]);
         }
         if self.version >= 170_000 && !self.is_standby {

@@ -99,7 +99,7 @@ impl Tables {
     pub(super) async fn read(connection: &mut Connection, settings: &Settings) -> Result<Self, Error> {
         let owner = grantable_role("c.relowner");
         let sql = format!("SELECT {COLUMNS}, {LACKS_IDENTITY}, {owner} FROM {TABLES}");
-        // With thousands of tables, the estimated cost would trigger just-in-time compilation.
+        // Disable just-in-time compilation, which the estimated cost would trigger with thousands of tables.
         let no_jit = if connection.server_version() >= 110_000 {
             "SET LOCAL jit = off; "
         } else {
@@ -150,7 +150,8 @@ impl Tables {
                 missing_identities(first_listed(&unlogged), self),
                 alter_each_sql(&unlogged, "SET LOGGED")
             );
-            // A pattern may match such a table only because it happens to be in the schema.
+            // Use the higher severity only for a table that is listed by name, because a pattern may match an unlogged
+            // table only because it happens to be in the schema.
             let severity = if unlogged.iter().any(|table| self.is_named(table, settings)) {
                 Severity::Degraded
             } else {
@@ -179,7 +180,8 @@ impl Tables {
         }
     }
 
-    /// An ordered copy has no `INHERITS`. [`Self::check_inheritance`] reports the children that are not copied at all.
+    /// Warns about captured tables that inherit from other captured tables, because an ordered copy has no `INHERITS`.
+    /// [`Self::check_inheritance`] reports the children that are not copied at all.
     pub(super) fn check_copied_parents(&self, findings: &mut Findings) {
         let captured = self.matching(&|table| table.is_captured);
         let inherited: BTreeSet<_> = captured.iter().flat_map(|table| &table.inherits).collect();
@@ -204,7 +206,8 @@ impl Tables {
         let snapshot = &settings.common.snapshot;
         self.check_row_security(server, findings);
 
-        // Validation cannot see offsets. Without a slot, there is no position from which the task could resume.
+        // Decide whether a snapshot is certain to run. Validation cannot see offsets, but without a slot there is no
+        // position from which the task could resume.
         let is_certain = match snapshot.mode.when {
             SnapshotWhen::Never => return Ok(()),
             SnapshotWhen::Always => true,

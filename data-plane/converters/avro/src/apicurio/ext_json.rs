@@ -86,7 +86,8 @@ impl ExtJsonConverter {
         let format = Format {
             schema_type: SchemaType::Json,
             record_name: |_| None,
-            // A payload is written with the record's own schema, whichever ID it gets.
+            // Accept any registered schema, because a payload is written with the record's own schema, whichever ID it
+            // gets.
             can_read: |_, _| Ok(()),
         };
         let translated = super::to_confluent(config, &parsed, Some(apicurio))?;

@@ -1,8 +1,8 @@
 //! Determines the wire format that a configuration selects, and rejects the formats that only the Java converters write.
 //!
 //! Apicurio 2 and 3 have the same class names but different defaults. Each converter works only with its own version of
-//! the REST API, so the URL's path tells them apart. A URL without that path can be for either. ExtJsonConverter
-//! rejects it in a new connector. AvroConverter warns, and writes Confluent's format as it always has.
+//! the REST API, so the URL's path tells them apart. A URL without an API path is ambiguous. ExtJsonConverter rejects
+//! such a URL in a new connector. AvroConverter warns, and writes Confluent's format as it always has.
 
 use towpath_connect::config::BEHAVIOR_VERSION;
 use towpath_connect::config_def::{ConfigWarning, UnsupportedKey};
@@ -44,7 +44,8 @@ const AVRO_2: [Supported; 4] = [
     (HEADERS, &["true", "false"]),
 ];
 
-/// Other values of these keys are rejected only in a new connector, because a stored one may already run with them.
+/// Schema lookup keys for Apicurio 2's Avro format, with their supported values. Other values are rejected only in a
+/// new connector, because a stored connector may already run with them.
 const AVRO_2_LOOKUP: [Supported; 2] = [(DEREFERENCE, &["true"]), (RESOLVER, &[DEFAULT_RESOLVER])];
 
 const AVRO_3: [Supported; 4] = [
@@ -158,8 +159,9 @@ impl Release {
         }
     }
 
-    /// Keys that select Confluent's format take precedence over the URL. Users set them to keep their records
-    /// unchanged, so they also select the schemas of release 3, which differ for an optional top-level struct.
+    /// Determines the release that AvroConverter imitates. Keys that select Confluent's format take precedence over the
+    /// URL. Users set these keys to keep their records unchanged, so the keys also select release 3's schemas, which
+    /// differ for an optional top-level struct.
     fn for_avro(config: &ConfigMap) -> Self {
         let format = avro_2(config);
         let is_confluent = !format.uses_headers
@@ -239,7 +241,7 @@ fn reject(def: ConfigDef, keys: &[Unsupported]) -> ConfigDef {
     })
 }
 
-/// Returns AvroConverter's format, or `None` for that of Apicurio 3, which is Confluent's.
+/// Returns AvroConverter's format, or `None` for Apicurio 3's format, which is the same as Confluent's.
 ///
 /// # Errors
 /// `Config` if a key selects an unsupported format.
@@ -263,7 +265,7 @@ fn avro_2(config: &ConfigMap) -> ApicurioFormat {
     }
 }
 
-/// Returns ExtJsonConverter's format. No key changes it, and its ID is in neither a prefix nor a header.
+/// Returns ExtJsonConverter's format. No key changes the format, and the schema ID is in neither a prefix nor a header.
 ///
 /// # Errors
 /// `Config` if a key selects another artifact.
@@ -311,7 +313,7 @@ fn unsupported_avro(config: &ConfigMap) -> Vec<ConfigWarning> {
     found
 }
 
-/// `scope` ends the message.
+/// Returns a blocking warning for each of `keys` that has an unsupported value. `scope` is appended to the message.
 fn unsupported_warnings(config: &ConfigMap, keys: &[Supported], scope: &str) -> Vec<ConfigWarning> {
     let check = |&(key, supported): &Supported| {
         let value = value(config, key)?;
@@ -325,7 +327,7 @@ fn unsupported_warnings(config: &ConfigMap, keys: &[Supported], scope: &str) -> 
     keys.iter().filter_map(check).collect()
 }
 
-/// Returns the rejections that do not stop a stored connector.
+/// Returns the warnings that reject a new connector, but do not stop a stored one.
 fn rejected_in_new_connector(config: &ConfigMap) -> Vec<ConfigWarning> {
     if Release::for_avro(config) != Release::Two {
         return Vec::new();
@@ -339,7 +341,8 @@ fn rejected_in_new_connector(config: &ConfigMap) -> Vec<ConfigWarning> {
 
 /// Warns if the URL selects a format that the topic's other clients may not expect.
 fn doubtful_format(config: &ConfigMap) -> Vec<ConfigWarning> {
-    // Release 688b69c rejected these values, so a connector that has one never ran on it.
+    // Skip the warning about a changed format if one of these values is set. Release 688b69c rejected them, so the
+    // connector never ran on that release.
     let names_format =
         is(config, HEADERS, "true") || is(config, USE_ID, "globalId") || value(config, ID_HANDLER).is_some();
     let message = match Release::for_avro(config) {

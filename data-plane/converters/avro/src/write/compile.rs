@@ -120,8 +120,8 @@ impl Compiler<'_> {
     fn single(&self, connect: &SchemaRef, node: &Node) -> Result<Step> {
         let fits = match self.likeness(connect, node) {
             Likeness::None => false,
-            // Accept this even for `Fit::Own`: a derived schema uses `bytes` for a fixed decimal whose Avro name is
-            // already taken by a decimal with a different size or scale.
+            // Accept a wider type for bytes even with `Fit::Own`: a derived schema uses `bytes` for a fixed decimal
+            // whose Avro name is already taken by a decimal with a different size or scale.
             Likeness::Wider if connect.kind() == Type::Bytes => true,
             Likeness::Convertible | Likeness::Wider => self.fit == Fit::Other,
             Likeness::Same => true,

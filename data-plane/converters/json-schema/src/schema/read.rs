@@ -16,7 +16,7 @@ use crate::variant;
 
 /// The maximum schema nesting depth, including references. It also bounds the recursion when values are read.
 const MAX_DEPTH: usize = 100;
-/// The maximum number of subschemas. With references, a short schema can expand to any size.
+/// The maximum number of subschemas. The limit is needed because references let a short schema expand to any size.
 const MAX_SCHEMAS: usize = 100_000;
 /// The maximum number of zeros appended to a decimal default. It is the largest scale that PostgreSQL allows.
 const MAX_PADDING: i32 = 1000;
@@ -331,7 +331,8 @@ fn finish(mut builder: SchemaBuilder, loaded: &Loaded<'_>, used: Use) -> Result<
     builder.build()
 }
 
-/// Pads a decimal default with zeros to the scale of its schema, because it is registered without trailing zeros.
+/// Pads a decimal default with zeros to the scale of its schema, because defaults are registered without trailing
+/// zeros.
 fn with_scale(value: Value, schema: &Schema) -> Value {
     let (Value::Decimal(number), Ok(scale)) = (&value, logical::decimal_scale(schema)) else {
         return value;

@@ -75,7 +75,8 @@ fn decisive<'p, 'd>(parts: &'p [Loaded<'d>]) -> Option<&'p Loaded<'d>> {
     if values.is_some() {
         return string.and(values).or(number);
     }
-    // Prefer the number, because its `format` keyword alone often implies the string subschema.
+    // Prefer a number subschema to a string subschema, because the string subschema is often only implied by the
+    // number's `format` keyword.
     if string.is_some() {
         return number.or(string);
     }

@@ -91,7 +91,7 @@ impl<'v> Names<'v> {
 struct Decoder<'o, 'v> {
     out: &'o mut Text,
     names: Names<'v>,
-    /// The number of values written so far. `most` caps it, because offsets in corrupt data can overlap.
+    /// The number of values written so far. It is capped at `most`, because offsets in corrupt data can overlap.
     written: usize,
     most: usize,
 }

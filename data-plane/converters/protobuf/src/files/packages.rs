@@ -1,6 +1,6 @@
-//! Parses `.proto` files whose package has a hyphen or a leading digit, such as `shop-db.public.orders`. Confluent's
-//! converter registers them, but protox rejects them, so these names are escaped for the parser and restored
-//! afterwards.
+//! Parses `.proto` files whose package name has a hyphen or a leading digit, such as `shop-db.public.orders`.
+//! Confluent's converter registers such files, but the protox parser rejects them. The names are therefore escaped
+//! before parsing and restored afterwards.
 
 use prost_types::{DescriptorProto, FileDescriptorProto};
 use protox::file::File;

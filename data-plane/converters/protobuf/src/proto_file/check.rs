@@ -57,7 +57,8 @@ fn message(def: &MessageDef, full_name: &str) -> Result<()> {
             let name = format!("{full_name}.{}", nested.name);
             return Err(invalid(&name, "Enums must contain at least one value."));
         }
-        // Unlike protoc, Google's Java library lets two enums of a message share a symbol.
+        // Validate the symbols' names but do not require them to be unique across enums. Unlike protoc, Google's Java
+        // library lets two enums of a message share a symbol.
         for (name, _) in &nested.values {
             identifier(&format!("{full_name}.{name}"), name)?;
         }

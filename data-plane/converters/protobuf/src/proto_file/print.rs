@@ -110,7 +110,8 @@ fn params(f: &mut Formatter<'_>, params: &[(&str, String)], depth: usize) -> fmt
         f.write_str("{\n")?;
         let value = value.escape_default();
         let pair = [("key", format!("\"{key}\"")), ("value", format!("\"{value}\""))];
-        // Write `value` before `key` for these two parameters, as the Java converter does. The registry compares texts.
+        // Write `value` before `key` for these two parameters, as the Java converter does. The order matters, because
+        // the registry compares schemas as text.
         let value_first = matches!(*key, "precision" | "scale");
         let [one, other] = if value_first { [1, 0] } else { [0, 1] };
 

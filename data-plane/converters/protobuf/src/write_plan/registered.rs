@@ -182,7 +182,8 @@ impl ValueWriter {
                 Some(Scalar::Int32 | Scalar::Int64 | Scalar::Uint32 | Scalar::Uint64) => Some(self.clone()),
                 _ => None,
             },
-            // The message may be a copy of the well-known type in another package.
+            // Compare the names without their packages, because the message may be a copy of the well-known type in
+            // another package.
             (Self::WellKnown(own), Some((name, Symbol::Message(..)))) => {
                 (unqualified(name) == unqualified(own.name())).then_some(Self::WellKnown(*own))
             }

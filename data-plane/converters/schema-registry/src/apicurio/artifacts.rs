@@ -153,7 +153,8 @@ impl Artifacts<'_> {
         Ok(latest)
     }
 
-    /// Returns the registry's text instead of `own`, because the registry ignores some differences when it compares them.
+    /// Fetches the registered version of `own`. Returns the registry's text instead of `own`, because the registry
+    /// ignores some differences when it matches schemas.
     async fn registered(
         &self,
         kind: IdKind,
@@ -174,12 +175,13 @@ impl Artifacts<'_> {
     }
 
     async fn of_message(&self, topic: &str, id: ApicurioId) -> Result<KnownSchema, RegistryError> {
-        // A new schema takes a moment to reach all nodes of a registry.
+        // Retry once if the schema is missing, because a new schema takes a moment to reach all nodes of a registry.
         let mut known = match self.by_id(id).await {
             Err(error) if error.is_missing() && self.client.wait_before_retry().await => self.by_id(id).await,
             outcome => outcome,
         }?;
-        // A version marks the schema as the topic's own, so that the task fails if the converter cannot use it.
+        // Look up the schema's version under the topic's artifact. A version marks the schema as the topic's own, so
+        // that the task fails if the converter cannot use it.
         known.version = match self.find(&self.artifact(topic), &known.schema).await {
             Ok(found) => Some(found.version.parse().unwrap_or_default()),
             Err(error) if error.is_transient() => return Err(error),
@@ -232,7 +234,7 @@ impl Artifacts<'_> {
         let content = self.client.fetch(get(path)).await?;
         let references_path = [path, &["references"]].concat();
         let references: Vec<ArtifactReference> = match self.client.ask(get(&references_path)).await {
-            // The first 2.x registries do not have this endpoint.
+            // Assume no references if the endpoint is missing, as it is in the first 2.x registries.
             Err(error) if error.is_missing() => Vec::new(),
             outcome => outcome?,
         };

@@ -93,7 +93,8 @@ impl Framing {
         Ok((ApicurioId { kind, number }, 1 + size))
     }
 
-    /// A header's name determines the kind of ID, regardless of the configuration. The content ID takes precedence.
+    /// Reads the schema ID from the headers. A header's name determines the kind of ID, regardless of the
+    /// configuration. The content ID takes precedence.
     fn read_headers(&self, headers: &[RawHeader]) -> Result<Option<ApicurioId>, &'static str> {
         let last = |wanted: &str| {
             let (_, value) = headers.iter().rfind(|(name, _)| **name == *wanted)?;

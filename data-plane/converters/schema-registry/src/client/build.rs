@@ -30,7 +30,8 @@ pub(super) fn http(connection: &Connection) -> Result<reqwest::Client> {
 /// Builds the default headers. Header values are often secrets, so errors name only the key.
 fn headers(connection: &Connection) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
-    // Without this header, Confluent's registry omits GUIDs and versions, which its old clients could not parse.
+    // Request GUIDs and versions. Confluent's registry omits them without this header, because its old clients could
+    // not parse them.
     headers.insert(
         "confluent-accept-unknown-properties",
         HeaderValue::from_static("true"),

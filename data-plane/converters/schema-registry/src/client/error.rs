@@ -15,7 +15,8 @@ const INCOMPATIBLE: &str = "the schema conflicts with an earlier version; lower 
 /// The HTTP statuses that mean the credentials were rejected, regardless of the requested resource.
 const LOGIN: [StatusCode; 2] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
 
-/// The exceptions with which Apicurio's own API reports a missing schema. Its error code is only the HTTP status.
+/// The names of the exceptions with which Apicurio's own API reports a missing schema. The names are needed because
+/// that API's error code is only the HTTP status.
 const APICURIO_MISSING: [&str; 4] = [
     "ArtifactNotFoundException",
     "ContentNotFoundException",
@@ -100,7 +101,7 @@ impl RegistryError {
             }
         };
 
-        // Confluent's client retries the same statuses.
+        // Treat these statuses as transient, as Confluent's client does.
         if matches!(status.as_u16(), 408 | 429 | 500 | 502 | 503 | 504) {
             return Self::Unavailable {
                 address: base.to_string(),
@@ -155,8 +156,8 @@ impl RegistryError {
         matches!(self, Self::Refused { status, .. } if *status == StatusCode::UNAUTHORIZED)
     }
 
-    /// Classifies the failure to find a schema to write with. It blocks the task, unless the registry rejected the schema
-    /// as incompatible, because records with earlier schemas can then still be written.
+    /// Classifies a failure to find a schema to write with. The error blocks the task, except when the registry
+    /// rejected the schema as incompatible. In that case records with earlier schemas can still be written.
     pub(crate) fn into_write_error(self) -> Self {
         match self {
             Self::Refused {
@@ -165,7 +166,7 @@ impl RegistryError {
                 is_schema_error,
             } if status == StatusCode::CONFLICT => Self::Refused {
                 status,
-                // The advice comes first, because a registry's response can quote both schemas.
+                // Put the advice first, because the registry's response can be long enough to quote both schemas.
                 detail: format!("{INCOMPATIBLE}: {detail}"),
                 is_schema_error,
             },
@@ -173,8 +174,8 @@ impl RegistryError {
         }
     }
 
-    /// Turns a `Data` error into a `Config` error, which `errors.tolerance` cannot skip. For errors that hit every
-    /// record.
+    /// Turns a `Data` error into a `Config` error, which `errors.tolerance` cannot skip. Use this for errors that
+    /// affect every record.
     pub(crate) fn into_blocking(self) -> Self {
         match self.kind() {
             ErrorKind::Data => Self::Blocking(self.to_string()),

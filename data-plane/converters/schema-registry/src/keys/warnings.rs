@@ -79,8 +79,8 @@ fn filled<'c>(config: &'c ConfigMap, key: &str) -> Option<&'c str> {
     config.get(key).map(str::trim).filter(|value| !value.is_empty())
 }
 
-/// Warns that `use.latest.*` and `use.schema.*` are ignored unless `auto.register.schemas=false`. While it registers
-/// schemas, the converter always writes with the record's own schema, as Confluent's does.
+/// Warns that `use.latest.*` and `use.schema.*` are ignored unless `auto.register.schemas=false`. With
+/// auto-registration on, the converter always writes with the record's own schema, as Confluent's converter does.
 fn ignored_while_registering(config: &ConfigMap) -> Vec<ConfigWarning> {
     let is =
         |key, expected: &str| filled(config, key).is_some_and(|value| value.eq_ignore_ascii_case(expected));

@@ -33,7 +33,7 @@ pub(crate) enum Login {
 #[derive(Clone, Debug)]
 pub(crate) struct OAuth {
     pub(crate) tokens: Arc<TokenSource>,
-    /// The inherited Kafka login, if its tokens are used instead of those of `tokens`.
+    /// The inherited Kafka login. If it is set, its tokens are used instead of `tokens`.
     pub(crate) kafka: Option<KafkaLogin>,
     /// The `extension_identityPoolId` option of `sasl.jaas.config`, if the Kafka login is inherited.
     identity_pool: Option<String>,
@@ -48,7 +48,8 @@ pub(crate) struct KafkaLogin {
 }
 
 impl KafkaLogin {
-    /// Returns `None` if the converter's own settings change the token request or its connection.
+    /// Returns the shared Kafka login, or `None` if the converter's own settings change the token request or its
+    /// connection.
     fn read(config: &ConfigMap, url: &Url, jaas: &Jaas) -> Result<Option<Self>> {
         const OVERRIDES: [&str; 5] = [
             "bearer.auth.cache.",

@@ -213,7 +213,8 @@ impl<T: Target + 'static> Jobs for RealConnection<T> {
         }
     }
 
-    /// Follows the seed instead of the server's speed. `finish` then waits for the real job.
+    /// Decides from the seed, not from the server's speed, whether the job is ready. `finish` then waits for the real
+    /// job.
     fn is_ready(&mut self) -> bool {
         self.job.poll(self.server.lock().unwrap().pace())
     }

@@ -13,7 +13,7 @@ use super::database::{Database, Row, SourceTable, cell, encode, project};
 pub struct Scans {
     /// Whether the cursor is a row's location, as in PostgreSQL. Otherwise it is the key, as in MySQL.
     pub is_physical: bool,
-    /// Whether tables count as large. A small table is scanned only if a sink asks for that.
+    /// Whether tables count as large. A small table is scanned only if a sink requests a scan.
     pub is_large: bool,
     /// On average, a scan pauses after this many parts. A part has up to two rows.
     pub parts: usize,

@@ -43,7 +43,7 @@ impl TargetTable {
     pub(super) fn index(&mut self, key: &[u32]) -> usize {
         self.is_indexed = true;
         let count = self.rows.len();
-        // The values decide which row stays, so it can be the older or the newer one.
+        // Sort by value, so that the row that stays can be either the older or the newer one.
         self.rows.sort_by_key(|row| (project(row, key), *row));
         self.rows
             .dedup_by(|one, other| !key.is_empty() && agree(one, other, key));

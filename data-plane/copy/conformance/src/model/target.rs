@@ -19,7 +19,7 @@ use super::contents::Contents;
 use super::jobs::{JobSlot, Pace};
 use super::real::RealServer;
 
-/// No delivery of records needs this many commits.
+/// The limit that detects a sink that commits forever. No delivery of records needs this many commits.
 const MAX_UNCHECKED_COMMITS: usize = 2000;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -182,7 +182,8 @@ impl Target for Connection {
         );
 
         let mut open = self.transaction.take();
-        // Another session has written during this transaction. A real server allows that only after a disconnect.
+        // Report a lost connection if another session has written during this transaction, because a real server allows
+        // that only after a disconnect.
         if open
             .as_ref()
             .is_some_and(|(base, _)| !Arc::ptr_eq(base, &server.contents))

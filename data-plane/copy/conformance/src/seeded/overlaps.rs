@@ -12,7 +12,7 @@ impl<T: Backend> History<T> {
         };
         self.pipeline.database.scans = None;
 
-        // Polls without steps prepare loads, but open no snapshots.
+        // Poll with zero steps, which prepares loads but opens no snapshots.
         for _ in 0..4 {
             self.pipeline.produce(0);
             self.pipeline.consume(ALL);

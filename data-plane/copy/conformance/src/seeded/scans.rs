@@ -18,7 +18,7 @@ const MAX_ROUNDS: u64 = 600;
 
 pub(super) fn any_scans(database: &Database, dice: &mut Dice) -> Scans {
     Scans {
-        // Only MySQL omits cascades from its log, and its cursor is the key.
+        // Use the key as the cursor if the source models MySQL, the only database that omits cascades from its log.
         is_physical: !database.logs_definitions && !dice.one_in(4),
         is_large: !dice.one_in(6),
         parts: dice.pick(&[1, 1, 2, 5]),
@@ -29,7 +29,7 @@ impl<T: Backend> History<T> {
     pub(super) fn scan_under_writes(&mut self) {
         self.create_scanned_tables();
         self.sink_count = 1;
-        // Reloads can hide wrong rows, so most histories have only the faults that a load must survive.
+        // In most histories, keep only the faults that a load must survive, because reloads can hide wrong rows.
         if !self.dice.one_in(3) {
             self.kinds
                 .retain(|kind| matches!(kind, Kind::Crashes | Kind::ChangesInPlace | Kind::Locks));
@@ -80,7 +80,7 @@ impl<T: Backend> History<T> {
         let mut database = Database::new();
         database.is_strict = self.is_real;
 
-        // Overlapping foreign keys can cause reloads for as long as the writes continue.
+        // Exclude overlapping foreign keys, which can cause reloads for as long as the writes continue.
         self.references = self
             .references
             .filter(|references| *references == References::Separate);
@@ -108,7 +108,8 @@ impl<T: Backend> History<T> {
 
     /// Commits a transaction in every round, until all tables are live.
     fn write_until_live(&mut self) {
-        // Random changes soon replace every row, which would hide a row that the scans have missed.
+        // Sometimes keep the existing rows. Random changes soon replace every row, which would hide a row that the
+        // scans have missed.
         let keeps_rows = self.references.is_none() && self.dice.one_in(3);
         for round in 0..MAX_ROUNDS {
             if round < FAULTY_ROUNDS && !self.kinds.is_empty() && self.dice.one_in(4) {
@@ -131,7 +132,8 @@ impl<T: Backend> History<T> {
                 self.pipeline.consume(self.dice.pick(&[1, ALL, ALL]));
             }
 
-            // A spool must drain faster than it fills, even with a tiny window. These polls advance no scan.
+            // Add extra polls that advance no scan, so that a spool drains faster than it fills, even with a tiny
+            // window.
             for _ in 0..round / 50 {
                 self.pipeline.produce(0);
                 self.pipeline.consume(ALL);

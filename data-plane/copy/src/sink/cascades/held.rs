@@ -1,5 +1,6 @@
-//! Holds rows in memory that the source inserted or updated between two cascades into their table, so that the cascades can
-//! still be batched. A held row is affected only by cascades that came after the row's last change.
+//! Holds rows in memory so that cascades can still be batched. These are the rows that the source inserted or updated
+//! between two cascades into their table. A held row is affected only by cascades that came after the row's last
+//! change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

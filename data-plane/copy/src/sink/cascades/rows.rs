@@ -1,4 +1,5 @@
-//! What one node of a cascade does to rows: which ones it matches, how it changes them, and what it passes on.
+//! What one node of a cascade does to rows: which rows it matches, how it changes them, and which triggers it passes to
+//! the next level.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -150,8 +151,8 @@ impl Node {
         }
     }
 
-    /// Returns every combination of [`bucket`]s in which a match can be.
-    /// Each folded column has two: its value's, and the empty bucket.
+    /// Returns every combination of [`bucket`]s that can contain a match. Each folded column has two candidates: its
+    /// value's bucket, and the empty bucket.
     fn buckets(&self, values: &[u8]) -> Vec<Vec<u8>> {
         let mut tuples = vec![Vec::new()];
         for (cell, folder) in Cells::new(values).zip(&self.folders) {

@@ -291,7 +291,8 @@ impl TableCopy {
     }
 }
 
-/// Fails if a cast has changed a key. A collision would then look like a row that was read twice.
+/// Fails if a cast has changed a key's value, because two keys that collide as a result would look like one row that
+/// was read twice.
 pub(super) fn require_exact_keys(staging: &Place, tables: &Tables) -> Result<(), TableFault> {
     let counts = tables
         .get(staging.number)

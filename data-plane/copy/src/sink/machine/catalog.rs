@@ -46,7 +46,7 @@ impl Definitions {
             names,
             is_translated: false,
         };
-        // The first report must already tell whether the rules have changed.
+        // Check the translations now, because the first report must already say whether the rules have changed.
         definitions.check_translations(ledger);
         definitions
     }
@@ -91,8 +91,8 @@ impl Definitions {
             ledger.add_folding(folding);
         }
 
-        // A replayed, older catalog still describes the changes that follow.
-        // Alterations cannot be undone, so differing tables reload.
+        // Apply a replayed, older catalog too, because it describes the changes that follow it. Alterations cannot be
+        // undone, so the tables that differ from it are reloaded.
         let stream = ledger.stream_mut();
         let is_older = catalog.position < stream.catalog_position;
         stream.catalog_position = catalog.position.max(stream.catalog_position);
@@ -174,7 +174,7 @@ impl Definitions {
         (table, translation.map(Arc::new))
     }
 
-    /// Returns the tables that were parked because their names are not free.
+    /// Drops and renames the changed tables. Returns the tables that were parked because their names are not free.
     fn drop_and_rename(&self, changed: &[u64], ledger: &mut Ledger, open: &mut OpenTransaction) -> Vec<u64> {
         let tables = ledger.tables();
         let unparked = changed
@@ -215,7 +215,8 @@ pub(super) fn prune(prune: &Prune, ledger: &mut Ledger, open: &mut OpenTransacti
         return;
     }
 
-    // The predicate cannot wait in a journal, because the columns that it names may be renamed first.
+    // Reload a held table instead. The predicate cannot wait in a journal, because the columns that it names may be
+    // renamed first.
     if let Some(number) = ledger.tables().number_of(prune.table) {
         ledger.update(number, |table| table.reload_held(holds::CHANGED_WHILE_HELD, 0));
     }
@@ -263,7 +264,8 @@ fn apply_departures(catalog: &Catalog, cohort: u64, ledger: &mut Ledger) {
 
 /// Holds the large tables whose indexes change, so that a job can build them.
 fn hold_for_new_indexes(changed: &[u64], ledger: &mut Ledger, open: &mut OpenTransaction) {
-    // Readers must not see a part of a source transaction for as long as the job takes.
+    // Do not hold tables in the middle of a source transaction. Readers would see only a part of it for as long as the
+    // job takes.
     if open.may_have_written_any() {
         return;
     }

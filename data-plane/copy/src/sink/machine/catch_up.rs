@@ -22,11 +22,12 @@ use crate::sink::target::{Action, Alteration, FaultKind, Page, Pages, Role, Tabl
 /// How much of a journal one transaction drains, in addition to twice what has arrived since the last one.
 const SLICE_BYTES: u64 = 256 << 10;
 const MAX_JOURNAL_BYTES: u64 = 64 << 30;
-/// A rejected value stays in the journal even if the source corrects it. So its table waits only about as long as a load
-/// at this rate takes, and is then reloaded.
+/// The assumed speed of a load. A table with a rejected value waits only about as long as its load would take, and is
+/// then reloaded, because the value stays in the journal even if the source corrects it.
 const LOADED_ROWS_PER_SECOND: u64 = 20_000;
 const MIN_REJECTION_WAIT: Duration = Duration::from_secs(5);
-/// Keeps one long failed step, such as an index build, from delaying the retries of other journals.
+/// The most that one journal's failed step can add to the retry delays of other journals. It limits the effect of a
+/// long step, such as an index build.
 const MAX_SHARED_COST: Duration = Duration::from_secs(2);
 
 /// The state of the held tables that is not stored: whose turn it is, and when to retry. A restart retries at once.
@@ -206,7 +207,8 @@ impl CatchUp {
 
     /// Schedules the retry of a journal's failed step, with backoff. `cost` is how long the failed attempt took.
     pub(super) fn delay(&mut self, journal: u64, cost: Duration, now: Instant) {
-        // The other journals' costs count too, or the lock waits of a few parked tables would leave no time for the stream.
+        // Include the other journals' costs. Otherwise the lock waits of a few parked tables would leave no time for
+        // the stream.
         let others = self.paces.iter().filter(|(number, _)| **number != journal);
         let total = cost + others.map(|(_, pace)| pace.cost).sum();
 
@@ -242,7 +244,8 @@ impl CatchUp {
         self.paces.get(&journal)?.retry_at
     }
 
-    /// How much a journal has grown since its last turn. What arrives during a scan by key counts towards the next drain.
+    /// Returns how much a journal has grown since its last turn. Bytes that arrive during a scan by key count towards
+    /// the next drain.
     fn take_arrived_bytes(&mut self, journal: u64, end: u64, tables: &Tables) -> u64 {
         let mut loads = tables
             .held_in(journal)
@@ -309,13 +312,15 @@ impl CatchUp {
         if table.resumable(fault.role).is_some_and(ResumableLoad::needs_scan)
             && !table.is_outdated(fault.role)
         {
-            // Each retry reads the source's current rows. Without any progress to keep, a new staging table may help.
+            // Keep the load if it has any rows, because each retry reads the source's current rows. If there is no
+            // progress to keep, a new staging table may help.
             return rows > 0;
         }
 
         table.journal(fault.role).is_none_or(|journal| {
             let pace = self.paces.entry(journal).or_default();
-            // The wait began before a restart. Repeating it would keep a scheduled sink from ever reloading the table.
+            // Reload at once if the wait began before a restart. Repeating the wait would keep a scheduled sink from
+            // ever reloading the table.
             if pace.rejected_since.is_none() && table.progress.stream_problem.as_ref() == Some(&fault.problem)
             {
                 return false;
@@ -341,7 +346,7 @@ fn is_index_job(journal: u64, ledger: &Ledger) -> bool {
         && outdated.all(|(table, role)| table.lacks_only_indexes(role))
 }
 
-/// Keeps the retry of a parked table from delaying the other tables.
+/// Disables lock waits for the retry of a parked table, so that it does not delay the other tables.
 fn avoid_lock_waits(journal: u64, tables: &Tables, open: &mut OpenTransaction) {
     if tables.held_in(journal).any(|(table, _)| table.has_failed()) {
         open.push_ahead([Action::NoWait]);

@@ -1,4 +1,4 @@
-//! Keeps the definitions in line with `copy.embed`, and loads embedded tables before the tables that embed them.
+//! Keeps the definitions consistent with `copy.embed`, and loads embedded tables before the tables that embed them.
 
 use std::sync::Arc;
 
@@ -38,7 +38,8 @@ pub(super) fn resolve(listed: &mut Vec<Table>, translator: &Translator, ledger: 
     embeddings
 }
 
-/// Stores a table's new foreign keys apart from its other changes, because they alone must not cause a reload.
+/// Stores a table's new foreign keys separately from its other changes, because a change of only foreign keys must not
+/// cause a reload.
 pub(super) fn adopt_foreign_keys(source: &Table, ledger: &mut Ledger) {
     let is_outdated = |known: &&TableCopy| {
         known
@@ -70,8 +71,8 @@ pub(super) fn must_reload_root(fault: &TableFault, tables: &Tables) -> bool {
     fault.kind == FaultKind::Diverged || (fault.kind == FaultKind::Rejected && awaits_reload)
 }
 
-/// Whether a table's load or publication should wait for a table that it embeds. Documents are then written once,
-/// and are complete when they become visible. The target updates them in any case.
+/// Whether a table's load or publication should wait for a table that it embeds. With the wait, documents are written
+/// once, and are complete when they become visible. Without it, the target still updates them later.
 pub(super) fn awaits_embedded(root: &TableCopy, tables: &Tables) -> bool {
     let is_awaited = |table: &TableCopy| {
         // Waiting could deadlock: tables can embed each other, a cohort waits for all its members, and a family waits

@@ -87,7 +87,7 @@ impl Machine {
                 kind,
                 Kind::Transaction(_) | Kind::LoadRows(_) | Kind::LoadChanges(_)
             ) {
-                // This entry can change which tables a cascade reaches.
+                // Queue the pending cascades first, because this entry can change which tables a cascade reaches.
                 open.settle_cascades(ledger);
             }
 

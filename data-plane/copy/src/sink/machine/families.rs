@@ -62,9 +62,9 @@ pub(super) fn request_load(
     Some(others)
 }
 
-/// Returns the tables that must load together with table `id`, and whether each is *exposed*: the load discards the
-/// only current copy of an ancestor that the table needs for cascades. Loaded separately, exposed tables could
-/// force each other to reload forever.
+/// Returns the tables that must load together with table `id`, and whether each is *exposed*. A table is exposed if the
+/// load discards the only current copy of an ancestor that the table needs for cascades. Loaded separately, exposed
+/// tables could force each other to reload forever.
 fn relatives(id: u64, is_exposed: bool, tables: &Tables) -> Vec<(u64, bool)> {
     let Some((table, definition)) = tables.with_id(id).zip(tables.definition(id)) else {
         return Vec::new();

@@ -1,4 +1,5 @@
-//! Recovers from one table's fault: roll back, take that table out of the stream, commit that, and read the records again.
+//! Recovers from one table's fault: roll back, take the table out of the stream, commit its new state, and read the
+//! records again.
 //! A fault concerns every part of the machine, so recovery belongs to [`Machine`] itself.
 
 use std::sync::Arc;
@@ -53,7 +54,8 @@ impl Retries {
 
     /// Counts a fault, and returns whether to repeat the failed work unchanged.
     fn try_again(&mut self, fault: &TableFault, is_in_stream: bool, tables: &Tables) -> bool {
-        // A held table retries after other commits, which would reset the count.
+        // Give a held table's own steps no immediate lock retries. They are retried after other commits, which would
+        // reset the count.
         let table = tables.get(fault.number);
         let is_held = table.is_some_and(|table| table.hold != Hold::default());
         let limit = match fault.kind {
@@ -129,7 +131,8 @@ impl Machine {
 
     /// Schedules reloads of the tables to which a cascade could not be applied.
     pub(super) fn recover_from_cascade(&mut self, faults: &[TableFault]) {
-        // Without transactions, a rollback would undo nothing, and cost each marked table a reload.
+        // Roll back only if the target has transactions. Otherwise a rollback would undo nothing, and force a reload of
+        // each marked table.
         if self.atomicity != Atomicity::None {
             self.abandon();
             self.rewind();
@@ -235,13 +238,15 @@ impl Machine {
 
         self.ledger.update(fault.number, |table| {
             if fault.kind == FaultKind::Diverged && table.resumable(fault.role).is_some() {
-                // One snapshot copes with any cascade, and tells colliding keys from rows that were read twice.
+                // Use a single snapshot for the next load. It copes with any cascade, and can tell colliding keys from
+                // rows that were read twice.
                 table.progress.set_load_mode(LoadMode::OneSnapshot);
             } else if fault.kind == FaultKind::Rejected
                 && fault.role == Role::Staging
                 && table.progress.load_mode() == LoadMode::Unspecified
             {
-                // If the row is rejected again, retries will read only from there on.
+                // Use scans for the next load, so that if the row is rejected again, retries read only from that row
+                // on.
                 table.progress.set_load_mode(LoadMode::Scans);
             }
         });

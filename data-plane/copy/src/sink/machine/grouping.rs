@@ -60,7 +60,8 @@ impl Grouping {
         (self.is_collecting(open, now) && !open.is_unfinished()).then_some(self.commit_due_at)
     }
 
-    /// Ends the commit interval early if `batch` has more than changes. The source waits for a load's progress.
+    /// Ends the commit interval early if `batch` has entries other than changes, because the source waits for a load's
+    /// progress.
     pub(super) fn expedite(&mut self, batch: &Batch, now: Instant) {
         if has_more_than_changes(batch) {
             self.commit_due_at = now;

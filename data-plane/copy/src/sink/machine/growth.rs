@@ -4,7 +4,8 @@ use foldhash::HashMap;
 
 use crate::sink::tables::Tables;
 
-/// How many times a growing table's count is stored. Each time rewrites the table's whole state.
+/// How many times a table's row count is stored while the table grows large. Each time rewrites the table's whole
+/// state.
 const GROWTH_STEPS: u64 = 50;
 
 /// Counts a table's inserts until it is large. The counts are estimates: those not yet stored are not rolled back.

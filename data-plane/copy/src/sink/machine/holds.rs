@@ -66,8 +66,8 @@ pub(super) fn bases(ledger: &Ledger) -> Vec<Basis> {
         .collect()
 }
 
-/// A held table gets its latest definition before the older changes in its journal. Reloads those tables for which
-/// a catalog has made that order unsafe.
+/// Reloads the held tables whose journaled changes no longer fit their definitions after a catalog. This is needed
+/// because a held table gets its latest definition before the older changes in its journal.
 pub(super) fn reload_redefined(bases: &[Basis], cohort: u64, ledger: &mut Ledger) {
     for old in bases {
         let is_kept = basis(old.number, ledger.tables()).is_some_and(|new| {

@@ -83,7 +83,7 @@ impl Input {
         Some((*offset, self.reader.read(value.clone())))
     }
 
-    /// Has the next [`Input::read`] return this record again.
+    /// Makes the next [`Input::read`] return this record again.
     pub(super) fn put_back(&mut self, offset: i64, read: Result<Read, DecodeError>) {
         self.waiting = Some((offset, read));
     }

@@ -183,8 +183,8 @@ impl Job {
         })
     }
 
-    /// Whether a change of a table's state leaves the job valid. While one of the two tables is indexed, the other can
-    /// keep taking rows, which changes the counts and the cursor.
+    /// Whether a change of a table's state leaves the job valid. While the staging table or the visible table is being
+    /// indexed, the other can keep taking rows, which changes the counts and the cursor.
     fn tolerates(&self, before: &TableCopy, after: &TableCopy) -> bool {
         let keeps =
             |role| before.place(role) == after.place(role) && before.journal(role) == after.journal(role);

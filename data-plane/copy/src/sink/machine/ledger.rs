@@ -40,7 +40,7 @@ pub(super) struct Ledger {
     growth: Option<Growth>,
 }
 
-/// Whether the target has pages of no journal. Older sinks, offset resets and crashes can leave such pages.
+/// Whether the target has pages that belong to no journal. Older sinks, offset resets and crashes can leave such pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StrayPages {
     None,
@@ -50,7 +50,7 @@ enum StrayPages {
 }
 
 impl Ledger {
-    /// `state` is the decoded form of `stored`.
+    /// Creates the ledger from the target's stored state. `state` is the decoded form of `stored`.
     pub(super) fn new(state: CopyState, stored: &Stored, first_token: i64) -> Self {
         let foldings = state.foldings.iter();
         let foldings = foldings.map(|folding| (folding.name.clone(), Arc::new(Folder::new(folding))));
@@ -214,7 +214,8 @@ impl Ledger {
         }
     }
 
-    /// Call this once the target has stored the checkpoint. Returns the earlier states of the changed tables.
+    /// Makes the open version the committed one, and returns the earlier states of the changed tables. Call this once
+    /// the target has stored the checkpoint.
     pub(super) fn commit(&mut self) -> BTreeMap<u64, Option<TableCopy>> {
         self.token = self.next_token;
         self.next_token = self.next_token.wrapping_add(1);

@@ -1,5 +1,5 @@
-//! Receives loads into staging tables, and spaces out the loads that keep failing.
-//! [`families`](super::families) requests loads, and [`scans`] has the resumable kind.
+//! Receives loads into staging tables, and backs off from loads that keep failing. [`families`](super::families)
+//! requests loads, and [`scans`] handles resumable loads.
 
 use std::time::Duration;
 
@@ -199,7 +199,7 @@ pub(super) fn receive_changes(
         }
     }
 
-    // Rows that changed while the snapshot began arrive as inserts.
+    // Update the row count, because rows that changed while the snapshot began arrive as inserts.
     if let Some(staging) = receiving_table(load.table, ledger.tables()) {
         ledger.update(staging.number, |table| {
             let rows = &mut table.progress.loaded_rows;
@@ -232,7 +232,8 @@ pub(super) fn end(end: LoadEnd, ledger: &mut Ledger, open: &mut OpenTransaction)
         hold_for_indexing(end.table, ledger, open);
     }
 
-    // A held parent must pass cascades on until its family has caught up.
+    // Keep the load of a held parent even if it needs none itself, because it must pass cascades on until its family
+    // has caught up.
     let is_needed = |table: &TableCopy| table.needs_load() || (table.hold.staging != 0 && !end.is_aborted);
     if !ledger.tables().get(number).is_some_and(is_needed) {
         ledger.update(number, TableCopy::discard_unneeded_load);

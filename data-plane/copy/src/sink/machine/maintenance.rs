@@ -322,7 +322,8 @@ impl Planning<'_> {
         if table.is_misnamed() && !self.claim_name(number) {
             return;
         }
-        // After a failed job, the publication's problem stays while the staging table catches up.
+        // Clear the problem, except while the staging table catches up after a failed job: the publication's problem
+        // stays until then.
         if table.hold.staging == 0 || table.is_misnamed() {
             self.ledger
                 .update(number, |table| table.progress.step_problem = None);

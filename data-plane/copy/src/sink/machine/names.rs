@@ -13,7 +13,7 @@ use crate::translation::table_collision;
 
 const REPLACED: &str = "another table has taken its name in the source";
 
-/// How the name of a dropped table is freed.
+/// Assigns table names. Holds the setting that decides how the name of a dropped table is freed.
 #[derive(Debug)]
 pub(super) struct Names {
     keeps_dropped: bool,

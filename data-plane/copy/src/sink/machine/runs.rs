@@ -18,7 +18,8 @@ pub(super) fn start(start: Start, ledger: &mut Ledger) {
     let stream = ledger.stream();
     let is_other_origin = start.origin != stream.origin;
     let is_confirmed = stream.origin.is_empty() || (start.resync != 0 && start.resync != stream.resync);
-    // The copy may hold the only good data, so only an operator may have it overwritten.
+    // Refuse a run from another origin or a forked history unless an operator has confirmed it, because the copy may
+    // hold the only good data.
     let is_refused = (is_other_origin || stream.is_forked)
         && !is_confirmed
         && ledger.tables().iter().any(|table| table.visible.is_some());
@@ -95,7 +96,8 @@ pub(super) fn refuse_fork(stream: &mut StreamState) {
     stream.refused_origin = Some(stream.origin.clone());
 }
 
-/// Freezes all tables as one cohort. The source's table IDs mean nothing in another origin.
+/// Freezes all tables as one cohort. `is_other_origin` means that the source database has changed, so the stored table
+/// IDs no longer apply.
 fn freeze_all(reason: &str, is_other_origin: bool, ledger: &mut Ledger) {
     let cohort = ledger.new_number();
     for number in ledger.tables().numbers(|_| true) {

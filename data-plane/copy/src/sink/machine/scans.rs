@@ -17,7 +17,7 @@ use crate::sink::state::TableCopy;
 use crate::sink::tables::Tables;
 use crate::sink::target::{Mark, Place, Role, TableFault};
 
-/// The size at which a request for keys ends. Requests travel in the sink's report.
+/// The size limit of a request for keys. It is needed because requests are sent in the sink's report.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
 
 /// How a resumable load of the table with this number has begun or ended.
@@ -41,7 +41,8 @@ impl ResumableLoad {
         }
     }
 
-    /// Follows a scan that the source has ended early. A scan by key has no cursor, so it must shrink to ever finish.
+    /// Handles a scan that the source has ended early. A scan by key has no cursor, so its list of keys is halved to
+    /// let it finish.
     fn shorten(&mut self) {
         self.pause();
         if let Some(request) = &mut self.request {
@@ -49,7 +50,8 @@ impl ResumableLoad {
         }
     }
 
-    /// Notes which rows will reflect changes up to `position`. The journal has been applied up to `drained`.
+    /// Starts to receive a scan, and records that its rows will reflect changes up to `position`. The journal has been
+    /// applied up to `drained`.
     fn begin(&mut self, position: u64, drained: u64) {
         self.set_state(ScanState::Receiving);
         if !self.is_scanned {
@@ -79,7 +81,8 @@ impl ResumableLoad {
     }
 }
 
-/// Whether changes can be applied to rows of any age. That needs a key, and no cascades that pass through a parent.
+/// Whether the table can be loaded in scans, in which changes are applied to rows that were read at different times.
+/// That requires a key, and no cascades that pass through a parent.
 pub(super) fn can_scan(table: &TableCopy, tables: &Tables) -> bool {
     table.wanted.as_ref().is_some_and(|wanted| {
         let is_relayed = wanted.references.iter().any(|reference| {
@@ -103,7 +106,7 @@ pub(super) fn begin(id: u64, scan: &Scan, ledger: &mut Ledger, open: &mut OpenTr
         }
         if !can_scan(table, ledger.tables()) {
             ledger.update(number, |table| {
-                table.progress.set_load_mode(LoadMode::OneSnapshot)
+                table.progress.set_load_mode(LoadMode::OneSnapshot);
             });
             return None;
         }
@@ -147,7 +150,7 @@ pub(super) fn request(number: u64, ledger: &mut Ledger) {
     });
 }
 
-/// Takes a scan's rows. `append` gets those of the first pass over the table, which are loaded like any snapshot's.
+/// Takes a scan's rows. Rows of the first pass over the table go to `append`, and are loaded like any snapshot's rows.
 pub(super) fn receive_rows(
     staging: &Place,
     rows: LoadRows,
@@ -162,11 +165,11 @@ pub(super) fn receive_rows(
     };
 
     if load.is_scanned {
-        // An interrupted scan by key may have written these rows before.
+        // Write the rows as replacements, because an interrupted scan by key may have written them before.
         let rows = open.cast_rows(staging, rows, ledger)?;
         open.push_replacements(staging, rows, ledger)?;
     } else {
-        // A slice would keep the whole record in memory.
+        // Copy the cursor, because a slice would keep the whole record in memory.
         let cursor = Bytes::copy_from_slice(&rows.cursor);
         ledger.update_load(staging.number, |load| {
             load.request.get_or_insert_default().cursor = cursor;
@@ -207,7 +210,8 @@ fn accept_offer(number: u64, offer: &Scan, ledger: &mut Ledger, open: &mut OpenT
     let role = Role::Staging;
     start_journal(&[Mark { number, role }], ledger, open);
 
-    // The journal gets neither the transactions before the offer, nor those that the source is replaying.
+    // Request a snapshot no older than the offer or the sink's position, because the journal gets neither the
+    // transactions before the offer, nor those that the source is replaying.
     let request = ScanRequest {
         position: offer.position.max(ledger.stream().position),
         ..ScanRequest::default()

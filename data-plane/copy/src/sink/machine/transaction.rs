@@ -22,7 +22,7 @@ pub(super) const LOCKS_PER_LOAD: usize = 26;
 /// How much memory unwritten changes may take. A larger transaction is written in parts.
 const MAX_UNWRITTEN_BYTES: usize = 16 << 20;
 
-/// There is always one open transaction, which may be empty.
+/// The work of the open target transaction. There is always one open transaction, which may be empty.
 ///
 /// # Invariants
 ///
@@ -173,7 +173,7 @@ impl OpenTransaction {
         self.actions.push(action);
     }
 
-    /// Queues actions before the changes that are still being merged, which must not depend on the order.
+    /// Queues actions before the changes that are still being merged. The result must not depend on that order.
     pub(super) fn push_ahead(&mut self, actions: impl IntoIterator<Item = Action>) {
         self.actions.extend(actions);
     }
@@ -293,7 +293,8 @@ impl OpenTransaction {
         self.hand_out(actions, ledger, atomicity)
     }
 
-    /// Returns a whole transaction of a job's actions. It may have no others, so unused journals stay until the next one.
+    /// Returns a job's actions as a whole transaction. It may have no other actions, so unused journals are trimmed
+    /// only in the next transaction.
     pub(super) fn send_job(
         &mut self,
         mut actions: Vec<Action>,

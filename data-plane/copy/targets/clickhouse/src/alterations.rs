@@ -1,4 +1,4 @@
-//! Changes a storage's columns in place. Renames and drops change only the view, at the commit.
+//! Changes the columns of a storage table in place. A column rename or drop changes only the view, at the commit.
 
 use towpath_copy::messages::Column;
 use towpath_copy::sink::{Alteration, TableFault};
@@ -11,7 +11,7 @@ use crate::values::Scalar;
 
 impl Session {
     pub(crate) async fn alter(&mut self, alterations: &[Alteration]) -> Result<()> {
-        // Plan all tables first, because a fault after a mark costs the marked table a reload.
+        // Plan all tables before marking any, because a fault after a table is marked forces that table to reload.
         let mut plans = Vec::new();
         for alteration in alterations {
             plans.push(plan(&*self.storage(&alteration.place)?, alteration)?);
@@ -98,7 +98,7 @@ fn plan(
     Ok((new, clauses))
 }
 
-/// Returns `None` if the new type may not hold all stored values.
+/// Returns the field for the altered column, or `None` if the new type may not hold all stored values.
 fn changed_field(before: &Field, column: &Column) -> Option<Field> {
     let old = before.data_type.scalar;
     let new = column_type(column).scalar;
@@ -107,7 +107,7 @@ fn changed_field(before: &Field, column: &Column) -> Option<Field> {
         (Scalar::Int16, Scalar::Int32) | (Scalar::Int16 | Scalar::Int32, Scalar::Int64)
     );
     let mut field = Field::new(column, before.name.clone());
-    // Older versions and tombstones still have NULLs.
+    // Keep a nullable column nullable, because older row versions and tombstones still have NULLs.
     field.data_type.is_nullable |= before.data_type.is_nullable;
     (old == new || is_wider).then_some(field)
 }

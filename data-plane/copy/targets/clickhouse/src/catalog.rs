@@ -45,7 +45,8 @@ pub(crate) struct Columns(pub(crate) BTreeMap<String, BTreeMap<String, String>>)
 
 impl Catalog {
     pub(crate) async fn read(client: &Client) -> Result<Self, RequestError> {
-        // Counting the rows of a user's table could query another server.
+        // Count rows only in the storage database, because counting the rows of a user's table could query another
+        // server.
         let query = format!(
             "SELECT database, name, uuid, engine, comment, active_parts, total_rows, \
              arrayZip(dependencies_database, dependencies_table) FROM system.tables WHERE database = {} UNION ALL \

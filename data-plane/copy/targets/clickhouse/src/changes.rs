@@ -49,7 +49,7 @@ impl Session {
             earlier.push(set);
         }
 
-        // Marked tables go last, so that another table's fault does not cost them a reload.
+        // Write the tables that need a mark last, so that a fault in another table does not force them to reload.
         let (repeatable, others): (Vec<_>, Vec<_>) = tables.into_values().partition(|sets| {
             sets.iter()
                 .all(|set| !set.place.definition.key.is_empty() && set.moves.is_empty())
@@ -82,8 +82,8 @@ impl Session {
             .await
     }
 
-    /// Reports a missing row. A fault would also reload every other marked table, so if there is one, the next inspection
-    /// reports the fault instead.
+    /// Reports a missing row as a fault. If another table is marked, defers the report to the next inspection, because
+    /// a fault now would also reload that table.
     fn report_missing_row(&mut self, place: &Place) -> Result<()> {
         if self.state.marks().all(|mark| mark == place.mark()) {
             return Err(diverged(place, MISSING_ROW).into());
@@ -177,7 +177,8 @@ impl NetChanges {
         Ok(())
     }
 
-    /// Takes the unchanged cells of `row` from an earlier change of `old_key`, or else leaves them to the server.
+    /// Fills the unchanged cells of `row` from an earlier change of `old_key`. If there is none, the server fills them
+    /// from the stored row.
     fn resolve(&self, row: &Bytes, old_key: &Bytes) -> Change {
         if Cells::new(row).all(|cell| cell != Cell::Unchanged) {
             return Change::Complete(row.clone());

@@ -24,7 +24,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
 /// The idle timeout. It is below the server's `keep_alive_timeout`, so that no request meets a closing connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How much of an error is read. An error can quote its statement, and has its code's name at the end.
+/// The maximum number of bytes read from an error response. The limit is high because an error can quote its statement,
+/// and the error code's name comes at the end.
 const MAX_ERROR_BYTES: usize = 16 << 20;
 const DEFAULT_MAX_QUERY_BYTES: usize = 256 << 10;
 /// The settings on which correctness depends, and which a user's profile could change.
@@ -39,20 +40,21 @@ const SETTINGS: [(&str, &str); 22] = [
     ("output_format_json_quote_64bit_integers", "0"),
     ("use_query_cache", "0"),
     ("use_skip_indexes_if_final_exact_mode", "1"),
-    // DDL follows its commit, so a user's dictionary or view that forbade it would stop all tables.
+    // Skip dependency checks. DDL runs after its commit, so a user's dictionary or view that blocked it would stop all
+    // tables.
     ("check_referential_table_dependencies", "0"),
     ("check_table_dependencies", "0"),
-    // An insert becomes one part, which readers see all at once.
+    // Make each insert one part, which readers see all at once.
     ("max_insert_threads", "1"),
     ("min_insert_block_size_bytes", "268435456"),
     ("min_insert_block_size_rows", "16777216"),
-    // A limit fails the query instead of truncating its result.
+    // Make an exceeded limit fail the query instead of truncating its result.
     ("join_overflow_mode", "throw"),
     ("read_overflow_mode", "throw"),
     ("result_overflow_mode", "throw"),
     ("set_overflow_mode", "throw"),
     ("timeout_overflow_mode", "throw"),
-    // The server rewrites parts in the background, while the stream continues.
+    // Let the server rewrite parts in the background while the stream continues.
     ("alter_sync", "0"),
     ("mutations_sync", "0"),
 ];
@@ -145,7 +147,7 @@ impl Client {
 
     /// Runs a statement that has no result.
     pub(crate) async fn execute(&self, request: impl Into<Request>) -> Result<(), RequestError> {
-        // An error can follow status 200.
+        // Check the body too, because the server can send an error after status 200.
         match self.text(request).await?.trim() {
             "" => Ok(()),
             error => Err(RequestError::from_response(200, error)),

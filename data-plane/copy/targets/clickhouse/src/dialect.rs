@@ -10,7 +10,8 @@ pub(crate) const MAX_NAMES_BYTES: usize = 213;
 /// The room that the storage database's name must leave for a [`stem`] and its suffix.
 pub(crate) const MIN_TABLE_NAME_BYTES: usize = MAX_STEM_BYTES + 32;
 const MAX_STEM_BYTES: usize = 64;
-/// The server saves these names without their quotes in a key or an index, and then misreads or cannot load the table.
+/// Column names that the server stores without their quotes in a key or an index. It then misreads the table, or cannot
+/// load it.
 const UNQUOTED_KEYWORDS: [&str; 6] = ["false", "inf", "infinity", "nan", "not", "true"];
 const MAX_PRECISION: u8 = 76;
 /// The scale of a decimal whose precision is unconstrained, or above [`MAX_PRECISION`].
@@ -100,7 +101,7 @@ fn scalar(kind: TypeKind, modifiers: &[String]) -> Scalar {
         TypeKind::Timestamp => Scalar::Timestamp,
         TypeKind::Instant => Scalar::Instant,
         TypeKind::Uuid => Scalar::Uuid,
-        // ClickHouse's JSON type drops nulls, and rejects top-level arrays.
+        // Store JSON as text, because ClickHouse's JSON type drops nulls and rejects top-level arrays.
         TypeKind::Json | TypeKind::Unspecified | TypeKind::Text | TypeKind::Time | TypeKind::Duration => {
             Scalar::Text
         }
@@ -125,8 +126,8 @@ pub(crate) fn file_name_bytes(name: &str) -> usize {
     name.len() + 2 * name.bytes().filter(is_special).count()
 }
 
-/// Derives the name of a storage or its column from the source's. It has no leading `_`, as the sink's own and
-/// ClickHouse's virtual names do, and no `.`, which would denote a subcolumn.
+/// Derives the name of a storage or its column from the source's name. The result has no leading `_`, which the sink's
+/// own names and ClickHouse's virtual columns use, and no `.`, which would denote a subcolumn.
 pub(crate) fn stem(name: &str) -> String {
     let mut stem = name.replace(|c: char| !c.is_alphanumeric(), "_");
     if !stem.starts_with(char::is_alphabetic) {

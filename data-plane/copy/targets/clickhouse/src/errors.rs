@@ -22,7 +22,7 @@ const LOGIN_ERRORS: [&str; 4] = [
     "UNKNOWN_USER",
     "WRONG_PASSWORD",
 ];
-/// The errors of the whole server, for which no table is parked.
+/// The errors that concern the whole server, and therefore park no table.
 const OUTAGES: [&str; 17] = [
     "ABORTED",
     "CANNOT_FSYNC",
@@ -67,7 +67,7 @@ impl RequestError {
             return Self::Transport(ConnectorError::retriable(message));
         };
 
-        // The context after the message can quote the statement, and with it the values of rows.
+        // Cut off the context after the message, because it can quote the statement, including row values.
         let ends = ["\n", ": while ", ": While ", " In scope ", " in scope "];
         let message = ends
             .iter()
@@ -175,7 +175,7 @@ impl<T> ForTable<T> for Result<T, RequestError> {
     }
 }
 
-/// Returns a condition that is true, unless `failure` is: then the statement fails with `reason`.
+/// Returns an SQL condition that fails the statement with `reason` if `failure` is true, and is true otherwise.
 pub(crate) fn guard(failure: &str, reason: &str) -> String {
     format!("throwIf({failure}, {}) = 0", literal(reason))
 }

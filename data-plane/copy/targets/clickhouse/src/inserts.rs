@@ -165,7 +165,8 @@ impl Statement {
         outputs.push(("_version".to_owned(), session.state.next_version().to_string()));
 
         let mut conditions = vec![session.state.guard()];
-        // Without this guard, the insert would hide a user's truncation from the next inspection.
+        // Fail the insert if a storage that had rows is now empty. Otherwise the insert would hide a user's truncation
+        // from the next inspection.
         if session
             .state
             .committed_storage(place.mark())
@@ -254,7 +255,8 @@ impl<'a> Join<'a> {
             matching_rows(client, storage, &key, &self.key, &self.origins),
             equalities.join(" AND ")
         );
-        // Without a match, `_old._version` is 0. One condition keeps the server from filtering before the guard.
+        // `_old._version` is 0 if no stored row matches. Combine the guard and the filter in one condition, so that the
+        // server cannot filter before it evaluates the guard.
         statement.conditions.push(format!(
             "({}) = (NOT _is_partial OR _old._version != 0)",
             guard("_is_required AND _old._version = 0", MISSING_ROW)
@@ -333,7 +335,8 @@ fn encode_tombstone(
 fn unfit(place: &Place, field: &Field, cell: Cell<'_>, row: Option<String>) -> TableFault {
     let name = &field.alias;
     if cell == Cell::Null {
-        // A change can be older than the definition that made its column NOT NULL.
+        // Report a NULL as a divergence, because a change can be older than the definition that made its column NOT
+        // NULL.
         return diverged(
             place,
             &format!("its column \"{name}\" has a NULL, but is not nullable"),

@@ -13,17 +13,19 @@ use crate::sql::identifier;
 use crate::storage::{LOAD_PREFIX, Storage};
 
 pub(crate) const STORAGE_LOST: &str = "its table was dropped or replaced in the target";
-/// The most parts that a table has while merges keep up. By default, the server delays inserts from 1,000 parts on.
+/// The highest part count that a table has while merges keep up. By default, the server delays inserts at 1,000 parts
+/// or more.
 const HEALTHY_PARTS: u64 = 100;
 const DELAY_PER_PART_MS: u64 = 10;
-/// Keeps commits frequent enough for `towpath_copy::adoption` to notice a running sink.
+/// The maximum delay for merges. It keeps commits frequent enough for `towpath_copy::adoption` to detect a running
+/// sink.
 const MAX_MERGE_DELAY: Duration = Duration::from_secs(2);
 
 impl Session {
     pub(crate) async fn inspect(&mut self, tables: &[Place]) -> Result<Inspection> {
         let catalog = Catalog::read(&self.client).await?;
         let columns = Columns::read(&self.client, &self.client.storage_database).await?;
-        // After this check, the catalog is known to have no table of a newer task.
+        // Check the fence after reading the catalog. That proves that the catalog has no table created by a newer task.
         self.state.check_fence().await?;
 
         let mut inspection = Inspection::default();

@@ -105,7 +105,7 @@ impl Target for ClickHouseTarget {
         let storage = session.storage(&lookup.place);
         let outcome = async {
             let storage = storage?;
-            // A repeated cascade could find rows that later changes have written.
+            // Mark the table, because a replayed cascade could find rows that later changes have written.
             session.mark([&lookup.place]).await?;
             let query = lookup::find_children(&session.client, &storage, lookup, found);
             query.await.for_table(&lookup.place)

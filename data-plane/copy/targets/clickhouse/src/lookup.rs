@@ -25,7 +25,7 @@ pub(crate) fn reference_digest(storage: &Storage, reference: &Reference) -> Stri
         if !reference.is_folded(index) || field.data_type.scalar != Scalar::Text {
             return name;
         }
-        // A text and its `towpath_copy::sink::bucket` have the same result.
+        // This expression gives the same result for a text and for its `towpath_copy::sink::bucket`.
         format!("if(match({name}, '^[ -~]*$'), lower(trimRight(substring({name}, 1, {BUCKET_CHARS}))), '')")
     }))
 }
@@ -66,7 +66,7 @@ pub(crate) async fn find_children(
         let start = samples.len();
         let mut cells = fields.iter().zip(Cells::new(tuple));
         if !cells.all(|(field, cell)| field.data_type.encode(cell.value(), &mut samples).is_some()) {
-            // No stored row has a value that its type cannot hold.
+            // Skip a sample that the column types cannot hold, because no stored row can match it.
             samples.truncate(start);
         }
     }

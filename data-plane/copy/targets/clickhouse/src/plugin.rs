@@ -20,7 +20,8 @@ pub(crate) const TLS_SCHEME: &str = "clickhouse+https";
 /// The plugins of this crate.
 pub fn plugins() -> Vec<Plugin> {
     vec![CopyConnector::<ClickHouseTarget>::plugin(
-        // The simple name `ClickHouseSinkConnector` must keep selecting ClickHouse's own Java plugin.
+        // Use a distinct class name, because the simple name `ClickHouseSinkConnector` must keep selecting ClickHouse's
+        // own Java plugin.
         "io.towpath.connect.clickhouse.ClickHouseCopySinkConnector",
         env!("CARGO_PKG_VERSION"),
     )]
@@ -58,7 +59,7 @@ impl TargetPlugin for ClickHouseTarget {
     async fn reset(config: &ConfigMap, offsets: &[(TopicPartition, Option<i64>)]) -> Result<()> {
         let client = Client::from_config(config)?;
         let stored = State::read(&client).await?.to_stored()?;
-        // An invalid request must not fence a task.
+        // Validate the request before taking over the state, so that an invalid request does not fence a task.
         stored.reset_stream(offsets)?;
         if stored.stream.is_empty() {
             return Ok(());

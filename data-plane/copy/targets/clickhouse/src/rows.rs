@@ -28,7 +28,7 @@ impl Rows {
         columns: &[(String, ColumnType)],
         source: &str,
     ) -> Result<Self, RequestError> {
-        // The casts keep the result readable if someone has changed a column's type.
+        // Cast each column, so that the result stays readable if someone has changed a column's type.
         let casts = columns
             .iter()
             .map(|(column, own)| format!("CAST({column} AS {own})"));

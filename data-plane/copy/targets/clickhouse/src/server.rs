@@ -85,7 +85,7 @@ async fn refuse_cluster(client: &Client) -> Result<()> {
         }
     }
 
-    // Replicas define this macro by convention, and every user can read it.
+    // Detect a cluster by the `replica` macro, which replicas define by convention and every user can read.
     match client.query::<(String,)>("SELECT getMacro('replica')").await {
         Err(error) if error.is_any(&["NO_ELEMENTS_IN_CONFIG"]) => Ok(()),
         Err(error) => Err(error.into()),
@@ -108,7 +108,8 @@ pub(crate) async fn databases(client: &Client) -> Result<BTreeMap<String, String
 }
 
 pub(crate) async fn create_databases(client: &Client) -> Result<()> {
-    // `IF NOT EXISTS` alone would need the privilege even for an existing database.
+    // Check which databases exist first, because `IF NOT EXISTS` alone would need the privilege even for an existing
+    // database.
     let existing = databases(client).await?;
     for name in [&client.database, &client.storage_database] {
         if !existing.contains_key(name) {

@@ -19,7 +19,7 @@ use crate::storage::Storage;
 /// The most inserts in flight. The next insert is encoded meanwhile.
 const MAX_INSERTS: usize = 4;
 
-/// The task's in-memory state. It is valid until an error of the whole target.
+/// The task's in-memory state. It is valid until an error that concerns the whole target.
 pub(crate) struct Session {
     pub(crate) client: Arc<Client>,
     pub(crate) state: State,
@@ -49,7 +49,7 @@ impl Session {
 
     pub(crate) async fn execute(&mut self, actions: &[Action]) -> Result<()> {
         if !self.merge_delay.is_zero() && actions.iter().any(|action| matches!(action, Action::Load(..))) {
-            // The commit interval does not apply to loads.
+            // Apply the merge delay here, because the commit interval does not apply to loads.
             tokio::time::sleep(self.merge_delay).await;
         }
         for action in actions {
@@ -98,16 +98,17 @@ impl Session {
             return outcome;
         };
 
-        // The replay will meet the errors of the other inserts again.
+        // Wait for the other inserts and ignore their errors, because the replay will hit them again.
         while self.inserts.join_next().await.is_some() {}
-        // A takeover or a lost database must not be blamed on one table.
+        // Check the fence first, so that a takeover or a lost database is not blamed on one table.
         self.state.check_fence().await?;
         let table = Mark {
             number: fault.number,
             role: fault.role,
         };
 
-        // The error code cannot tell a damaged storage, which a reload repairs, from a user's broken materialized view.
+        // Inspect the storage, because the error code does not distinguish a damaged storage, which a reload repairs,
+        // from a user's broken materialized view.
         if let (FaultKind::Rejected, Some(storage)) = (fault.kind, self.state.storage(table)) {
             let catalog = Catalog::read(&self.client).await?;
             let columns = Columns::read(&self.client, &self.client.storage_database).await?;
@@ -142,7 +143,7 @@ impl Session {
             return Ok(());
         }
 
-        // A write of the state would fail the guards of the inserts in flight.
+        // Flush first, because writing the state would fail the guards of the inserts in flight.
         self.flush().await?;
         self.state.mark(&marks).await
     }
@@ -154,7 +155,7 @@ impl Session {
         let place = place.clone();
         self.inserts
             .spawn(async move { client.execute(request).await.for_table(&place) });
-        // Lets the request start before this thread encodes the next one.
+        // Yield, so that the request starts before this thread encodes the next one.
         tokio::task::yield_now().await;
         Ok(())
     }

@@ -27,9 +27,11 @@ const TABLE: &str = "_state";
 /// The keys of the values, besides the tables' numbers.
 const HEAD: &str = "head";
 const FOLDINGS: &str = "foldings";
-/// Versions start from the current time, so that they increase even after the state was restored or lost.
+/// The number of versions per millisecond. Versions start from the current time, so that they increase even after the
+/// state was restored or lost.
 const VERSIONS_PER_MS: u64 = 1 << 20;
-/// A new task skips more versions than its predecessor can have used since it last wrote the state.
+/// The number of versions that a new task skips. It exceeds what its predecessor can have used since it last wrote the
+/// state.
 const TAKEOVER_GAP: u64 = 1 << 32;
 
 /// A committed change of a visible table, whose DDL may not have run yet.
@@ -100,7 +102,7 @@ impl State {
             outcome => outcome?,
         };
 
-        // An epoch without a head has only been claimed.
+        // Use the highest epoch that has a head row. An epoch without one has only been claimed.
         let heads = rows.iter().filter(|row| row.key == HEAD);
         let epoch = heads.map(|row| row.epoch).max().unwrap_or_default();
         let mut state = Self {
@@ -140,10 +142,10 @@ impl State {
             .query_one(&format!("SELECT max(version) FROM {table}"))
             .await?;
         let now = towpath_clock::now_ms().unsigned_abs() * VERSIONS_PER_MS;
-        // The random part separates tasks that start at once.
+        // Add a random part, so that tasks that start at the same time get different epochs.
         let epoch = now.max(latest + 1) + u64::from(Uuid::new_v4().as_fields().0);
 
-        // The claim precedes the read, so that no task can act on a commit that the read has missed.
+        // Claim the epoch before reading the state, so that no task can act on a commit that the read has missed.
         client
             .execute(format!(
                 "INSERT INTO {table} VALUES ({epoch}, {epoch}, 'claim', '')"
@@ -268,7 +270,8 @@ impl State {
         })
     }
 
-    /// A storage that the open transaction has created needs no mark, because a rollback discards it.
+    /// Whether the table needs a mark. A storage that the open transaction has created needs none, because a rollback
+    /// discards it.
     pub(crate) fn needs_mark(&self, table: Mark) -> bool {
         self.committed_storage(table).is_some() && !self.marks().any(|mark| mark == table)
     }
@@ -297,7 +300,7 @@ impl State {
         self.save(Vec::new()).await
     }
 
-    /// Checks the token in memory only, because each write has a guard.
+    /// Begins a transaction. Checks the fencing token only in memory, because each write has its own guard.
     pub(crate) fn begin(&mut self, expected: i64, token: i64) -> Result<()> {
         self.transaction.token = token;
         (self.head.token == expected)

@@ -19,7 +19,8 @@ use crate::values::ColumnType;
 /// The start of a storage's name until it is published. Its [`Storage::serial`] follows.
 pub(crate) const LOAD_PREFIX: &str = "_load_";
 pub(crate) const STORAGE_COMMENT: &str = "Written by Towpath";
-/// Makes the server sync its writes. By default it syncs nothing, so a power cut could keep the position and lose rows.
+/// The table settings that make the server sync its writes. By default it syncs nothing, so a power cut could keep the
+/// position and lose rows.
 /// With synced merges, the server need not keep their inputs for minutes.
 pub(crate) const DURABILITY: &str = "fsync_after_insert = 1, fsync_part_directory = 1, min_rows_to_fsync_after_merge = 1, old_parts_lifetime = 10";
 

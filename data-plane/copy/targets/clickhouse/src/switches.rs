@@ -41,7 +41,8 @@ impl Session {
                     .as_ref()
                     .is_none_or(|new| new.table != old.table && new.uuid != old.uuid)
             {
-                // The next inspection drops the table, where a failure does not stop the stream.
+                // Only rename the table here. The next inspection drops it, because a failure there does not stop the
+                // stream.
                 self.state.check_fence().await?;
                 self.rename_table(found, &format!("{LOAD_PREFIX}{}_dropped", old.serial))
                     .await?;
@@ -82,8 +83,8 @@ impl Session {
         if table.dependents.is_empty() {
             return client.execute(format!("RENAME TABLE {old} TO {new}")).await;
         }
-        // A rename would silently detach the materialized views from their name. Instead, an empty table keeps them
-        // until another storage replaces it.
+        // Exchange the table with an empty one, because a rename would silently detach its materialized views from
+        // their name. The empty table keeps them until another storage replaces it.
         let comment = literal(STORAGE_COMMENT);
         client
             .execute(format!(

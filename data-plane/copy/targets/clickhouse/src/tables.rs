@@ -54,7 +54,8 @@ impl Session {
         self.state.set_aside(place.number);
     }
 
-    /// A storage takes the name of the one that it replaces, because materialized views follow that name.
+    /// Chooses the name that a storage gets at the commit. It takes the name of the storage that it replaces, because
+    /// materialized views follow that name.
     async fn choose_destination(&mut self, place: &Place, storage: &mut Storage) -> Result<()> {
         let catalog = self.catalog().await?;
         // A storage that the state does not list is left from a lost state or a dropped table, and can be replaced.

@@ -82,7 +82,7 @@ impl SnapshotReader for Reader {
 impl TargetReader for Reader {
     async fn begin(&mut self) -> Result<Option<SinkState>> {
         let state = State::read(&self.client).await?;
-        // Until the last commit's DDL has run, the views may show outdated tables.
+        // Report no state until the last commit's DDL has run, because the views may show outdated tables until then.
         if !state.switches().is_empty() {
             return Ok(None);
         }
@@ -95,7 +95,7 @@ impl TargetReader for Reader {
         let found = tables.iter().filter_map(|table| {
             let name = view_name(table);
             let compared = TargetTable {
-                // Each switch recreates the view, which gives it a new UUID.
+                // Identify the storage by the view's UUID, which changes because each switch recreates the view.
                 storage: catalog.views.get(name)?.uuid.clone(),
                 mismatches: self.compare(table, columns.0.get(name)?.clone()),
             };
@@ -122,7 +122,7 @@ impl Reader {
         let mut mismatches = BTreeMap::new();
         for column in &table.columns {
             let expected = column_type(column);
-            // A column that becomes NOT NULL stays nullable until the next load.
+            // Also accept the nullable type, because a column that becomes NOT NULL stays nullable until the next load.
             let accepted = [expected, expected.scalar.nullable()].map(|own| own.to_string());
             let mismatch = match types.remove(&column.name) {
                 Some(found) if accepted.contains(&found) => continue,
@@ -132,7 +132,7 @@ impl Reader {
             mismatches.insert(column.name.clone(), mismatch);
         }
 
-        // The sink recreates a missing view.
+        // Advise dropping the view, because the sink recreates a missing view.
         let fix = format!("DROP VIEW {}", self.client.view(view_name(table)));
         mismatches.extend(
             types

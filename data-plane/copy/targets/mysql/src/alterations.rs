@@ -37,7 +37,7 @@ pub(super) fn column_changes(old: &Table, new: &Table) -> Result<Vec<Change>> {
     Ok(changes)
 }
 
-/// Returns the column renames. If an earlier column takes a column's name, the latter first gets a temporary name.
+/// Returns the column renames. A column whose name an earlier column takes is first given a temporary name.
 fn renames(columns: &[(&Column, &Column)]) -> Result<Vec<Change>> {
     let mut to_spare_names = Vec::new();
     let mut to_new_names = Vec::new();

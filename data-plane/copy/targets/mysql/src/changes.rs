@@ -152,7 +152,7 @@ impl<'a> Plan<'a> {
 
     /// Returns an insertion that overwrites the `assigned` fields of existing rows.
     fn upsert(&self, rows: &[Row<'_>], assigned: &[Field<'_>], expected: Expected) -> Statement {
-        // MySQL warns about `VALUES()`, and MariaDB has no row aliases.
+        // Use a row alias on MySQL, which warns about `VALUES()`, and `VALUES()` on MariaDB, which has no row aliases.
         let (alias, new) = if self.is_mariadb {
             ("", "VALUES(")
         } else {
@@ -254,7 +254,8 @@ impl<'a> Plan<'a> {
         }
         let mut statements = Vec::new();
         for rows in chunks(rows) {
-            // With `IGNORE`, the server's summary for several rows counts identical keys as changes.
+            // Send rows that need `IGNORE` one at a time, because the server's summary for several rows then counts
+            // identical keys as changes.
             let ignores = rows.iter().any(|row| self.invalid_labels(row) > 0);
             let parts = rows.chunks(if ignores { 1 } else { STATEMENT_ROWS });
             statements.extend(parts.map(|rows| self.upsert(rows, &self.key, Expected::NoCollision)));
@@ -278,7 +279,8 @@ pub(super) async fn load(
 ) -> Result<(), ActionError> {
     let plan = Plan::new(link, place);
     for load in loads {
-        // Every row takes at least one byte, unless the table has no columns.
+        // Reject a row count above the byte count, because every row takes at least one byte unless the table has no
+        // columns.
         if !plan.fields.is_empty() && load.count as usize > load.rows.len() {
             return Err(TableError::diverged("a load has fewer rows than it declares"))
                 .during(Step::Write, place);
@@ -324,7 +326,7 @@ pub(super) async fn write(
     transaction.note_write(place.mark(), has_rows);
 
     if set.truncates {
-        // `TRUNCATE` would commit.
+        // Use `DELETE`, because `TRUNCATE` would commit.
         let sql = format!("DELETE FROM {}", plan.table);
         link.queue_text(writer(place), sql).await?;
     }

@@ -174,7 +174,7 @@ impl MySqlDialect {
             (kind @ TypeKind::Decimal, _) => (kind, "decimal", decimal_size(column)),
             (kind @ TypeKind::Date, _) => (kind, "date", vec![]),
             (kind @ (TypeKind::Time | TypeKind::Duration), _) => (kind, "time", vec![6]),
-            // `TIMESTAMP` ends in 2038.
+            // Use `DATETIME`, because the range of `TIMESTAMP` ends in 2038.
             (TypeKind::Timestamp | TypeKind::Instant, _) => (TypeKind::Timestamp, "datetime", vec![6]),
             (kind @ TypeKind::Uuid, _) => (kind, "varchar", vec![36]),
             (kind @ TypeKind::Binary, Some(bound)) => (kind, "varbinary", vec![bound]),

@@ -46,7 +46,8 @@ impl Inspector {
         // Release the locks first. While this session holds any, MariaDB's catalog omits tables that are being altered.
         link.queue_text(Owner::Target, "COMMIT").await?;
 
-        // A session sees new privileges only after `USE`, and a new `max_allowed_packet` only after reconnecting.
+        // Repeat `USE`, because a session sees new privileges only after it. A new `max_allowed_packet` applies only
+        // after reconnecting.
         let sql = format!("USE {}", quoted(link.names().database()));
         link.queue_text(Owner::Target, sql).await?;
         link.flush().await?;

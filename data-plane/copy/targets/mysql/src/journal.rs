@@ -42,7 +42,7 @@ pub(super) async fn append(
     transaction: &mut Transaction,
     pages: &[Page],
 ) -> Result<(), ActionError> {
-    // A pending trim of all journals must not delete the new pages.
+    // Run a pending trim of all journals first, so that it does not delete the new pages.
     if transaction.trims_all_journals() {
         transaction.queue_trims(link).await?;
     }
@@ -76,7 +76,7 @@ pub(super) async fn read(
         });
     }
 
-    // The query's snapshot would hide a job's later commits from the next transaction.
+    // End the query's snapshot, which would hide a job's later commits from the next transaction.
     if !transaction.is_open() {
         link.run("COMMIT").await?;
     }

@@ -101,7 +101,8 @@ impl Link {
         // Allows wide tables whose actual rows fit a page. Failure is ignored, because MySQL requires a privilege for
         // this.
         refusal(link.run("SET innodb_strict_mode = 0").await)?;
-        // A merge updates the token long after its snapshot, which recent versions of MariaDB reject by default.
+        // Disable snapshot isolation checks, because a merge updates the token long after its snapshot, which recent
+        // versions of MariaDB reject by default.
         refusal(link.run("SET innodb_snapshot_isolation = 0").await)?;
         Ok(link)
     }
@@ -200,7 +201,7 @@ impl Link {
         self.has_short_waits
     }
 
-    /// Lowers the lock timeouts. DDL keeps a second, because it would otherwise never succeed on a busy table.
+    /// Lowers the lock timeouts. DDL still waits one second, because it would otherwise never succeed on a busy table.
     pub(super) async fn shorten_waits(&mut self) -> Result<(), DbError> {
         if !std::mem::replace(&mut self.has_short_waits, true) {
             let row_seconds = u8::from(!self.server.is_mariadb);

@@ -112,9 +112,8 @@ pub(super) async fn require_ddl_locks(
             steps.push((Step::Drop, place));
         }
     }
-    // The first table needs no probe, because its own DDL fails before anything has changed. The probe is DDL too, so it
-    // must not commit rows.
-    // The first table's own DDL fails in time. The probe is DDL too, so it must not commit rows.
+    // The first table needs no probe, because its own DDL fails before anything has changed. Skip the probe if there
+    // are uncommitted rows, because the probe is DDL too, and would commit them.
     for (step, place) in steps.into_iter().skip(1) {
         if place.role == Role::Visible
             && !transaction.has_writes()

@@ -5,7 +5,8 @@ use towpath_sql_target::names::{PREFIX, digest, present, suffixed};
 
 use crate::sql::{literal, quoted};
 
-/// Leaves room to append a digest to the state table's name, within MySQL's limit of 64 characters.
+/// The maximum length of the state table's name. It leaves room to append a digest within MySQL's limit of 64
+/// characters.
 const MAX_OWN_CHARS: usize = 54;
 
 /// Derives every name from the state table's name and the database, which never change. So a later task finds the

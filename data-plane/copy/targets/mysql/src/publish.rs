@@ -49,13 +49,13 @@ struct Member<'a> {
     /// has.
     withdrawn: Vec<String>,
     can_merge: bool,
-    /// The staging table's elements. Set only if there is no old table, and only indexes remain to be added.
+    /// The staging table's elements. Set only if there is no old table and nothing but indexes remains to be added.
     plain: Option<Vec<Element>>,
 }
 
 impl Member<'_> {
-    /// Finds each column's name in the old table by its SQL comment, because an interrupted migration can leave any
-    /// name.
+    /// Finds each column's name in the old table by the column's SQL comment, because after an interrupted migration a
+    /// column can have any name.
     fn find_old_columns(&self, elements: &[Element]) -> BTreeMap<u32, String> {
         let publication = self.publication;
         let old = publication.visible.as_ref().filter(|_| !publication.is_inherited);
@@ -119,7 +119,7 @@ impl Member<'_> {
         let on = same_key(&key);
         let same_row = same_values(&fields);
         let assignments = list(|name| format!("t.{name} = s.{name}"));
-        // `IS NULL` would also match a zero date.
+        // Test for null with `<=> NULL`, because `IS NULL` would also match a zero date.
         vec![
             format!("DELETE t FROM {to} t LEFT JOIN {from} s ON {on} WHERE s.{first} <=> NULL"),
             format!("UPDATE {to} t JOIN {from} s ON {on} SET {assignments} WHERE NOT ({same_row})"),
@@ -128,7 +128,8 @@ impl Member<'_> {
     }
 }
 
-/// Publishes the loads. A job stops before the swap, and takes no lock in the state table during a merge.
+/// Publishes the loads. When run as a job, this stops before a swap, and takes no lock in the state table during a
+/// merge.
 pub(super) async fn publish(
     link: &mut Link,
     transaction: &mut Transaction,
@@ -214,7 +215,8 @@ async fn examine_all(
     let mut names = link.names().names_of(&places);
     names.extend(members.iter().map(|member| link.names().name_of(&member.visible)));
     let mut listing = catalog::entries(link, &names).await?;
-    // After an interrupted rename, a table can have any name.
+    // List all tables if a visible table is not found under its name, because after an interrupted rename it can have
+    // any name.
     if members.iter().any(|member| {
         member.publication.visible.is_some() && !listing.contains_key(&link.names().name_of(&member.visible))
     }) {
@@ -342,7 +344,8 @@ async fn examine(
     member.withdrawn = withdrawn.map(|new| new.name().to_owned()).collect();
 
     elements.retain(|element| !model.iter().any(|new| identity(new) == identity(element)));
-    // The replaced sink kept columns that the source had dropped. They get no values, so they must be nullable.
+    // Make the old table's columns nullable. The replaced sink kept columns that the source had dropped, and those get
+    // no values.
     for Element(text) in elements.iter_mut().filter(|_| member.is_takeover) {
         text.truncate(text.trim_end_matches(" NOT NULL").len());
     }
@@ -516,7 +519,7 @@ async fn swap(
     Ok(())
 }
 
-/// Finds a locked table, because a lock timeout does not name one.
+/// Finds a locked table, because a lock timeout error does not name the table.
 async fn first_locked<'a>(link: &mut Link, members: &'a [Member<'_>]) -> Result<Option<&'a Place>, DbError> {
     for Member { visible, .. } in &members[1..] {
         if locks::ddl_conflict(link, visible).await?.is_some() {

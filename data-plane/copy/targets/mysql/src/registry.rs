@@ -32,7 +32,7 @@ fn summary(created: String, elements: &[Element]) -> Fingerprint {
 
 /// What this connection knows about the sink's tables, in addition to their stored fingerprints.
 ///
-/// A table that is registered again is no longer verified. `has_rows` describes only committed rows.
+/// Registering a table again removes it from `verified`. `has_rows` describes only committed rows.
 #[derive(Debug, Default)]
 pub(super) struct Registry {
     /// Whether each table is known to be non-empty. This detects truncation, which the catalog does not show.
@@ -185,8 +185,8 @@ impl Registry {
     }
 }
 
-/// Call this before DDL that keeps the rows and columns. If the task is killed before [`Registry::register`], the new
-/// creation time is then accepted, instead of being mistaken for a restore.
+/// Clears the table's stored creation time. Call this before DDL that keeps the rows and columns. If the task is killed
+/// before [`Registry::register`], the new creation time is then accepted, instead of being mistaken for a restore.
 pub(super) async fn forget_creation_time(link: &mut Link, mark: Mark) -> Result<(), DbError> {
     let sql = format!(
         "UPDATE {} SET state = JSON_REPLACE(CONVERT(state USING utf8mb4), '$[0]', '') \

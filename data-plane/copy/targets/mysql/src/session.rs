@@ -175,7 +175,7 @@ impl Session {
         }
     }
 
-    /// Passes a success through. After an error, rolls back and explains it.
+    /// Returns a successful outcome unchanged. After an error, rolls back and explains the error.
     async fn conclude<T>(&mut self, outcome: Result<T, ActionError>) -> Result<T, TargetError> {
         match outcome {
             Ok(value) => Ok(value),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-/// Facts about staging tables, by table number. Both are only shortcuts: publishing is correct without them.
+/// Facts about staging tables, by table number. Both fields are only optimizations: publishing is correct without them.
 #[derive(Debug, Default)]
 pub(super) struct StagingTables {
     /// The tables that have been rebuilt for a swap since they were created.
@@ -19,7 +19,7 @@ impl StagingTables {
         }
     }
 
-    /// Learns whether a job has rebuilt this table.
+    /// Copies from a job's state whether the job has rebuilt this table.
     pub(super) fn learn_from(&mut self, job: &Self, number: u64) {
         self.rebuilt.extend(job.rebuilt.get(&number));
     }

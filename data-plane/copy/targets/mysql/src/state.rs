@@ -32,7 +32,8 @@ pub(super) fn row_key(kind: &str, mark: Mark) -> String {
     format!("'{kind}', {}, {}", mark.number, mark.role == Role::Staging)
 }
 
-/// Returns the condition for a table's state rows. MariaDB would lock all rows to compare them with a [`row_key`].
+/// Returns the condition that selects a table's state rows. It does not use [`row_key`], because MariaDB would lock all
+/// rows for that comparison.
 pub(super) fn row_condition(mark: Mark) -> String {
     format!(
         "number = {} AND is_staging = {}",

@@ -54,7 +54,7 @@ pub(super) fn index_additions(table: &Table, indexes: &[&Index]) -> Change {
     let clauses = indexes
         .iter()
         .map(|index| format!("ADD {}", index_declaration(table, index)));
-    // Adding the first full-text index rebuilds the table.
+    // Copy the table for a full-text index, because adding the first one rebuilds the table.
     let algorithm = if indexes.iter().any(|index| index.method == "fulltext") {
         Algorithm::Copy
     } else {
@@ -148,7 +148,8 @@ pub(super) async fn alter(
 
     let elements = registry.require_intact(link, transaction, place).await?;
     let changes = column_changes(&place.definition, definition)?;
-    // Index changes alone can be repeated, so they need no mark.
+    // Migrate, which marks the table, only if columns change. Index changes alone can be repeated, so they need no
+    // mark.
     if !changes.is_empty() {
         let changes = [outdated_indexes(definition, &elements), changes].concat();
         migrate(link, transaction, place, &changes).await?;
@@ -238,7 +239,8 @@ pub(super) async fn sync_indexes(
     Ok(problems)
 }
 
-/// Returns the server's refusal, if any. A job fails on a lock instead, so that its retry is a job too.
+/// Applies an index change, and returns the server's refusal, if any. In a job, a lock conflict is an error instead, so
+/// that the retry also runs as a job.
 async fn change_indexes(link: &mut Link, name: &str, change: &Change) -> Result<Option<DbError>, DbError> {
     match alterations::alter(link, name, change).await {
         Err(error) if link.is_job() && is_conflict(&error) => Err(error),

@@ -1,4 +1,5 @@
-//! The open transaction. It commits rows together with their checkpoint, although DDL commits implicitly.
+//! The open transaction. It ensures that rows are committed together with their checkpoint, even though DDL commits
+//! implicitly.
 
 use std::collections::{BTreeSet, HashMap};
 use std::mem::take;
@@ -140,7 +141,8 @@ impl Transaction {
         self.written.entry(table).or_default();
     }
 
-    /// Call this after a job has committed rows without a checkpoint, which is safe only for repeatable work.
+    /// Forgets the noted writes. Call this after a job has committed rows without a checkpoint, which is safe only for
+    /// repeatable work.
     pub(super) fn forget_writes(&mut self) {
         self.written.clear();
     }

@@ -93,8 +93,8 @@ impl SnapshotReader for Reader {
     }
 
     async fn end(&mut self) -> Result<()> {
-        // Disconnect, because nothing else cancels a result. An idle connection could also time out during the
-        // source's scan.
+        // Disconnect, because that is the only way to cancel an unread result. An idle connection could also time out
+        // during the source's scan.
         self.close().await;
         Ok(())
     }
@@ -122,7 +122,7 @@ impl TargetReader for Reader {
             link.run(sql).await.map_err(read_error)?;
         }
         match state::read(link).await.map_err(read_error)? {
-            // A mark means that DDL is in progress, so the stored state may not match the tables.
+            // Return no state if a mark exists: DDL is in progress, so the stored state may not match the tables.
             Some((stored, marks)) if marks.is_empty() => SinkState::from_stored(&stored),
             Some(_) | None => Ok(None),
         }

@@ -23,7 +23,7 @@ type SlowFailures = HashMap<Subject, (String, Instant)>;
 pub(super) struct Builds {
     /// Shared by the first connection and its job.
     failures: Arc<Mutex<SlowFailures>>,
-    /// When inspections retry what a visible table lacks, by table number.
+    /// When inspections next retry each visible table's missing indexes and constraints, by table number.
     schedules: HashMap<u64, RetrySchedule>,
     /// Whether the connection is doing a job's slow work.
     is_job: bool,
@@ -44,7 +44,8 @@ impl Builds {
         self.is_job = false;
     }
 
-    /// Freeing a name can lock another table's index, which a job must not do during its slow work.
+    /// Whether this connection may rename indexes to free a name. That can lock another table's index, which a job must
+    /// not do during its slow work.
     pub(super) fn may_rename_indexes(&self) -> bool {
         !self.is_job
     }

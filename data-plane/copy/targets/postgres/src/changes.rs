@@ -131,7 +131,8 @@ impl<'a> Plan<'a> {
         if !self.set.is_tolerant {
             return join;
         }
-        // The index also finds keys that are equal but not identical. `=` would allow a hash join of the whole table.
+        // Compare the keys' texts too, because the index also finds keys that are equal but not identical. Use `IS NOT
+        // DISTINCT FROM`, because `=` would allow a hash join of the whole table.
         let key = || self.key.iter().map(|at| &self.columns[*at]);
         let stored = row_text(key().map(|column| format!("t.{}", quoted(&column.name))));
         let given = positions
@@ -179,7 +180,7 @@ impl<'a> Plan<'a> {
 
     fn delete(&mut self) {
         let set = self.set;
-        // `TRUNCATE` would wait for readers, and show an empty table to older snapshots.
+        // Use `DELETE`, because `TRUNCATE` would wait for readers, and would show an empty table to older snapshots.
         if set.truncates {
             self.run(&format!("DELETE FROM ONLY {}", self.table));
         }

@@ -319,7 +319,7 @@ pub(super) async fn set_not_null(db: &Database, builds: &Builds, place: &Place) 
         }
 
         let start = Instant::now();
-        // Unlike a failing `ALTER TABLE`, this scan does not block readers.
+        // Scan for nulls first, because unlike a failing `ALTER TABLE`, the scan does not block readers.
         let nulls = format!("SELECT 1 FROM ONLY {table} WHERE num_nulls({name}) > 0 LIMIT 1");
         if db.value(&nulls).await?.is_some() {
             builds.record_failure(subject, start, "the column has a null");

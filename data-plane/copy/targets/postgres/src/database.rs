@@ -1,4 +1,4 @@
-//! The target as one connection of the sink sees it.
+//! One of the sink's connections to the target database.
 
 use towpath_copy::sink::Place;
 use towpath_sql_client::connection::Connection;

@@ -9,9 +9,9 @@ use towpath_sql_target::names::{MAX_NAME_BYTES, digest, present, suffixed};
 use crate::sql::quoted;
 
 const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"];
-/// The limit for an index entry's values. PostgreSQL allows 2,704 bytes, of which the header and padding need some.
+/// The size limit for an index entry's values. PostgreSQL allows 2,704 bytes, including the header and padding.
 const MAX_ENTRY_BYTES: usize = 2400;
-/// Enough for a decimal of 65 digits, which is MySQL's largest.
+/// The size assumed for a fixed-size value. It is enough for a decimal of 65 digits, which is MySQL's largest.
 const FIXED_VALUE_BYTES: usize = 48;
 
 #[derive(Debug)]
@@ -172,7 +172,7 @@ fn fitted(table: &Table, mut index: Index) -> Option<Index> {
 pub(super) fn digest_of(value: &str, type_name: &str) -> Option<String> {
     match type_name {
         "bytea" => Some(format!("sha256({value})")),
-        // `convert_to` is not immutable, and so cannot be indexed.
+        // Convert to bytes with `decode`, because `convert_to` is not immutable, and so cannot be indexed.
         "text" | "jsonb" => Some(format!(
             r"sha256(decode(replace({value}::text, '\', '\\'), 'escape'))"
         )),

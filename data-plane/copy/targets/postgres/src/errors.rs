@@ -112,7 +112,8 @@ pub(super) fn describe(error: &DbError, step: Step) -> String {
 
     let state = server.code().code();
     let class = state.get(..2).unwrap_or_default();
-    // Some types report a bad value as a syntax error or a missing object, with the value in the message.
+    // Hide the message of a failed write or a syntax error, because some types report a bad value as a syntax error or
+    // a missing object, with the value in the message.
     let may_quote_value = step == Step::Write || *server.code() == SqlState::SYNTAX_ERROR;
     let is_quotable =
         QUOTABLE_CLASSES.contains(&class) || STATEMENT_CLASSES.contains(&class) && !may_quote_value;

@@ -211,7 +211,8 @@ pub(super) async fn unbuilt_indexes(
     let before = wanted(old);
     let missing = compare_indexes(db, place, old, Rows::Kept).await?.missing;
     let named = missing.into_iter().filter(|index| !index.is_unique).map(|index| {
-        // An outdated index may have a changed index's alias. `Alter` recognizes the new one by its shape.
+        // Derive a changed index's alias from its whole definition, because the outdated index may still have the usual
+        // alias. `Alter` recognizes the new index by its shape.
         let seed = if before.contains(&index) {
             index.name.clone()
         } else {
@@ -282,7 +283,7 @@ async fn wanted_index_shape(db: &Database, place: &Place, index: &Index) -> Resu
     Ok(rows.unwrap_or_default().concat().into_iter().nth(1))
 }
 
-/// Builds a staging table's key index, unless it exists. Repeated keys are searched only after the build has failed.
+/// Builds a staging table's key index, unless it exists. It searches for repeated keys only if the build fails.
 pub(super) async fn index_key(db: &Database, place: &Place, may_repeat_keys: bool) -> Result<()> {
     integrity::require_intact(db, place).await?;
     let Some(index) = wanted(&place.definition)

@@ -38,8 +38,8 @@ impl TableState {
 
 pub(super) type TableStates = HashMap<(u64, Role), TableState>;
 
-/// Reads the tables' catalog state without locking them. `VACUUM FULL` counts as damage, because it looks like
-/// `TRUNCATE`.
+/// Reads the tables' catalog state without locking them. `VACUUM FULL` counts as damage, because it cannot be told
+/// apart from `TRUNCATE`.
 pub(super) async fn read_table_states(db: &Database, condition: &str) -> Result<TableStates, DbError> {
     let sql = format!(
         "SELECT r.number, r.is_staging, (SELECT nspname FROM pg_namespace WHERE oid = c.relnamespace), c.relname, \

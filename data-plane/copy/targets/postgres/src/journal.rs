@@ -24,7 +24,7 @@ pub(super) async fn create(link: &Link, schema: &str) -> Result<(), DbError> {
     link.attempt(&sql).await.map(drop)
 }
 
-/// Deletes `pages`, or all pages. `TRUNCATE` would wait for a running dump.
+/// Deletes `pages`, or all pages. Uses `DELETE`, because `TRUNCATE` would wait for a running dump.
 pub(super) async fn trim(link: &Link, schema: &str, pages: Option<&Pages>) -> Result<(), DbError> {
     let condition = match pages {
         Some(pages) => selection(pages),

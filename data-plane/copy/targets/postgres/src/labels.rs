@@ -39,7 +39,8 @@ impl Labels {
     }
 
     pub(super) fn add(&mut self, wanted: &[Label]) -> Vec<String> {
-        // Another sink that shares the type may have made the change.
+        // If the enum already has the wanted labels, adopt them: another sink that shares the type may have made the
+        // change.
         if self.covers(wanted) {
             self.known
                 .extend(wanted.iter().map(|label| (label.id, label.text.clone())));

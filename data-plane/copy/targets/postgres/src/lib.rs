@@ -48,7 +48,8 @@ use self::link::Link;
 use self::session::Session;
 use self::session::jobs::Job;
 
-/// Estimates how many locks one transaction can take. The share of background processes is left for other sessions.
+/// The query that estimates how many locks one transaction can take. It does not count the share of background
+/// processes, which is left for other sessions.
 const SHARED_LOCKS: &str = "SELECT current_setting('max_locks_per_transaction')::bigint * current_setting('max_connections')::bigint";
 
 #[expect(missing_debug_implementations, reason = "it holds a login")]
@@ -80,7 +81,8 @@ impl Target for PostgresTarget {
             .await
             .map_err(errors::target_error)?;
 
-        // A restore may be in progress. Copying the tables again now would duplicate the restored rows.
+        // Wait if the sink's schema has vanished, because a restore may be in progress. Copying the tables again now
+        // would duplicate the restored rows.
         if self.has_had_state
             && !state::exists(&link, &self.settings.schema)
                 .await
@@ -138,7 +140,8 @@ impl Target for PostgresTarget {
     }
 
     async fn close(&mut self) {
-        // `cancel` could terminate a successor's job. The server ends this one when it notices the closed connection.
+        // Drop the job instead of calling `cancel`, which could terminate a successor's job. The server ends this job
+        // when it notices the closed connection.
         self.job = None;
         if let Some(session) = self.session.take() {
             session.close().await;

@@ -20,7 +20,8 @@ const SETTINGS: &str = "SET LOCAL search_path = pg_catalog; SET LOCAL DateStyle 
     SET LOCAL array_nulls = on; SET LOCAL standard_conforming_strings = on; SET LOCAL row_security = off; \
     SET LOCAL quote_all_identifiers = off; SET LOCAL jit = off";
 
-/// Frees a frozen task's locks if the next task logs in as another role, and so cannot terminate the session.
+/// The idle-in-transaction timeout. It frees a frozen task's locks if the next task logs in as another role, and so
+/// cannot terminate the frozen session.
 const IDLE_TIMEOUT: &str = "10min";
 
 /// The response to a request that was already sent. Await or drop responses in the order of their requests.
@@ -99,7 +100,7 @@ impl Link {
         request: impl Future<Output = Result<T, tokio_postgres::Error>> + Send + 'a,
     ) -> Answer<'a, T> {
         let mut request = request.boxed();
-        // The client queues a request on its first poll.
+        // Poll the request once, because the client queues a request on its first poll.
         match request.as_mut().now_or_never() {
             Some(result) => ready(result.map_err(|error| self.error(error))).boxed(),
             None => self.wait(request).boxed(),

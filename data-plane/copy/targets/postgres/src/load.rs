@@ -67,7 +67,8 @@ fn escape(mut value: &[u8], out: &mut Vec<u8>) {
 
 pub(super) fn split_rows<'a>(place: &Place, loads: &'a [LoadRows]) -> Result<Vec<&'a [u8]>> {
     let width = place.definition.streamed_columns().count();
-    // Every row takes at least one byte, unless the table has no columns.
+    // Reject a row count that exceeds the number of bytes. Every row takes at least one byte, unless the table has no
+    // columns.
     if width > 0 && loads.iter().any(|load| load.count as usize > load.rows.len()) {
         return Err(TableError::diverged("a load has fewer rows than it declares"));
     }
@@ -163,8 +164,8 @@ pub(super) async fn allow_nulls(
 
 async fn copy(db: &Database, sql: &str, rows: &[&[u8]]) -> Result<()> {
     let started = db.link().wait(db.link().client().copy_in::<_, Bytes>(sql)).await;
-    // If `COPY` fails to start, the client library sends an extra `Sync` and mismatches later responses. So
-    // reconnect.
+    // Reconnect if `COPY` fails to start, because the client library then sends an extra `Sync` and mismatches later
+    // responses.
     let mut sink = pin!(started.inspect_err(|_| db.link().retire())?);
 
     let mut out = Vec::with_capacity(2 * CHUNK_BYTES);

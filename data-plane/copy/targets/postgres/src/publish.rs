@@ -171,8 +171,7 @@ async fn plan_promotions<'a>(db: &Database, places: &[&'a Place]) -> Result<Vec<
         default_grants_query("id", "space"),
         rows.join(", ")
     );
-    // If the query fails, select nothing. The tables are then published one by one, which identifies the faulty one.
-    // one.
+    // If the query fails, select nothing. The tables are then published one by one, which identifies the faulty table.
     let answers = db.link().attempt(&query).await?.unwrap_or_default();
     let free = candidates
         .into_iter()
@@ -224,7 +223,7 @@ async fn publish_as(
         } else {
             merge_by_row_sql(db.own(), staging, visible)
         };
-        // The staging table has no statistics, and a nested loop would take quadratic time.
+        // Disable nested loops: the staging table has no statistics, and a nested loop would take quadratic time.
         let sql = format!(
             "SET LOCAL enable_nestloop = off; {merge}; SET LOCAL enable_nestloop = on; DROP TABLE {}",
             db.table(staging)

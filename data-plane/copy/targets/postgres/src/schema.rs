@@ -1,4 +1,4 @@
-//! The names of the sink's objects, and the SQL that needs nothing else. Nothing here talks to the server.
+//! The names of the sink's objects, and the SQL that can be built from those names alone. This module does no I/O.
 
 use std::fmt;
 

@@ -32,7 +32,8 @@ const TABLES: [&str; 4] = [
 
 /// The end of the year 9999, in microseconds. The server would refuse much later times.
 const MAX_TIME: i64 = 253_402_300_799_000_000;
-/// A terminated job gets two seconds to exit. Locks that it holds for longer are treated like any other session's.
+/// How often to check whether a terminated job has exited, for a total of two seconds. Locks that it holds for longer
+/// are treated like any other session's.
 const EXIT_POLLS: u32 = 200;
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -55,7 +56,8 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
         .await?;
     }
 
-    // A restore adds primary keys last, so the state is complete only if all four keys exist.
+    // Lock the `stream` row only if all four primary keys exist. A restore adds primary keys last, so the state is
+    // incomplete without them.
     let lock = format!(
         "UPDATE {own}.stream SET token = token WHERE (SELECT count(*) FROM pg_constraint WHERE contype = 'p' \
          AND connamespace = {}::regnamespace AND conname IN ('stream_pkey', 'tables_pkey', 'relations_pkey', 'types_pkey')) = 4 RETURNING 1",
@@ -63,7 +65,7 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
     );
     let mut locked = link.read(&format!("{}; {lock}", link.begin())).await;
     if locked.as_ref().is_err_and(is_timeout) {
-        // An earlier task has frozen inside a transaction.
+        // Terminate the lock holder, an earlier task that has frozen inside a transaction.
         link.run(&format!(
             "ROLLBACK; {}; SELECT pg_terminate_backend(a.pid) FROM {}",
             link.begin(),

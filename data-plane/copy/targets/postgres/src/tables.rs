@@ -171,7 +171,7 @@ async fn alter_table(
     let model =
         columns::probe_columns(db, &probe, &create_table_sql(&probe, &place.definition, &names)?).await?;
 
-    // Until its `Index`, a staging table can have repeated keys.
+    // Check whether the staging table is still loading, because it can have repeated keys until its `Index` action.
     let unaltered = Place {
         definition: old.clone().into(),
         ..*place
@@ -203,7 +203,7 @@ pub(super) async fn rename(db: &Database, builds: &Builds, place: &Place, name: 
         return move_table(db, place, name).await;
     }
 
-    // The indexes move too, and their names may be taken in the other schema.
+    // Release the indexes' names first, because the indexes move too, and their names may be taken in the other schema.
     indexes::release_index_names(db, place).await?;
     move_table(db, place, name).await?;
 
@@ -227,8 +227,8 @@ pub(super) async fn move_table(db: &Database, place: &Place, to: &Name) -> Resul
     Ok(db.run(&db.own().move_sql(place, to)).await?)
 }
 
-/// Frees `name` by renaming the outdated index that has it on one of the sink's tables. Fails for any other
-/// relation.
+/// Frees `name` if an outdated index on one of the sink's tables has it, by renaming that index. Fails if any other
+/// relation has the name.
 pub(super) async fn free_name(db: &Database, name: &Name) -> Result<()> {
     let sql = format!(
         "SELECT c.oid, EXISTS (SELECT FROM pg_index i JOIN {}.relations r ON r.relation = i.indrelid \

@@ -256,7 +256,7 @@ impl UserTypes {
             return Ok(actual.name);
         }
 
-        // Other tables' cached columns may refer to a type that is about to be renamed.
+        // Clear the cache, because other tables' cached columns may refer to a type that is about to be renamed.
         cache.clear();
         let mut actual = match self.usable_type(db, wanted, &shape).await? {
             Some(actual) => actual,

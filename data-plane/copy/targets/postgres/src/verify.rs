@@ -21,7 +21,7 @@ use crate::link::Link;
 use crate::sql::{qualified, quoted, text_array};
 use crate::{OrderedSettings, PostgresDialect, state};
 
-/// The idle timeout releases the locks of a worker that has frozen.
+/// The timeouts of the reader's transaction. The idle timeout releases the locks of a worker that has frozen.
 const TIMEOUTS: &str = "SET LOCAL lock_timeout = '2s'; SET LOCAL idle_in_transaction_session_timeout = '30s'";
 const IS_BLOCKING: &str = "SELECT 1 FROM pg_locks WHERE CASE WHEN NOT granted THEN pg_backend_pid() = ANY (pg_blocking_pids(pid)) END";
 /// SQL for a column's comma-separated type modifiers. `a` is the column, and `t` is its type or array element type.
@@ -243,7 +243,7 @@ impl FoundColumn {
         let kind = wanted.r#type.as_ref()?;
         let name = present(&kind.name);
 
-        // An extension can be installed in any schema.
+        // Compare an extension's type without its schema, because an extension can be installed in any schema.
         let has_name = self.type_name == *name
             || table
                 .types

@@ -123,7 +123,8 @@ fn plan_switch(cluster: &Cluster, state: &State, Switch { old, new }: &Switch, i
 
     let mut own = json!({});
     if cluster.replaced_sink.is_some() {
-        // A read-only alias rejects late writes from the replaced sink. This sink writes directly to the index.
+        // Make the alias read-only, so that it rejects late writes from the replaced sink. This sink writes directly to
+        // the index.
         own["is_write_index"] = false.into();
     }
     for (alias, definition) in new.template_aliases.iter().chain([(&new.alias, &own)]) {

@@ -107,7 +107,7 @@ impl Bulk {
         self.sentinels.get(index).map(String::as_str)
     }
 
-    /// Call this before deleting a document, which may be its index's sentinel.
+    /// Forgets the index's sentinel if it is this document. Call this before deleting a document.
     pub(crate) fn forget_sentinel(&mut self, index: &str, id: &str) {
         if self.sentinel(index) == Some(id) {
             self.sentinels.remove(index);

@@ -39,7 +39,7 @@ pub(crate) async fn load(
     let may_repeat_keys = loads.iter().any(|load| load.may_repeat_keys);
     for load in loads {
         for row in cells::rows(&load.rows, load.count, place.definition.columns.len()) {
-            // The queue takes only one write for each document.
+            // Skip a repeated key, because the queue takes only one write for each document.
             if !may_repeat_keys || ids.insert(shape.row_id(row)) {
                 writer.put(state, &shape, row).await?;
             }
@@ -122,7 +122,8 @@ pub(crate) async fn find(
     outcome
 }
 
-/// Checks for a write block first, because a failure after the mark costs a reload.
+/// Stores a mark on the table if it needs one. Checks for a write block first, because a failure after the mark causes
+/// a reload.
 async fn mark(cluster: &Cluster, state: &mut State, place: &Place) -> Result<()> {
     if state.needs_mark(place.mark()) {
         indexes::require_unblocked(cluster, state, place).await?;
@@ -196,14 +197,15 @@ async fn fill_unchanged(
                 pairs.map(|(new, old)| if new == Cell::Unchanged { old } else { new }),
             ));
         } else if shape.has_checksums() && !set.is_tolerant {
-            // The row cannot be skipped: an ingest pipeline that dropped its old version may accept the new one.
+            // Fail instead of skipping the row, because an ingest pipeline that dropped its old version may accept the
+            // new one.
             return Err(changed_by_pipeline(&shape.place));
         }
     }
     Ok(completed)
 }
 
-/// Finds the rows by their digests, because a keyless table's document IDs are generated.
+/// Deletes rows of a keyless table. It finds them by their digests, because such a table's document IDs are generated.
 async fn delete_keyless(
     cluster: &Cluster,
     state: &mut State,

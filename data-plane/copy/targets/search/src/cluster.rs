@@ -178,7 +178,7 @@ impl Cluster {
             .request(&Method::PUT, &path(name, ""), Some(body))
             .await?;
         let error = EngineError::from_body(&answer.body);
-        // Validation cannot detect this without the privilege `monitor`.
+        // Report serverless mode here too, because validation cannot detect it without the privilege `monitor`.
         if error.reason.contains("serverless mode") {
             return Err(ConnectorError::config(SERVERLESS));
         }
@@ -217,7 +217,7 @@ impl Cluster {
     }
 }
 
-/// In a pattern, `*` stands for any text.
+/// Whether the name matches the pattern, in which `*` stands for any text.
 fn matches_pattern(pattern: &str, name: &str) -> bool {
     let mut parts = pattern.split('*');
     let (Some(first), Some(last)) = (parts.next(), parts.next_back()) else {

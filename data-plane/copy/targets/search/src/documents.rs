@@ -321,7 +321,8 @@ impl Shape {
             let Field {
                 name, is_unsigned, ..
             } = &self.fields.0[at];
-            // A `long` does not index the upper half of the unsigned values.
+            // Query the `keyword` subfield of an unsigned column, because a `long` does not index the upper half of its
+            // values.
             let name = if *is_unsigned {
                 &format!("{name}.keyword")
             } else {

@@ -1,10 +1,11 @@
 //! Keeps embedded rows (`copy.embed`) current, by joining the sink's own indexes. A *root* is a table whose documents
 //! embed rows.
 //!
-//! Each document records what it has read, as digests: the join values that it looked up, and each found row's key and
-//! *version* (a hash of the columns in use). Before a commit, the sink rebuilds the documents that have a written row's
-//! key or join value, but not its version. That needs no old values, and a replay finds just the documents that are
-//! still outdated. If an embedded table has a new index, the sink checks all documents instead.
+//! Each document records, as digests, what was read to build it: the join values that were looked up, and each found
+//! row's key and *version* (a hash of the columns in use). Before a commit, the sink rebuilds every document that has
+//! the key or join value of a written row, but not that row's new version. This needs no old row values, and a replay
+//! finds only the documents that are still outdated. If an embedded table has a new index, the sink checks all
+//! documents instead.
 
 pub(crate) mod audit;
 mod changes;
@@ -38,7 +39,8 @@ pub(crate) struct Roots(BTreeMap<Mark, Root>);
 #[derive(Clone)]
 struct Root {
     shape: Arc<Shape>,
-    /// False for a parked or frozen table, whose faults must not stop the tables that it embeds.
+    /// Whether the root's documents may be written. False for a parked or frozen table, whose faults must not stop the
+    /// tables that it embeds.
     is_writable: bool,
 }
 
@@ -82,7 +84,7 @@ impl Roots {
         changes
     }
 
-    /// Rebuilds the documents that the transaction has outdated. Only the commit may follow.
+    /// Rebuilds the documents that the transaction has outdated. This must be the last step before the commit.
     pub(crate) async fn update_documents(
         &mut self,
         cluster: &Cluster,
@@ -111,7 +113,8 @@ impl Roots {
 
         let changes = writer.take_changes();
         for root in roots.0.values_mut() {
-            // A truncation replaces an index without changing the table's state.
+            // Look up the root's current index, because a truncation replaces the index without changing the table's
+            // state.
             let Some(index) = state.index(root.shape.place.mark()) else {
                 continue;
             };
@@ -148,7 +151,8 @@ async fn update_root(
     let was_current = indexes::index_of(state, place)?.joined_indexes == joined;
     match changes.rows_for(shape).filter(|_| was_current) {
         Some(rows) if *is_writable || rows.is_empty() => {
-            // These queries can be slow even if they find nothing, which would look like a hanging write.
+            // Report an activity, because these queries can be slow even if they find nothing, which would look like a
+            // hanging write.
             writer.report(rows.len(), || {
                 let alias = alias_of(&place.definition);
                 format!("finding the outdated documents of \"{alias}\"")
@@ -162,7 +166,8 @@ async fn update_root(
         None if *is_writable && place.role == Role::Visible => {
             rebuild(cluster, state, writer, shape, json!({ "match_all": {} }), 0).await?;
         }
-        // The commit that publishes or resumes the root checks all its documents.
+        // Record that the documents may be outdated. The commit that publishes or resumes the root then checks all of
+        // them.
         Some(_) | None => joined.clear(),
     }
     if indexes::index_of(state, place)?.joined_indexes != joined {

@@ -94,7 +94,8 @@ pub(crate) fn rejected(place: &Place, reason: impl Into<String>, fix: impl Into<
     place.fault(FaultKind::Rejected, Problem::new(reason, fix)).into()
 }
 
-/// Parks the table with advice chosen from the search engine's message. Its error types are too coarse for that.
+/// Returns an error that parks the table. The advice is chosen from the search engine's message, because its error
+/// types are too coarse.
 pub(crate) fn engine_rejection(place: &Place, reason: String) -> TargetError {
     let mut kind = FaultKind::Rejected;
     let fix = if reason.contains(TOO_MANY_SHARDS) {

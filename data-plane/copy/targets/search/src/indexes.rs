@@ -92,7 +92,8 @@ async fn create_from_templates(
     Ok((name, definition, template_aliases))
 }
 
-/// Whether a new index would differ from this one. It creates one, because reading templates needs a cluster privilege.
+/// Whether a new index would differ from this one. It finds out by creating an index, because reading templates needs a
+/// cluster privilege.
 pub(crate) async fn has_outdated_template(
     cluster: &Cluster,
     state: &mut State,
@@ -114,7 +115,8 @@ pub(crate) async fn create(cluster: &Cluster, state: &mut State, place: &Place) 
     let removals = early_aliases.keys().map(|alias| remove_alias(&name, alias));
     cluster.change_aliases(removals.collect()).await?;
     template_aliases.extend(early_aliases);
-    // An alias can have only one write index. Keeping the flag would prevent creating the template's next index.
+    // Remove `is_write_index`, because an alias can have only one write index, and keeping the flag would prevent
+    // creating the template's next index.
     for definition in template_aliases.values_mut().filter_map(Json::as_object_mut) {
         definition.remove("is_write_index");
     }
@@ -170,7 +172,8 @@ pub(crate) async fn create(cluster: &Cluster, state: &mut State, place: &Place) 
     Ok(map_fields(cluster, &shape, None).await?)
 }
 
-/// Falls back to `long` where `unsigned_long` is unknown: in Elasticsearch's OSS build, and before OpenSearch 2.8.
+/// Adds the mappings of new fields. Falls back to `long` where `unsigned_long` is unknown: in Elasticsearch's OSS
+/// build, and before OpenSearch 2.8.
 async fn map_fields(cluster: &Cluster, new: &Shape, old: Option<&Shape>) -> Result<(), ConnectorError> {
     let update = |unsigned_type| cluster.update(&new.index, "/_mapping", new.mapping(old, unsigned_type));
     match update(UNSIGNED_LONG).await {

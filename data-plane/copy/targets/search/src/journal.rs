@@ -113,7 +113,7 @@ async fn latest_pages(scroll: &mut Scroll) -> Result<Vec<Page>, ConnectorError> 
     Ok(by_offset.into_values().collect())
 }
 
-/// A damaged page counts as missing.
+/// Decodes a journal page. Returns `None` for a damaged page, which counts as missing.
 fn decode(hit: &Hit) -> Option<Page> {
     let document: Json = serde_json::from_str(hit.source.as_ref()?.get()).ok()?;
     Some(Page {
@@ -136,7 +136,8 @@ fn scroll(cluster: &Cluster, query: Json) -> Scroll {
     Scroll::new(cluster.admin.clone(), &cluster.names.state).matching(query)
 }
 
-/// Every error is retriable, because the state's index may be closed for a restore, or temporarily read-only.
+/// Wraps an error as retriable. Every journal error is, because the state's index may be closed for a restore, or
+/// temporarily read-only.
 fn unavailable(cause: ConnectorError) -> ConnectorError {
     ConnectorError::retriable("cannot access the copy's journals").with_source(cause)
 }

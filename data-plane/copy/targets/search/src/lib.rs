@@ -100,7 +100,7 @@ impl Target for SearchTarget {
         aliases::switch_aliases(&self.cluster, &mut session.state).await?;
         session.state.apply_trims().await?;
         let stored = session.state.to_stored().await?;
-        // The caller reports a state that cannot be decoded.
+        // Ignore a state that cannot be decoded, because the caller reports it.
         if let Ok(decoded) = stored.decode() {
             session.roots.update(&decoded.tables, &session.state);
         }
@@ -275,7 +275,8 @@ impl Session {
         if !self.state.is_intact(&index, &settings) {
             return Some(errors::index_lost());
         }
-        // Loads and embedded rows are retried in the same index, which a corrected template does not affect.
+        // Check the template only for loads and embedded rows. They are retried in the same index, which a corrected
+        // template does not affect.
         let keeps_index = fault.role == Role::Staging || self.roots.contains(fault.number);
         let is_stuck = fault.kind == FaultKind::Rejected && keeps_index;
         (is_stuck

@@ -7,7 +7,8 @@ use towpath_search_client::names::{RESERVED_NAMES, valid_index_name};
 
 use crate::documents::{DIGESTS, UNSIGNED_LONG, kind_of};
 
-/// Longer names are truncated, to leave room for suffixes within the limit of 255 bytes for an index name.
+/// The maximum length of a name before its suffixes. Longer names are truncated, to stay within the limit of 255 bytes
+/// for an index name.
 const MAX_STEM_BYTES: usize = 220;
 
 #[derive(Debug)]

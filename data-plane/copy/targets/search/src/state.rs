@@ -28,7 +28,8 @@ const HEAD: &str = "head";
 const WRITE_ALIAS_SUFFIX: &str = ".write";
 /// The maximum size of [`Head::recent`], which keeps commits small.
 const MAX_RECENT_TABLES: usize = 8;
-/// Document versions start from the current time, so that they increase even after the state was restored or lost.
+/// The number of document versions per millisecond. Versions start from the current time, so that they increase even
+/// after the state was restored or lost.
 const VERSIONS_PER_MS: i64 = 1 << 20;
 /// A new task skips this many document versions, which is more than the previous task can use within [`LEASE`].
 const TAKEOVER_GAP: i64 = 1 << 28;
@@ -284,7 +285,8 @@ impl State {
         })
     }
 
-    /// An index created in this transaction needs no mark, because a rollback discards it.
+    /// Whether the table needs a [`Mark`] before a write that is unsafe to replay. An index created in this transaction
+    /// needs none, because a rollback discards it.
     pub(crate) fn needs_mark(&self, table: Mark) -> bool {
         let is_new = self
             .index(table)
@@ -322,7 +324,8 @@ impl State {
         Ok(())
     }
 
-    /// Checks the token in memory only. A stale task is fenced later, by document versions and by its failing commit.
+    /// Begins a transaction, and checks the token in memory only. A stale task is fenced later, by document versions
+    /// and by its failing commit.
     pub(crate) fn begin(&mut self, expected: i64, token: i64) -> Result<()> {
         self.transaction.token = token;
         (self.head.token == expected)
@@ -569,7 +572,7 @@ pub(crate) async fn reset(
     }
     state.head.stream = BASE64_STANDARD.encode(stream);
     state.head.next_offset = 0;
-    // The gap includes the pages that were appended after the last commit.
+    // Trim beyond the last committed version, so that the pages appended after the last commit are deleted too.
     state.head.trims = vec![Trim::new(None, state.head.version + TAKEOVER_GAP)];
     let unchanged = |cause| ConnectorError::retriable("cannot reset the copy's state").with_source(cause);
     state.save().await.map_err(unchanged)

@@ -235,7 +235,7 @@ fn shards_per_index(url: &str, settings: &Json, template: &Json) -> u64 {
     primaries.unwrap_or(1) * (1 + replicas.unwrap_or(1))
 }
 
-/// Returns `None` if the user may not monitor the cluster.
+/// Returns how many more shards the cluster allows, or `None` if the user may not monitor the cluster.
 fn free_shards(settings: &Json, health: &Json) -> Option<u64> {
     let limit = cluster_setting(settings, "cluster.max_shards_per_node")?;
     let counts = ["active_shards", "initializing_shards", "unassigned_shards"];

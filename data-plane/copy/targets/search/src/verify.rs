@@ -121,7 +121,7 @@ impl TargetReader for Reader {
                 Err(error) => retries.wait(error).await?,
             }
         };
-        // Until the last commit's aliases have moved, they may point to outdated indexes.
+        // Return nothing until the last commit's aliases have moved, because they may point to outdated indexes.
         if !state.switches().is_empty() {
             return Ok(None);
         }

@@ -1,4 +1,5 @@
-//! Turns rows into documents in the right order: a row that embeds others is joined after those have been sent.
+//! Turns rows into documents in the right order: a row that embeds other rows is joined only after their writes have
+//! been sent.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -18,7 +19,8 @@ use crate::state::State;
 /// Unjoined rows are flushed at either of these limits. Larger batches need fewer lookups, but more memory.
 const MAX_UNJOINED_ROWS: usize = 10_000;
 const MAX_UNJOINED_BYTES: usize = 8 << 20;
-/// Smaller updates end too soon for a progress report to be useful.
+/// The minimum number of documents for which an activity is reported. Smaller updates end too soon for a report to be
+/// useful.
 const MIN_REPORTED_DOCUMENTS: usize = 1000;
 
 /// The open transaction's document writes.
@@ -33,7 +35,8 @@ pub(crate) struct Writer {
     on_progress: Option<ProgressReporter>,
 }
 
-/// The written rows of roots, by index name. They wait until the other queued writes are sent, so that joins see those.
+/// The written rows of roots, by index name. They wait until the other queued writes are sent, so that the joins see
+/// those writes.
 #[derive(Default)]
 struct Unjoined {
     batches: BTreeMap<String, Batch>,
@@ -141,7 +144,7 @@ impl Writer {
     /// Queues the documents of the unjoined rows.
     async fn join_rows(&mut self, state: &mut State) -> Result<()> {
         for Batch { shape, ids, rows } in take(&mut self.unjoined).batches.into_values() {
-            // Without an activity, the health check would take slow joins for a hanging write.
+            // Report an activity, because the health check would otherwise mistake slow joins for a hanging write.
             self.report(rows.len(), || {
                 format!("embedding rows in \"{}\"", alias_of(&shape.place.definition))
             });

@@ -17,7 +17,8 @@ impl Dialect for SqliteDialect {
         Limits::NONE
     }
 
-    /// SQLite ignores case. With names in lowercase, the sink notices when two of them collide.
+    /// Builds the table's name in lowercase. SQLite ignores case, and lowercase names let the sink notice when two of
+    /// them collide.
     fn table_name(&self, schema: Option<&str>, name: &str) -> Result<Name, String> {
         let prefix = schema.map(|schema| format!("{schema}_")).unwrap_or_default();
         let name = (prefix + name).to_ascii_lowercase();
@@ -38,14 +39,14 @@ impl Dialect for SqliteDialect {
         for column in &mut table.columns {
             let r#type = column.r#type.get_or_insert_default();
             if r#type.kind() == TypeKind::Boolean {
-                // The sink then converts the values to 0 and 1.
+                // Store booleans as integers. The sink then converts the values to 0 and 1.
                 r#type.set_kind(TypeKind::Int16);
             }
             let name = match r#type.kind() {
                 TypeKind::Int16 | TypeKind::Int32 | TypeKind::Int64 => "INTEGER",
                 TypeKind::Float32 | TypeKind::Float64 => "REAL",
                 TypeKind::Binary => "BLOB",
-                // This includes decimals, which SQLite's numeric types would round.
+                // Everything else is text, including decimals, which SQLite's numeric types would round.
                 _ => "TEXT",
             };
             r#type.name = Some(Name::new("", name));

@@ -119,7 +119,7 @@ impl TargetPlugin for SqliteTarget {
 
     async fn validate(config: &ConfigMap, results: &mut [KeyResult]) -> Vec<ConfigWarning> {
         let (Ok(path), Ok(settings)) = (path(config), Settings::from_config(config)) else {
-            // The results already have these errors.
+            // Return no warnings, because `results` already has these errors.
             return Vec::new();
         };
 

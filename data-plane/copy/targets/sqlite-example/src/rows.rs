@@ -83,7 +83,7 @@ fn update(db: &Connection, place: &Place, key: &[Field<'_>], row: &[u8]) -> Resu
 fn delete(db: &Connection, place: &Place, Deletion { key, count }: &Deletion) -> Result<()> {
     let table = quoted_table(place);
     let key = decode(key_columns(&place.definition), key);
-    // A keyless table can have more identical rows than the source has deleted.
+    // Limit the number of rows, because a keyless table can have more identical rows than the source has deleted.
     let rows = format!(
         "SELECT _rowid_ FROM {table} WHERE {} LIMIT {count}",
         clause(&key, "IS")

@@ -6,7 +6,7 @@ use towpath_copy::sink::{Checkpoint, Page, Pages, Stored, TargetError};
 
 use crate::database::{expect_changes, target_error};
 
-/// With a write-ahead log, readers have snapshots and do not block the sink.
+/// Creates the state tables, and enables the write-ahead log so that readers have snapshots and do not block the sink.
 const SETUP: &str = "
     PRAGMA journal_mode = WAL;
     BEGIN IMMEDIATE;

@@ -195,7 +195,8 @@ impl Cascades {
         reached
     }
 
-    /// Returns `None` if one of `values` is null, because a null references no row.
+    /// Returns the [`Lookup`] that finds the child rows with these foreign key values. Returns `None` if one of
+    /// `values` is null, because a null references no row.
     fn lookup(&self, child: &Child, reference: &Reference, values: &[u8]) -> Option<Lookup> {
         let mut text = [child.definition.id, reference.id.into()]
             .map(u64::to_le_bytes)

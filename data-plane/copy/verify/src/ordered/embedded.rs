@@ -1,6 +1,6 @@
 //! Checks the rows that documents embed (`copy.embed`) against the target's own tables, which the rounds have compared
-//! with the source. A document is outdated while the sink applies a transaction, so it is reported only if later commits
-//! leave it unwritten.
+//! with the source. A document can be temporarily outdated while the sink applies a transaction, so it is reported only
+//! if later commits do not rewrite it.
 
 use std::collections::HashSet;
 

@@ -122,7 +122,8 @@ impl<'a> Round<'a> {
             overlay.read(context, &mut comparison.topics, &mut self.rows, None)?;
         }
 
-        // A snapshot does not protect a scan from rewrites, truncations and renames.
+        // Read the definitions again, because a snapshot does not protect a scan from rewrites, truncations and
+        // renames.
         let later = comparison.target.begin_when(|_| None)?;
         let found_later = comparison.target.inspect(&tables)?;
         comparison.target.end()?;
@@ -212,7 +213,7 @@ impl<'a> Round<'a> {
         Ok(scanned)
     }
 
-    /// Returns the tables whose rows were read.
+    /// Scans the target, and returns the tables whose rows were read.
     fn scan_target(
         &mut self,
         comparison: &mut Comparison<'_>,
@@ -477,7 +478,8 @@ fn difference(subject: &Subject, key: &str, kind: &str, columns: Vec<String>) ->
         table: subject.name.clone(),
         key: key.to_owned(),
         kind: kind.to_owned(),
-        // The topic does not retain the tables, so it cannot show which connector is at fault.
+        // Report an unknown stage: the topic does not retain whole tables, so it cannot show which connector is at
+        // fault.
         stage: "UNKNOWN".to_owned(),
         columns,
         is_in_target: true,

@@ -287,7 +287,8 @@ impl Rows {
     /// Applies an insert, update or delete. Returns `false` if [`MAX_MOVED_CELLS`] is exceeded.
     pub(super) fn change(&mut self, shape: &Shape<'_>, change: &Change, mut timing: Timing) -> Outcome<bool> {
         if timing == Timing::DuringSourceScan && shape.table.key.is_empty() {
-            // Without a key, a repeated change cannot be recognized.
+            // Treat the change as later than the scan, because without a key, a change that the scan already includes
+            // cannot be recognized.
             timing = Timing::BetweenScans;
         }
 

@@ -181,7 +181,7 @@ impl Routes {
 
         let updates: Vec<_> = writes.iter().filter_map(Effect::update).collect();
         let Some(first) = updates.first() else {
-            // The table cannot be skipped: a filter on values may let its other rows through.
+            // Fail instead of skipping the table, because a filter on values may let its other rows through.
             return refuse(&format!(
                 "the {stage} drops an example row; name only the other tables"
             ));
@@ -279,7 +279,7 @@ fn varying_columns(events: &[ConnectRecord]) -> Vec<Arc<str>> {
     let cells = |event: &ConnectRecord| {
         let mut cells = Vec::new();
         for_each_column(row_value(&event.value), |name, value| {
-            // The debug text makes NaN equal to itself.
+            // Compare the debug text, so that NaN equals itself.
             cells.push((Arc::<str>::from(name), format!("{value:?}")));
         });
         cells

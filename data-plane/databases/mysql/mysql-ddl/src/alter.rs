@@ -173,7 +173,8 @@ impl Editor {
         Some(bound)
     }
 
-    /// The server keeps a generated invisible primary key first, even before a column that is declared `FIRST`.
+    /// Moves a generated invisible primary key back to the first position, because the server keeps it there even
+    /// before a column that is declared `FIRST`.
     fn restore_first_column(&mut self) {
         if let Some(position) = self.order.iter().position(|index| *index == 0) {
             self.order.remove(position);
@@ -251,7 +252,8 @@ impl Editor {
                 column.has_default = column.default_expression.is_some();
             }
         }
-        // Without its period, the key would not identify a row.
+        // Discard a key that has a part other than a column, such as a period, because the remaining columns would not
+        // identify a row.
         if key.len() < parts.len() {
             key.clear();
         }
@@ -274,7 +276,8 @@ impl Editor {
 
     fn apply(&mut self, clauses: Vec<Clause>) -> Option<()> {
         let bound = self.lay_out(&clauses)?;
-        // These clauses name indexes of the old definition, wherever they appear in the statement.
+        // Apply the clauses that drop indexes first, because they name indexes of the old definition, wherever they
+        // appear in the statement.
         for clause in &clauses {
             if let Clause::DropIndex(name) | Clause::DropConstraint(name) = clause {
                 self.keys.rename(name, None)?;
@@ -410,7 +413,8 @@ pub(crate) fn apply(
         } else if column.is_text() && column.charset.is_none() {
             column.charset.clone_from(&charset);
         }
-        // A stored definition that has such a column as text keeps its schema until the column is declared again.
+        // Turn text with the character set `binary` into a binary type only if this statement declares or converts the
+        // column. A stored definition that has it as text thus keeps its schema until then.
         if slot.is_declared || conversion.is_some() {
             data_type::resolve_binary_text(&mut column);
         }

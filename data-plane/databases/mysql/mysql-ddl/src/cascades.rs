@@ -65,7 +65,7 @@ fn names(cursor: &mut Cursor<'_>) -> Vec<String> {
 }
 
 fn actions<'a>(mut cursor: Cursor<'a>, child: &'a TableId, columns: &[String]) -> Option<Vec<CascadingKey>> {
-    // A parent without a database name is in the child's database, not in the session's.
+    // Resolve a parent without a database name in the child's database, not in the session's.
     cursor.database = &child.namespace;
     let parent = cursor.table()?;
     let referenced = names(&mut cursor);

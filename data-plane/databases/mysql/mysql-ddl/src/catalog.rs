@@ -20,7 +20,7 @@ use crate::{Effect, Event, Known, Options, Session, TableDef};
 pub struct Catalog {
     pub(crate) dialect: Dialect,
     ignores_case: bool,
-    /// The names are shared, because the catalog is cloned for every statement.
+    /// The tables by name. The names are in an `Arc`, because the catalog is cloned for every statement.
     tables: BTreeMap<Arc<TableId>, Known>,
     database_charsets: BTreeMap<String, String>,
     server_charset: Option<String>,

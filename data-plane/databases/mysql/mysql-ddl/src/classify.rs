@@ -96,8 +96,8 @@ pub(crate) fn with_statement<T>(
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConditionalCreation {
     pub table: TableId,
-    /// Whether MySQL 8 logs it as atomic DDL if it creates the table. That excludes other engines than InnoDB, `LIKE`,
-    /// which can copy such an engine, and the form in which `CREATE TABLE ... SELECT` is logged.
+    /// Whether MySQL 8 logs the statement as atomic DDL when it creates the table. False for engines other than InnoDB,
+    /// for `LIKE` (which can copy such an engine), and for the form in which `CREATE TABLE ... SELECT` is logged.
     pub is_atomic: bool,
 }
 
@@ -215,7 +215,8 @@ pub fn rebuilt_tables(sql: &str, session: Session<'_>) -> Vec<TableId> {
             tables.extend(cursor.table());
         }
     } else {
-        // The longest start of an index statement is `CREATE OR REPLACE UNIQUE INDEX`.
+        // Search the first five tokens, because the longest start of an index statement is `CREATE OR REPLACE UNIQUE
+        // INDEX`.
         let is_index = tables.is_empty() && tokens.iter().take(5).any(|token| token.is("INDEX"));
         let marker = if is_index { "ON" } else { "WITH TABLE" };
         while !cursor.eat(marker) && cursor.advance().is_some() {}

@@ -145,7 +145,8 @@ fn position(cursor: &mut Cursor<'_>) -> Option<Option<ColumnPosition>> {
     })
 }
 
-/// In `ADD (a INT, b INT)`, Debezium's MySQL parser reads only the type, the nullability and the default.
+/// Removes the attributes that Debezium's MySQL parser ignores in `ADD (a INT, b INT)`, where it reads only the type,
+/// the nullability and the default.
 fn strip_attributes(column: &mut Column) {
     let definition = &mut column.definition;
     definition.is_optional = column.declared_optional.unwrap_or(!column.is_serial);
@@ -156,7 +157,8 @@ fn strip_attributes(column: &mut Column) {
     column.is_unique = false;
 }
 
-/// Reads a column. In `ALTER TABLE`, Debezium's MySQL parser does not take a `UNIQUE` column for the key.
+/// Reads a column of an `ALTER TABLE`. In that statement, Debezium's MySQL parser does not use a `UNIQUE` column as the
+/// key.
 fn altered_column(cursor: &mut Cursor<'_>) -> Option<Box<Column>> {
     let mut column = column::parse(cursor)?;
     column.is_unique &= cursor.dialect.is_legacy;
@@ -182,7 +184,7 @@ fn add(cursor: &mut Cursor<'_>, clauses: &mut Vec<Clause>) -> Option<()> {
 
     let mut elements = element::parse_list(cursor)?;
     if !cursor.dialect.is_legacy {
-        // Debezium's MySQL parser sees the list's indexes before its columns.
+        // Sort the list's indexes before its columns, because Debezium's MySQL parser processes them in that order.
         elements.sort_by_key(|element| matches!(element, Element::Column(_)));
     }
     for mut element in elements {
@@ -377,7 +379,7 @@ impl Alteration {
         } else if cursor.eat_any(&["ALGORITHM", "LOCK"]) {
             return cursor.skip_value();
         } else if cursor.eat("ORDER BY") {
-            // The list takes all the following commas.
+            // Skip the column list. Every comma after `ORDER BY` belongs to this list and starts no new clause.
             while cursor.column_name().is_some() {
                 cursor.eat_any(&["ASC", "DESC"]);
                 if !cursor.eat(",") {

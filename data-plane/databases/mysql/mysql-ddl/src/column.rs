@@ -62,7 +62,8 @@ impl Column {
             self.definition.has_default = true;
             self.definition.default_expression = value.into_expression();
         }
-        // The legacy parser takes this for a part of the default, and so does not mark the column as generated.
+        // Skip `ON UPDATE` here, because the legacy parser treats it as part of the default, and so does not mark the
+        // column as generated.
         if is_time && cursor.dialect.is_legacy && cursor.eat("ON UPDATE") {
             default_value::parse(cursor)?;
         }

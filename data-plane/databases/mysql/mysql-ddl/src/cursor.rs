@@ -106,7 +106,8 @@ impl<'a> Cursor<'a> {
 
     pub(crate) fn table(&mut self) -> Option<TableId> {
         self.eat(".");
-        // The statement may come from a history, which does not record that `ANSI_QUOTES` was set.
+        // Accept a string as a name, because the statement may come from a schema history, which does not record that
+        // `ANSI_QUOTES` was set.
         let first = self.name_or_string()?;
         Some(if self.eat(".") {
             TableId {

@@ -66,7 +66,7 @@ fn first_word(cursor: &mut Cursor<'_>) -> Option<String> {
 
     let word = word.text.to_ascii_uppercase();
     let replacement = match word.as_str() {
-        // Debezium always takes `REAL` for 32 bits, and so rounds the values.
+        // Use `DOUBLE` when the server does. Debezium always treats `REAL` as 32 bits, and so rounds the values.
         "REAL" if !cursor.dialect.real_is_float() => "DOUBLE",
         "DATE" if is_oracle => "DATETIME",
         "TIMESTAMP" if is_maxdb => "DATETIME",
@@ -116,7 +116,8 @@ fn dimensions(cursor: &mut Cursor<'_>, column: &mut ColumnDef) -> Option<()> {
         cursor.expect(")")?;
     }
 
-    // `BINARY` is exempt from the replacement of 0, because values are padded to its length.
+    // A length of 0 is replaced with 10 below, except for these types. `BINARY` keeps 0 because its values are padded
+    // to its length.
     let keeps_zero = cursor.dialect.is_legacy
         || matches!(
             column.jdbc_type,
@@ -140,7 +141,8 @@ fn dimensions(cursor: &mut Cursor<'_>, column: &mut ColumnDef) -> Option<()> {
     Some(())
 }
 
-/// A label as Debezium stores it, unless [`ColumnDef::labels`] would then decode it wrongly.
+/// Returns an `ENUM` or `SET` label as Debezium stores it, or re-escaped if [`ColumnDef::labels`] would decode that
+/// form wrongly.
 fn label(token: &Token<'_>, dialect: Dialect) -> String {
     let shown = text::literal(token, dialect);
     if token.kind != Kind::String {
@@ -209,7 +211,8 @@ fn charset(cursor: &mut Cursor<'_>, column: &mut ColumnDef) -> Option<()> {
         }
     }
 
-    // Debezium does not recognize `ENUM BINARY` as an enumeration, and publishes numbers instead of labels.
+    // Omit `BINARY` from an enumeration's type name, because Debezium does not recognize `ENUM BINARY` as an
+    // enumeration, and publishes numbers instead of labels.
     let omits_binary = !column.enum_values.is_empty()
         || (cursor.dialect.is_legacy
             && (column.type_name.ends_with("VARYING")
@@ -223,7 +226,7 @@ fn charset(cursor: &mut Cursor<'_>, column: &mut ColumnDef) -> Option<()> {
     Some(())
 }
 
-/// Reads a type into a column that has only that. `SERIAL` keeps its name.
+/// Reads a type, and returns a column in which only the type is set. `SERIAL` keeps its name.
 pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<ColumnDef> {
     let type_name = first_word(cursor)?;
     let jdbc_type = match jdbc_type(&type_name)? {
@@ -251,7 +254,7 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<ColumnDef> {
     Some(column)
 }
 
-/// Gives text with the character set `binary` the binary type that the server creates for it.
+/// Changes a text column with the character set `binary` to the binary type that the server creates for it.
 pub(crate) fn resolve_binary_text(column: &mut ColumnDef) {
     if !column.is_text() || !column.has_binary_charset() {
         return;

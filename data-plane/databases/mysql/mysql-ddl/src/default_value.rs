@@ -95,7 +95,7 @@ fn word(cursor: &mut Cursor<'_>) -> Option<DefaultValue> {
     let word = cursor.take(&[Kind::Word, Kind::QuotedName])?;
     let next = cursor.peek().map(|token| token.kind);
     if word.kind == Kind::QuotedName && is_legacy && !cursor.is_at_any(&[".", "("]) {
-        // The legacy parser takes the name of a column for a string.
+        // The legacy parser treats the name of a column as a string literal.
         return Some(DefaultValue::Literal(word.text.to_owned()));
     } else if word.is("NULL") {
         return Some(DefaultValue::Null);

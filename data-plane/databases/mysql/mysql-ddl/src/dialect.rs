@@ -11,13 +11,15 @@ const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;
 const STRICT: u64 = 0b11 << 21;
 const EMPTY_STRING_IS_NULL: u64 = 1 << 32;
 
-/// Every dialect accepts the syntax of both servers. Dialects differ in the model that a statement gives.
+/// The options for parsing a statement. Every dialect accepts the syntax of both MySQL and MariaDB; dialects differ
+/// only in the table model that a statement produces.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Dialect {
     pub(crate) is_mariadb: bool,
-    /// Debezium's parser for MariaDB, which resembles the one that it used for MySQL before 3.6.
+    /// Whether to follow Debezium's parser for MariaDB, which resembles the one that Debezium used for MySQL before
+    /// 3.6.
     pub(crate) is_legacy: bool,
-    /// Before 3.7, `TINYINT` had the JDBC type `SMALLINT`.
+    /// Whether `TINYINT` has its own JDBC type. Before Debezium 3.7, it had the JDBC type `SMALLINT`.
     pub(crate) has_tinyint: bool,
     pub(crate) keeps_comments: bool,
     pub(crate) sql_mode: u64,
@@ -82,7 +84,8 @@ impl Dialect {
     }
 }
 
-/// The character set in a collation's name. MariaDB's `uca1400_ai_ci` and `DEFAULT` fit several.
+/// Returns the character set in a collation's name. MariaDB's `uca1400_ai_ci` and `DEFAULT` name none, because they
+/// apply to several character sets.
 pub(crate) fn collation_prefix(collation: &str) -> Option<&str> {
     let prefix = collation.split('_').next()?;
     let is_shared = prefix.eq_ignore_ascii_case("default")

@@ -6,8 +6,8 @@ use towpath_cdc::TableId;
 
 use crate::TableDef;
 
-/// One change. A definition is the one after this step, whereas Debezium's events show the definition that the name
-/// has after the whole statement. The two differ when `RENAME TABLE` swaps tables.
+/// One change to the catalog. A table definition in an effect is the one right after this change, whereas Debezium's
+/// events show the definition after the whole statement. The two differ when `RENAME TABLE` swaps tables.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     Created(Arc<TableDef>),
@@ -16,7 +16,7 @@ pub enum Effect {
         table: Arc<TableDef>,
         previous: Option<TableId>,
     },
-    /// Also reported for a table that the catalog does not have.
+    /// A table was dropped. Also reported for a table that the catalog does not have.
     Dropped(TableId),
     Truncated(TableId),
     /// A database was created, altered or dropped. Its tables are dropped without effects of their own.
@@ -26,7 +26,8 @@ pub enum Effect {
         table: TableId,
         reason: Arc<str>,
     },
-    /// `CREATE UNIQUE INDEX` on a table without a key, which the index may have become. Debezium reports an `ALTER`.
+    /// `CREATE UNIQUE INDEX` on a table without a key. The index may have become the table's key. Debezium reports an
+    /// `ALTER`.
     Indexed(Arc<TableDef>),
     /// A view was created or altered, or a table that the catalog does not have was renamed from `previous`.
     /// Debezium reports a `CREATE` or an `ALTER` without a definition.

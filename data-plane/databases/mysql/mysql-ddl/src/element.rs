@@ -295,8 +295,8 @@ impl TableOptions {
     }
 }
 
-/// Skips the rest of the statement, which is about partitions. Fails if that has a query, or a clause that could change
-/// columns.
+/// Skips the rest of the statement, which is about partitions. Fails if the rest contains a query, or a clause that
+/// could change columns.
 pub(crate) fn skip_partitioning(cursor: &mut Cursor<'_>) -> Option<()> {
     const FOREIGN_WORDS: &str = "ADD ALTER AS CHANGE CONVERT DROP MODIFY RENAME TABLE VALUES";
     cursor

@@ -1,4 +1,5 @@
-//! Follows a table's key and unique indexes through one alteration. Columns are identified by their slots in it.
+//! Tracks a table's key and unique indexes through one alteration. Columns are identified by their slots in the
+//! alteration.
 
 use crate::{TableDef, UniqueIndex};
 
@@ -99,8 +100,8 @@ impl Keys {
         self.unique.push(Index { name, slots });
     }
 
-    /// Renames an index, or drops it if `new` is `None`. Returns `None` if it is unclear which index is meant: only unique
-    /// indexes are followed, so the one that is known as `a` may be the server's `a_2`.
+    /// Renames an index, or drops it if `new` is `None`. Returns `None` if it is unclear which index is meant: only
+    /// unique indexes are tracked, so the index known here as `a` may be `a_2` on the server.
     pub(crate) fn rename(&mut self, name: &str, new: Option<&str>) -> Option<()> {
         match (self.position(name), new) {
             (Some(position), Some(new)) => new.clone_into(&mut self.unique.get_mut(position)?.name),

@@ -93,8 +93,8 @@ impl<'a> Lexer<'a> {
         self.sql.as_bytes().get(self.at..).unwrap_or_default()
     }
 
-    /// The length of the opening of a comment that the server executes. A server that skips such a comment logs it
-    /// as a plain one, so only versions that no server executes matter.
+    /// Returns the length of the opening of a versioned comment that the server executes. Only versions that no server
+    /// executes are rejected, because a server that skips a versioned comment logs it as a plain one.
     fn versioned_opening(&self, rest: &[u8]) -> Option<usize> {
         let marker = match rest {
             [b'/', b'*', b'!', ..] => 3,
@@ -110,8 +110,8 @@ impl<'a> Lexer<'a> {
         (!version.starts_with(b"99999")).then_some(marker + length)
     }
 
-    /// Stops at a token, or at a comment that is not closed. The ends of versioned comments need not match, because
-    /// Debezium's history cuts statements at their first and last tokens.
+    /// Skips whitespace and comments, up to a token or an unclosed comment. The starts and ends of versioned comments
+    /// need not be balanced, because Debezium's history cuts statements at their first and last tokens.
     fn skip_space(&mut self) {
         loop {
             let rest = self.rest();

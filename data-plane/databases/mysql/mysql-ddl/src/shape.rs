@@ -1,7 +1,7 @@
 //! Tables as the server has them: with canonical types, collations, indexes and foreign keys, and with IDs that survive
 //! renames. A statement's result is a prediction, which the caller confirms with `SHOW CREATE TABLE`.
 //!
-//! Offsets store these types, so the names of their fields must stay.
+//! These types are stored in source offsets, so their field names must not change.
 
 mod edit;
 mod steps;
@@ -145,7 +145,7 @@ impl Server {
     fn resolve(&self, charset: Option<&str>, collation: Option<&str>, inherited: &str) -> String {
         let charset = charset.map(str::to_ascii_lowercase);
         let default = charset.and_then(|name| {
-            // Servers list only one of this character set's names.
+            // Try both `utf8` and `utf8mb3`, because a server lists only one of the two names.
             let alias = if name == "utf8" {
                 "utf8mb3"
             } else {

@@ -216,7 +216,7 @@ fn alter(cursor: &mut Cursor<'_>) -> Option<Statement> {
         cursor.eat("IF EXISTS");
         Some(Statement::AlterTable(cursor.table()?))
     } else if cursor.eat_any(&["DATABASE", "SCHEMA"]) {
-        // `CHARSET` is not reserved, but a database of that name is rarer than the option.
+        // Read `CHARSET` as an option. It is not a reserved word, but a database of that name is rarer than the option.
         let is_unnamed = cursor.is_at_any(&["DEFAULT", "CHARACTER", "CHAR", "CHARSET", "COLLATE", "READ"]);
         let name = if is_unnamed {
             cursor.database.to_owned()
@@ -346,8 +346,8 @@ fn set(cursor: &mut Cursor<'_>) -> Statement {
     Statement::Set(variables)
 }
 
-/// Parses a statement about tables or databases. Returns `None` for any other statement, after which the text must not
-/// be read, since it can be a routine's body.
+/// Parses a statement about tables or databases. Returns `None` for any other statement. The caller must then not read
+/// the remaining text, because it can be a routine's body.
 pub(crate) fn parse(cursor: &mut Cursor<'_>) -> Option<Statement> {
     let verb = cursor.advance()?;
     if verb.is("CREATE") {

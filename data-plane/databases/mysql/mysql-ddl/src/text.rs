@@ -5,10 +5,10 @@ use towpath_cdc::TableId;
 use crate::dialect::Dialect;
 use crate::lexer::{Kind, Token, without_quotes};
 
-/// Words that Debezium's MySQL parser puts in backticks where it takes them for names.
+/// Words that Debezium's MySQL parser puts in backticks when it treats them as names.
 const QUOTED_WORDS: &str = "AUTO CUME_DIST DENSE_RANK FIRST_VALUE JSON_TABLE LAG LAST_VALUE LEAD MANUAL NTH_VALUE NTILE \
     OFFLINE ONLINE PARALLEL PERCENT_RANK QUALIFY RANK ROW_NUMBER TABLESAMPLE URL VECTOR";
-/// The parser takes [`QUOTED_WORDS`] for names after one of these words, or before a type.
+/// Debezium's parser treats [`QUOTED_WORDS`] as names when they follow one of these words, or precede a type.
 const WORDS_BEFORE_NAMES: &str = "ADD AFTER ALTER CHANGE CHECK COLUMN CONSTRAINT DATABASE DROP EVENT EXISTS FROM FUNCTION \
     INDEX INTO JOIN KEY LIKE MODIFY ON PARTITION PROCEDURE REFERENCES SCHEMA TABLE TO TRIGGER TRUNCATE USE VIEW";
 
@@ -16,7 +16,7 @@ pub(crate) fn is_listed(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed.eq_ignore_ascii_case(word))
 }
 
-/// A string literal in single quotes.
+/// Rewrites a string literal to use single quotes.
 pub(crate) fn single_quoted(literal: &str) -> String {
     if literal.starts_with('"') {
         format!("'{}'", without_quotes(literal).replace('\'', "''"))
@@ -25,7 +25,7 @@ pub(crate) fn single_quoted(literal: &str) -> String {
     }
 }
 
-/// The text of a literal. Debezium's MySQL parser sees only single quotes.
+/// Returns the text of a literal as Debezium shows it. Except in the legacy parser, Debezium sees only single quotes.
 pub(crate) fn literal(token: &Token<'_>, dialect: Dialect) -> String {
     if dialect.is_legacy {
         token.text.to_owned()
@@ -34,7 +34,7 @@ pub(crate) fn literal(token: &Token<'_>, dialect: Dialect) -> String {
     }
 }
 
-/// The value of a `COMMENT`, if comments are kept. Its escapes stay.
+/// Returns the value of a `COMMENT`, if comments are kept. Escape sequences are not resolved.
 pub(crate) fn comment(token: &Token<'_>, dialect: Dialect) -> Option<String> {
     let text = literal(token, dialect);
     let has_prefix = token.kind != Kind::String;
@@ -77,7 +77,8 @@ impl Source<'_> {
         Some(self.show(tokens.get(first..=last)?))
     }
 
-    /// The text of the statement. For one that Debezium does not see, that includes the comment around it.
+    /// Returns the visible text of the statement. If Debezium sees none of the statement, returns all of it, including
+    /// the enclosing versioned comment.
     pub(crate) fn whole(&self) -> String {
         self.visible(self.tokens).unwrap_or_else(|| self.complete())
     }

@@ -1,4 +1,5 @@
-//! What DDL does to existing rows, for which the binlog has no row events. In case of doubt, rows count as changed.
+//! Determines how DDL changes existing rows. The binlog has no row events for such changes. In case of doubt, rows
+//! count as changed.
 
 mod conversion;
 
@@ -13,7 +14,7 @@ use crate::lexer::Lexer;
 use crate::statement::{self, FIRST_WORDS, IfExists, Statement};
 use crate::{Catalog, ColumnDef, Known, Session, TableDef, jdbc};
 
-/// A change to the rows under a table's name.
+/// A change that DDL makes to the rows that a table name refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unlogged {
     /// The table is new and empty.
@@ -24,15 +25,16 @@ pub enum Unlogged {
     Replaced,
     /// Rows may have appeared.
     Extended,
-    /// The column with this name may have other values, or is new and has values.
+    /// The values of the column with this name may have changed, or the column is new and has values.
     Rewritten(String),
-    /// A column has another type, which keeps all values.
+    /// A column's type has changed in a way that preserves all values.
     Retyped,
 }
 
 impl Catalog {
-    /// Lists the unlogged changes of the statement that has turned this catalog into `after`. `TRUNCATE` and statements
-    /// about databases have none. Columns are compared only if both catalogs have the table's definition.
+    /// Lists the unlogged changes made by the statement that turned this catalog into `after`. `TRUNCATE` and
+    /// statements about databases yield no changes. Columns are compared only if both catalogs have the table's
+    /// definition.
     pub fn unlogged_changes(
         &self,
         after: &Self,
@@ -52,7 +54,7 @@ impl Catalog {
         };
 
         match statement::parse(&mut cursor) {
-            // The table may have existed without being in the catalog.
+            // Report `Replaced` rather than `Created`, because the table may have existed without being in the catalog.
             Some(Statement::CreateTable(id, IfExists::Keep)) => {
                 let is_new = self.get(&id).is_none() && after.get(&id).is_some();
                 Vec::from_iter(is_new.then_some((id, Unlogged::Replaced)))
@@ -66,10 +68,11 @@ impl Catalog {
                 .collect(),
             Some(Statement::AlterTable(id)) => {
                 let mut changes = self.moved_rows(&id, cursor);
-                // `IGNORE` deletes the rows that violate a new constraint.
+                // With `IGNORE`, the rows count as replaced, because the server deletes those that violate a new
+                // constraint.
                 changes.extend(has_ignore.then(|| (id.clone(), Unlogged::Replaced)));
                 if let (Some(Known::Table(old)), Some(Known::Table(new))) = (self.get(&id), after.get(&id)) {
-                    // MariaDB's `SET STATEMENT` can change `sql_mode`.
+                    // Do not assume strict mode after MariaDB's `SET STATEMENT`, because it can change `sql_mode`.
                     let has_own_mode = Lexer::new(sql, dialect)
                         .next()
                         .is_some_and(|token| token.is("SET"));
@@ -147,13 +150,14 @@ fn find<'a>(table: &'a TableDef, name: &str) -> Option<&'a ColumnDef> {
         .find(|column| is_same_name(&column.name, name))
 }
 
-/// Whether the server may replace NULL with the current time, which it does even in strict mode. Without
-/// `explicit_defaults_for_timestamp`, such a column is `NOT NULL` unless it is declared `NULL`.
+/// Whether the server may replace NULL in this column with the current time, which it does even in strict mode. Without
+/// `explicit_defaults_for_timestamp`, a `TIMESTAMP` column is `NOT NULL` unless it is declared `NULL`.
 pub(crate) fn replaces_nulls(column: &Column) -> bool {
     column.definition.jdbc_type == jdbc::TIMESTAMP_WITH_TIMEZONE && column.declared_optional != Some(true)
 }
 
-/// The new name of a column whose values the clause changes in a way that the definitions do not show.
+/// If the clause changes a column's values in a way that the table definitions do not show, returns that column's new
+/// name.
 fn filled_column<'a>(old: &TableDef, clause: &'a Clause) -> Option<&'a str> {
     let Clause::Column {
         name,
@@ -192,7 +196,7 @@ fn changed_columns(old: &TableDef, new: &TableDef, clauses: &[Clause], is_strict
         .filter_map(|clause| filled_column(old, clause))
         .collect();
 
-    // `ON UPDATE` also sets `is_auto_incremented`, but only for a timestamp column.
+    // Exclude timestamp columns, for which `is_auto_incremented` is set by `ON UPDATE`.
     let is_numbered = |column: &ColumnDef| {
         column.is_auto_incremented
             && !matches!(column.jdbc_type, jdbc::TIMESTAMP | jdbc::TIMESTAMP_WITH_TIMEZONE)
@@ -202,7 +206,8 @@ fn changed_columns(old: &TableDef, new: &TableDef, clauses: &[Clause], is_strict
         let conversion = match find(old, &column.name) {
             _ if filled.iter().any(|name| is_same_name(name, &column.name)) => Conversion::Lossy,
             None if column.is_optional => Conversion::Unchanged,
-            // A new `AUTO_INCREMENT` numbers the rows with NULL or 0. Outside strict mode, NULL becomes an implicit value.
+            // Compare types only if no value is rewritten in another way. A new `AUTO_INCREMENT` numbers the rows that
+            // have NULL or 0. Outside strict mode, a new `NOT NULL` replaces NULL with an implicit default.
             Some(previous)
                 if previous.name == column.name
                     && (is_numbered(previous) || !is_numbered(column))

@@ -1,4 +1,5 @@
-//! Finds the tables that a DML statement writes. If that is unclear, every table that it joins counts.
+//! Finds the tables that a DML statement writes. If that is unclear, every table that the statement joins counts as
+//! written.
 
 use towpath_cdc::TableId;
 
@@ -22,7 +23,8 @@ const CONDITION_WORDS: [&str; 4] = ["WHERE", "ORDER", "LIMIT", "RETURNING"];
 
 struct Joined {
     table: TableId,
-    /// The word after the table. It can also be a keyword, which no column is qualified with.
+    /// The word after the table name, taken as its alias. It may really be a keyword, which is harmless because no
+    /// column is qualified with a keyword.
     alias: Option<String>,
 }
 
@@ -33,7 +35,8 @@ impl Joined {
     }
 }
 
-/// The tables of a list with joins, up to one of the words `ends`. Subqueries are only read, so they are skipped.
+/// Reads a list of tables and joins, up to one of the words in `ends`. Subqueries are skipped, because their tables are
+/// not written.
 fn joined_tables(cursor: &mut Cursor<'_>, ends: &[&str]) -> Vec<Joined> {
     let mut tables = Vec::new();
     let mut expects_table = true;
@@ -64,7 +67,7 @@ fn joined_tables(cursor: &mut Cursor<'_>, ends: &[&str]) -> Vec<Joined> {
     tables
 }
 
-/// Reads names that dots separate, and a final `.*`.
+/// Reads dot-separated names, and a final `.*` if there is one.
 fn dotted_names(cursor: &mut Cursor<'_>) -> Option<Vec<String>> {
     let mut names = vec![cursor.name()?];
     while !cursor.eat(". *") && cursor.eat(".") {
@@ -73,7 +76,7 @@ fn dotted_names(cursor: &mut Cursor<'_>) -> Option<Vec<String>> {
     Some(names)
 }
 
-/// The tables or aliases of the columns that `SET` assigns. `None` if a column has none.
+/// Returns the tables or aliases that qualify the columns that `SET` assigns, or `None` if any column is unqualified.
 fn assigned_tables(cursor: &mut Cursor<'_>) -> Option<Vec<String>> {
     cursor.expect("SET")?;
     let mut qualifiers = Vec::new();

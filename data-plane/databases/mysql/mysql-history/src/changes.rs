@@ -27,17 +27,17 @@ pub(crate) struct Change {
     pub(crate) kind: Kind,
     pub(crate) id: TableId,
     pub(crate) table: Option<Arc<TableDef>>,
-    /// The table's previous name, which only the history shows. Debezium omits it for `ALTER TABLE ... RENAME`, and so
-    /// recovers both names.
+    /// The table's previous name, which appears only in the history. Debezium omits it for `ALTER TABLE ... RENAME`, so
+    /// after a recovery Debezium has the table under both names.
     previous: Option<TableId>,
 }
 
 /// A history record before it is encoded. It shares its definition with the catalog.
 pub(crate) struct Entry {
     event: SchemaChange,
-    /// The tables whose state must be stored in addition.
+    /// The tables whose state must be stored along with the event.
     states: Vec<TableId>,
-    /// The database whose character set must be stored in addition.
+    /// The database whose character set must be stored along with the event.
     database: Option<String>,
 }
 
@@ -69,7 +69,8 @@ impl Entry {
         }
     }
 
-    /// Gives Debezium no definition of the table, and Towpath the reason why it is unknown.
+    /// Creates the entry for a table whose definition is unknown. Debezium reads it as a dropped table, and Towpath
+    /// also gets the reason why the definition is unknown.
     pub(crate) fn unknown(id: &TableId) -> Self {
         let ddl = format!("DROP TABLE IF EXISTS {}", crate::server::qualified(id));
         Self {
@@ -125,7 +126,8 @@ impl Change {
         }
     }
 
-    /// As in Debezium, the definition is the one that the name has after the whole statement.
+    /// Builds the change for an event. As in Debezium, it holds the definition that the table name has after the whole
+    /// statement.
     fn from_event(event: &Event, catalog: &Catalog) -> Option<Self> {
         let (kind, id, previous) = match &event.effect {
             Effect::Dropped(id) => return Some(Self::dropped(id)),
@@ -245,7 +247,7 @@ impl Policy<'_> {
         tables
     }
 
-    /// Debezium's events, each with whether it is stored.
+    /// Returns Debezium's events for the statement, each with a flag that says whether it is stored in the history.
     fn events(self, statement: &Statement<'_>) -> Vec<(SchemaChange, bool)> {
         let only_tables = self.settings.only_captured_tables;
         let is_reported = |event: &&Event| match &event.effect {
@@ -310,7 +312,8 @@ impl Policy<'_> {
     }
 }
 
-/// Debezium collects the tables in a `HashSet`.
+/// Returns the distinct tables of the events in the iteration order of a Java `HashSet`, because Debezium collects them
+/// in one.
 fn source_tables(events: &[&Event]) -> Vec<TableId> {
     let mut tables: Vec<(String, &TableId)> = Vec::new();
     for id in events.iter().filter_map(|event| table_of(&event.effect)) {

@@ -48,7 +48,8 @@ impl DdlFilter {
         let Some(expressions) = expressions else {
             return Ok(Self::Default(release));
         };
-        // A dot also matches line breaks. An escaped comma does not separate expressions.
+        // Prefix each expression with `(?s)`, so that a dot also matches line breaks. Hide escaped commas while
+        // splitting, because they do not separate expressions.
         let expressions = expressions.replace("\\,", "\0");
         let multiline: Vec<_> = expressions
             .split(',')
@@ -69,7 +70,8 @@ impl DdlFilter {
     }
 }
 
-/// As in Debezium, no filter hides a truncation, because that is a data change.
+/// Whether the statement is a `TRUNCATE TABLE`. As in Debezium, no filter hides a truncation, because it is a data
+/// change.
 fn is_truncation(sql: &str) -> bool {
     let sql = sql.to_ascii_uppercase();
     sql.starts_with("TRUNCATE TABLE ")

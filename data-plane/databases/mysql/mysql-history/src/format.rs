@@ -24,7 +24,8 @@ pub(crate) struct Record {
     /// The state of each affected table after the statement, if `table_changes` cannot express it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) towpath_tables: Vec<TableChange>,
-    /// A database and its character set after the statement, which may have inherited it from the session.
+    /// A database and its character set after the statement. The database may have inherited the character set from the
+    /// session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) towpath_charset: Option<(String, String)>,
     /// In the first record of a snapshot, the number of records that follow. It reveals an interrupted write.
@@ -76,7 +77,7 @@ pub(crate) struct TableChange {
     previous_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     table: Option<Table>,
-    /// Why the table is unknown. Before 3.7.1, Debezium wrote the table's comment here.
+    /// The reason why the table's definition is unknown. Before 3.7.1, Debezium wrote the table's comment here.
     #[serde(skip_serializing_if = "Option::is_none")]
     comment: Option<String>,
 }
@@ -98,7 +99,7 @@ struct Table {
     towpath_visible_key: bool,
 }
 
-/// The columns of a view, which Debezium also stores, can lack a type.
+/// A stored column definition. The type can be missing, because Debezium also stores the columns of views.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Column {

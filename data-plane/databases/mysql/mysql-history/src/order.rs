@@ -7,9 +7,11 @@ use towpath_mysql_wire::GtidSet;
 
 use crate::Scope;
 
-/// Marks a position that already includes its statement. Debezium's `gtids` are those before the statement.
+/// The key that marks a position as already including its statement. Without it, `gtids` are those before the
+/// statement, as in Debezium.
 const COMPLETED: &str = "towpath_completed";
-/// Counts how often MariaDB's sequence numbers have gone back since the snapshot, as on a replica with its own writes.
+/// The key that counts *setbacks*: how often MariaDB's GTID sequence numbers have decreased since the snapshot, as
+/// happens on a replica with its own writes.
 pub const GTID_SETBACKS: &str = "towpath_gtid_setbacks";
 const SNAPSHOT: &str = "snapshot";
 
@@ -62,8 +64,9 @@ impl<'a> Position<'a> {
             }
         };
 
-        // Sequence numbers cannot order two positions with a setback between them. The files must agree, because a new
-        // snapshot or an offset of Debezium starts counting again.
+        // Order by the setback counts if they differ, because sequence numbers cannot order two positions with a
+        // setback between them. The binlog file order must agree, because the count restarts with a new snapshot or an
+        // offset written by Debezium.
         let [own, reached] = [record, offset.fields].map(|fields| number(fields, GTID_SETBACKS));
         if own != reached && by_file == Some(own.cmp(&reached)) {
             return before_if(own < reached);
@@ -72,13 +75,15 @@ impl<'a> Position<'a> {
         match (&self.gtids, &offset.gtids) {
             (Some(recorded), Some(reached)) if !recorded.is_subset_of(reached) => RecordOrder::After,
             (Some(recorded), Some(reached)) if !reached.is_subset_of(recorded) => RecordOrder::Before,
-            // A statement of a source that is not admitted does not advance the admitted set.
+            // Compare the unfiltered GTID sets, because a statement from a source that the connector does not admit
+            // leaves the filtered set unchanged.
             (Some(_), Some(_)) if record.get(COMPLETED).is_some() => {
                 let sets = self.all_gtids.as_ref().zip(offset.all_gtids.as_ref());
                 before_if(sets.is_none_or(|(recorded, reached)| recorded.is_subset_of(reached)))
             }
             (Some(_), Some(_)) if is_settled => RecordOrder::Before,
-            // Debezium ignores the file here, and so applies later statements if its GTID set has stopped advancing.
+            // Use the binlog file to break the tie. Debezium ignores the file here, so it applies later statements if
+            // its GTID set has stopped advancing.
             (Some(_), Some(_)) if is_snapshot(offset.fields) || by_file == Some(Ordering::Greater) => {
                 RecordOrder::After
             }
@@ -114,7 +119,8 @@ pub(crate) fn compare_files(first: &OffsetMap, second: &OffsetMap) -> Option<Ord
     Some(compare_file_names(text(first, "file")?, text(second, "file")?)?.then(positions))
 }
 
-/// Compares the numbers, which can have more digits in a later file.
+/// Compares binlog file names by their numeric suffix, which can have more digits in a later file. Returns `None` if
+/// the base names differ.
 pub(crate) fn compare_file_names(first: &str, second: &str) -> Option<Ordering> {
     let first = first.rsplit_once('.')?;
     let second = second.rsplit_once('.')?;
@@ -152,7 +158,8 @@ pub(crate) fn of_definitions(offset: &OffsetMap) -> OffsetMap {
 fn select(offset: &OffsetMap, keys: &[&'static str]) -> OffsetMap {
     let mut selected = OffsetMap::new();
     for &key in keys {
-        // Debezium would order a record with an empty GTID set after an offset with the same set.
+        // Omit empty values, because Debezium would order a record with an empty GTID set after an offset with the same
+        // set.
         if let Some(value) = offset.get(key).filter(|_| text(offset, key) != Some("")) {
             selected.insert_static(key, value.clone());
         }

@@ -45,7 +45,7 @@ impl<'a> Recovery<'a> {
     }
 
     pub(crate) fn take(&mut self, json: &[u8]) {
-        // Tools sometimes write to the wrong topic. Debezium skips such records too.
+        // Skip records that are not JSON objects, as Debezium does, because tools sometimes write to the wrong topic.
         if !json.trim_ascii_start().starts_with(b"{") {
             return;
         }
@@ -92,8 +92,9 @@ impl<'a> Recovery<'a> {
         order
     }
 
-    /// Returns `None` unless the history has a whole snapshot and everything after it. Retention and compaction remove
-    /// the oldest records first, and therefore the start of the snapshot.
+    /// Returns the recovered catalog, or `None` unless the history has a whole snapshot and everything after it.
+    /// Retention and compaction remove the oldest records first, so the start of the snapshot is the first thing to be
+    /// lost.
     pub(crate) fn finish(mut self) -> Option<(Catalog, Option<Replay>)> {
         let reason = match (self.damage, self.missing) {
             (Some(error), _) => format!("a record is damaged ({error})"),
@@ -119,17 +120,20 @@ impl<'a> Recovery<'a> {
     }
 }
 
-/// The records whose statement the stream may deliver again. Applying `RENAME TABLE` twice could swap two tables back.
+/// The records whose statements the stream may deliver again. They must be undone before such a replay: applying
+/// `RENAME TABLE` twice could swap two tables back.
 pub(crate) struct Replay {
     before: Catalog,
     records: Vec<Record>,
 }
 
 impl Replay {
-    /// Returns the catalog without this statement, or `None` if none of the records is for it.
+    /// Returns the catalog as it would be without this statement, or `None` if none of the records belongs to the
+    /// statement.
     pub(crate) fn undo(&self, sql: &str, position: &OffsetMap, options: &Options) -> Option<Catalog> {
         let is_repeated = |record: &&Record| {
-            // With GTIDs, the position differs between servers. A record has only one clause of `RENAME TABLE`.
+            // With GTIDs, also match by statement text, because the file position differs between servers. Search for
+            // the record's clause, because a record holds only one clause of a `RENAME TABLE`.
             let clause = record
                 .ddl()
                 .splitn(3, char::is_whitespace)
@@ -154,8 +158,8 @@ fn session(record: &Record) -> Session<'_> {
     }
 }
 
-/// The records of Debezium and of earlier releases lack a table's unique indexes, so this parses their statement. Returns
-/// `None` for the usual table with a primary key, which needs no parsing.
+/// Parses a record's statement to find the table's unique indexes, which the records of Debezium and of earlier Towpath
+/// releases lack. Returns `None` for a table with a primary key, the usual case, which needs no parsing.
 fn parse_indexes(record: &Record, catalog: &Catalog, options: &Options) -> Option<TableDef> {
     let ([change], []) = (record.table_changes.as_deref()?, &record.towpath_tables[..]) else {
         return None;
@@ -176,8 +180,8 @@ fn parse_indexes(record: &Record, catalog: &Catalog, options: &Options) -> Optio
     }
 }
 
-/// The records of Debezium and of earlier releases do not say whether `my_row_id` is visible, so this parses their
-/// statement. `catalog` is the state before the record.
+/// Parses a record's statement to find out whether `my_row_id` is visible, which the records of Debezium and of earlier
+/// Towpath releases do not say. `catalog` is the state before the record.
 fn has_visible_key(record: &Record, id: &TableId, catalog: &Catalog, options: &Options) -> bool {
     let parse = |mut parsed: Catalog| {
         parsed.apply(record.ddl(), session(record));
@@ -186,14 +190,16 @@ fn has_visible_key(record: &Record, id: &TableId, catalog: &Catalog, options: &O
             Known::Unknown(_) => None,
         }
     };
-    // A snapshot's many statements need no other table, and therefore no copy of the catalog.
+    // Try an empty catalog first, to avoid copying the real one. A snapshot has many statements, and they refer to no
+    // other table.
     parse(Catalog::new(options.clone()))
         .or_else(|| parse(catalog.clone()))
         .unwrap_or(false)
 }
 
-/// Applies a record that lists no changes. Debezium and earlier releases kept a key whose unique index was dropped, and
-/// an upgrade must not change the keys of records.
+/// Applies the statement of a record that lists no changes, but keeps the table's existing key. Debezium and earlier
+/// Towpath releases kept a key even after its unique index was dropped, and an upgrade must not change the keys of
+/// records.
 fn apply_statement(record: &Record, catalog: &mut Catalog) {
     let keyed = indexed_table(record.ddl(), session(record)).and_then(|id| match catalog.get(&id)? {
         Known::Table(table) if !table.primary_key.is_empty() => Some(TableDef::clone(table)),
@@ -211,7 +217,8 @@ fn apply_statement(record: &Record, catalog: &mut Catalog) {
 }
 
 fn apply(record: &Record, catalog: &mut Catalog, options: &Options) {
-    // If `CREATE TABLE IF NOT EXISTS` had created its table, the record would list it.
+    // Skip a `CREATE TABLE IF NOT EXISTS` that lists no changes. If it had created its table, the record would list
+    // that table.
     let is_void =
         || record.table_changes.is_some() && conditional_creation(record.ddl(), session(record)).is_some();
     if record.changes().next().is_none() && !is_void() {
@@ -238,7 +245,7 @@ fn apply(record: &Record, catalog: &mut Catalog, options: &Options) {
         }
     }
 
-    // The stored key stays, even if the statement now gives another one.
+    // Keep the stored key, even if parsing the statement now yields a different key.
     if let Some(parsed) = parsed
         && let Some(Known::Table(stored)) = catalog.get(&parsed.id)
         && stored.unique_indexes.is_empty()

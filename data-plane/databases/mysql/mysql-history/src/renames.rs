@@ -1,4 +1,5 @@
-//! Counts how often a table name has been given to another table, which distinguishes the tables that have had it.
+//! Counts how often a table was renamed to each name. The count distinguishes the different tables that have had the
+//! same name.
 
 use std::collections::HashMap;
 
@@ -9,7 +10,7 @@ use towpath_mysql_wire::{Connection, Settings, Start};
 
 use crate::scan::{self, Logged};
 
-/// The renames between one position and the end that the binlog had at the last update.
+/// The renames between a start position and the end of the binlog as of the last update.
 #[derive(Debug, Default)]
 pub struct Renames {
     /// The number of renames by new name, in lower case because the server may ignore case.
@@ -28,7 +29,8 @@ impl Renames {
         self.counts.get(&key(id)).copied().unwrap_or_default()
     }
 
-    /// Reads the binlog with `server_id` to its end, the first time from `start`. Returns the new names that it found.
+    /// Reads the binlog to its end as `server_id`, and returns the names that tables were renamed to. The first call
+    /// reads from `start`, and later calls continue where the previous one ended.
     ///
     /// # Errors
     /// If the binlog cannot be read. Nothing is counted then.

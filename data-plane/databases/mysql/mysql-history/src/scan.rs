@@ -28,8 +28,8 @@ pub(crate) struct Logged<'a> {
 
 type Visitor<'a> = &'a mut (dyn FnMut(&Logged<'_>) + Send);
 
-/// Returns the table of a `CREATE TABLE IF NOT EXISTS` that is known to have changed nothing, because the table existed.
-/// MySQL logs such a statement too, but since 8.0 not as atomic DDL.
+/// Returns the table of a `CREATE TABLE IF NOT EXISTS` that is known to have changed nothing, because the table
+/// existed. MySQL logs the statement even then, but since 8.0 does not mark it as atomic DDL.
 pub(crate) fn existing_table(
     sql: &str,
     session: Session<'_>,
@@ -39,8 +39,9 @@ pub(crate) fn existing_table(
     (creation.is_atomic && is_atomic_ddl == Some(false)).then_some(creation.table)
 }
 
-/// Returns each table that a statement between `start` and the current end mentions, with a reason that quotes the first
-/// such statement. Call it after reading the definitions: a server logs a statement before it unlocks the table.
+/// Returns each table that a statement between `start` and the current end of the binlog mentions, with a reason that
+/// quotes the first such statement. Call this after reading the definitions. A server logs a statement before it
+/// unlocks the table, so the scan then covers every change that the definitions reflect.
 pub(crate) async fn changed_tables(
     connection: Connection,
     server_id: u32,
@@ -107,7 +108,8 @@ pub(crate) async fn statements(
 
 struct Scan {
     end: LogPosition,
-    /// The start, or for GTIDs, the start and every transaction that has begun since.
+    /// How far the scan has got. For a file position this is just the start. For GTIDs, it is the start plus every
+    /// transaction that has begun since.
     reached: Start,
     file: String,
 }
@@ -144,10 +146,11 @@ impl Scan {
                     if self.is_end(file, *position) {
                         return Ok(());
                     }
-                    // The event's own position is in the previous file.
+                    // Do not check this event's own position, because it is in the previous file.
                     continue;
                 }
-                // MySQL also sends heartbeats while it skips the transactions of the start's GTID set.
+                // With GTIDs, a heartbeat alone does not mean the end of the binlog, because MySQL also sends
+                // heartbeats while it skips the transactions in the starting GTID set.
                 Body::Heartbeat if matches!(self.reached, Start::File { .. }) || self.has_reached_end() => {
                     return Ok(());
                 }

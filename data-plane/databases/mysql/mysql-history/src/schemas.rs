@@ -58,13 +58,14 @@ pub struct Applied {
     pub previous: Option<Catalog>,
 }
 
-/// Who has stored snapshots with this `topic.prefix`. A later variant takes precedence.
+/// Which connectors have stored snapshots with this `topic.prefix`. If several variants apply, the one declared later
+/// takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Writers {
     None,
     /// This connector stored them.
     Own,
-    /// Debezium or an earlier release, which store no name.
+    /// Debezium or an earlier Towpath release stored them. Neither stores the connector's name.
     Unnamed,
     Other,
 }
@@ -76,7 +77,7 @@ pub struct Schemas {
     store: Store,
     events: Events,
     catalog: Catalog,
-    /// Set from a recovery until the next statement.
+    /// The records that the stream may deliver again. Set by a recovery, and cleared by the next statement.
     replay: Option<Replay>,
     connector: Option<String>,
 }
@@ -100,7 +101,8 @@ impl Schemas {
         logs: Option<&Arc<dyn TopicLogs>>,
     ) -> Result<Self> {
         if scope.options.is_mariadb {
-            // Debezium's MariaDB connector reads this key instead of `include.schema.comments`.
+            // Debezium's MariaDB connector reads `include.schema.changes` here instead of `include.schema.comments`, so
+            // do the same.
             scope.options.keeps_comments = settings.publishes_changes;
         }
         Ok(Self {
@@ -157,7 +159,8 @@ impl Schemas {
             return Ok(false);
         };
 
-        // The history stops following these tables here. It has to record that, in case they are captured again.
+        // Mark the tables that the history no longer tracks as unknown. The history must record this, in case they are
+        // captured again.
         stale.extend(catalog.tables().map(|(id, _)| id.clone()));
         stale.retain(|id| !self.policy().keeps_table(id));
         let mut entries = Vec::new();
@@ -180,7 +183,8 @@ impl Schemas {
         Ok(true)
     }
 
-    /// Reads the server's definitions. This needs a snapshot's lock, so it does not wait for the history's store.
+    /// Reads the server's definitions without storing them. It runs under a snapshot's lock, so it must not wait for
+    /// the history's store.
     ///
     /// # Errors
     /// If a captured table cannot be read.
@@ -297,7 +301,8 @@ impl Schemas {
         Ok(table)
     }
 
-    /// Applies a statement of the binlog, and returns when the history is stored. `is_atomic_ddl` is that of its event.
+    /// Applies a statement from the binlog, and returns once the history is stored. `is_atomic_ddl` comes from the
+    /// statement's binlog event.
     ///
     /// # Errors
     /// If the history cannot be stored. The catalog is then unchanged.
@@ -309,7 +314,7 @@ impl Schemas {
         position: &OffsetMap,
     ) -> Result<Applied> {
         let sql = sql.trim();
-        // Passwords are hidden regardless of the filter and of `debezium.version`.
+        // Always ignore a statement that may contain a password, regardless of the filter and of `debezium.version`.
         if self.settings.filter.ignores(sql) || may_have_password(sql, session) {
             return Ok(Applied::default());
         }
@@ -323,12 +328,14 @@ impl Schemas {
         let mut catalog = undone.as_ref().unwrap_or(&self.catalog).clone();
 
         let events = match scan::existing_table(sql, session, is_atomic_ddl) {
-            // The statement's definition can be outdated. If the catalog lacks the table, it is read from the server.
+            // The table already existed, so ignore the statement, whose definition can be outdated. If the catalog
+            // lacks the table, its definition is read from the server.
             Some(id) if self.policy().keeps_table(&id) => Vec::new(),
             _ => catalog.apply_with_text(sql, session),
         };
         for event in &events {
-            // Debezium ignores a unique index of an uncaptured table, and the history does not store it.
+            // Clear the key that a unique index gave to an uncaptured table, because Debezium ignores that index and
+            // the history does not store it.
             if let Effect::Indexed(table) = &event.effect
                 && !(self.scope.captures)(&table.id)
             {
@@ -379,7 +386,8 @@ impl Schemas {
             .find(|id| (self.scope.captures)(id))
     }
 
-    /// Makes a definition unknown, so that it can be adopted again. The history does not record that.
+    /// Marks a table's definition as unknown, so that [`Self::adopt`] can read it from the server again. This is not
+    /// recorded in the history.
     pub fn distrust(&mut self, id: TableId, reason: &str) {
         self.catalog.lose(id, reason);
     }
@@ -439,7 +447,8 @@ impl Schemas {
         Ok(())
     }
 
-    /// `following` is written into the first record.
+    /// Appends the entries to the history. `following`, the number of further records in a snapshot, is written into
+    /// the first record.
     async fn append(
         &mut self,
         entries: &[Entry],

@@ -24,7 +24,7 @@ const ANSI_QUOTES: u64 = 4;
 pub(crate) struct Definition {
     database: String,
     pub(crate) sql: String,
-    /// Whether Debezium has this statement too. The others are only stored.
+    /// Whether Debezium's snapshot has this statement too. If not, the statement is stored but not published.
     pub(crate) is_published: bool,
 }
 
@@ -116,7 +116,8 @@ pub(crate) async fn read_all(connection: &mut Connection, policy: Policy<'_>) ->
             .or_default()
             .extend(shown.map(|shown| (id.to_string(), shown)));
     }
-    // Debezium omits a database without tables, although later tables inherit its character set.
+    // Also store the databases that have no tables but a character set of their own. Debezium omits them, although
+    // later tables inherit that character set.
     for (&database, row) in &locales {
         let is_builtin = BUILTIN_DATABASES.contains(&database.to_ascii_lowercase().as_str());
         if !is_builtin
@@ -148,7 +149,7 @@ pub(crate) async fn read_all(connection: &mut Connection, policy: Policy<'_>) ->
     Ok(all)
 }
 
-/// `locales` has each database's row with its character set and collation.
+/// Builds the `CREATE DATABASE` statement. `locales` has each database's row with its character set and collation.
 fn create_database_sql(database: &str, locales: &HashMap<&str, &TextRow>) -> String {
     let locale = locales
         .get(database)
@@ -191,7 +192,7 @@ async fn list_tables(connection: &mut Connection, policy: Policy<'_>) -> Result<
             };
             let is_wanted = match cell(row, 1) {
                 "BASE TABLE" if !is_ignored => policy.keeps_table(&id),
-                // Debezium overlooks MariaDB's system-versioned tables.
+                // Include MariaDB's system-versioned tables if they are captured, although Debezium overlooks them.
                 "BASE TABLE" | "SYSTEM VERSIONED" => (scope.captures)(&id),
                 _ => false,
             };
@@ -216,8 +217,9 @@ pub(crate) async fn show_tables(
     tables: &[TableId],
     is_required: &(dyn Fn(&TableId) -> bool + Send + Sync),
 ) -> Result<Vec<Option<Definition>>> {
-    // Modes such as `ANSI` hide character sets and `AUTO_INCREMENT`. `ANSI_QUOTES` stays, because events show its effect.
-    // As in Debezium and in the binlog's statements, the default of a `TIMESTAMP` is shown in the server's time zone.
+    // Reset `sql_mode`, because modes such as `ANSI` hide character sets and `AUTO_INCREMENT`. Keep `ANSI_QUOTES`,
+    // because its effect is visible in events. Use the server's time zone, so that a `TIMESTAMP` default is shown as in
+    // Debezium and in the binlog's statements.
     let plain_mode = format!(
         "SET @towpath_sql_mode = @@sql_mode, time_zone = {ORIGINAL_TIME_ZONE}, \
          sql_mode = IF(FIND_IN_SET('ANSI_QUOTES', @@sql_mode), 'ANSI_QUOTES', '')"
@@ -232,7 +234,7 @@ pub(crate) async fn show_tables(
 
     let definition = |(id, rows): (&TableId, Result<Vec<TextRow>, Error>)| match rows {
         Ok(rows) => {
-            // A binary default is not valid UTF-8.
+            // Decode lossily, because a binary default is not valid UTF-8.
             let sql = rows
                 .first()
                 .and_then(|row| row.cells().nth(1).flatten())

@@ -43,8 +43,8 @@ pub fn define_keys(definition: ConfigDef) -> ConfigDef {
         .fold(definition, ConfigDef::unsupported)
 }
 
-/// Claims the history topic once for each broker, so that overlapping broker lists conflict. A recovery skips the records
-/// of other topic prefixes.
+/// Claims the history topic once for each broker, so that overlapping broker lists conflict. The claim includes
+/// `topic.prefix`, because a recovery skips the records of other prefixes.
 pub fn claims(config: &ConfigMap) -> Vec<Claim> {
     let is_in_kafka = value(config, CLASS).is_none_or(|class| class == KAFKA_CLASS);
     let Some(topic) = value(config, TOPIC).filter(|_| is_in_kafka) else {
@@ -243,7 +243,8 @@ fn location<F>(values: &Values<'_, F>, common: &CommonSettings) -> Result<Locati
 
     let topic = required(TOPIC, "topic")?;
     let prefix = &common.naming.prefix;
-    // Without `auto.backfill`, a forgotten key would hide an existing history, and lose the changes before later DDL.
+    // Default to the worker's cluster only with `auto.backfill`. Otherwise, forgetting the brokers key would hide an
+    // existing history, and the changes before any later DDL would be lost.
     let has_client_settings = [PRODUCER, CONSUMER]
         .iter()
         .any(|prefix| !values.given.with_prefix(prefix).is_empty());

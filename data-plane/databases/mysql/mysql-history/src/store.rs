@@ -75,7 +75,7 @@ impl Store {
         }
     }
 
-    /// Returns when the records are durable.
+    /// Appends the records, and returns once they are durable.
     pub(crate) async fn append(&mut self, values: Vec<Bytes>) -> Result<()> {
         match self {
             Self::Kafka { log, has_failed, .. } => {
@@ -134,7 +134,8 @@ async fn append_lines(path: &Path, values: &[Bytes]) -> io::Result<()> {
         .await?;
 
     let mut text = Vec::new();
-    // An interrupted write may have left a part of a line, which must not swallow the next record.
+    // Add a newline if the file does not end with one. An interrupted write may have left a partial line, which would
+    // otherwise merge with the next record.
     if file.metadata().await?.len() > 0 {
         file.seek(SeekFrom::End(-1)).await?;
         if file.read_u8().await? != b'\n' {

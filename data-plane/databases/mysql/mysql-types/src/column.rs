@@ -17,8 +17,8 @@ pub struct Described {
     pub converters: Vec<Converter>,
 }
 
-/// Like [`describe`], for MariaDB. Its `JSON` is another name for `LONGTEXT`, which is all that the server's definition of
-/// a table shows. With `lossy.type.handling.mode=string`, both names give the same schema.
+/// Like [`describe`], for MariaDB. MariaDB's `JSON` is an alias for `LONGTEXT`, and the server's definition of a table
+/// shows only `LONGTEXT`. With `lossy.type.handling.mode=string`, both names give the same schema.
 ///
 /// # Errors
 /// As for [`describe`].
@@ -99,7 +99,7 @@ fn schema(
     {
         field = field.parameter(declared::PARAMETER, spelling);
     }
-    // A spatial schema has a doc of its own, which cannot be replaced.
+    // Use the column's comment as the doc, except for a spatial schema, whose own doc cannot be replaced.
     if let Some(comment) = column
         .comment
         .as_ref()
@@ -115,7 +115,7 @@ fn schema(
 
 fn builder(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> Result<Option<SchemaBuilder>> {
     let plain = SchemaBuilder::new;
-    // Debezium does not recognize `ENUM BINARY` and `SET BINARY`.
+    // Use a plain string for `ENUM BINARY` and `SET BINARY`, because Debezium does not recognize them.
     let labelled = |name| {
         if column.type_name.contains(' ') {
             return plain(Type::String);
@@ -161,7 +161,8 @@ fn builder(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> Result<Opt
     }))
 }
 
-/// The parameter `allowed`. Of the escapes in the labels' SQL literals, Debezium resolves only those of quotes.
+/// Builds the schema parameter `allowed`, which lists the labels. As in Debezium, escaped quotes are the only escapes
+/// that are resolved in the labels' SQL literals.
 fn allowed_parameter(column: &ColumnDef, options: &TypeOptions) -> String {
     let escaped = |literal: &String| {
         let unquoted = ['\'', '"', '`']

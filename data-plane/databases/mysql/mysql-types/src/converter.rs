@@ -20,7 +20,7 @@ use crate::{Parsed, TypeOptions, ValueError, binary, defaults, json, number, str
 ///
 /// NULL or a zero date in a required column becomes the column's default, or else the type's zero value. With
 /// `lossy.type.handling.mode=string`, a zero date is text instead. A column without a schema yields null.
-/// Strings and bytes are slices of `buffer` where the cell lies in it.
+/// Strings and bytes are slices of `buffer` if the cell lies within that buffer.
 #[derive(Clone, Debug)]
 pub struct Converter {
     kind: Kind,
@@ -87,7 +87,8 @@ impl Converter {
         defaults::zero(&self.kind, &self.schema).unwrap_or_default()
     }
 
-    /// Names the settings that change the column's values without changing its schema. Offsets store a hash of the text.
+    /// Returns a text that names the settings that change the column's values without changing its schema. Offsets
+    /// store a hash of this text.
     pub fn value_mode(&self) -> &'static str {
         match self.kind {
             Kind::Binary { mode, .. } => match mode {
@@ -107,12 +108,12 @@ impl Converter {
         }
     }
 
-    /// Whether a table map's column can be this one.
+    /// Whether the column type in a binlog table map is compatible with this column.
     pub fn fits(&self, logged: LoggedColumn) -> bool {
         self.storage.fits(logged)
     }
 
-    /// Whether the column is an unsigned integer. `None` for other types, whose values do not depend on it.
+    /// Whether an integer column is unsigned. `None` for other types, whose values do not depend on signedness.
     pub fn is_unsigned(&self) -> Option<bool> {
         match self.kind {
             Kind::Integer { is_unsigned, .. } => Some(is_unsigned),
@@ -159,7 +160,7 @@ impl Converter {
             Kind::Year { .. } => temporal::logged_year(bytes),
             Kind::Date(_) | Kind::DateTime(_) => {
                 let civil = Civil::from_log(logged, bytes)?;
-                // Only in the log does Debezium take every date in the year 0 for a zero date.
+                // Debezium treats every date in the year 0 as a zero date, but only when it reads the binlog.
                 if civil.year == 0 {
                     Ok(self.null.clone())
                 } else {
@@ -249,9 +250,10 @@ impl Converter {
     /// The expression with which a query reads the column without loss.
     pub fn select(&self, quoted_name: &str) -> String {
         match self.storage {
-            // The server rounds a FLOAT to six digits, but not a DOUBLE.
+            // Convert to a DOUBLE, because the server rounds the text of a FLOAT to six digits.
             Storage::Float | Storage::Real => format!("{quoted_name} * 1e0"),
-            // The text of a `DOUBLE(m,d)` has d digits, which can read as a neighbor of the stored value.
+            // Drop the scale, because the text of a `DOUBLE(m,d)` has only d digits and may parse as a slightly
+            // different value.
             Storage::Double if self.is_lossless => format!("{quoted_name} * 1e0"),
             _ => quoted_name.to_owned(),
         }
@@ -299,16 +301,17 @@ impl Converter {
             Kind::Integer { .. } | Kind::Decimal(_) | Kind::Uuid | Kind::Inet4 | Kind::Inet6 => true,
             Kind::Date(_) | Kind::DateTime(_) | Kind::Timestamp { .. } => true,
             Kind::Time(_) | Kind::TimeText { .. } | Kind::DateText { .. } => true,
-            // The server sorts a `YEAR(2)` with its century, but compares it without.
+            // Exclude `YEAR(2)`, because the server sorts it with its century but compares it without.
             Kind::Year { is_short } => !is_short,
-            // A label must identify its number. An invalid value is empty, and a definition shows some characters as `?`.
+            // Each label must map to exactly one number. An empty label is ambiguous with the invalid value, and a `?`
+            // may stand for a character that the definition cannot show.
             Kind::Enum(labels) => {
                 let mut seen = HashSet::new();
                 labels
                     .iter()
                     .all(|label| !label.is_empty() && !label.contains('?') && seen.insert(&**label))
             }
-            // The server sorts large values by their first bytes only.
+            // Exclude large types, because the server sorts their values by the first bytes only.
             Kind::Text(encoding) => !self.is_large && encoding.is_reversible(),
             Kind::Binary { .. } => !self.is_large && self.storage == Storage::String,
             _ => false,
@@ -321,7 +324,8 @@ impl Converter {
         let text = str::from_utf8(cell).ok();
         match &self.kind {
             _ if !self.can_be_range_key() => None,
-            // The server sorts by the labels' numbers, and compares by them only with a number.
+            // Use the label's number. The server sorts an `ENUM` by number, but compares by number only if the other
+            // operand is a number.
             Kind::Enum(labels) => string::enum_number(labels, cell).map(|number| number.to_string()),
             Kind::Binary { .. } => Some(format!("X'{}'", hex(cell))),
             Kind::Integer { .. } | Kind::Decimal(_) | Kind::Year { .. } => {
@@ -343,7 +347,8 @@ impl Converter {
         let (Kind::Enum(labels), ">") = (&self.kind, operator) else {
             return Some(format!("{quoted_name} {operator} {literal}"));
         };
-        // The server searches the index of an `ENUM` only for equal values, so `>` would scan it from the start.
+        // List the later labels with `IN`. The server uses the index of an `ENUM` only for equality, so `>` would scan
+        // the index from the start.
         let later = string::enum_number(labels, cell)? + 1..=labels.len();
         let later: Vec<_> = later.map(|number| number.to_string()).collect();
         Some(if later.is_empty() {

@@ -10,13 +10,13 @@ use crate::storage::Storage;
 /// The schema parameter that holds the spelling.
 pub(crate) const PARAMETER: &str = "__towpath.source.column.type";
 
-/// Returns `None` for an unknown type.
+/// Returns the normalized spelling of the column's type, or `None` for an unknown type.
 pub(crate) fn spell(table: &TableDef, column: &ColumnDef, kind: &Kind, storage: Storage) -> Option<String> {
     let name = column.type_name.to_ascii_lowercase();
     let (base, attributes) = split_name(&name);
     let is_unsigned = base == "serial" || attributes.contains("unsigned") || attributes.contains("zerofill");
     let sign = if is_unsigned { " unsigned" } else { "" };
-    // Unlike a display width, the scale of a float rounds its values.
+    // Keep the precision and scale of a float. Unlike a display width, the scale rounds the column's values.
     let float = |name: &str| match column.length.zip(column.scale) {
         Some((precision, scale)) => format!("{name}({precision},{scale}){sign}"),
         None => format!("{name}{sign}"),
@@ -40,7 +40,7 @@ pub(crate) fn spell(table: &TableDef, column: &ColumnDef, kind: &Kind, storage: 
         Storage::Time(digits) | Storage::DateTime(digits) | Storage::Timestamp(digits) => {
             format!("{base}({digits})")
         }
-        // Only MySQL knows the short name.
+        // Use the long name, because only MySQL knows `geomcollection`.
         Storage::Geometry if base == "geomcollection" => "geometrycollection".to_owned(),
         Storage::Vector => format!("vector({})", column.length.unwrap_or(2048)),
         Storage::String if matches!(kind, Kind::Text(_) | Kind::Binary { .. }) => string(table, column, base),
@@ -62,7 +62,7 @@ fn string(table: &TableDef, column: &ColumnDef, base: &str) -> String {
 
     match base {
         "long" => format!("medium{large}"),
-        // The server picks the smallest type that holds so many characters.
+        // For `TEXT(n)` and `BLOB(n)`, the server picks the smallest type that holds n characters.
         "text" | "blob" if column.length.is_some() => {
             let charset = column.charset.as_ref().or(table.charset.as_ref());
             let width = charset

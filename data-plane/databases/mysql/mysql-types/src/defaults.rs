@@ -1,4 +1,4 @@
-//! Converts the defaults of columns as Debezium does. A default that it cannot read is omitted from the schema.
+//! Converts the defaults of columns as Debezium does. A default that Debezium cannot read is omitted from the schema.
 
 use bytes::Bytes;
 use num_bigint::{BigInt, Sign};
@@ -12,7 +12,7 @@ use crate::mapping::{Kind, Target};
 use crate::temporal::{self, Civil};
 use crate::{Parsed, TypeOptions, binary, number};
 
-/// What the column model has for `CURRENT_TIMESTAMP`.
+/// The default value that the column model holds in place of `CURRENT_TIMESTAMP`.
 const EPOCH: &str = "1970-01-01 00:00:00";
 /// More digits than any decimal column has on either side of the point.
 const MAX_SCALE: u32 = 400;
@@ -43,7 +43,7 @@ pub(crate) fn parse(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> O
             target: Target::ExactBoolean,
             ..
         } => Some(Value::Boolean(round_half_up(parse_float64(number)?) != 0)),
-        // Debezium reads the number as a double, so that one beyond 2^53 is rounded.
+        // Parse the number as a double, as Debezium does, so an integer beyond 2^53 is rounded.
         Kind::Integer { target, .. } => number::integer(*target, round_half_up(parse_float64(number)?)).ok(),
         Kind::Year { .. } => temporal::year(temporal::four_digit_year(number.parse().ok()?)).ok(),
         Kind::Float32 => parse_float64(number).map(number::float32),

@@ -66,7 +66,7 @@ impl<'a> Encoded<'a> {
         Self { tag, data }
     }
 
-    /// Returns `None` for a scalar.
+    /// Parses the value as an object or an array. Returns `None` for a scalar.
     fn container(self) -> Parsed<Option<Container<'a>>> {
         let (is_object, width) = match self.tag {
             SMALL_OBJECT => (true, 2),
@@ -99,12 +99,12 @@ struct Container<'a> {
 }
 
 impl<'a> Container<'a> {
-    /// Where the entry of a key starts. It has an offset and a length of two bytes.
+    /// Returns the position of a key's entry. The entry holds an offset and a two-byte length.
     fn key_entry(&self, index: usize) -> usize {
         2 * self.width + index * (self.width + 2)
     }
 
-    /// Returns `None` for an array.
+    /// Returns the key at `index`, or `None` if the container is an array.
     fn key(&self, index: usize) -> Parsed<Option<&'a [u8]>> {
         if !self.is_object {
             return Ok(None);
@@ -119,7 +119,7 @@ impl<'a> Container<'a> {
         let entries = self.key_entry(if self.is_object { self.count } else { 0 });
         let entry = slice(self.data, entries + index * (1 + self.width), 1 + self.width)?;
         let (&tag, field) = entry.split_first().ok_or(ValueError::Malformed)?;
-        // A value that is no larger than an offset takes the offset's place.
+        // A value that is no larger than an offset is stored inline, in place of the offset.
         let data = match (tag, self.width) {
             (LITERAL | INT16 | UINT16, _) | (INT32 | UINT32, 4) => field,
             _ => self

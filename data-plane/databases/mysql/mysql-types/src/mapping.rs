@@ -28,7 +28,7 @@ pub(crate) enum Kind {
         length: u8,
     },
     Text(Encoding),
-    /// The log omits the zeros at the end of a `BINARY`, so values are padded to `width`.
+    /// A binary string. Values are padded to `width`, because the binlog omits the trailing zeros of a `BINARY`.
     Binary {
         mode: BinaryMode,
         width: u8,
@@ -38,12 +38,13 @@ pub(crate) enum Kind {
     Set(Vec<ByteString>),
     Date(Unit),
     Time(Unit),
-    /// A `TIME` in the server's text, because it need not be a time of day.
+    /// A `TIME`, represented as the server's text because its value need not be a time of day.
     TimeText {
         digits: u8,
     },
     DateTime(Unit),
-    /// A `DATE`, `DATETIME` or `TIMESTAMP` in the server's text, because it can be zero. A `DATE` has no `digits`.
+    /// A `DATE`, `DATETIME` or `TIMESTAMP`, represented as the server's text because it can be a zero date. A `DATE`
+    /// has no `digits`.
     DateText {
         digits: Option<u8>,
     },
@@ -62,7 +63,7 @@ pub(crate) enum Kind {
     Unmapped,
 }
 
-/// What an integer becomes.
+/// The Connect type that an integer column is converted to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     /// Every number except 0 is true.

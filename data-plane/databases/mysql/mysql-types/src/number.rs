@@ -29,7 +29,7 @@ const GROUPS: [(usize, u32); 10] = [
 ];
 /// Every number with this many digits fits in an `i128`.
 const I128_DIGITS: u8 = 38;
-/// Every integer with this many digits is exactly an `f64`.
+/// Every integer with this many digits can be represented exactly as an `f64`.
 const F64_DIGITS: u8 = 15;
 
 /// Reads one to eight bytes as a little-endian number.
@@ -54,7 +54,7 @@ pub(crate) fn big_endian(bytes: &[u8]) -> i64 {
         .fold(0, |number, &byte| number << 8 | i64::from(byte))
 }
 
-/// Reads an integer. The upper half of `BIGINT UNSIGNED` is negative.
+/// Reads an integer from the binlog. `BIGINT UNSIGNED` values above `i64::MAX` wrap to negative numbers.
 #[inline]
 pub(crate) fn logged_integer(bytes: &[u8], is_unsigned: bool) -> Parsed<i64> {
     let number = little_endian(bytes)?.cast_signed();
@@ -66,7 +66,7 @@ pub(crate) fn logged_integer(bytes: &[u8], is_unsigned: bool) -> Parsed<i64> {
     })
 }
 
-/// Like `logged_integer`, from text, which has leading zeros under `ZEROFILL`.
+/// Like `logged_integer`, but parses text. The text has leading zeros if the column is `ZEROFILL`.
 #[inline]
 pub(crate) fn parse_integer(text: &[u8]) -> Parsed<i64> {
     let (is_negative, digits) = split_sign(text);
@@ -182,7 +182,7 @@ pub(crate) fn logged_decimal(format: DecimalFormat, bytes: &[u8]) -> Parsed {
 
 /// Formats a stored decimal in plain notation.
 pub(crate) fn decimal_text(precision: u8, scale: u8, bytes: &[u8]) -> Parsed<Vec<u8>> {
-    // The extra zero at the start is the whole part if the type has none.
+    // Start with one extra zero, which serves as the integer part if the type has no digits before the point.
     let mut text = [b'0'; 256];
     let mut end = 1;
     let is_negative = read_groups(precision, scale, bytes, |mut group, digits| {

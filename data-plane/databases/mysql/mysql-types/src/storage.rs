@@ -1,4 +1,4 @@
-//! How the server stores a column, which a table map must agree with.
+//! The storage types of columns. The types in a binlog table map must agree with them.
 
 use towpath_mysql_wire::LoggedColumn;
 use towpath_mysql_wire::column_type::{

@@ -38,7 +38,7 @@ impl Encoding {
         }
     }
 
-    /// Whether the server gets the stored bytes back when it converts the text to UTF-8 and back again.
+    /// Whether converting the text to UTF-8 and back on the server yields the stored bytes.
     pub(crate) fn is_reversible(self) -> bool {
         matches!(
             self,
@@ -66,7 +66,7 @@ impl Encoding {
     }
 }
 
-/// Slices text from `buffer`. The servers accept surrogates as UTF-8, and those become U+FFFD.
+/// Returns UTF-8 text as a slice of `buffer`. The servers accept surrogates in UTF-8; these are replaced with U+FFFD.
 #[inline]
 pub(crate) fn utf8(text: &[u8], buffer: &Bytes) -> Value {
     match ByteString::try_from(share(text, buffer)) {
@@ -141,7 +141,8 @@ pub(crate) fn inet6(bytes: &[u8]) -> Parsed {
         .collect();
 
     let zeros_at = |start: usize| groups[start..].iter().take_while(|&&group| group == 0).count();
-    // `max_by_key` returns the last of equal elements, and the first of the longest runs is wanted.
+    // Iterate in reverse to find the first of the longest zero runs, because `max_by_key` returns the last of equal
+    // elements.
     let start = (0..groups.len())
         .rev()
         .max_by_key(|&start| zeros_at(start))

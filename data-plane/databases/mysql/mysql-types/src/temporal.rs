@@ -12,7 +12,7 @@ use crate::mapping::Kind;
 use crate::number::{big_endian, little_endian, logged_integer, parse_integer};
 use crate::{Parsed, ValueError};
 
-/// The number that Debezium's stream has for the year 0000. A `YEAR` cannot otherwise have it.
+/// The value that Debezium emits for the year 0000 when it reads the binlog. No other `YEAR` can have this value.
 const ZERO_YEAR: i64 = 1900;
 
 /// A date and a time of day as the server stores them. The date need not exist.
@@ -72,7 +72,7 @@ impl Civil {
         }
     }
 
-    /// Unpacks the bit fields of a `DATETIME`, which binary JSON has too.
+    /// Unpacks the bit fields of a `DATETIME`. Binary JSON uses the same layout.
     #[inline]
     pub(crate) fn unpack(packed: i64, fraction: i64) -> Self {
         let months = packed >> 22;
@@ -263,8 +263,9 @@ pub(crate) fn on_day(kind: &Kind, days: i64, micros: i64) -> Parsed {
     }
 }
 
-/// Whether SQL must have a date as the number `YYYYMMDD[hhmmss]`. In its default `sql_mode`, MySQL refuses to compare
-/// with the text of a date that does not exist. A number with a year below 1000 could be read as `YYMMDD`.
+/// Whether a date must be written in SQL as the number `YYYYMMDD[hhmmss]`. This applies to dates that do not exist,
+/// because MySQL's default `sql_mode` refuses to compare with their text. Nonzero dates before the year 1000 are
+/// excluded, because their number could be read as `YYMMDD`.
 pub(crate) fn needs_number(text: &[u8]) -> bool {
     Civil::parse(text).is_some_and(|civil| {
         let is_zero = civil.year + civil.month + civil.day + civil.micros == 0;

@@ -1,4 +1,5 @@
-//! The texts of values in an ordered copy. The binlog and a query give the same bytes for the same value.
+//! Formats values as text for an ordered copy. A value gets the same text whether it was read from the binlog or from a
+//! query.
 
 use std::io::Write as _;
 
@@ -18,7 +19,8 @@ use crate::storage::Storage;
 use crate::temporal::{Civil, logged_time, logged_timestamp, needs_number, time_text};
 use crate::{Parsed, ValueError, string};
 
-/// Prints the values of one column. Each method takes a buffer, which it uses unless the input already is the text.
+/// Prints the values of one column. Each method takes an output buffer, which stays unused if the input is already the
+/// required text.
 #[derive(Clone, Debug)]
 pub struct TextCodec {
     storage: Storage,
@@ -32,7 +34,7 @@ enum Content {
     Typed,
     /// Text in this character set, which is `None` if it is unknown.
     Text(Option<Charset>),
-    /// The binlog omits the zeros at the end of a `BINARY`, so values are padded to this width.
+    /// A binary string. Values are padded to this width, because the binlog omits the trailing zeros of a `BINARY`.
     Binary(usize),
     /// The labels of an `ENUM` or a `SET`. An unclear label is `None`.
     Labels(Vec<Option<String>>),
@@ -89,7 +91,7 @@ impl TextCodec {
         }
     }
 
-    /// Whether a table map's column can be this one.
+    /// Whether the column type in a binlog table map is compatible with this column.
     pub fn fits(&self, logged: LoggedColumn, attributes: ColumnAttributes) -> bool {
         self.storage.fits(logged)
             && match (&self.content, self.storage) {
@@ -104,7 +106,7 @@ impl TextCodec {
     /// The expression that a query selects for [`print_queried`](Self::print_queried).
     pub fn select(&self, quoted_name: &str) -> String {
         match self.storage {
-            // The server rounds the text of a `FLOAT` and of a `DOUBLE(m,d)`.
+            // Convert to a plain `DOUBLE`, because the server rounds the text of a `FLOAT` and of a `DOUBLE(m,d)`.
             Storage::Float | Storage::Double => format!("{quoted_name} * 1e0"),
             _ => quoted_name.to_owned(),
         }
@@ -162,7 +164,7 @@ impl TextCodec {
             (_, Storage::Float | Storage::Double) => self.float(parse_float(cell)?, out)?,
             (_, Storage::Bit) => integer(big_endian(cell).cast_unsigned(), out),
             (_, Storage::Timestamp(_)) => out.extend(cell.iter().chain(b"+00")),
-            // MariaDB's `YEAR(2)` omits the century.
+            // Add the century, which MariaDB's `YEAR(2)` omits.
             (_, Storage::Year) if cell.len() == 2 => {
                 out.extend(if cell[0] < b'7' { b"20" } else { b"19" }.iter().chain(cell));
             }

@@ -27,8 +27,8 @@ pub struct Event {
     /// When the statement started, in seconds since the epoch.
     pub time: u32,
     pub server_id: u32,
-    /// Where the event starts in its file, also beyond 4 GiB. Both positions are 0 for an event that the server has made
-    /// up for this stream, such as a heartbeat.
+    /// Where the event starts in its file. This is correct even beyond 4 GiB. The start and end positions are both 0
+    /// for an event that the server generated only for this stream, such as a heartbeat.
     pub position: u64,
     pub next_position: u64,
     /// Whether the event is part of a compressed transaction. It then has the positions of the whole payload.
@@ -52,7 +52,7 @@ pub enum Body {
         commit_time_us: Option<i64>,
         /// Whether the event also stands for `BEGIN`, as in MariaDB unless a single statement follows.
         opens_transaction: bool,
-        /// Whether the statement only announces or revokes an `ALTER TABLE` (MariaDB's `binlog_alter_two_phase`).
+        /// Whether the statement only announces or rolls back an `ALTER TABLE` (MariaDB's `binlog_alter_two_phase`).
         is_void: bool,
         /// Whether the event also stands for MariaDB's `XA START`.
         opens_xa: bool,
@@ -60,7 +60,7 @@ pub enum Body {
     Query {
         thread: u32,
         database: String,
-        /// Decoded from the client's character set. Invalid bytes are replaced.
+        /// The statement, decoded from the client's character set. Invalid bytes are replaced.
         sql: String,
         sql_mode: u64,
         server_collation: Option<u16>,
@@ -69,7 +69,7 @@ pub enum Body {
     },
     /// The statement that caused the following rows.
     RowsQuery(String),
-    /// The `Arc` stays the same while the map is unchanged, unless the decoder's cache overflows.
+    /// A table map. Repeated events with an unchanged map yield the same `Arc`, unless the decoder's cache overflows.
     TableMap(Arc<TableMap>),
     Rows(Rows),
     /// A commit, which includes MySQL's `XA COMMIT ... ONE PHASE`.

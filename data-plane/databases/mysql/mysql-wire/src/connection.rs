@@ -25,8 +25,9 @@ const COM_QUERY: u8 = 3;
 /// The status flag that announces another result of the same statement.
 const MORE_RESULTS: u16 = 8;
 
-/// The settings that the parsers of values and definitions rely on, and the longest timeouts that every platform accepts.
-/// No statement may stay uncommitted, whatever the server's default is.
+/// Applies the settings that the parsers of values and definitions rely on, and the longest timeouts that every
+/// platform accepts. Also enables `autocommit`, so that no statement stays uncommitted, whatever the server's default
+/// is.
 const SESSION_SETTINGS: &str = "SET @towpath_time_zone = @@time_zone, NAMES utf8mb4, time_zone = '+00:00', \
      sql_mode = REPLACE(@@sql_mode, 'PAD_CHAR_TO_FULL_LENGTH', ''), sql_quote_show_create = ON, sql_big_selects = ON, \
      sql_select_limit = 18446744073709551615, autocommit = ON, \
@@ -127,7 +128,7 @@ impl Connection {
             }
         }
 
-        // The version in the greeting can be that of a proxy.
+        // Query the version, because the version in the greeting can be a proxy's.
         let version = self
             .query_value("SELECT VERSION() LIMIT 1")
             .await?
@@ -147,7 +148,7 @@ impl Connection {
             }
         }
         if self.flavor == Flavor::MySql && self.server_version >= 80_030 {
-            // The binlog has a generated invisible primary key, so the table's definition must have it too.
+            // Show generated invisible primary keys in table definitions, because the binlog's rows include them.
             sql.push_str(", show_gipk_in_create_table_and_information_schema = ON");
         }
         self.query(&sql).await?;
@@ -216,7 +217,8 @@ impl Connection {
         self.session.transport.flush().await
     }
 
-    /// Sends a few statements, which the server runs in order whatever the client does. The next query discards their results.
+    /// Sends a few statements without waiting for their results. The server runs them in order, whatever the client
+    /// does next. The next query discards their results.
     pub async fn start_all(&mut self, statements: &[String]) -> Result<(), Error> {
         self.discard_in_time().await?;
         for sql in statements {
@@ -299,7 +301,7 @@ impl Connection {
         match (self.phase, packet) {
             (_, [ERROR, ..]) => {
                 self.phase = Phase::Head;
-                self.unanswered = self.unanswered - 1;
+                self.unanswered -= 1;
                 return Err(error::from_packet(packet));
             }
             (Phase::Head, [OK, ..]) => {
@@ -357,7 +359,8 @@ impl Connection {
             let mut rows = Vec::new();
             other.queue(SERVER_IDENTITY);
             other.read_response(Some(&mut rows)).await?;
-            // After a restart or a failover, the ID can belong to another client.
+            // Kill the query only on the same run of the same server. After a restart or a failover, the ID can belong
+            // to another client.
             if rows.first().and_then(|row| row.text(0)) == Some(identity) {
                 other.queue(&format!("KILL QUERY {id}"));
             }
@@ -372,7 +375,8 @@ impl Connection {
 
     /// Cancels an unfinished query and ends the session. Errors are ignored.
     pub async fn close(mut self) {
-        // A statement that is sending rows ends when it cannot write.
+        // A statement that is sending rows needs no cancellation, because it ends when it can no longer write to the
+        // connection.
         if self.unanswered > 0 && self.phase != Phase::Rows {
             self.cancel().await;
         }

@@ -18,7 +18,7 @@ const KEYSTORE: &str = "database.ssl.keystore";
 /// An error from the server, the network or the decoder. The message contains no password.
 pub type Error = ClientError<u16>;
 
-/// Classifies a failed read or write. With TLS 1.3, that is where a rejected client certificate shows.
+/// Classifies a failed read or write. With TLS 1.3, a rejected client certificate is reported as such a failure.
 #[cold]
 pub(crate) fn from_io(error: &io::Error) -> Error {
     match tls::certificate_rejection(error) {
@@ -41,7 +41,8 @@ pub(crate) fn from_packet(packet: &[u8]) -> Error {
         Some(([b'#', state @ ..], message)) => (text(state), text(message)),
         _ => (String::new(), text(cursor.0)),
     };
-    // An unknown command, an oversized packet and an unsupported login have the SQLSTATE of a lost connection.
+    // Treat an unknown command, an oversized packet and an unsupported login as permanent errors, although they have
+    // the SQLSTATE of a lost connection.
     let is_transient = codes::is_transient(code, &state) && ![1047, 1153, 1251].contains(&code);
     let message = format!("{} (error {code})", message.trim_end_matches('.'));
     Error::from_server(code, is_transient, message)

@@ -139,8 +139,8 @@ impl fmt::Display for Gtid {
 /// Inclusive ranges, which are sorted and neither overlap nor touch.
 type Ranges = Vec<(u64, u64)>;
 
-/// A set of transactions. MariaDB's holds the last transaction of each domain, which stands for all that have a lower
-/// sequence number. It prints as in Debezium's offsets, where a single transaction of MySQL is `5-5`.
+/// A set of transactions. A MariaDB set holds the last transaction of each domain, which stands for all that have a
+/// lower sequence number. A set prints as in Debezium's offsets, where a single MySQL transaction is `5-5`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GtidSet {
     flavor: Flavor,
@@ -213,8 +213,8 @@ impl GtidSet {
         self.origins.is_empty() && self.domains.is_empty()
     }
 
-    /// Adds the next transaction of the log. MariaDB's replaces the last one of its domain even if its sequence number is
-    /// lower, because the server resumes after the transaction that the set names.
+    /// Adds the next transaction of the log. A MariaDB transaction replaces the last one of its domain even if its
+    /// sequence number is lower, because the server resumes after the transaction that the set names.
     pub fn add(&mut self, gtid: &Gtid) {
         match &gtid.0 {
             Identifier::MySql { origin, number } => self.add_range(origin, *number, *number),
@@ -265,8 +265,9 @@ impl GtidSet {
         self.subtract(other).is_empty()
     }
 
-    /// Whether a stream that has read this set is known to have read `end` too. Unlike [`Self::is_subset_of`], it compares
-    /// MariaDB's sequence numbers only within one server, because a replica's own can be ahead of its primary's.
+    /// Whether a stream that has read this set is known to have read `end` too. Unlike [`Self::is_subset_of`], this
+    /// compares MariaDB's sequence numbers only within one server, because a replica's own numbers can be ahead of its
+    /// primary's.
     pub fn has_reached(&self, end: &Self) -> bool {
         let has_same_server = |(domain, last): (&u32, &Last)| {
             self.domains

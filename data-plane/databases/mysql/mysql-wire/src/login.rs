@@ -149,7 +149,8 @@ async fn read_greeting(socket: &mut TcpStream) -> Result<Bytes, Error> {
     let mut inbox = Inbox::default();
     loop {
         inbox.fill(socket).await?;
-        // The first bytes of another protocol would be taken for a length that never arrives.
+        // Reject another protocol at once, because its first bytes would be read as the length of a packet that never
+        // arrives.
         if !matches!(inbox.peek(), None | Some((0, PROTOCOL_VERSION) | (0 | 1, ERROR))) {
             return Err(not_mysql());
         }
@@ -182,7 +183,8 @@ async fn authenticate(
     let mut exchange = Exchange {
         settings,
         is_encrypted: capabilities.contains(CapabilityFlags::CLIENT_SSL),
-        // The server asks for any other plugin once it knows the user.
+        // Start with one of these two plugins. If the user needs another, the server asks for it once it knows the
+        // user.
         plugin: match greeting.auth_plugin() {
             Some(AuthPlugin::CachingSha2Password) => AuthPlugin::CachingSha2Password,
             _ => AuthPlugin::MysqlNativePassword,
@@ -291,7 +293,7 @@ impl Exchange<'_> {
         }
         let is_caching = self.plugin == AuthPlugin::CachingSha2Password;
         match data {
-            // The server found the password in its cache, or it did not.
+            // 3 means that the server found the password in its cache, and 4 that it did not.
             [3] if is_caching => Ok(None),
             [4] if is_caching => self.send_password(2).await.map(Some),
             salt => match self.plugin.read_add_data(salt) {
@@ -306,7 +308,8 @@ impl Exchange<'_> {
         data.map(|data| data.to_vec()).unwrap_or_default()
     }
 
-    /// Returns the password under TLS or encrypted with a configured key, or else the plugin's request for the key.
+    /// Returns the message that sends the password: as it is under TLS, or else encrypted with the configured RSA key.
+    /// Without either, returns the plugin's request for the server's key.
     async fn send_password(&mut self, key_request: u8) -> Result<Vec<u8>, Error> {
         const KEY: &str = "database.serverRSAPublicKeyFile";
         if self.is_encrypted {

@@ -6,7 +6,7 @@ use towpath_database::socket::{self, Stream};
 
 use crate::error::{self, Error};
 
-/// The first bytes of the server's packets.
+/// The first byte of an OK packet. EOF and error packets are identified in the same way.
 pub(crate) const OK: u8 = 0;
 pub(crate) const EOF: u8 = 0xFE;
 pub(crate) const ERROR: u8 = 0xFF;

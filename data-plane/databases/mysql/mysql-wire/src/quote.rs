@@ -6,7 +6,7 @@ pub fn quote_identifier(name: &str) -> String {
 }
 
 /// Quotes a string for use in an expression. The meaning of a backslash and of an empty string depends on `sql_mode`,
-/// so such a value is written in hexadecimal, which `SHOW ... LIKE` does not accept.
+/// so a string that is empty or has a backslash is written in hexadecimal. `SHOW ... LIKE` does not accept that form.
 pub fn quote_literal(text: &str) -> String {
     if !text.is_empty() && !text.contains(['\\', '\0']) {
         return format!("'{}'", text.replace('\'', "''"));

@@ -17,7 +17,7 @@ use crate::quote::quote_literal;
 
 const COM_BINLOG_DUMP: u8 = 0x12;
 const COM_BINLOG_DUMP_GTID: u8 = 0x1E;
-/// The same bit of a request's flags has a different meaning for each server.
+/// The flags of a binlog request. The same bit has different meanings for MariaDB and MySQL.
 const MARIADB_SEND_ANNOTATE_ROWS: u16 = 2;
 const MYSQL_USE_HEARTBEAT_V2: u16 = 2;
 const MYSQL_THROUGH_GTID: u16 = 4;
@@ -36,7 +36,7 @@ pub struct LogPosition {
 /// Which events the server is to send.
 #[derive(Clone, Debug)]
 pub struct DumpRequest {
-    /// The server ends any other stream with the same id.
+    /// The replica's server ID. The server ends any other stream with the same ID.
     pub server_id: u32,
     pub start: Start,
     /// How long the stream is idle before the server sends a heartbeat. Zero turns heartbeats off.
@@ -55,7 +55,8 @@ pub enum Start {
 }
 
 impl Connection {
-    /// Like [`Self::log_end`], but always with MariaDB's GTIDs, for which a busy server scans its current file.
+    /// Like [`Self::log_end`], but always includes MariaDB's GTIDs. To find them, a busy server has to scan its current
+    /// file.
     pub async fn log_position(&mut self) -> Result<Option<LogPosition>, Error> {
         let mut end = self.log_end().await?;
         if let Some(end) = end.as_mut().filter(|end| end.gtids.is_none())
@@ -66,8 +67,9 @@ impl Connection {
         Ok(end)
     }
 
-    /// Returns the end of the binlog, or `None` if the binlog is off. MariaDB's GTIDs are omitted if a transaction commits
-    /// meanwhile. A stream that started earlier then receives that transaction, and with it a position to compare.
+    /// Returns the end of the binlog, or `None` if the binlog is off. MariaDB's GTIDs are omitted if a transaction
+    /// commits during this call. A stream that started earlier then receives that transaction, which gives it a
+    /// position to compare with the end.
     pub async fn log_end(&mut self) -> Result<Option<LogPosition>, Error> {
         const MARIADB_GTIDS: &str = "SELECT @@global.gtid_binlog_pos";
         let flavor = self.flavor();
@@ -127,7 +129,8 @@ impl Connection {
         self.query(&replica_variables(flavor, request)).await?;
         let mut decoder = Decoder::new(flavor, true).with_queries(request.wants_queries);
         let flags = match flavor {
-            // Since 11.4, positions inside a transaction are computed from sizes, so no event may be missing.
+            // Always request annotations from MariaDB 11.4 on. Positions inside a transaction are then computed from
+            // event sizes, so no event may be missing.
             Flavor::MariaDb if request.wants_queries || self.server_version() >= 110_400 => {
                 MARIADB_SEND_ANNOTATE_ROWS
             }
@@ -139,7 +142,8 @@ impl Connection {
             Start::Gtids(gtids) if flavor == Flavor::MySql => dump_by_gtids(request.server_id, flags, gtids),
             Start::Gtids(_) => dump_by_file(request.server_id, flags, "", FIRST_POSITION),
             Start::File { name, position } => {
-                // The request has 32 bits for the position. A later one is reached by reading the file from its start.
+                // The request has only 32 bits for the position. To reach a larger position, read the file from its
+                // start and skip to it.
                 let requested = u32::try_from(*position).unwrap_or_else(|_| {
                     decoder.skip_to(*position);
                     FIRST_POSITION

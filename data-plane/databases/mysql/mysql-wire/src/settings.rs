@@ -77,7 +77,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// `connector.class` selects the default of `database.ssl.mode`: off for MariaDB's connector, otherwise preferred.
+    /// Reads the settings from a connector's configuration. `connector.class` selects the default of
+    /// `database.ssl.mode`: off for MariaDB's connector, otherwise preferred.
     ///
     /// # Errors
     /// If a required key is missing, a value is invalid, or the worker's `connector.allowed.hosts` excludes the host.
@@ -92,7 +93,7 @@ impl Settings {
             "ssl.mode",
         )?;
 
-        // Unlike `get`, `take` keeps surrounding whitespace.
+        // Use `take`, because `get` would trim whitespace around the password.
         let password = Password::new(properties.take("password").unwrap_or_default());
         Ok(Self {
             host,
@@ -164,8 +165,9 @@ fn connect_timeout(config: &ConfigMap) -> Result<Duration, SettingError> {
     Ok(Duration::from_millis(millis))
 }
 
-/// `database.ssl.*` takes precedence over the drivers' properties. Without it, those can make the default stricter but
-/// cannot turn TLS off, because Debezium always passes its own mode to the driver.
+/// Reads the TLS settings. `database.ssl.*` takes precedence over the drivers' properties. Without those keys, the
+/// properties can make the default stricter but cannot turn TLS off, because Debezium always passes its own mode to the
+/// driver.
 fn tls_settings(config: &ConfigMap, properties: &Properties) -> Result<TlsSettings, SettingError> {
     let class = config.get("connector.class").unwrap_or_default();
     let is_mariadb = class.to_ascii_lowercase().contains("mariadb");

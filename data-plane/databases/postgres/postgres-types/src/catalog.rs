@@ -48,8 +48,9 @@ impl Catalog {
         Self { key_choice, ..self }
     }
 
-    /// Loads the types that are in use. A stream can describe a change only after its commit, and the same transaction
-    /// may have dropped the column's type, as the usual way to remove an enum's label does.
+    /// Loads the types that are in use, before they can be dropped. A stream can describe a change only after its
+    /// commit, and the same transaction may have dropped the column's type. The usual way to remove an enum's label
+    /// does that.
     ///
     /// # Errors
     /// If a query fails.
@@ -167,8 +168,9 @@ fn merge(relation: &Relation, current: &[Attribute]) -> Vec<Attribute> {
         || current
             .iter()
             .any(|column| column.key_position.is_some() && !is_in_message(&column.name));
-    // The replica identity shows the key at the time of the change, which matters if the key or the table has changed
-    // since. The default identity is the primary key. With FULL it consists of all columns, and so says nothing.
+    // Use the replica identity as the key if the key or the table has changed, because it shows the key at the time of
+    // the change. The default identity is the primary key. A FULL identity consists of all columns, and so does not
+    // reveal the key.
     let is_in_key = |name: &str| {
         current
             .iter()
@@ -190,7 +192,8 @@ fn merge(relation: &Relation, current: &[Attribute]) -> Vec<Attribute> {
             name: column.name.clone(),
             type_oid: column.type_oid,
             modifier: column.type_modifier,
-            // The message has no dimensions, and a column that was renamed or dropped since may have had the most.
+            // The message has no dimensions. For a column that has since been renamed or dropped, assume the most that
+            // any column declares.
             dimensions: known.map_or(most_dimensions, |known| known.dimensions),
             most_dimensions,
             is_required: known.map_or(uses_identity && column.is_identity, |known| known.is_required),

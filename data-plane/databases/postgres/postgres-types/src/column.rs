@@ -42,7 +42,8 @@ pub(crate) fn describe(
 
     if let Some(kind) = kind {
         let mut field = schemas::builder(&kind, options)?;
-        // An old row can lack the value, and so can a change that was logged before `SET NOT NULL`.
+        // Make the field optional if its type has no zero value to replace NULL. Even a required column can be NULL in
+        // an old row, or in a change that was logged before `SET NOT NULL`.
         let keeps_null =
             is_lossless && attribute.key_position.is_none() && lossless::lacks_zero(&kind, pg_type);
         let is_required = attribute.is_required && !keeps_null;

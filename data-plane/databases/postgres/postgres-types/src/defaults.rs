@@ -16,7 +16,8 @@ const CLOCK_KEYWORDS: [&str; 5] = [
     "localtimestamp",
 ];
 
-/// Returns `None` where Debezium gives the field no default. That is never an error, whatever the failure mode.
+/// Parses a column's default expression. Returns `None` where Debezium gives the field no default, which is never an
+/// error, whatever the failure mode.
 pub(crate) fn parse(
     expression: &str,
     pg_type: &PgType,

@@ -26,7 +26,8 @@ pub(crate) fn kind(pg_type: &PgType, size: Size, dimensions: u16, options: &Type
                 allows_null: true,
             }
         }
-        // A Decimal has no NaN, and Debezium's names for the infinities are not valid input.
+        // Keep the server's text, because a Decimal has no NaN, and Debezium's names for the infinities are not valid
+        // input.
         Some(Kind::Numeric(DecimalMode::Precise | DecimalMode::String, _)) => Kind::Literal,
         Some(
             kind @ (Kind::Boolean

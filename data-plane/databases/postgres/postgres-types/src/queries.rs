@@ -77,7 +77,8 @@ pub(crate) struct Attribute {
 /// # Errors
 /// If the query fails.
 pub async fn list_tables(connection: &mut Connection) -> Result<Vec<ListedTable>, Error> {
-    // `pg_relation_size` would lock every table, and wait for DDL on tables that are not captured.
+    // Use `relpages` for the size, because `pg_relation_size` would lock every table, and wait for DDL on tables that
+    // are not captured.
     let sql = "SELECT c.oid, n.nspname, c.relname, c.relkind = 'p', c.relispartition, \
                greatest(c.reltuples, 0)::int8, greatest(c.relpages, 0) * current_setting('block_size')::int8 \
                FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
@@ -97,7 +98,7 @@ pub async fn list_tables(connection: &mut Connection) -> Result<Vec<ListedTable>
     Ok(connection.query(sql).await?.iter().map(table).collect())
 }
 
-/// Returns those of the tables whose key has other columns, or another order, with each [`KeyChoice`].
+/// Returns the tables whose key columns, or their order, depend on the [`KeyChoice`].
 ///
 /// # Errors
 /// If a query fails.
@@ -163,7 +164,7 @@ async fn attributes_where(
         KeyChoice::FirstIndex => "i.indisprimary",
         KeyChoice::Identity => "(i.indisprimary OR i.indisreplident)",
     };
-    // From PostgreSQL 18, `attnotnull` is also set by a `NOT VALID` constraint, which allows existing nulls.
+    // Ignore a `NOT VALID` constraint, which allows existing nulls but also sets `attnotnull` from PostgreSQL 18 on.
     let sql = format!(
         "SELECT c.oid, a.attname, a.atttypid, a.atttypmod, \
          a.attnotnull AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint n WHERE n.conrelid = a.attrelid \

@@ -123,7 +123,8 @@ impl TypeCache {
         self.load(connection, used, sorts_labels).await
     }
 
-    /// Notes what a stream says about a type. Unless it is based on a built-in type, its values are kept as text.
+    /// Records a substitute for a type that the stream announces: its built-in base type if it has one, and otherwise
+    /// `text`.
     pub(crate) fn announce(&mut self, oid: u32, schema: &str, name: &str) {
         let substitute = if schema.is_empty() { name } else { "text" };
         self.substitutes.insert(oid, substitute.to_owned());

@@ -24,8 +24,8 @@ use crate::tuple::Tuple;
 /// How long closing a connection or cancelling a statement may take.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The settings that value parsers rely on, each with the first server version that has it. The only timeout releases
-/// the snapshot of a frozen worker.
+/// The settings that value parsers rely on, each with the first server version that has it. All timeouts are disabled
+/// except `idle_in_transaction_session_timeout`, which releases the snapshot of a frozen worker.
 const SESSION_SETTINGS: [(u32, &str); 11] = [
     (0, "client_encoding = 'UTF8'"),
     (0, "DateStyle = 'ISO'"),
@@ -204,7 +204,8 @@ impl Connection {
         match purpose {
             Purpose::Trial => self.local_settings = Some(String::new()),
             Purpose::Queries => self.local_settings = self.is_pooled().await?.then(String::new),
-            // A pooler that ignores the `replication` parameter provides a shared session, which rejects this command.
+            // Test a replication command, to detect a pooler that ignores the `replication` parameter and provides a
+            // shared session.
             Purpose::Replication => {
                 let context =
                     "the session rejects replication commands; connect to the server instead of a pooler";
@@ -493,7 +494,8 @@ impl Connection {
             let mut transport = Transport::open(route).await?;
             frontend::cancel_request(process, secret, &mut transport.outbox);
             transport.flush().await?;
-            // The server closes the connection after it has signalled the session, so a later statement is safe.
+            // Wait for the server to close the connection, which it does after signalling the session, so that a later
+            // statement is not cancelled.
             drop(transport.fill().await);
             Ok::<(), Error>(())
         };

@@ -18,7 +18,7 @@ pub(crate) fn unexpected(tag: u8) -> Error {
     DecodeError::Unknown("type", tag).into()
 }
 
-/// Classifies a failed read or write. With TLS 1.3, that is where a rejected client certificate shows.
+/// Classifies a failed read or write. With TLS 1.3, a rejected client certificate is reported as such a failure.
 #[cold]
 pub(crate) fn from_io(error: &io::Error) -> Error {
     match tls::certificate_rejection(error) {
@@ -129,7 +129,7 @@ impl Report {
 impl From<Report> for Error {
     fn from(report: Report) -> Self {
         let mut message = format!("{} (SQLSTATE {})", report.message, report.code);
-        // The details of data errors and constraint violations quote the row.
+        // Omit the detail and hint of data errors and constraint violations, because they can quote the row.
         let may_quote_row = report.code.starts_with("22") || report.code.starts_with("23");
         for (label, text) in [("detail", &report.detail), ("hint", &report.hint)] {
             if !text.is_empty() && !may_quote_row {

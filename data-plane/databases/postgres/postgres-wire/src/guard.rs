@@ -1,4 +1,4 @@
-//! Lets the server end a scan that blocks another session, whatever the worker is doing.
+//! Makes the server terminate a scan that blocks another session. This works regardless of what the worker is doing.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::{Connection, Error, Fetched, Settings};
 
 /// How much later than the scan's own error the guard's report may arrive.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Sets a timeout for sends. A session that waits to send rows is not idle, so the idle timeout does not release its
-/// snapshot.
+/// The query that sets a timeout for the server's sends. A session that waits to send rows is not idle, so the idle
+/// timeout would not release its snapshot.
 const LIMIT_SENDS: &str = "SELECT pg_catalog.set_config('tcp_user_timeout', '1h', true) \
     WHERE pg_catalog.current_setting('tcp_user_timeout', true) = '0'";
 
@@ -29,8 +29,8 @@ impl Guard {
     /// The usual time during which a scan also yields to concurrent index builds.
     pub const INDEX_WINDOW: Duration = INDEX_WINDOW;
 
-    /// Guards the open transactions of `scans`, which should not have locked a table yet. If that is impossible, it logs
-    /// a warning, and the transactions stay usable.
+    /// Guards the open transactions of `scans`, which should not have locked a table yet. If the guard cannot start,
+    /// this logs a warning, and the transactions stay usable.
     pub async fn start(
         settings: &Settings,
         scans: &mut [Connection],
@@ -70,7 +70,7 @@ impl Guard {
             .is_ok()
     }
 
-    /// Returns whether the guard is the cause of an error that the scan has just got.
+    /// Returns whether the guard caused the error that the scan has just received.
     pub async fn caused_error(&mut self) -> bool {
         timeout(REPORT_TIMEOUT, self.wait()).await.unwrap_or(false)
     }
@@ -87,7 +87,8 @@ async fn start_session(
         transactions.push(prepare_scan(scan).await?);
     }
 
-    // The guard could take the pool's last session, for which the scan's task would then wait.
+    // Do not start a guard behind a pooler, because it could take the pool's last session, and the scan's task would
+    // then wait for that session.
     if scans.iter().any(Connection::shares_session) {
         return Err(Error::permanent("the connection leads to a pooler"));
     }

@@ -30,8 +30,8 @@ pub(crate) struct Session {
     pub(crate) cancel_key: Option<(i32, i32)>,
 }
 
-/// Connects and logs in. With `allow` and `prefer`, a login that `pg_hba.conf` rejects is repeated with the other kind
-/// of connection, as pgjdbc does.
+/// Connects and logs in. If `sslmode` is `allow` or `prefer`, a login that `pg_hba.conf` rejects is retried with TLS
+/// switched on or off, as pgjdbc does.
 pub(crate) async fn open(
     settings: &Settings,
     encrypted: Route,
@@ -87,7 +87,8 @@ async fn start(
     parameters.extend(is_replication.then_some(("replication", "database")));
     frontend::startup_message(parameters, &mut transport.outbox).map_err(unencodable)?;
 
-    // With TLS 1.3, a server that rejects the client's certificate may close before this write. Its alert says why.
+    // Read even if the write fails, and prefer the read's error. With TLS 1.3, a server that rejects the client's
+    // certificate may close before this write, and its alert gives the reason.
     let sent = transport.flush().await;
     transport.fill().await.and(sent)?;
     if !matches!(transport.inbox.next_tag(), Some(b'R' | b'E' | b'N')) {
@@ -189,7 +190,8 @@ async fn scram(transport: &mut Transport, settings: &Settings, mechanisms: &[u8]
         ),
         _ if settings.channel_binding == ChannelBinding::Require => return Err(no_channel_binding()),
         _ if !offers(SCRAM_SHA_256) => return Err(unsupported_method()),
-        // This lets the server detect that its offer of channel binding was removed in transit.
+        // Tell the server that the client supports channel binding, so that the server can detect if its offer of it
+        // was removed in transit.
         Some(_) => (SCRAM_SHA_256, sasl::ChannelBinding::unrequested()),
         None => (SCRAM_SHA_256, sasl::ChannelBinding::unsupported()),
     };

@@ -28,7 +28,7 @@ pub enum Message {
         lsn: Lsn,
         name: String,
     },
-    /// Precedes the first change of a table in a session, and the first after its definition may have changed.
+    /// Precedes a table's first change in a session, and its first change after its definition may have changed.
     Relation(Relation),
     /// Precedes a relation that has a column of this user-defined type. For a domain, the names are those of its base
     /// type. The schema `pg_catalog` is sent as an empty string.
@@ -41,7 +41,8 @@ pub enum Message {
         relation: u32,
         new: Tuple,
     },
-    /// `old` has all values if `is_old_full`. Otherwise it has those of the replica identity, and nulls.
+    /// If `is_old_full`, `old` has all values. Otherwise it has the replica identity's values, and nulls for the other
+    /// columns.
     Update {
         relation: u32,
         old: Option<Tuple>,
@@ -157,7 +158,8 @@ fn change(kind: u8, relation: u32, tuple_kind: u8, mut rest: Bytes) -> Result<Me
     })
 }
 
-/// Decodes the other messages. Lists grow as their items are read, so a corrupt count allocates nothing.
+/// Decodes the messages other than inserts, updates and deletes. Lists grow as their items are read, so a corrupt count
+/// allocates nothing.
 fn infrequent(kind: u8, cursor: &mut Cursor<'_>, buffer: &Bytes) -> Result<Message, DecodeError> {
     Ok(match kind {
         b'O' => Message::Origin {

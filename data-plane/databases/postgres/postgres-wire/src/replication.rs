@@ -62,7 +62,7 @@ impl Received {
     }
 }
 
-/// The type, two positions and the time with which each data message begins.
+/// The size of the header of each data message: the type, two positions and the time.
 const DATA_HEADER_BYTES: usize = 25;
 
 #[cold]
@@ -77,7 +77,8 @@ fn undecodable(lsn: Lsn, error: DecodeError) -> Error {
 pub struct ReplicationReader {
     stream: ReadHalf<Box<dyn Stream>>,
     inbox: Inbox,
-    /// The error that ended the stream. It is returned again, so that no caller can read past a lost change.
+    /// The error that ended the stream. Every later read returns it again, so that no caller can read past a lost
+    /// change.
     failure: Option<Error>,
 }
 
@@ -120,7 +121,8 @@ impl ReplicationReader {
                 return Err(error.clone());
             }
             match self.inbox.try_next()? {
-                // PostgreSQL 13 sends a message without content if it cannot find a transaction's origin.
+                // Skip a data message without content, which PostgreSQL 13 sends if it cannot find a transaction's
+                // origin.
                 Some(Frame { tag: b'd', body }) if body.len() == DATA_HEADER_BYTES && body[0] == b'w' => {}
                 Some(Frame { tag: b'd', body }) => match Received::decode(body) {
                     Ok(received) => return Ok(Some(received)),
@@ -150,7 +152,7 @@ impl ReplicationReader {
     }
 }
 
-/// Returns the error that a message other than `CopyData` means, if any.
+/// Returns the error, if any, that a message other than `CopyData` signals.
 #[cold]
 fn end_of_stream(frame: &Frame) -> Option<Error> {
     match frame.tag {

@@ -1,4 +1,4 @@
-//! Connection settings from Debezium's `database.*` and `driver.*` keys, which it passes to pgjdbc as properties.
+//! Connection settings from the `database.*` and `driver.*` keys, which Debezium passes to pgjdbc as properties.
 
 use std::fmt;
 use std::time::Duration;
@@ -97,7 +97,7 @@ impl Settings {
             has_keepalive: properties.flag("tcpKeepAlive").unwrap_or(true),
             initial_statements: split_statements(properties.get("initial.statements").unwrap_or_default()),
             warnings: warnings(config, &properties),
-            // Unlike `get`, `take` keeps surrounding whitespace.
+            // Use `take`, because unlike `get` it keeps the password's surrounding whitespace.
             password: properties.take("password").map(Password::new),
         })
     }
@@ -143,8 +143,8 @@ impl fmt::Display for Host {
     }
 }
 
-/// Debezium inserts the host name and port into a JDBC URL. So `a:5433,b` is a list of hosts, and `database.port`
-/// applies to the last one.
+/// Parses the list of hosts. Debezium inserts the host name and port into a JDBC URL, so a host name of `a:5433,b` is a
+/// list of hosts, and `database.port` applies to the last one.
 fn parse_hosts(properties: &Properties) -> Result<Vec<Host>, SettingError> {
     const KEY: &str = "database.hostname";
     let parse_port = |text: &str| text.parse::<u16>().ok().filter(|port| *port != 0);
@@ -196,7 +196,8 @@ fn warnings(config: &ConfigMap, properties: &Properties) -> Vec<ConfigWarning> {
 
     let [supported, _tuning] = pgjdbc::KNOWN;
     for name in properties.unknown_names(&[&CONNECTOR_KEYS, supported, &["tcpKeepAlive", "gssEncMode"]]) {
-        // Configurations copied from MySQL often have `database.history.*`, which Debezium ignores too.
+        // Do not warn about `database.history.*`. Configurations copied from MySQL often have these keys, and Debezium
+        // ignores them too.
         if let Some(reason) = iam::unused_reason(&name) {
             warn(&name, &reason);
         } else if !name.starts_with("history") {

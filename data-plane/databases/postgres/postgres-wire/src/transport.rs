@@ -91,7 +91,7 @@ impl Transport {
                 "database.sslmode",
                 "the server does not support TLS; set `ssl = on` on the server, or change `database.sslmode`",
             )),
-            // The text of this error is not authenticated, so it is not shown.
+            // Do not show the server's error text, because it is not authenticated.
             b'E' => Err(Error::transient(
                 "the server could not start a session; see its log",
             )),
@@ -127,7 +127,7 @@ impl Transport {
     }
 }
 
-/// Sends `outbox`. If the future is dropped, the unsent part stays there, so no message is ever cut short.
+/// Sends `outbox`. If the future is dropped, the unsent part stays in `outbox`, so no message is ever cut short.
 pub(crate) async fn flush(
     stream: &mut (impl AsyncWrite + Unpin),
     outbox: &mut BytesMut,
@@ -137,7 +137,8 @@ pub(crate) async fn flush(
     stream.flush().await.map_err(failed)
 }
 
-/// Returns the server's answer. Exactly one byte is read, so no unencrypted data can be mistaken for encrypted data.
+/// Asks the server for TLS, and returns its answer. Exactly one byte is read, so no unencrypted data can be mistaken
+/// for encrypted data.
 async fn request_tls(socket: &mut TcpStream) -> io::Result<u8> {
     let mut request = BytesMut::new();
     frontend::ssl_request(&mut request);

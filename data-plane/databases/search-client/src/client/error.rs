@@ -26,7 +26,7 @@ impl TransportError {
             address,
             problem: kind.description(),
             kind,
-            // The URL may contain a password.
+            // Remove the URL from the error, because it may contain a password.
             source: Some(error.without_url()),
         }
     }

@@ -24,8 +24,8 @@ pub(super) fn urls(key: &str, value: &ConfigValue) -> Result<(), String> {
     Err(invalid(key, &shown, problem))
 }
 
-/// Whether the password has an unencoded `/`, `?` or `#`, which would expose it in errors as part of the address. A
-/// valid path can contain `@` too, so this only matches if a port follows the `@`.
+/// Whether the URL's password has an unencoded `/`, `?` or `#`, which would expose the password in errors as part of
+/// the address. A valid path can contain `@` too, so this only matches if a port follows the `@`.
 fn has_split_password(url: &str) -> bool {
     let parts = url.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@'));
     parts.is_some_and(|(login, address)| {

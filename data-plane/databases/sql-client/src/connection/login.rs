@@ -23,7 +23,7 @@ pub(super) fn take_iam(
     let account = Account {
         hosts: &hosts,
         user,
-        // The AWS wrapper ignores the password, so its users often set a placeholder.
+        // Ignore the password with the AWS wrapper, as the wrapper itself does. Its users often set a placeholder.
         has_password: !url.is_wrapped && password.is_some_and(|password| !password.expose().is_empty()),
     };
 
@@ -43,7 +43,8 @@ impl Connection {
         self.iam.as_ref().map(Option::as_ref).map_err(Clone::clone)
     }
 
-    /// Requires TLS if the login sends tokens. `property` sets the mode.
+    /// Returns `tls`, changed to require TLS if the login sends IAM tokens. `property` names the property that sets the
+    /// TLS mode.
     pub(crate) fn secured(
         &self,
         mut tls: TlsSettings,
@@ -63,7 +64,7 @@ impl Connection {
         }
     }
 
-    /// Calls `open`, and again if the server refuses an IAM login.
+    /// Calls `open`, and calls it again if the server refuses an IAM login.
     pub(crate) async fn log_in<T, F>(&self, open: impl Fn() -> F) -> Result<T, DbError>
     where
         F: Future<Output = Result<T, DbError>>,

@@ -7,7 +7,7 @@ const COPY: &str = " /*!80027 , ALGORITHM = COPY */";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Algorithm {
-    /// The server chooses. It never rebuilds in place for a rename, another type or an ordinary index.
+    /// The server chooses the algorithm. It never rebuilds in place for a rename, a type change or an ordinary index.
     Default,
     /// For adding and dropping columns, which only some tables and versions can do instantly.
     InstantOrCopy,
@@ -24,7 +24,8 @@ impl Algorithm {
         }
     }
 
-    /// The statement to try if the server rejects the first. The error codes for "not instantly" vary by cause and version.
+    /// Returns the statement to try if the server rejects the first one. It does not depend on the error, because the
+    /// error codes for an unsupported instant alteration vary by cause and version.
     pub fn fallback(self, sql: &str) -> Option<String> {
         (self == Self::InstantOrCopy).then(|| Self::Copy.statement(sql))
     }

@@ -1,4 +1,4 @@
-//! Recognizes the statement errors to which the sink has a response of its own.
+//! Recognizes the statement errors that the sink handles specially.
 
 use mysql_async::ServerError;
 

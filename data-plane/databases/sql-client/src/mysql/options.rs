@@ -87,7 +87,7 @@ pub(crate) async fn opts(connection: &Connection, host: &Host) -> Result<Opts, D
         .user(connection.user.as_deref())
         .pass(password)
         .db_name(connection.url.name.as_deref())
-        // The client runs init statements in reverse order.
+        // Reverse the statements, because the client runs init statements in reverse order.
         .init(
             session_statements(connection)?
                 .into_iter()

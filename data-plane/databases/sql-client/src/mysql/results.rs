@@ -33,7 +33,7 @@ impl MySqlClient {
         Ok(words.filter_map(|word| word.parse().ok()).nth(1))
     }
 
-    /// Returns `None` at the end of each statement's result.
+    /// Returns the next row, or `None` at the end of each statement's result.
     pub async fn next_row(&mut self) -> Result<Option<TextRow>, DbError> {
         self.is_reading = true;
         let (conn, watchdog) = self.conn()?;

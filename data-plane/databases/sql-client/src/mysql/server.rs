@@ -1,4 +1,4 @@
-//! Further connections to the server that accepted a session.
+//! Opens additional connections to the server that accepted a session.
 
 use async_trait::async_trait;
 use mysql_async::prelude::Queryable;
@@ -43,7 +43,8 @@ impl Server {
 
     pub(super) async fn kill(&self, id: u32) -> Result<(), Error> {
         let mut conn = self.connect().await?;
-        // After a restart, or behind a load balancer, the ID can belong to another client.
+        // Check that this is the same server, because after a restart, or behind a load balancer, the ID can belong to
+        // another client.
         let is_same_server = match &self.identity {
             Some((query, identity)) => {
                 conn.query_first::<String, _>(*query).await?.as_ref() == Some(identity)
@@ -58,7 +59,7 @@ impl Server {
 
     async fn connect(&self) -> Result<Conn, Error> {
         let mut opts = OptsBuilder::from_opts(self.opts.clone());
-        // Without a new token, the old one may still be valid.
+        // If no new IAM token can be fetched, use the old one, which may still be valid.
         if let Some(iam) = &self.iam
             && let Ok(token) = Box::pin(iam.token()).await
         {
@@ -82,7 +83,7 @@ fn probe_result(error: &Error) -> ProbeResult {
     match error {
         Error::Server(server) if server.code == ACCESS_DENIED => ProbeResult::Denied,
         Error::Server(_) => ProbeResult::Responded,
-        // TLS starts only after the server's greeting.
+        // A TLS error shows that the server has responded, because TLS starts only after the server's greeting.
         _ if tls::openssl_error(error).is_some() => ProbeResult::Denied,
         _ => ProbeResult::Unreachable,
     }

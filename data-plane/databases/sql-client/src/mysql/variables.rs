@@ -14,7 +14,8 @@ const WRITE_TIMEOUT_SECONDS: u32 = 3600;
 /// Returns optional setup statements. Their errors can be ignored: a server that lacks a variable has no such limit.
 pub(super) fn statements(isolation: Isolation, properties: &Properties) -> Vec<String> {
     let mut statements = vec![
-        // Old servers may be configured to ignore the character set in the client's handshake.
+        // Set the character set explicitly, because old servers may be configured to ignore the one in the client's
+        // handshake.
         "SET character_set_client = utf8mb4, character_set_results = utf8mb4".to_owned(),
         format!("SET SESSION net_write_timeout = {WRITE_TIMEOUT_SECONDS}"),
     ];

@@ -27,7 +27,7 @@ pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> 
             "its certificate is not trusted; check `sslmode`, and set `sslrootcert` to the CA that signed it"
                 .to_owned(),
         ),
-        // The driver has no code for this error.
+        // Match the message, because the driver has no code for this error.
         None if Chain(&error).to_string().contains("password missing") => {
             let advice = "it asks for a password; set `connection.password`";
             return DbError::login(database, advice.to_owned(), error.into());

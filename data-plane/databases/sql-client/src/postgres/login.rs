@@ -25,7 +25,8 @@ pub(super) struct Server {
     connection: Connection,
 }
 
-/// Tries the hosts in order, or randomly with `loadBalanceHosts`. The client can do that too, but does not report its choice.
+/// Tries the hosts in order, or randomly with `loadBalanceHosts`. The client library could try them itself, but it does
+/// not report which host it chose.
 pub(super) async fn open(
     connection: &Connection,
     driver: &mut JoinSet<()>,
@@ -107,7 +108,8 @@ impl Server {
             // Class 28 is "invalid authorization specification".
             Some(state) if state.code().starts_with("28") => ProbeResult::Denied,
             Some(_) => ProbeResult::Responded,
-            // TLS starts only after the server has agreed to it.
+            // A TLS error shows that the server has responded, because TLS starts only after the server has agreed to
+            // it.
             None if openssl_error(&error).is_some() => ProbeResult::Denied,
             None => ProbeResult::Unreachable,
         }
@@ -118,7 +120,7 @@ impl Server {
 impl Probe for Server {
     async fn log_in(&self) -> ProbeResult {
         let mut config = self.config.clone();
-        // Without a new IAM token, the rejection of the old one is a response too.
+        // If no new IAM token can be fetched, use the old one. Even a rejection shows that the server responds.
         if let Ok(Some(password)) = self.connection.login_password().await {
             config.password(password.expose());
         }

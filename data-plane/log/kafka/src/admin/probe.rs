@@ -20,8 +20,9 @@ const PING_ATTEMPTS: usize = 3;
 /// Reads the cluster id, with a round trip to a broker each time.
 #[derive(Default)]
 pub(crate) struct Probe {
-    /// The cached client, kept after its first success if it logs in with a token. Like the tasks' connections, its
-    /// connection can outlast the token, so an outage of the token's source fails the check no sooner than the tasks.
+    /// The cached client, kept after its first success if it logs in with a token. Its connection can outlast the
+    /// token, as the tasks' connections do. If the token provider is down, this check therefore fails no sooner than
+    /// the tasks do.
     kept: OnceLock<Arc<KafkaAdmin>>,
 }
 

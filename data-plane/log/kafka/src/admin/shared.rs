@@ -57,8 +57,9 @@ impl Deref for KafkaAdmin {
     }
 }
 
-/// A request to a group's coordinator that some brokers lack. If so, librdkafka releases its main queue once too often
-/// (in `rd_kafka_coord_req_fsm`), and aborts the process when that client is destroyed.
+/// A deletion request to a group's coordinator, which some brokers do not support. When the request is unsupported,
+/// librdkafka releases its main queue once too often (in `rd_kafka_coord_req_fsm`), and aborts the process when that
+/// client is destroyed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Deletion {
     Group,
@@ -106,7 +107,7 @@ impl SharedAdmins {
         Ok(client)
     }
 
-    /// Returns an unshared client, unless the brokers are known to lack the request.
+    /// Returns an unshared client for a deletion request, unless the brokers are known not to support the request.
     pub(super) fn for_deletion(
         &self,
         settings: &Settings,
@@ -118,7 +119,8 @@ impl SharedAdmins {
         KafkaAdmin::new(settings)
     }
 
-    /// Leaks the client that has tried an unsupported request. No other will try it, which bounds the leak.
+    /// Records that the brokers do not support `deletion`, and leaks the client that tried it, because destroying that
+    /// client would abort the process. No other client will try the request, which bounds the leak.
     pub(super) fn mark_unsupported(&self, settings: &Settings, deletion: Deletion, client: Arc<KafkaAdmin>) {
         self.unsupported().insert((settings.clone(), deletion));
         std::mem::forget(client);

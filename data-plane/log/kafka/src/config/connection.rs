@@ -81,7 +81,8 @@ fn request_timeout(draft: &mut Draft<'_>) {
     if let Some(timeout) = clamped(draft, "request.timeout.ms", least, most) {
         draft.set("socket.timeout.ms", timeout.to_string());
         if draft.client == towpath_kafka_api::Client::Producer {
-            // librdkafka's `request.timeout.ms` is only how long the leader waits for its followers.
+            // Set this key in addition to the socket timeout, because librdkafka's `request.timeout.ms` only limits how
+            // long the partition leader waits for its followers.
             draft.set("request.timeout.ms", timeout.to_string());
         }
     }

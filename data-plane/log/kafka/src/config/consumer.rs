@@ -21,16 +21,20 @@ const FETCH_MAX_BYTES: i64 = 8 << 20;
 const MAX_PARTITION_FETCH_BYTES: &str = "262144";
 /// librdkafka's default `message.max.bytes`, which it requires to be at most `fetch.max.bytes`.
 const MESSAGE_MAX_BYTES: i64 = 1_000_000;
-/// librdkafka's limit for a response, and for a zstd batch after decompression. With its default of 100 MB it rejects
-/// valid batches as corrupt. The value stays below what a TLS alert looks like as a length, to keep detecting that.
+/// librdkafka's size limit for a response, and for a zstd batch after decompression. With the default of 100 MB,
+/// librdkafka rejects valid batches as corrupt. This value is below the number that a TLS alert yields when it is read
+/// as a response length, so that such alerts are still detected.
 const RECEIVE_MAX_BYTES: i64 = 300 << 20;
 const FETCH_LIMITS: (i64, i64) = (1000, 2_147_483_135);
-/// The smallest and largest fetch of a sink without a sample. The largest is what Java fetches from one partition.
+/// The smallest and largest fetch size for a sink whose records have not been sampled. The largest is what Java fetches
+/// from one partition.
 const SINK_FETCH_BYTES: (usize, usize) = (32 << 10, 1 << 20);
-/// The factor by which a response may expand without exceeding its memory.
+/// The factor by which a fetch response may expand when it is decompressed, without exceeding the memory allotted to
+/// it.
 const ASSUMED_EXPANSION: usize = 32;
-/// The queue and a response each get a task's initial memory share divided by this. They cannot shrink when more tasks
-/// start, and the initial shares of 100 successive tasks add up to five times the memory that they divide.
+/// The prefetch queue and a fetch response each get a task's initial memory share divided by this value. The margin is
+/// needed because neither can shrink when more tasks start: the initial shares of 100 tasks that start one after
+/// another add up to five times the total memory budget.
 const SHARE_DIVISOR: usize = 8;
 
 /// Defaults of both the Java client and librdkafka.
@@ -129,7 +133,8 @@ fn fetch_size(draft: &mut Draft<'_>) {
     let bytes = configured.unwrap_or(FETCH_MAX_BYTES);
     draft.set("fetch.max.bytes", bytes.to_string());
     if draft.filled("max.partition.fetch.bytes").is_none() {
-        // Brokers cap `fetch.min.bytes` at the size of the fetch.
+        // Let the sink choose its fetch size only if `fetch.min.bytes` is small, because brokers cap `fetch.min.bytes`
+        // at the fetch size.
         let wanted = draft
             .filled("fetch.min.bytes")
             .and_then(|bytes| bytes.parse().ok());
@@ -137,7 +142,8 @@ fn fetch_size(draft: &mut Draft<'_>) {
             configured.is_none() && wanted.unwrap_or(1) <= SINK_FETCH_BYTES.1 / 2;
         draft.set("max.partition.fetch.bytes", MAX_PARTITION_FETCH_BYTES);
     }
-    // For a larger fetch, librdkafka raises the limit itself.
+    // Set the response limit only if the fetch size is below it. For a larger fetch size, librdkafka raises the limit
+    // itself.
     if bytes < RECEIVE_MAX_BYTES - MESSAGE_MAX_BYTES {
         draft.set("receive.message.max.bytes", RECEIVE_MAX_BYTES.to_string());
     }
@@ -209,7 +215,8 @@ fn session(draft: &mut Draft<'_>) {
     draft.warn(SESSION, format!("{both} is used: {why}"));
 }
 
-/// Unlike Java, librdkafka cannot mix eager and cooperative assignors. The first assignor in the list decides the kind.
+/// Translates `partition.assignment.strategy`. Unlike Java, librdkafka cannot mix eager and cooperative assignors, so
+/// the first assignor in the list decides which kind is used.
 fn assignment(draft: &mut Draft<'_>) {
     const KEY: &str = "partition.assignment.strategy";
 

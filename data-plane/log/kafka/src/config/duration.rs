@@ -4,7 +4,8 @@ use std::time::Duration;
 
 const UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)];
 
-/// `text` must be in lower case. Signs are rejected, because a negative duration makes no sense here.
+/// Parses a duration. `text` must be in lower case. Signs are rejected, because a negative duration makes no sense
+/// here.
 pub(super) fn parse(text: &str) -> Option<Duration> {
     let (days, time) = match text.strip_prefix('p')?.split_once('t') {
         Some((_, "")) => return None,

@@ -28,7 +28,8 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     if draft.filled(LOCATION).is_none()
         && let Some(path) = options.ssl_setting(LOCATION)
     {
-        // `ssl.truststore.certificates` takes precedence over any location.
+        // Inherit the location even if `ssl.truststore.certificates` is set, because that key takes precedence over any
+        // location.
         draft.inherit(LOCATION, path, TRUST_STORE_OPTION);
         let password = options.ssl_setting(PASSWORD).unwrap_or_default();
         draft.inherit(PASSWORD, password, TRUST_STORE_OPTION);

@@ -26,7 +26,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, login: Option<&Login>) {
     }
 
     service_name(draft, login);
-    // librdkafka would pass a kinit command to a shell at this interval. 0 disables that.
+    // Disable librdkafka's own relogin with an interval of 0, because it would run a kinit command in a shell.
     draft.set("sasl.kerberos.min.time.before.relogin", "0");
     let credentials = match credentials(login) {
         Ok(credentials) => credentials,

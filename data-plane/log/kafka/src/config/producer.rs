@@ -7,9 +7,9 @@ use super::rules::{clamped, flag, number};
 
 /// librdkafka's idempotent producer preserves order with up to this many requests in flight.
 const MAX_IDEMPOTENT_IN_FLIGHT: i64 = 5;
-/// Java's default; librdkafka's is 1,000,000.
+/// Java's default `max.request.size`. librdkafka's default is 1,000,000.
 const MAX_REQUEST_SIZE: &str = "1048576";
-/// librdkafka's limits.
+/// librdkafka's upper limits for requests in flight and for the compression level.
 const MAX_IN_FLIGHT: i64 = 1_000_000;
 const MAX_COMPRESSION_LEVEL: i64 = 12;
 

@@ -27,7 +27,7 @@ pub(super) enum Rule {
     Elsewhere(#[expect(dead_code, reason = "for the reader of the table")] &'static str),
     /// Has no librdkafka equivalent. Holds the warning text.
     Without(&'static str),
-    /// Like `Without`, but the first text is a value that matches what librdkafka does, and so needs no warning.
+    /// Like `Without`, but the first string is a value that matches what librdkafka does, and so needs no warning.
     WithoutUnless(&'static str, &'static str),
 }
 

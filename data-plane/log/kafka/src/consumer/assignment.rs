@@ -17,7 +17,8 @@ use crate::statistics::ClientStats;
 /// - The task receives no peeked record of a paused partition.
 /// - The task receives a partition's peeked records and errors before its later records.
 pub(super) struct Assignment {
-    /// Shared, so that a wait can read the list while it updates the end offsets of paused partitions.
+    /// The assigned partitions. The list is in an `Arc`, so that a waiting consumer can read it while updating the end
+    /// offsets of paused partitions.
     partitions: Arc<[TopicPartition]>,
     paused: Paused,
     peeked: Peeked,
@@ -59,7 +60,7 @@ impl Assignment {
         self.peeked.discard(|partition| revoked.contains(partition));
     }
 
-    /// Returns the partitions that were assigned.
+    /// Revokes all partitions and returns them.
     pub(super) fn revoke_all(&mut self) -> Vec<TopicPartition> {
         let revoked = self.partitions.to_vec();
         self.partitions = Arc::from([]);
@@ -77,7 +78,7 @@ impl Assignment {
         self.paused.remove(partitions);
     }
 
-    /// Also cancels an end offset query in flight.
+    /// Resumes all paused partitions, and cancels any end offset query in flight.
     pub(super) fn resume_all(&mut self) {
         self.paused.remove(&self.partitions);
     }
@@ -86,7 +87,7 @@ impl Assignment {
         self.paused.includes(partition)
     }
 
-    /// Also true without partitions.
+    /// Whether every assigned partition is paused. Also true if none is assigned.
     pub(super) fn is_all_paused(&self) -> bool {
         self.paused.includes_all(&self.partitions)
     }
@@ -132,7 +133,8 @@ impl Assignment {
             self.peeked.fill(consumer, limits);
         }
 
-        // Records of a paused partition would be converted in vain, once for each batch.
+        // Return nothing if a peeked record belongs to a paused partition, because the task would convert that record
+        // again for each batch without using it.
         let records = self.peeked.records();
         if records.iter().any(|record| self.paused.holds_back(record)) {
             &[]
@@ -141,7 +143,7 @@ impl Assignment {
         }
     }
 
-    /// Drops what was peeked from the partitions that move to these offsets.
+    /// Discards what was peeked from the given partitions, because the consumer seeks them to these offsets.
     pub(super) fn note_seek(&mut self, offsets: &[(TopicPartition, i64)]) {
         self.peeked
             .discard(|partition| offsets.iter().any(|(sought, _)| sought == partition));

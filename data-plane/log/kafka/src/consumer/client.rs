@@ -3,7 +3,7 @@
 use towpath_kafka_api::ClientError;
 use towpath_librdkafka::BatchConsumer;
 
-/// Invariant: a closed client never opens again.
+/// The librdkafka consumer, or `None` once it is closed. Invariant: a closed client never opens again.
 pub(super) struct Client(Option<BatchConsumer>);
 
 impl Client {

@@ -15,7 +15,7 @@ pub(super) struct LogIdentity<'a> {
 pub(super) enum OffsetOrigin {
     /// Another program has committed the offset, or has translated it from another cluster and copied its metadata.
     Unknown,
-    /// Only transaction markers lie between `records_end` and the offset.
+    /// The offset belongs to the current topic. Only transaction markers lie between `records_end` and the offset.
     ThisTopic {
         records_end: i64,
     },

@@ -9,11 +9,11 @@ use crate::membership::{InstanceId, OnClose};
 use crate::outage::ConnectionState;
 use crate::subscription::SubscriptionWatcher;
 
-/// The earlier errors of a consumer, which decide what the next one leads to.
+/// A consumer's earlier errors, which determine how the next error is handled.
 ///
 /// Invariants:
 /// - A transient error that recurs is logged as a warning only once, until a record or another error arrives.
-/// - Being fenced counts against the instance ID only while the consumer is a member of its group.
+/// - A fencing error is recorded against the instance ID only while the consumer is a member of its group.
 pub(super) struct Failures {
     instance: InstanceId,
     connection: ConnectionState,
@@ -80,9 +80,9 @@ impl Failures {
         );
         self.is_lost |= error.code == ErrorCode::PollExceeded;
 
-        // Being fenced restarts the task, but is fatal if the user set `group.instance.id`, which must be unique. Still
-        // restart if the consumer was dropped from the group: librdkafka rejoins without a member id and can fence
-        // itself.
+        // Being fenced restarts the task if the instance ID is generated. It is fatal if the user set
+        // `group.instance.id`, which must be unique. The exception is a consumer that was dropped from its group: it
+        // always restarts, because librdkafka rejoins without a member id and can fence itself.
         let is_generated = self.instance.on_close == OnClose::Leave;
         if error.code == ErrorCode::FencedInstanceId && (is_generated || self.is_lost) {
             if !self.is_lost {

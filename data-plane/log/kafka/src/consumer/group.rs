@@ -17,7 +17,7 @@ pub(super) struct TaskGroup {
     pub(super) view: GroupView,
     pub(super) timeout: Duration,
     pub(super) identities: Identities,
-    /// The subscription, unless there is a `pattern`.
+    /// The subscribed topics. Applies only if there is no `pattern`.
     pub(super) named_topics: Arc<[String]>,
     pub(super) pattern: Option<Arc<TopicPattern>>,
 }

@@ -9,7 +9,8 @@ use towpath_librdkafka::{TopicDescription, TopicDescriptions};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TopicState {
     Exists,
-    /// The topic was absent from one description. That also happens if a broker has not learned of a new topic yet.
+    /// The topic was absent from one metadata response. It may not be deleted: a broker also omits a new topic that it
+    /// has not learned of yet.
     Missing,
     Deleted,
     Recreated,
@@ -17,8 +18,8 @@ pub(crate) enum TopicState {
 
 type Topics = HashMap<String, (TopicDescription, TopicState)>;
 
-/// Every topic that was ever subscribed to, because librdkafka can remember a topic for just as long. Clones share the
-/// content.
+/// The ID and state of every topic that the consumer has ever subscribed to. Entries are never removed, because
+/// librdkafka can also remember a topic for the consumer's lifetime. Clones share the entries.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Identities {
     topics: Arc<Mutex<Topics>>,
@@ -39,7 +40,7 @@ impl Identities {
         }
     }
 
-    /// Notes that a description lacked the selected topics.
+    /// Records that the topics selected by `is_missing` were absent from a metadata response.
     pub(crate) fn note_missing(&self, is_missing: impl Fn(&str) -> bool) {
         for (_, (_, state)) in self.lock().iter_mut().filter(|(name, _)| is_missing(name)) {
             *state = match *state {
@@ -59,7 +60,7 @@ impl Identities {
         names
     }
 
-    /// A topic that was never described counts as existing.
+    /// Returns the topic's state. A topic that was never described counts as existing.
     pub(super) fn state(&self, topic: &str) -> TopicState {
         self.lock()
             .get(topic)

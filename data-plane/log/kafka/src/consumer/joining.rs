@@ -5,7 +5,8 @@ use towpath_librdkafka::{BatchConsumer, TopicPartition};
 
 use crate::coverage::GroupCheck;
 
-/// Invariant: `has_joined` is set only with `group.protocol=consumer`, and is never cleared.
+/// Tracks whether the consumer has joined its group. Invariant: `has_joined` is set only with
+/// `group.protocol=consumer`, and is never cleared.
 pub(super) struct Joining {
     check: GroupCheck,
     /// Whether `group.protocol` is `consumer`.
@@ -37,8 +38,9 @@ impl Joining {
         self.has_new_protocol && !self.has_joined
     }
 
-    /// With `group.protocol=consumer`, librdkafka reports no empty assignment, and its statistics omit heartbeats. Only
-    /// the member epoch shows that a consumer without partitions has joined its group.
+    /// Sets `has_joined` from the member epoch. With `group.protocol=consumer`, only the epoch shows that a consumer
+    /// without partitions has joined its group, because librdkafka reports no empty assignment and its statistics omit
+    /// heartbeats.
     pub(super) async fn check_epoch(&mut self, consumer: &BatchConsumer) {
         if self.awaits_epoch() {
             let group = consumer.group_view();

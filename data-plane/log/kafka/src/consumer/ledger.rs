@@ -19,11 +19,12 @@ type Offsets = Vec<(TopicPartition, i64)>;
 /// A range of offsets for each partition.
 type Ranges = BTreeMap<TopicPartition, Range<i64>>;
 
-/// Invariants:
+/// The progress in each partition, and the losses found so far. Invariants:
 /// - The progress in a revoked partition is kept until the next description of its topic, because a deletion often
 ///   causes a rebalance before the consumer notices it.
 /// - The progress in a deleted topic is removed only together with a report of what was lost.
-/// - An expiry is reported before a commit can pass it. The task takes and stores its losses before each commit.
+/// - Expired records are reported before a commit can move past them. The task takes and stores its losses before each
+/// commit.
 pub(super) struct Ledger {
     identities: Identities,
     progress: BTreeMap<TopicPartition, Progress>,
@@ -51,7 +52,7 @@ impl Ledger {
         }
     }
 
-    /// Starts the progress in newly assigned `partitions` from the group's `committed` offsets.
+    /// Initializes the progress of newly assigned `partitions` from the group's `committed` offsets.
     pub(super) fn open(
         &mut self,
         partitions: &[TopicPartition],
@@ -115,8 +116,8 @@ impl Ledger {
         }
     }
 
-    /// Checks the restored positions of the partitions without a `start` offset, because no offset reset would reveal
-    /// an expiry there.
+    /// Schedules a check for expired records at the restored position of each partition without a `start` offset. No
+    /// offset reset would reveal expired records in those partitions.
     pub(super) fn check_restored(&mut self, start: &[(TopicPartition, i64)]) {
         let mut unchecked: BTreeMap<_, _> = self
             .progress
@@ -150,7 +151,8 @@ impl Ledger {
         }
     }
 
-    /// Notes that these partitions are not fetched for a while, so that records may arrive unseen.
+    /// Notes that fetching from these partitions stops for a while, so records may be added without the consumer seeing
+    /// them.
     pub(super) fn interrupt(&mut self, partitions: &[TopicPartition]) {
         for partition in partitions {
             if let Some(progress) = self.progress.get_mut(partition) {
@@ -189,8 +191,9 @@ impl Ledger {
 
 /// Commits.
 impl Ledger {
-    /// Notes that the sink has the records before `offsets`, and returns the range without records around each offset.
-    /// Its end is the offset to commit. Recreated topics are omitted. `passed` is [`BatchConsumer::passed_offsets`].
+    /// Notes that the sink has the records before `offsets`. For each offset, returns the surrounding range that
+    /// contains no records; the end of that range is the offset to commit. Recreated topics are omitted. `passed` is
+    /// [`BatchConsumer::passed_offsets`].
     pub(super) fn prepare_commit(
         &mut self,
         offsets: Offsets,
@@ -201,7 +204,8 @@ impl Ledger {
             let mut markers = offset..offset;
             if let Some(progress) = self.progress.get_mut(&partition) {
                 markers = progress.markers_at(offset, passed.get(&partition));
-                // The sink has these records even if the commit fails, as it does for a deleted topic.
+                // Confirm before the commit, because the sink has these records even if the commit fails, as happens
+                // for a deleted topic.
                 progress.confirm(markers.end);
             }
 
@@ -242,7 +246,7 @@ impl Ledger {
 
 /// Losses.
 impl Ledger {
-    /// Starts to find out why librdkafka has reset offsets. Returns `false` if it has reset none.
+    /// Starts a check of why librdkafka has reset offsets. Returns `false` if no offset was reset.
     pub(super) fn check_resets(&mut self, consumer: &mut BatchConsumer) -> bool {
         let resets = consumer.take_resets();
         if resets.is_empty() {
@@ -297,7 +301,8 @@ impl Ledger {
         }
     }
 
-    /// Looks for expired records while nothing is fetched, and so no reset would reveal them.
+    /// Schedules a check for expired records while all partitions are paused. Nothing is fetched then, so no offset
+    /// reset would reveal an expiry.
     fn probe_paused(&mut self, unread: Ranges) {
         let needed: BTreeMap<_, _> = unread
             .into_iter()
@@ -343,7 +348,7 @@ impl Ledger {
         self.report_expired(consumer, expired.unwrap_or_default());
     }
 
-    /// Reports these offsets as lost, and lets later commits pass them.
+    /// Reports these offsets as lost, and allows later commits to move past them.
     pub(super) fn report_expired(
         &mut self,
         consumer: &mut BatchConsumer,

@@ -1,5 +1,5 @@
-//! Finds the records that retention deleted before the consumer had read them. An offset reset alone does not show
-//! that, because an offset beyond the end of the log causes one too.
+//! Finds the records that retention deleted before the consumer had read them. An offset reset alone does not prove
+//! such a loss, because an offset beyond the end of the log also causes a reset.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -12,17 +12,19 @@ use crate::scheduled::Scheduled;
 
 /// The timeout for a query of log start offsets, and the delay before a failed one is repeated.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The number of consecutive failed queries after which the resets are dropped, as for a deleted topic.
+/// The number of consecutive failed queries after which the pending resets are dropped unchecked. This happens, for
+/// example, if the topic was deleted.
 const MAX_FAILED_QUERIES: u32 = 12;
 
 type Starts = Vec<(TopicPartition, i64)>;
 
 pub(super) struct Losses {
-    /// The offsets at which partitions were reset, until their log start offsets are known.
+    /// The offsets at which partitions were reset. They are kept until the partitions' log start offsets are known.
     resets: BTreeMap<TopicPartition, i64>,
     query: Scheduled<Option<Starts>>,
     failed_queries: u32,
-    /// Whether no reset has happened. A failed query is then not repeated, because the records may be read meanwhile.
+    /// Whether the current check is a probe, which no offset reset triggered. A probe's failed query is not repeated,
+    /// because the records may be read in the meantime.
     is_probe: bool,
 }
 
@@ -92,7 +94,8 @@ impl Losses {
         !matches!(self.query, Scheduled::Never)
     }
 
-    /// Records wait for the first query, so that a loss is reported before the sink stores a later offset.
+    /// Returns whether records must be held back. They wait for the first query, so that a loss is reported before the
+    /// sink stores a later offset.
     pub(super) fn delays_records(&self) -> bool {
         self.is_checking() && self.failed_queries == 0
     }

@@ -16,8 +16,8 @@ use super::ledger::StartOffsets;
 use super::{COMMITTED_TIMEOUT, TaskConsumer, from_consumer_error};
 use crate::subscription::DESCRIBE_TIMEOUT;
 
-/// How often an assigned topic is described while a broker does not know it, and the delay in between. Such a topic
-/// is either new or already deleted.
+/// How many times an assigned topic is described while a broker does not know it, and the delay between attempts. A
+/// topic that a broker does not know is either new or already deleted.
 const DESCRIBE_ATTEMPTS: usize = 10;
 const DESCRIBE_BACKOFF: Duration = Duration::from_millis(100);
 /// How long a closing consumer looks for recreated topics.
@@ -92,8 +92,8 @@ impl TaskConsumer {
         Ok(())
     }
 
-    /// Restarts the task if topics were recreated. It first revokes all partitions, so that the sink flushes the records
-    /// that Kafka no longer has. Cancel safe.
+    /// Restarts the task if topics were recreated. All partitions are revoked first, so that the sink flushes the
+    /// records that Kafka no longer has. Cancel safe.
     pub(super) async fn restart_if_recreated(&mut self) -> Result<Option<ConsumerEvent>, ClientError> {
         let Some(beginnings) = self.recreation.due_restart(self.assignment.partitions()) else {
             return Ok(None);
@@ -109,8 +109,8 @@ impl TaskConsumer {
         Ok(Some(ConsumerEvent::Revoked(to_runtime_partitions(revoked))))
     }
 
-    /// Looks for recreated topics once more, because older workers and Kafka's tools ignore the commit metadata. If this
-    /// fails, the next task still finds an old offset by its metadata.
+    /// Checks once more for recreated topics and resets their offsets, because older workers and Kafka's tools ignore
+    /// the commit metadata. If this fails, the next task still recognizes a stale offset by its metadata.
     pub(super) async fn reset_recreated_on_close(&mut self) {
         if self.assignment.is_empty() || !self.failures.is_reachable() {
             return;
@@ -132,8 +132,8 @@ impl TaskConsumer {
     }
 }
 
-/// Commits the `beginnings` of a recreated topic, for readers of the group that do not check the metadata, and so that
-/// `auto.offset.reset` does not apply.
+/// Commits the `beginnings` of a recreated topic. This protects readers of the group that do not check the commit
+/// metadata, and keeps `auto.offset.reset` from applying.
 async fn reset_offsets(consumer: &BatchConsumer, beginnings: &[(TopicPartition, i64)]) {
     if !consumer.is_lost()
         && let Err(error) = consumer.commit(beginnings).await
@@ -163,7 +163,8 @@ async fn send_commit(
     }
 
     let mut outcome = consumer.commit_with_metadata(&offsets).await;
-    // A low `offset.metadata.max.bytes` must not prevent commits.
+    // Retry without the metadata if it is too large, because a low `offset.metadata.max.bytes` must not prevent
+    // commits.
     if let Err(ConsumerError::Commit {
         code: ErrorCode::OffsetMetadataTooLarge,
         ..

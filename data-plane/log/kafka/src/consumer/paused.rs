@@ -14,7 +14,8 @@ use super::peeked::partition_of;
 use crate::scheduled::Scheduled;
 use crate::statistics::ClientStats;
 
-/// The interval between end offset queries, and the delay before the first, so that a short pause causes none.
+/// The interval between end offset queries. It is also the delay before the first query, so that a short pause causes
+/// no query.
 const QUERY_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for one query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,5 +1,5 @@
-//! Records that were taken from librdkafka early. They stay here until their partition may be read, as if librdkafka
-//! still had them.
+//! A buffer for records that were taken from librdkafka early. They stay in the buffer until their partition may be
+//! read, as if librdkafka still had them.
 
 use bytes::Bytes;
 use towpath_kafka_api::ConsumedRecord;
@@ -17,7 +17,7 @@ pub(super) struct Peeked {
 }
 
 impl Peeked {
-    /// Takes records from librdkafka, unless some are here already.
+    /// Takes records from librdkafka, unless the buffer already has some.
     pub(super) fn fill(&mut self, consumer: &mut BatchConsumer, limits: ReadLimits) {
         if self.records.is_empty() && self.errors.is_empty() {
             self.errors = consumer.read_ahead(limits, |message| self.records.push(convert::record(message)));
@@ -28,7 +28,7 @@ impl Peeked {
         &self.records
     }
 
-    /// The size of the keys and values that are here or were last taken.
+    /// The total size of the keys and values that are buffered or were last taken from the buffer.
     pub(super) fn bytes(&self) -> usize {
         self.taken_bytes + self.records.iter().map(size_of).sum::<usize>()
     }

@@ -22,7 +22,7 @@ pub(super) enum Reset {
 }
 
 impl Reset {
-    /// `translated` is the value that librdkafka gets.
+    /// Determines the reset policy. `translated` is the value of `auto.offset.reset` that is passed to librdkafka.
     pub(super) fn new(translated: Option<&str>, local: &LocalSettings) -> Self {
         match (local.reset_by, translated) {
             (Some(duration), _) => Self::ByDuration(duration),
@@ -41,7 +41,8 @@ impl TaskConsumer {
         self.ledger.check_restored(&start);
 
         if matches!(self.reset, Reset::ByDuration(_)) {
-            // librdkafka does not know this policy.
+            // Look up the start offsets of new partitions here, because librdkafka does not support resetting by
+            // duration.
             let is_new = |own: &&TopicPartition| !start.iter().any(|(known, _)| known == *own);
             let new = self
                 .assignment
@@ -63,7 +64,7 @@ impl TaskConsumer {
         &mut self,
         mut partitions: Vec<TopicPartition>,
     ) -> Result<Vec<(TopicPartition, i64)>, ClientError> {
-        // A query for the offsets of a deleted topic would never be answered.
+        // Skip deleted topics, because a query for their offsets would never be answered.
         let identities = &self.watched.identities;
         partitions.retain(|partition| identities.state(&partition.topic) == TopicState::Exists);
         if partitions.is_empty() {

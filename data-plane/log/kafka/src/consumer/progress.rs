@@ -1,4 +1,5 @@
-//! Tracks a sink's progress in one partition, and so what it loses if Kafka deletes records. It does no I/O.
+//! Tracks a sink's progress in one partition, which determines what the sink loses if Kafka deletes records. It does no
+//! I/O.
 
 use std::ops::Range;
 
@@ -8,15 +9,15 @@ use super::identities::TopicState;
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// The group's offset is the end of this range, which holds no record. Usually it is empty.
+    /// A range without records that ends at the group's committed offset. The range is usually empty.
     pub(super) committed: Option<Range<i64>>,
-    /// The value of `committed` before an offset reset, until it is known that the log was not replaced.
+    /// The value of `committed` before an offset reset. It is kept until it is known that the log was not replaced.
     before_reset: Option<Range<i64>>,
     /// The offsets whose expiry was last reported.
     pub(super) expired: Option<Range<i64>>,
     /// Where an earlier task ended, if the group has no offset.
     pub(super) restored: Option<i64>,
-    /// The group's highest offset before a seek, or 0.
+    /// The highest offset that the group had committed before a seek, or 0.
     pub(super) replay_end: i64,
     /// Whether the group's offset came from a sink that commits past transaction markers.
     pub(super) is_past_markers: bool,
@@ -24,23 +25,26 @@ pub(super) struct Progress {
     start: Option<i64>,
     /// The sink needs no record before this offset.
     confirmed: Option<i64>,
-    /// The end of the log when the topic was last seen to exist. A later one may be that of its successor.
+    /// The log end offset when the topic was last seen to exist. An end offset seen later may belong to a recreated
+    /// topic.
     known_end: i64,
-    /// The highest end that a fetch has returned. It counts only if the topic has no successor.
+    /// The highest log end offset that a fetch has returned. It is used only if the topic was not recreated.
     fetched_end: i64,
-    /// Whether fetching has stopped since then, so that records may have arrived unseen.
+    /// Whether fetching has stopped since the topic was last seen to exist, so records may have been added without the
+    /// consumer seeing them.
     pub(super) was_interrupted: bool,
 }
 
 impl Progress {
-    /// Returns where to begin an assignment at `offset`.
+    /// Notes that an assignment begins at `offset`, and returns the offset to fetch from, past any transaction markers.
     pub(super) fn start_at(&mut self, offset: i64) -> i64 {
         let offset = self.seek(offset);
         self.start = Some(offset);
         offset
     }
 
-    /// Returns where to continue for a seek to `offset`. Markers are skipped, because they may have expired.
+    /// Notes a seek to `offset`, and returns the offset to fetch from. Transaction markers are skipped, because they
+    /// may have expired.
     pub(super) fn seek(&mut self, offset: i64) -> i64 {
         let offset = self.markers_at(offset, None).end;
         self.replay_end = self
@@ -50,7 +54,8 @@ impl Progress {
         offset
     }
 
-    /// Returns the range without records around `offset`. `passed` is such a range after the last record read.
+    /// Returns the range around `offset` that contains no records. `passed` is the range without records that follows
+    /// the last record read.
     pub(super) fn markers_at(&self, offset: i64, passed: Option<&Range<i64>>) -> Range<i64> {
         let mut markers = offset..offset;
         for known in self.committed.iter().chain(&self.expired).chain(passed) {
@@ -71,15 +76,16 @@ impl Progress {
         self.confirmed = self.confirmed.max(Some(offset));
     }
 
-    /// Notes an offset reset. If the log was replaced, no commit will confirm the records before `position`, and a
-    /// marker's offset may hold a record.
+    /// Notes an offset reset: confirms the records before `position`, and forgets the known ranges without records. If
+    /// the log was replaced, no commit would confirm those records, and an offset that held a transaction marker may
+    /// now hold a record.
     pub(super) fn note_reset(&mut self, position: i64) {
         self.confirm(position);
         self.before_reset = self.committed.take().or(self.before_reset.take());
         self.expired = None;
     }
 
-    /// Notes that the log starts after these offsets, so that commits pass them.
+    /// Notes that these offsets have expired and the log starts after them, so that commits move past them.
     pub(super) fn note_expired(&mut self, offsets: Range<i64>) {
         self.confirm(offsets.end);
         if let Some(before) = self.before_reset.take()
@@ -93,8 +99,9 @@ impl Progress {
         self.expired = Some(offsets);
     }
 
-    /// Returns the offset from which the log must still have records. It stays at the start of a reported expiry, so
-    /// that the reset after a pause finds the same loss, not another one.
+    /// Returns the first offset that the sink still needs from the log. If `position` is within a range that was
+    /// already reported as expired, returns the start of that range, so that the offset reset after a pause finds the
+    /// same loss and not a new one.
     pub(super) fn needed_from(&self, position: i64) -> Option<i64> {
         match &self.expired {
             Some(expired) if expired.contains(&position) => Some(expired.start),
@@ -102,9 +109,10 @@ impl Progress {
         }
     }
 
-    /// Whether the sink has moved back, and has yet to confirm records that the group had already passed.
+    /// Whether the sink has sought back, and has not yet confirmed all records up to the group's earlier committed
+    /// offset.
     pub(super) fn is_replaying(&self) -> bool {
-        // An altered offset can lie beyond the end of the log.
+        // Cap the replay at the end of the log, because an altered offset can lie beyond it.
         let end = if self.known_end > 0 {
             self.replay_end.min(self.known_end)
         } else {
@@ -117,7 +125,8 @@ impl Progress {
         self.fetched_end = self.fetched_end.max(end);
     }
 
-    /// `unread` ends at 0 until a fetch has found a record.
+    /// Returns the sink's position in the partition, if it is known. `unread` ends at 0 until a fetch has found a
+    /// record.
     pub(super) fn position(&self, unread: &Range<i64>) -> Option<SinkPosition> {
         let committed = self.committed.as_ref().map(|committed| committed.end);
         let confirmed = self
@@ -140,13 +149,15 @@ impl Progress {
     /// Notes that the topic still exists, and has these `unread` offsets.
     pub(super) fn observe(&mut self, unread: Range<i64>) {
         if unread.end > 0 {
-            // Without a start offset, `auto.offset.reset` has decided which records the sink needs.
+            // If nothing is confirmed yet, start at the first unread offset. Without a start offset,
+            // `auto.offset.reset` has decided which records the sink needs.
             self.confirmed.get_or_insert(unread.start);
             self.known_end = unread.end;
         }
     }
 
-    /// Returns what is lost with a topic that was deleted, and is now in this `state`.
+    /// Returns the offsets that were lost when the topic was deleted, and the cause. `state` is the topic's current
+    /// state.
     pub(super) fn lost_with_topic(&self, state: TopicState) -> (Range<i64>, LossCause) {
         let first = self.confirmed.unwrap_or(0);
         let (end, otherwise) = if state == TopicState::Deleted && self.confirmed.is_some() {
@@ -209,7 +220,7 @@ mod tests {
         progress.observe(60..70);
         assert_eq!(progress.lost_with_topic(Recreated), (50..70, TopicDeleted));
         progress.confirm(70);
-        // An offset of the topic's successor.
+        // This offset belongs to the recreated topic.
         progress.confirm(3);
         progress.note_fetched_end(80);
         assert_eq!(progress.lost_with_topic(Recreated), (70..70, UnknownTopicEnd));

@@ -26,7 +26,7 @@ impl Recreation {
         }
     }
 
-    /// Schedules the restart when a topic first turns out to be recreated, and returns whether it has done so.
+    /// Schedules the restart the first time that a recreated topic is found. Returns whether this call scheduled it.
     pub(super) fn schedule_restart(&mut self) -> bool {
         let is_new = self.restart_at.is_none() && !self.identities.names(TopicState::Recreated).is_empty();
         if is_new {

@@ -16,8 +16,9 @@ const LONGEST_TOPIC_NAME: usize = 249;
 /// How long a producer that starts after the sink has to write to an auto-created topic.
 const PRODUCER_WAIT: Duration = Duration::from_secs(60);
 
-/// A broker that auto-creates topics turns a misspelled name into an empty topic. A topic that existed before the
-/// task, or has ever had a record, is only idle.
+/// Returns a finding for an empty topic that was missing earlier, because a broker that auto-creates topics turns a
+/// misspelled name into an empty topic. A topic that existed before the task, or has ever had a record, is only idle
+/// and is not reported.
 pub(super) fn find_auto_created(
     consumer: &BatchConsumer,
     watched: &SubscriptionWatcher,
@@ -30,7 +31,8 @@ pub(super) fn find_auto_created(
             .filter(|own| *own.topic == **topic)
             .collect();
 
-        // Paused partitions and those of other tasks may have records.
+        // The topic is certainly empty only if this task fetches all of its partitions. Paused partitions and those of
+        // other tasks may have records.
         let fetched = own.iter().filter(|own| !assignment.is_paused(own)).count();
         let is_certain = watched.identities.partition_count(topic) == Some(fetched);
         let severity = if is_certain && missing_at.elapsed() >= PRODUCER_WAIT {

@@ -16,7 +16,8 @@ use crate::errors::is_permanent;
 /// The maximum backoff between metadata requests.
 const METADATA_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// The topics that are known to exist. Records for others are held back, so they cannot fill a shared buffer.
+/// The topics that are known to exist. Records for other topics are held back, so that they cannot fill a shared
+/// buffer.
 #[derive(Default)]
 pub(super) struct KnownTopics {
     all: HashSet<Topic>,
@@ -54,7 +55,7 @@ impl KnownTopics {
         self.last = None;
     }
 
-    /// Returns each unknown topic of the records once.
+    /// Returns the distinct topics of these records that are not known to exist.
     fn unknown(&mut self, records: &[OutgoingRecord]) -> Vec<Topic> {
         let topics = records
             .iter()
@@ -67,8 +68,9 @@ impl KnownTopics {
 }
 
 impl TaskProducer {
-    /// Prepares the records' new topics together, as long as the brokers make progress in creating them. A single topic,
-    /// and any that is missing or has an error, is left to [`Self::topic_exists`]. Cancel safe.
+    /// Prepares the records' new topics together, for as long as the brokers make progress in creating them.
+    /// [`Self::topic_exists`] handles the remaining cases: only one new topic, or a topic that is missing or has an
+    /// error. Cancel safe.
     pub(crate) async fn prepare_topics(&mut self, records: &[OutgoingRecord]) -> Result<(), ClientError> {
         let mut missing = self.known.unknown(records);
         if missing.len() < 2 {

@@ -231,7 +231,8 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn count(&self, total: f64, before: Option<Count>) -> Count {
-        // A total can shrink: librdkafka forgets brokers that have left the cluster.
+        // Clamp the increase at 0, because a total can shrink when librdkafka forgets brokers that have left the
+        // cluster.
         let recent = (total - before.map_or(0.0, |before| before.total)).max(0.0);
         let per_second = if self.seconds > 0.0 {
             recent / self.seconds
@@ -299,7 +300,7 @@ impl Reader<'_> {
     fn topics(&self, failures: &HashMap<Box<str>, u64>) -> Vec<TopicStatistics> {
         let topics = self.client.topics.iter();
         let topics = topics.map(|(name, topic)| {
-            // The topics are sorted by name.
+            // A binary search works, because the topics are sorted by name.
             let before = self.before.and_then(|before| {
                 let found = before
                     .topics
@@ -438,8 +439,9 @@ impl Partition {
         !matches!(self.fetch_state.as_str(), "none" | "stopping" | "stopped")
     }
 
-    /// Returns the next offset to consume. librdkafka's position is preferred to `own`, because it includes
-    /// transaction markers. Its `next_offset` is where prefetching is, so it serves only for a start at the end.
+    /// Returns the next offset to consume. librdkafka's position takes precedence over `own`, because it accounts for
+    /// transaction markers. librdkafka's `next_offset` is the prefetch position, so it is only a fallback for a
+    /// consumer that starts at the end of the log.
     fn position(&self, own: Option<i64>) -> i64 {
         match own {
             _ if self.app_offset >= 0 => self.app_offset.max(self.lo_offset),

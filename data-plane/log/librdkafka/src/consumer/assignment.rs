@@ -50,7 +50,7 @@ impl BatchConsumer {
 
         let is_eager = self.is_eager();
         if is_eager {
-            // Records still in the queue belong to the previous assignment.
+            // Discard the records still in the queue, because they belong to the previous assignment.
             self.reader.discard_records();
         }
 
@@ -63,7 +63,8 @@ impl BatchConsumer {
 
         // Forward before assigning, so that no record reaches the consumer's event queue.
         self.reader.forward(&partitions);
-        // In librdkafka, a partition stays paused across assignments, however long ago it was paused.
+        // Resume the partitions, because librdkafka keeps a partition paused across assignments, however long ago it
+        // was paused.
         self.inner.resume(&list).map_err(failed)?;
         let done = if is_eager {
             self.inner.assign(&list)
@@ -73,15 +74,16 @@ impl BatchConsumer {
         done.map_err(failed)?;
 
         if self.state.take_supersedes() {
-            // The old fetchers stop now and undo the forwarding. Any round trip to librdkafka's main thread waits for
-            // that, so make one and then forward the partitions again.
+            // The old assignment's fetchers stop now, which undoes the forwarding. Any round trip to librdkafka's main
+            // thread waits until they have stopped, so make one and then forward the partitions again.
             let _answer = self.is_eager();
             self.reader.forward(&partitions);
         }
 
         self.positions
             .set(partitions.iter().cloned().zip(offsets.iter().copied()));
-        // Nothing has been read yet, so librdkafka's positions are left over from an earlier assignment.
+        // Mark librdkafka's positions as unreliable. Nothing has been read yet, so they are left over from an earlier
+        // assignment.
         for partition in native_positions(&self.inner, &partitions).keys() {
             self.positions.set_native(partition, NativePosition::Unreliable);
         }

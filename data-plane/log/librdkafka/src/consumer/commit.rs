@@ -1,5 +1,5 @@
-//! An offset commit as a future. Each commit has its own reply queue, which is cheap because commits are rare, so
-//! responses cannot be mixed up.
+//! An offset commit as a future. Each commit has its own reply queue, so responses cannot be mixed up. That is cheap,
+//! because commits are rare.
 
 use std::any::Any;
 use std::pin::Pin;
@@ -43,7 +43,8 @@ fn list_with_metadata(offsets: &[CommittedOffset]) -> KafkaResult<TopicPartition
     Ok(list)
 }
 
-/// Returns the entries that have an offset. The `rdkafka` crate would panic on metadata that is not UTF-8.
+/// Returns the entries that have an offset. Reads the list directly, because the `rdkafka` crate would panic on
+/// metadata that is not UTF-8.
 pub(super) fn committed_in(list: &TopicPartitionList) -> Vec<CommittedOffset> {
     // SAFETY: the list is alive.
     let first = unsafe { (*list.ptr()).elems };
@@ -145,7 +146,8 @@ async fn answer(queue: Queue) -> Answer {
     }
 }
 
-/// Checks each partition too, because one can fail although the request as a whole succeeded.
+/// Returns the result of a commit. Checks each partition too, because one can fail although the request as a whole
+/// succeeded.
 fn outcome(event: &Event) -> Answer {
     if event.error() != NO_ERROR {
         return Err(RDKafkaErrorCode::from(event.error()));

@@ -27,8 +27,8 @@ pub enum Coverage {
 }
 
 impl BatchConsumer {
-    /// Finds the partitions of `topics` that are not assigned to any member. The group is queried only if `own`, this
-    /// member's partitions, do not cover them all. The names must be distinct. Missing topics are ignored.
+    /// Finds the partitions of `topics` that are not assigned to any member. The group is queried only if this member's
+    /// partitions (`own`) do not include all of them. The topic names must be distinct. Missing topics are ignored.
     pub fn coverage(
         &self,
         topics: Vec<String>,
@@ -60,8 +60,8 @@ impl BatchConsumer {
     }
 }
 
-// Uses the older group list API. If the newer describe call times out, librdkafka 2.12 resumes it when the coordinator
-// is back and then uses freed memory.
+// Uses the older group list API, because the newer describe call has a use-after-free in librdkafka 2.12. If that call
+// times out, librdkafka resumes it when the coordinator is back and then uses freed memory.
 fn look(
     consumer: &ResilientConsumer,
     group: &str,

@@ -16,7 +16,8 @@ pub enum GroupEvent {
     /// Partitions were assigned. Confirm with [`take_over`](super::BatchConsumer::take_over).
     Assigned(Vec<TopicPartition>),
     /// Partitions are being revoked. Confirm with [`release`](super::BatchConsumer::release). The member owns them
-    /// until then, unless they are `lost`: another member may already own those, and a commit would fail.
+    /// until it confirms, unless they are `lost`. Another member may already own lost partitions, and a commit would
+    /// fail.
     Revoked {
         partitions: Vec<TopicPartition>,
         lost: bool,
@@ -32,7 +33,7 @@ pub struct GroupError {
     pub code: RDKafkaErrorCode,
     pub text: String,
     pub fatal: bool,
-    /// The partition among whose records the error arrived. The error is obsolete after a seek or revocation.
+    /// The partition with whose records the error arrived. The error is obsolete after a seek or revocation.
     pub partition: Option<TopicPartition>,
 }
 
@@ -60,8 +61,8 @@ pub(super) fn read(event: &Event) -> Seen {
         sys::RD_KAFKA_EVENT_REBALANCE => rebalance(event),
         sys::RD_KAFKA_EVENT_ERROR => error(event),
         sys::RD_KAFKA_EVENT_LOG => log_line(event),
-        // Partitions are forwarded before they are assigned, so no record should arrive here. One that did would be
-        // lost, so the consumer must restart from the committed offsets.
+        // Report an error, because partitions are forwarded before they are assigned, so no record should arrive here.
+        // A record that did would be lost, so the consumer must restart from the committed offsets.
         sys::RD_KAFKA_EVENT_FETCH => Seen::Error(GroupError {
             code: RDKafkaErrorCode::Inconsistent,
             text: String::from("a record arrived outside the data queue"),

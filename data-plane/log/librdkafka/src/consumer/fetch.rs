@@ -29,7 +29,7 @@ const FIRST_BYTES: usize = 64 << 20;
 /// The expected record size shrinks by at most this factor per chunk.
 const SIZE_DECAY_FACTOR: usize = 64;
 
-/// The values that consecutive records share.
+/// Values that are reused across consecutive records.
 #[derive(Default)]
 struct Repeated {
     /// Topic names by librdkafka handle. Valid for one assignment, which keeps the handles alive.
@@ -56,8 +56,8 @@ impl ReadLimits {
 }
 
 pub(super) struct DataQueue {
-    /// The expected size of the next record, based on recent ones. It sizes the next chunk, because a message cannot be
-    /// put back and its copy uses memory as long as the caller holds it.
+    /// The expected size of the next record, based on recent records. It determines how many messages the next chunk
+    /// takes, because a message cannot be put back and its copy uses memory as long as the caller holds it.
     expected_bytes: usize,
     /// The messages of the current batch. The buffer is reused between reads.
     batch: Vec<*mut sys::rd_kafka_message_t>,
@@ -100,7 +100,8 @@ impl DataQueue {
         self.take(0);
     }
 
-    /// Must be called when partitions are revoked, because their topic handles may be freed and the addresses reused.
+    /// Clears the cached topic names. Must be called when partitions are revoked, because their topic handles may be
+    /// freed and the addresses reused.
     pub(super) fn forget_topics(&mut self) {
         self.repeated.topics.clear();
     }
@@ -207,8 +208,8 @@ impl Batch<'_> {
     }
 }
 
-/// Whether a record follows a fatal error, and so must not be consumed. Other partitions keep their records, because
-/// the error may become obsolete.
+/// Whether a record follows a fatal error in its partition, and so must not be consumed. Records of other partitions
+/// are still returned, because the error may become obsolete.
 #[cold]
 fn follows_fatal_error(message: &Message, errors: &VecDeque<GroupError>) -> bool {
     let is_own =
@@ -290,7 +291,8 @@ fn topic_of(message: &sys::rd_kafka_message_t, topics: &mut Topics) -> Arc<str> 
     name
 }
 
-/// Builds a fatal error. Skipping the record would lose it, so no later record may count as consumed.
+/// Builds the error for an unreadable record. The error is fatal: skipping the record would lose it, so no later record
+/// may count as consumed.
 fn unreadable(message: &sys::rd_kafka_message_t, code: RDKafkaErrorCode) -> GroupError {
     let text = format!(
         "the headers of the record at offset {} cannot be read",

@@ -5,7 +5,7 @@ use super::{GroupError, GroupEvent, TopicPartition};
 
 /// What a consumer knows about its place in the group.
 ///
-/// - At most one rebalance is pending. No further group event may be noted until it is taken.
+/// - At most one rebalance is pending. No further group event may be noted until the pending rebalance is taken.
 /// - Under the eager protocol, the caller sees a revocation between any two non-empty assignments, even if librdkafka
 ///   reports none.
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub(super) struct GroupState {
     is_assigned: bool,
     /// The current assignment under the eager protocol. Empty under the cooperative protocol.
     held: Vec<TopicPartition>,
-    /// An assignment that waits until the one that it supersedes is released.
+    /// A deferred assignment, which waits until the assignment that it supersedes is released.
     next: Option<Vec<TopicPartition>>,
     /// Whether the next confirmed assignment replaces one that librdkafka still holds.
     supersedes: bool,
@@ -34,7 +34,7 @@ pub(super) enum Membership {
     /// The consumer has asked to join, but an error has occurred.
     JoinDelayed,
     Member,
-    /// Another member has taken its instance id, or it had another fatal error.
+    /// Another member has taken this consumer's instance id, or the consumer had another fatal error.
     Fenced,
 }
 
@@ -89,7 +89,8 @@ impl GroupState {
     }
 
     /// Returns the caller's event for an assignment. librdkafka may deliver a new assignment without revoking the
-    /// previous one, if topics change while an assignment is unconfirmed. The missing revocation then comes first.
+    /// previous one, if topics change while an assignment is unconfirmed. In that case the missing revocation is
+    /// returned first.
     pub(super) fn note_assigned(&mut self, partitions: Vec<TopicPartition>) -> GroupEvent {
         self.membership = Membership::Member;
         if self.held.is_empty() {
@@ -113,7 +114,7 @@ impl GroupState {
         GroupEvent::Revoked { partitions, lost }
     }
 
-    /// Returns the event of the assignment that has waited for the release of the one that it supersedes.
+    /// Returns the event for the deferred assignment, which was waiting for the superseded assignment to be released.
     pub(super) fn take_deferred_event(&mut self) -> Option<GroupEvent> {
         let partitions = self.next.take()?;
         Some(self.note_assigned(partitions))
@@ -130,7 +131,8 @@ impl GroupState {
         }
     }
 
-    /// Returns, once, whether the assignment being confirmed replaces one that librdkafka has not revoked.
+    /// Returns whether the assignment being confirmed replaces one that librdkafka has not revoked, and clears that
+    /// flag.
     pub(super) fn take_supersedes(&mut self) -> bool {
         std::mem::take(&mut self.supersedes)
     }

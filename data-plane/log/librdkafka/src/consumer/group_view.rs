@@ -73,7 +73,7 @@ impl GroupView {
         super::queries::list_topics(inner, None, timeout).await
     }
 
-    /// Returns a partition's log start offset in the last fetch response, or 0 before the first.
+    /// Returns a partition's log start offset in the last fetch response, or 0 before the first response.
     pub fn known_start(&self, partition: &TopicPartition) -> i64 {
         self.0
             .upgrade()

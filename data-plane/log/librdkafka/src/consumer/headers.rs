@@ -6,7 +6,7 @@ use rdkafka_sys::types::RDKafkaErrorCode;
 use crate::Headers;
 use crate::native::message;
 
-/// Returns the headers of a message, or an error if they cannot be parsed. `last` holds the most recent ones.
+/// Returns the headers of a message, or an error if they cannot be parsed. `last` holds the most recently read headers.
 pub(super) fn read(
     message: &sys::rd_kafka_message_t,
     last: &mut Headers,
@@ -30,7 +30,8 @@ pub(super) fn read(
 /// count, headers`, and librdkafka's key and value pointers point into the fetched or decompressed buffer.
 fn has_none(message: &sys::rd_kafka_message_t) -> bool {
     const VALUE_IS_NULL: u8 = 1; // the length -1 as a zigzag varint
-    // Empty keys and values do not point into the buffer, so the bytes after them mean nothing.
+    // Find the end of the value, or of the key if the value is null. Give up if that field is empty, because its
+    // pointer does not point into the buffer.
     let (last, skipped) = match (message.payload.is_null(), message.len, message.key_len) {
         (false, 1.., _) => (message.payload.cast::<u8>().wrapping_add(message.len), 0),
         (true, _, 1..) => (message.key.cast::<u8>().wrapping_add(message.key_len), 1),
@@ -40,7 +41,7 @@ fn has_none(message: &sys::rd_kafka_message_t) -> bool {
     // SAFETY: the message is alive.
     let epoch = unsafe { sys::rd_kafka_message_leader_epoch(message) };
     if epoch < 0 {
-        // Only format 2 has a leader epoch. In older formats, the buffer may end after the value.
+        // Give up on older formats, where the buffer may end after the value. Only format 2 has a leader epoch.
         return false;
     }
 

@@ -42,7 +42,7 @@ impl BatchConsumer {
             return;
         }
         self.inner.unsubscribe();
-        // The member id is cleared when the leave request is sent. `close` waits for the response.
+        // Wait until the leave request is sent, which clears the member id. `close` waits for the response.
         while self.state.membership() == Membership::Member
             && !self.member_id().await.is_ok_and(|id| id.is_empty())
         {
@@ -53,8 +53,8 @@ impl BatchConsumer {
     /// Closes the consumer. It leaves the group unless it is a static member, which needs [`Self::leave`]. Commit
     /// first, because revocations are confirmed automatically. After the deadline, closing continues in the background.
     pub async fn close(mut self, deadline: Duration) {
-        // Closing abandons a rebalance that has already begun. A later confirmation can arrive while the group
-        // terminates, and librdkafka then never replies to it.
+        // Confirm pending rebalances first, because closing abandons a rebalance that has already begun. A later
+        // confirmation could arrive while the group terminates, and librdkafka would never reply to it.
         self.confirm_pending();
         while self.poll_event().is_some() {
             self.confirm_pending();
@@ -86,7 +86,7 @@ impl BatchConsumer {
     }
 
     /// Confirms the queued rebalances of a closing consumer, which treats any confirmation as unassigning everything.
-    /// If the group terminates first, the call never returns, so it runs on a detached thread.
+    /// The confirmation runs on a detached thread, because it never returns if the group terminates first.
     fn confirm_while_closing(&mut self) {
         let mut is_due = false;
         while self.poll_event().is_some() {
@@ -115,7 +115,7 @@ impl BatchConsumer {
         }
     }
 
-    /// Confirms the pending rebalance, which blocks all other events until then.
+    /// Confirms the pending rebalance. An unconfirmed rebalance blocks all other events.
     fn confirm_pending(&mut self) {
         let confirmed = match self.state.pending() {
             // The start offsets do not matter, because nothing will be read.

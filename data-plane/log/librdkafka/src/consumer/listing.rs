@@ -1,7 +1,8 @@
 //! Lists the cluster's topics for a consumer, which also refreshes the consumer's metadata.
 //!
-//! librdkafka searches its list of topics for each topic in a response. A consumer of many topics therefore asks through
-//! a second client, whose list is empty, and repeats the request itself only if the answer has changed.
+//! librdkafka searches its list of topics once for each topic in a response. A consumer of many topics therefore
+//! fetches the metadata through a second client, whose list is empty. The consumer sends the request itself only if the
+//! response has changed.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::{Mutex, PoisonError};
@@ -17,11 +18,12 @@ use crate::rebootstrap::ResilientConsumer;
 
 /// The number of assigned topics at which the searches start to cost more than a second client.
 pub(super) const MANY_TOPICS: usize = 500;
-/// The consumer lists the topics itself at least this often, in case a lagging broker has misinformed it meanwhile.
+/// The consumer lists the topics itself at least this often, in case it has received stale metadata from a lagging
+/// broker since the last time.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout of the second client's request. It is short, because the consumer repeats a failed request itself.
 const SECOND_CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long the second client is not used after a failure, which a limit on connections can cause.
+/// How long the second client is not used after a failure. A connection limit is one possible cause of failure.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(60);
 
 pub(super) struct Listing {
@@ -81,7 +83,7 @@ impl State {
             .take()
             .map_or_else(|| ResilientConsumer::new(config), Ok)?;
         let metadata = second.fetch_metadata(None, timeout)?;
-        // Nothing else drains the client's events.
+        // Drain the client's events here, because nothing else does.
         let _recovered = take_connection_error(second.client());
         self.second = Some(second);
         Ok(metadata)

@@ -1,9 +1,9 @@
 //! Estimates the memory of a consumer's records, and limits the size of a read. It does no I/O.
 //!
-//! A response holds at least one record batch, which can exceed the limit and stays in memory until its last record is
-//! read. The consumer then reads more at a time, to free the batch sooner.
+//! A fetch response holds at least one record batch, which can exceed the memory limit and stays in memory until its
+//! last record is read. When that happens, the consumer reads more at a time, to free the batch sooner.
 
-/// A read may use the memory limit divided by this. Its records exist twice, because they are converted.
+/// A read may use the memory limit divided by this. Its records are in memory twice, because they are converted.
 const READ_DIVISOR: usize = 8;
 /// librdkafka's memory per queued record, in addition to its key and value.
 pub const RECORD_OVERHEAD_BYTES: usize = 400;
@@ -32,7 +32,7 @@ pub(super) struct Memory {
     buffered: usize,
     /// The records that were queued after the last read.
     queued: usize,
-    /// The memory of the records that last arrived between two reads.
+    /// The memory used by the most recent records to arrive between two reads.
     arrival_bytes: usize,
 }
 

@@ -1,7 +1,7 @@
 //! Tracks how far each assigned partition has been read. It does no I/O.
 //!
-//! librdkafka has a position only after the first record, and a batch read moves it only forward. After an automatic
-//! offset reset it therefore stays too high, and a pause would skip the records below it.
+//! librdkafka has a position only after the first record, and a batch read moves the position only forward. After an
+//! automatic offset reset the position therefore stays too high, and a pause would skip the records below it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,9 +14,9 @@ use super::{Message, TopicPartition};
 #[derive(Debug, Default)]
 pub(super) struct Positions {
     partitions: BTreeMap<TopicPartition, Position>,
-    /// The consecutive records that are being read, which saves a lookup per record.
+    /// The run of consecutive records that is being read. Tracking it saves a lookup per record.
     run: Option<Run>,
-    /// The partitions that have returned an earlier record than their position.
+    /// The partitions that have returned a record from before their position.
     rewound: Vec<TopicPartition>,
 }
 
@@ -25,7 +25,8 @@ struct Position {
     /// The next offset to read. It is `Beginning` or `End` until a partition that starts there has been read.
     next: Offset,
     native: NativePosition,
-    /// The offset after the last record read, or that of the assignment or seek. Unlike `next`, it survives a reset.
+    /// The offset after the last record read, or the start offset of the assignment or seek. Unlike `next`, it survives
+    /// a reset.
     read_end: Option<i64>,
     expired: Option<Range<i64>>,
 }
@@ -113,7 +114,8 @@ impl Positions {
         let position = self.partitions.get(partition)?;
         let start = position.read_end?;
         let reached = native.unwrap_or(start).max(start);
-        // Prefetched records can lie before the expired offsets, unless a repeated reset has dropped them.
+        // Count the expired offsets only once they are reached, because prefetched records can lie before them. After a
+        // repeated reset, count them at once, because that has dropped the prefetched records.
         let was_repeated = !matches!(position.next, Offset::Offset(_));
         let end = match &position.expired {
             Some(expired) if start < expired.end && (reached >= expired.start || was_repeated) => {
@@ -141,7 +143,7 @@ impl Positions {
             .map(|(partition, position)| (partition, &mut position.next))
     }
 
-    /// Returns the known positions. The beginning is 0, even if the log starts later.
+    /// Returns the known positions. A partition at the beginning has position 0, even if its log starts later.
     pub(super) fn known(&self) -> impl Iterator<Item = (TopicPartition, i64)> {
         self.partitions
             .iter()
@@ -152,7 +154,7 @@ impl Positions {
             })
     }
 
-    /// Notes a record of the current read, which [`Self::end_read`] must end.
+    /// Notes a record of the current read. The caller must finish the read with [`Self::end_read`].
     #[inline]
     pub(super) fn note(&mut self, message: &Message) {
         if let Some(run) = &mut self.run
@@ -198,7 +200,8 @@ impl Positions {
         else {
             return;
         };
-        // Records that were prefetched before a reset end at its offset.
+        // Keep the `Reset` state until a record beyond the reset's offset is read, because records up to that offset
+        // may have been prefetched before the reset.
         if !matches!(*native, NativePosition::Reset(at) if run.next <= at) {
             *native = NativePosition::Reliable;
         }

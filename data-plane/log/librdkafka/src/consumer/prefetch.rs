@@ -1,5 +1,5 @@
-//! Steers librdkafka's prefetching by giving partitions [turns](super::turns). The size of fetches and of the queue is
-//! fixed, because broker threads read those settings without a lock.
+//! Steers librdkafka's prefetching by giving partitions [turns](super::turns). The fetch size and the queue size cannot
+//! be changed instead, because broker threads read those settings without a lock.
 //!
 //! During a turn, the chosen partitions are forwarded to a second queue. librdkafka applies its prefetch limit per
 //! queue, so it fetches them although the data queue is full. Their records are then appended to the data queue, which
@@ -28,7 +28,8 @@ use crate::rebootstrap::ResilientConsumer;
 pub(super) struct Prefetch {
     pub(super) memory: Memory,
     turns: Turns,
-    /// The queues of the partitions that have had a turn in this assignment. Finding one searches all topics.
+    /// The queues of the partitions that have had a turn in this assignment. They are cached, because finding a queue
+    /// searches all topics.
     queues: HashMap<TopicPartition, Option<PartitionQueue>>,
     turn_queue: Queue,
     consumer: Arc<ResilientConsumer>,
@@ -54,7 +55,7 @@ impl Prefetch {
         self.queues.clear();
     }
 
-    /// Must be called after each read, also if it returned nothing.
+    /// Notes a read. Must be called after each read, even one that returned nothing.
     pub(super) fn note_read(&mut self, data: &DataQueue, positions: &mut Positions, read: Burst) {
         let now = Instant::now();
         let queued = data.queue().len();
@@ -142,7 +143,8 @@ impl Drop for PartitionQueue {
     }
 }
 
-/// Reads only what librdkafka has cached, so it never blocks. A position that is not exact omits transaction markers.
+/// Returns how far each partition has been read. Uses only what librdkafka has cached, so it never blocks. The position
+/// of a partition that `is_exact` does not select omits transaction markers.
 pub(super) fn progress(
     consumer: &ResilientConsumer,
     positions: &mut Positions,
@@ -153,7 +155,8 @@ pub(super) fn progress(
     for (partition, next) in positions.iter_mut() {
         let (low, high) = watermarks(consumer, partition);
         if *next == Offset::End && high > 0 {
-            // librdkafka does not reveal where the end was, but it was no later than this.
+            // Use the current end offset. librdkafka does not reveal the end offset at which the partition started, but
+            // it was no later than this.
             *next = Offset::Offset(high);
         }
 
@@ -171,7 +174,7 @@ pub(super) fn progress(
     all
 }
 
-/// Whether every partition has had a fetch response, and has been read to the end that it showed.
+/// Whether every partition has had a fetch response, and has been read to the end offset in that response.
 pub(super) fn has_read_to_end(consumer: &ResilientConsumer, positions: &mut Positions) -> bool {
     progress(consumer, positions, |_| true).iter().all(|progress| {
         let (_, high) = raw_watermarks(consumer, &progress.partition);

@@ -106,7 +106,8 @@ impl Reader {
         }
     }
 
-    /// Must be called before librdkafka stops fetching the partitions for which `is_revoked` is true.
+    /// Drops the state of revoked partitions. Must be called before librdkafka stops fetching the partitions for which
+    /// `is_revoked` is true.
     pub(super) fn forget(&mut self, positions: &mut Positions, is_revoked: impl Fn(&TopicPartition) -> bool) {
         self.prefetch.abandon_round(&self.data);
         self.discard_errors(&is_revoked);

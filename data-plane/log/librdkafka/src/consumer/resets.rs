@@ -1,8 +1,9 @@
 //! Applies `auto.offset.reset`, and keeps a pause from undoing an automatic offset reset.
 //!
-//! A pause makes librdkafka continue at its [position](super::positions), which a reset does not change. If the log has
-//! grown beyond that position by then, the records before it would be skipped. So the reset is repeated as a seek. That
-//! waits for a pause, because a seek drops the prefetched records, which Kafka may no longer have.
+//! After a pause, librdkafka continues at its [position](super::positions), which a reset does not change. If the log
+//! has grown beyond that position in the meantime, the records before it would be skipped. This module therefore
+//! repeats the reset as a seek. It seeks only once the partition is paused, because a seek drops the prefetched
+//! records, which Kafka may no longer have.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,7 +81,7 @@ impl Resets {
             (Some(NativePosition::Paused), Some(position)) => {
                 self.repeat_reset(consumer, positions, partition, position);
             }
-            // A second reset at a lower offset leaves the position as stale as it was.
+            // Keep the earlier reset, because a second reset at a lower offset leaves the position as stale as it was.
             (Some(NativePosition::Reset(_)), None) => {}
             (Some(NativePosition::Reliable | NativePosition::Reset(_)), Some(_)) => {
                 positions.set_native(partition, NativePosition::Reset(at));
@@ -123,7 +124,7 @@ impl Resets {
         let Ok(target) = self.offset_of(partition) else {
             return;
         };
-        // The pause has dropped the prefetched records from `position` on.
+        // Report the reset from `position`, because the pause has dropped the prefetched records from there on.
         self.record_reset(partition, position);
         let mut list = TopicPartitionList::new();
         let added = list.add_partition_offset(&partition.topic, partition.partition, target);
@@ -135,7 +136,7 @@ impl Resets {
     }
 }
 
-/// Returns librdkafka's position, if that is still from before a reset at `at`.
+/// Returns librdkafka's position, unless it has moved beyond `at`, the offset of a reset.
 fn position_before(consumer: &ResilientConsumer, partition: &TopicPartition, at: i64) -> Option<i64> {
     let position = native_positions(consumer, [partition]).remove(partition)?;
     (position <= at).then_some(position)

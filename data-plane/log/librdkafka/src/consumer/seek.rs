@@ -40,7 +40,8 @@ impl BatchConsumer {
             await_lookups(&self.inner, &starting).await?;
             seek_each(&self.inner, &starting).await?;
             if began.elapsed() + MARGIN >= LOOKUP_RETRY {
-                // The second seek may have overtaken the retry too, so let the next one complete.
+                // The second seek may have overtaken the lookup's retry too, so wait for the next retry to complete and
+                // seek again.
                 await_lookups(&self.inner, &starting).await?;
                 tokio::time::sleep(LOOKUP_RETRY + MARGIN).await;
                 await_lookups(&self.inner, &starting).await?;
@@ -74,7 +75,8 @@ async fn await_lookups(
 ) -> Result<(), ConsumerError> {
     let partitions: Vec<_> = offsets.iter().map(|(partition, _)| partition.clone()).collect();
     let inner = Arc::clone(consumer);
-    // An unavailable leader must not fail the seek. Its lookup is waiting for a retry, which the next seek cancels.
+    // Ignore the result, because an unavailable partition leader must not fail the seek. In that case the lookup is
+    // waiting for a retry, which the next seek cancels.
     let _unused = blocking(move || ends(&inner, &partitions, LOOKUP_TIMEOUT)).await?;
     Ok(())
 }

@@ -5,7 +5,7 @@
 //! every response, and the others starve.
 //!
 //! Reading is therefore divided into rounds. Partitions that have records and were not read in the current round get
-//! turns, in which only they are fetched. The round ends when none is left.
+//! turns, in which only they are fetched. The round ends when no such partition is left.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -21,8 +21,9 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 /// read, because it is paused or a transaction is open.
 const MAX_STALLED_TURNS: u8 = 2;
 
-/// librdkafka searches its list of topics for each partition whose progress is read. So checks are this far apart
-/// per topic and partition, up to a limit. With 200 topics of one partition, that is 40 ms.
+/// The time between progress checks is this value times the number of topics times the number of partitions, up to a
+/// limit, because librdkafka searches its list of topics for each partition whose progress is read. With 200 topics of
+/// one partition each, checks are 40 ms apart.
 const PAUSE_PER_SEARCH_STEP: Duration = Duration::from_micros(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
@@ -50,9 +51,9 @@ pub(super) struct Turns {
 
 #[derive(Debug)]
 enum Phase {
-    /// No turn begins before `until`, or before `unread` more records have been read. After a turn, that is when the reader
-    /// reaches the turn's records. Earlier, the queue would keep growing. Later, librdkafka would refill it from the first
-    /// partition.
+    /// No turn begins before `until`, or before `unread` more records have been read. After a turn, `unread` counts
+    /// down to the turn's first record. If the next turn began earlier, the queue would keep growing. If it began
+    /// later, librdkafka would refill the queue from the first partition.
     Reading { until: Instant, unread: usize },
     Turn {
         until: Instant,
@@ -133,8 +134,9 @@ impl Turns {
         }
     }
 
-    /// `queued` records are in the data queue, and `fetched` in the turn's. Returns the partitions whose turn ends, if
-    /// any. A turn always ends when the data queue is empty, because the reader waits only for that queue.
+    /// Returns the partitions whose turn ends, if any. `queued` is the number of records in the data queue, and
+    /// `fetched` the number in the turn's queue. A turn always ends when the data queue is empty, because the reader
+    /// waits only for that queue.
     pub(super) fn end_if_due(&mut self, now: Instant, queued: usize, fetched: usize) -> Vec<TopicPartition> {
         let Phase::Turn { until, partitions } = &mut self.phase else {
             return Vec::new();

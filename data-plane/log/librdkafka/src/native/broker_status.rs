@@ -16,7 +16,8 @@ const INTERCEPTOR: &CStr = c"towpath-broker-status";
 pub(crate) struct BrokerStatus {
     throttled_at: Mutex<Option<Instant>>,
     has_connected: AtomicBool,
-    /// Empty with `acks=0`, where a record counts as delivered once it is in a socket.
+    /// The client's open sockets. Empty with `acks=0`, where a record counts as delivered once it is written to a
+    /// socket.
     pub(crate) sockets: Sockets,
 }
 
@@ -55,7 +56,8 @@ impl BrokerStatus {
         *self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a connection has succeeded, including its login, since one last failed or ended.
+    /// Whether a connection, including its authentication, has succeeded since the last time a connection failed or
+    /// closed.
     pub(crate) fn has_connected(&self) -> bool {
         self.has_connected.load(Ordering::Relaxed)
     }

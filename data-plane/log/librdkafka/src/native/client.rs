@@ -188,7 +188,8 @@ pub(crate) fn log(level: c_int, client: &str, facility: &str, text: &str) {
         3.. if LOST_CONNECTION.contains(&facility) => {
             tracing::debug!(target: TARGET, client, facility, "{text}");
         }
-        // A broker that has just started gives this answer to its first producer, which retries.
+        // Log this error at info level, because a broker that has just started returns it to its first producer, which
+        // retries.
         3 | 4 if facility == "GETPID" && text.contains("Coordinator load in progress") => {
             tracing::info!(target: TARGET, client, facility, "{text}");
         }

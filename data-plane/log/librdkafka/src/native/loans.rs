@@ -1,5 +1,5 @@
-//! The values that a producer reads in place, instead of copying them. Each is kept until its delivery report has been
-//! read, or the client has been destroyed.
+//! The values on loan to librdkafka, which reads them in place instead of copying them. Each value is kept until its
+//! delivery report has been read, or the client has been destroyed.
 
 use std::collections::hash_map::Entry;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,8 +8,8 @@ use bytes::Bytes;
 use foldhash::HashMap;
 use rdkafka_sys as sys;
 
-/// The values by address and length, which is how a report identifies them. A copy that librdkafka has made cannot
-/// have the same pair, because it does not overlap a value that is alive.
+/// The values on loan, keyed by address and length, which is how a delivery report identifies them. A value that
+/// librdkafka has copied cannot match a key, because the copy does not overlap any live value.
 #[derive(Debug, Default)]
 pub(crate) struct Loans(Mutex<HashMap<(usize, usize), Bytes>>);
 
@@ -25,7 +25,7 @@ impl Loans {
         }
     }
 
-    /// Ends a loan that librdkafka has not accepted.
+    /// Ends the loan of a value whose record librdkafka did not accept.
     pub(crate) fn cancel(&self, value: &Bytes) {
         self.lock().remove(&(value.as_ptr().addr(), value.len()));
     }

@@ -2,8 +2,8 @@
 //!
 //! Kafka requires at most five unacknowledged batches *per partition*. Java's producer enforces that with a limit of
 //! five requests per connection, each of which carries all partitions. librdkafka has the same limit, but a request
-//! carries one partition, so only five partitions make progress per round trip. It also checks each partition
-//! separately, so raising the connection's limit weakens neither ordering nor deduplication.
+//! carries one partition, so only five partitions make progress per round trip. librdkafka also enforces the limit for
+//! each partition separately, so raising the connection's limit weakens neither ordering nor deduplication.
 //!
 //! librdkafka rejects a higher limit when it validates the configuration. The limit is therefore raised in an `on_new`
 //! interceptor, which runs after validation and before the client starts any thread.
@@ -15,11 +15,12 @@ use rdkafka::ClientConfig;
 use rdkafka::config::NativeClientConfig;
 use rdkafka_sys as sys;
 
-/// The raised limit. A broker handles the requests of a connection one at a time, so with many more, the last could
-/// time out.
+/// The raised limit. A broker handles a connection's requests one at a time, so with a much higher limit the last
+/// request could time out.
 const REQUESTS_PER_CONNECTION: &CStr = c"100";
 
-/// Raises the limit if it is at its maximum for an idempotent producer. A lower limit is the user's choice and stays.
+/// Raises `max.in.flight.requests.per.connection` for an idempotent producer if it is at the maximum of 5. A lower
+/// value was set deliberately, and is kept.
 pub(super) fn configure(config: &ClientConfig, native: &NativeClientConfig) {
     let is_at_maximum = matches!(
         config.get("max.in.flight.requests.per.connection"),

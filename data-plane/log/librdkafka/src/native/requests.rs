@@ -1,4 +1,4 @@
-//! Shows an observer the requests and responses of a client.
+//! Reports a client's requests and responses to an observer.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(crate) enum Request {
 pub(crate) trait RequestObserver: Send + Sync {
     fn produce_sent(&self, bytes: usize);
 
-    /// A produce request was answered or has failed.
+    /// Called when a produce request has been answered or has failed.
     fn produce_ended(&self);
 
     fn answered(&self, broker: i32, request: Request, round_trip: Duration);

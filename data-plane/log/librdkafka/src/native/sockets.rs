@@ -1,8 +1,8 @@
 //! Resets a producer's connections instead of closing them, so that a broker serves none of their remaining requests.
 //!
-//! After a normal close, the kernel retransmits unsent data until the network is back, and a broker still reads the
-//! request behind one that waits for replication. The records of a task that has moved away meanwhile would then be
-//! written after those of its next run.
+//! After a normal close, the kernel retransmits unsent data until the network is back, and a broker still reads a
+//! request that is queued behind one waiting for replication. If the task has moved to another worker meanwhile, its
+//! old records would be written after the records of its next run.
 
 use std::collections::HashSet;
 use std::ffi::c_int;

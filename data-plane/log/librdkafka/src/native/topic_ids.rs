@@ -1,4 +1,4 @@
-//! Reads the IDs of topics, which tell a recreated topic from its predecessor.
+//! Reads topic IDs, which distinguish a recreated topic from its predecessor.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -29,7 +29,8 @@ impl TopicId {
         (self != Self::UNKNOWN).then(|| format!("{:016x}{:016x}", self.0, self.1))
     }
 
-    /// Whether the two IDs show that a topic was recreated, and not just that its brokers were upgraded.
+    /// Whether both IDs are known and differ, which shows that the topic was recreated. An ID that only appears after a
+    /// broker upgrade does not count.
     pub fn contradicts(self, other: Self) -> bool {
         self != other && self != Self::UNKNOWN && other != Self::UNKNOWN
     }
@@ -41,7 +42,7 @@ pub struct TopicDescription {
     pub partitions: usize,
 }
 
-/// The topics that exist and may be described, by name.
+/// Descriptions, by name, of the topics that exist and that the client may describe.
 pub type TopicDescriptions = HashMap<String, TopicDescription>;
 
 /// Returns the cluster's ID from the last metadata response. It is empty if there is none.
@@ -70,7 +71,8 @@ pub fn describe_topic<C: ClientContext>(
     descriptions_in(&reply)
 }
 
-/// Describes distinct topics with the client that `client_of` finds in `owner`, or returns `None` if no broker responds.
+/// Describes topics with the client that `client_of` finds in `owner`, or returns `None` if no broker responds. The
+/// names must be distinct.
 pub fn describe_topics_with<T: Send + Sync + 'static, C: ClientContext + 'static>(
     owner: &Arc<T>,
     client_of: fn(&T) -> &Client<C>,
@@ -159,8 +161,8 @@ unsafe fn describe(
     unsafe { sys::rd_kafka_TopicCollection_destroy(topics) };
 }
 
-/// Returns a broker to ask if the controller, which librdkafka asks by default, is not one of the brokers. That is the
-/// case in librdkafka's mock cluster.
+/// Returns another broker to send the request to, if the controller is not one of the brokers. librdkafka sends it to
+/// the controller by default, but in librdkafka's mock cluster the controller is not a broker.
 ///
 /// # Safety
 /// The client is alive.

@@ -113,7 +113,7 @@ impl BatchProducer {
 }
 
 impl Shared {
-    /// The names must be distinct.
+    /// Requests the configurations of these topics. The names must be distinct.
     pub(super) fn topic_configs(
         &self,
         names: &[Arc<str>],

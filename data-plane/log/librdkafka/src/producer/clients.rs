@@ -1,4 +1,5 @@
-//! The librdkafka clients of a producer. The first one knows all topics. Others are added under [load](super::load).
+//! The librdkafka clients of a producer. The first client knows all topics. More clients are added under
+//! [load](super::load).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +20,7 @@ pub(super) type Clients = Arc<[Arc<Native>]>;
 pub(super) struct Native {
     pub(super) queue: Queue,
     pub(super) client: Arc<Client>,
-    /// The latest statistics of an additional client. They are reported with those of the first one.
+    /// The latest statistics of an additional client. They are reported together with the first client's statistics.
     statistics: Mutex<Option<String>>,
     /// The partition counts of the topics that an additional client knows.
     pub(super) topics: Mutex<HashMap<Arc<str>, usize>>,

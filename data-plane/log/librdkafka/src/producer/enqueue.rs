@@ -20,7 +20,8 @@ const CHUNK: usize = 128;
 /// Upper bounds on the framing of a record and of a header in a batch: their varints and attributes.
 const RECORD_FRAMING_BYTES: usize = 20;
 const HEADER_FRAMING_BYTES: usize = 6;
-/// What librdkafka adds to a record, and at least to a header, before it compares the size with `message.max.bytes`.
+/// The bytes that librdkafka adds for a record, and the minimum that it adds for each header, before it compares the
+/// size with `message.max.bytes`.
 const CHECKED_RECORD_BYTES: usize = 36;
 const CHECKED_HEADER_BYTES: usize = 2;
 
@@ -36,7 +37,7 @@ pub(super) struct Outgoing<'a> {
     pub(super) headers: Option<&'a Arc<[Header]>>,
 }
 
-/// A record that librdkafka did not accept, so that it gets no delivery report from there.
+/// A record that librdkafka did not accept, and for which it therefore produces no delivery report.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rejected {
     pub(super) opaque: u64,
@@ -154,7 +155,8 @@ fn message_of(record: &Outgoing<'_>) -> sys::rd_kafka_message_t {
     }
 }
 
-/// Preserves the difference between null and empty: an empty slice has a non-null pointer.
+/// Converts optional bytes to a pointer and a length. Null and empty stay distinct, because an empty slice has a
+/// non-null pointer.
 fn raw(bytes: Option<&[u8]>) -> (*mut c_void, usize) {
     bytes.map_or((ptr::null_mut(), 0), |bytes| {
         (bytes.as_ptr().cast_mut().cast::<c_void>(), bytes.len())

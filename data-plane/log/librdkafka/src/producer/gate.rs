@@ -5,9 +5,9 @@
 //! until the response arrives. So records are admitted only while they can still join a lingering batch. The others are
 //! held until that batch is acknowledged.
 //!
-//! A broker accepts any sequence number from a producer that it does not know (KAFKA-14312). If it rejects a first
-//! batch, for example while it becomes the leader, and accepts the second, librdkafka reports both as written. So only
-//! one record is admitted until the partition has acknowledged one.
+//! A broker accepts any sequence number from a producer that it does not know (KAFKA-14312). If the broker rejects a
+//! first batch, for example while it becomes the leader, and accepts the second, librdkafka reports both as written. So
+//! only one record is admitted until the broker has acknowledged a record for the partition.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,8 @@ use super::limits::BatchLimits;
 
 /// librdkafka sends another batch for a partition that has fewer records than this in flight.
 const PIPELINED_RECORDS: usize = 5;
-/// After this idle time, a broker may have forgotten the producer. It does so when the producer's records are deleted.
+/// The idle time after which a broker may have forgotten the producer. A broker forgets a producer when that producer's
+/// records are deleted.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
@@ -26,12 +27,12 @@ pub(super) struct Gate {
     bytes: usize,
     /// When the first record of the current batch was admitted, or when a nearby broker last responded.
     opened: Instant,
-    /// When a record was last admitted with none outstanding, or last reported.
+    /// The time of the last progress: a delivery report, or the admission of a record while none was outstanding.
     progressed: Instant,
     /// Whether the last response took no longer than the linger time. A second batch can then wait in librdkafka
     /// without polling, and is sent sooner.
     is_broker_near: bool,
-    /// Whether the partition has the current client's sequence number.
+    /// Whether the partition's broker knows the current client's sequence number.
     pub(super) is_known: bool,
 }
 
@@ -72,7 +73,7 @@ impl Gate {
         }
 
         let age = now.saturating_duration_since(self.opened);
-        // The other half of the linger time is a margin for enqueuing.
+        // Count the batch as lingering for only half of the linger time, to leave a margin for enqueuing.
         let is_lingering = age <= limits.linger / 2;
         let batches = if self.is_broker_near && age < limits.linger * 2 {
             2
@@ -100,12 +101,13 @@ impl Gate {
     /// Notes that admitted records were written, have failed or were not accepted by librdkafka.
     pub(super) fn finish(&mut self, records: usize) {
         let left = self.records.saturating_sub(records);
-        // Reports do not include the size of headers, so the records count as equally large.
+        // Reduce the size proportionally, as if all records were equally large, because delivery reports do not include
+        // the size of headers.
         self.bytes = (self.bytes * left).checked_div(self.records).unwrap_or(0);
         self.records = left;
     }
 
-    /// Returns since when the partition has been waiting for a report, if it has outstanding records.
+    /// Returns the time at which the partition began waiting for a delivery report, if it has outstanding records.
     pub(super) fn waiting_since(&self) -> Option<Instant> {
         (self.records > 0).then_some(self.progressed)
     }

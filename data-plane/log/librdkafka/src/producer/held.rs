@@ -9,8 +9,8 @@ use super::Payload;
 use super::enqueue::Outgoing;
 use crate::Headers;
 
-/// librdkafka stamps a record when it is enqueued. A record that was held longer than this gets the time at which it
-/// was accepted instead, at the cost of a native call of its own.
+/// A record that was held longer than this gets its acceptance time as its timestamp, at the cost of a separate native
+/// call. Otherwise librdkafka sets the timestamp when the record is enqueued.
 const STAMP_AFTER: Duration = Duration::from_millis(500);
 
 /// A queue of records. It keeps no memory while it is empty, because a producer may have thousands of partitions.

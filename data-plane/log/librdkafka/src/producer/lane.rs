@@ -172,8 +172,8 @@ impl Lane {
         self.shared.lanes().in_flight(self.index)
     }
 
-    /// Starts a background flush, which ends when as many records are reported as are in flight now, or when the lane
-    /// is dropped. Other lanes' records do not linger during that time either.
+    /// Starts a background flush. It ends when the number of delivery reports reaches the number of records now in
+    /// flight, or when the lane is dropped. During the flush, other lanes' records do not linger either.
     pub fn start_flush(&mut self) {
         if self.in_flight() > 0 {
             self.shared.end_round();
@@ -275,7 +275,7 @@ impl Lane {
         count
     }
 
-    /// Reserves buffer space for the leading records that fit. With the current time in `grow_at`, the lane may exceed
+    /// Reserves buffer space for the leading records that fit. If `grow_at` holds the current time, the lane may exceed
     /// its fixed window. Headers are not counted, because delivery reports do not include their size.
     fn reserve(&mut self, run: &[Outgoing<'_>], grow_at: Option<Instant>) -> usize {
         let mut lanes = self.shared.lanes();

@@ -12,14 +12,16 @@ use super::{Delivery, MAX_TOKEN, MESSAGE_OVERHEAD_BYTES, Position, TOKEN_BITS};
 use crate::error::SendError;
 use crate::listener::BufferUsage;
 
-/// The number of lane indexes that fit next to the token in an opaque. The highest index is reserved for probes.
+/// The number of lane indexes that fit next to the token in a message's opaque value. The highest index is reserved for
+/// probes.
 const MAX_LANES: usize = (1 << (u64::BITS - TOKEN_BITS)) - 1;
 
 /// One quarter of the buffer is reserved and split evenly between the lanes, so each can send even when records for
 /// stuck partitions fill the rest. The rest is first come, first served.
 const RESERVED_PART: usize = 4;
 
-/// A lane with this many topics needs a long queue, or each request would carry a single record.
+/// The number of topics from which a lane counts as wide. A wide lane needs a long queue, or each request would carry a
+/// single record.
 const WIDE_TOPICS: usize = 1000;
 /// A lane with [`WIDE_TOPICS`] may have this multiple of its recent deliveries in flight.
 const WIDE_GROWTH: usize = 4;
@@ -202,7 +204,8 @@ impl Lanes {
             let total = lane.booked + cost;
             let bytes = total - MESSAGE_OVERHEAD_BYTES * (lane.in_flight + 1);
             let may_grow = if lane.is_wide {
-                // Most of its records wait for a request, so they are not copied yet.
+                // Count a wide lane's records only once, because most of them are still waiting for a request and so
+                // have not been copied into one.
                 total <= allowance.saturating_mul(WIDE_GROWTH).min(most)
             } else {
                 // Keys and values count twice here, because librdkafka copies them into each request.
@@ -296,7 +299,7 @@ impl Lanes {
         FlushAction::Begin
     }
 
-    /// Returns whether the background flush must continue. After `false`, it counts as stopped.
+    /// Returns whether the background flush must continue. Returning `false` also marks the flush as stopped.
     pub(super) fn keep_flushing(&mut self, index: LaneIndex) -> bool {
         let Some(lane) = &mut self.slots[index.slot()] else {
             return false;

@@ -16,7 +16,7 @@ use crate::native::Topic;
 /// The partition value that makes librdkafka call the partitioner.
 pub(super) const UNASSIGNED: i32 = -1;
 
-/// The opaque of a probe. No lane has it.
+/// The opaque value of a probe message. No lane uses this value.
 pub(super) const PROBE: u64 = u64::MAX;
 
 /// The partitions of a topic.
@@ -39,7 +39,7 @@ pub(super) fn probe(topic: &Topic) -> Result<Option<Layout>, RDKafkaErrorCode> {
     let probe = Outgoing {
         opaque: PROBE,
         partition: UNASSIGNED,
-        // With a key, librdkafka skips its own sticky partitioner.
+        // Give the probe a key, so that librdkafka skips its own sticky partitioner.
         key: Some(b"probe"),
         value: None,
         timestamp: None,

@@ -11,12 +11,13 @@ pub(super) const DEFAULT_BYTES: usize = 1_000_000;
 pub(super) const DEFAULT_LINGER_MS: usize = 5;
 const DEFAULT_TIMEOUT_MS: usize = 300_000;
 
-/// A full batch cannot be enqueued within a shorter linger time, so holding records back would only shrink batches.
+/// The shortest linger time at which records are held back. A full batch cannot be enqueued within a shorter time, so
+/// holding records back would only shrink batches.
 const LEAST_GATED_LINGER_MS: usize = 2;
 /// An upper bound on the headers of a produce request and its batch, which count towards `batch.size`.
 const REQUEST_HEADER_BYTES: usize = 1024;
 
-/// What librdkafka puts into one batch.
+/// The limits on one librdkafka batch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BatchLimits {
     pub(super) linger: Duration,
@@ -58,7 +59,8 @@ pub(super) fn waits_for_replicas(config: &ClientConfig) -> bool {
     matches!(config.get("acks"), None | Some("-1" | "all"))
 }
 
-/// Whether the kernel can gather a request from its values. With TLS, librdkafka would write each one separately.
+/// Whether record values are sent without TLS or compression, so that the kernel can gather a request directly from
+/// them. With TLS, librdkafka would write each value separately.
 pub(super) fn sends_values_unchanged(config: &ClientConfig) -> bool {
     let is = |key, words: &[&str]| {
         let value = config.get(key);

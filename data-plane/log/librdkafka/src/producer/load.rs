@@ -31,9 +31,11 @@ pub(super) use rounds::Allowance;
 use rounds::Rounds;
 pub(super) use spread::{Route, Spreading};
 
-/// With a shorter `delivery.timeout.ms`, waiting for a round could make records expire.
+/// The shortest `delivery.timeout.ms` at which records may wait for a round. With a shorter timeout, the wait could
+/// make records expire.
 const LEAST_TIMEOUT: Duration = Duration::from_secs(5);
-/// A request of this size costs the brokers mainly for its bytes, so it is not worth waiting for more records.
+/// The size from which a request counts as full. Its cost to the brokers then comes mainly from its bytes, so waiting
+/// for more records is not worthwhile.
 const FULL_REQUEST_BYTES: usize = 128 << 10;
 
 #[derive(Debug)]
@@ -103,8 +105,8 @@ impl Load {
         self.brokers.store(brokers, Ordering::Relaxed);
     }
 
-    /// Decides how a lane's next `records` are sent. Call it under their topic's lock, so that the end of the round
-    /// cannot miss them.
+    /// Decides when a lane's next `records` are sent. Call this while holding their topic's lock, so that the end of
+    /// the round cannot miss them.
     pub(super) fn urgency(&self, lane: &mut Allowance, records: usize, now: Instant) -> Urgency {
         let is_quiet = lane.take(records, now);
         if !self.is_holding.load(Ordering::SeqCst) || (is_quiet && self.state().exemptions.take(records, now))
@@ -141,8 +143,9 @@ pub(super) enum Urgency {
 }
 
 impl Shared {
-    /// Ends the round early for a lane that has no room, once the brokers are about to run out of requests. Ending it
-    /// sooner would send each few records for which a report makes room in requests of their own.
+    /// Ends the round early for a lane whose buffer is full, but only once the brokers have answered nearly all
+    /// requests. If the round ended sooner, each delivery report would free space for a few records, which would then
+    /// be sent in a tiny request.
     pub(super) fn hasten_round(&self) {
         let state = self.load.state();
         let is_due = state.rounds.is_nearly_answered(state.totals.unanswered());
@@ -175,7 +178,7 @@ async fn end_rounds(shared: Weak<Shared>, load: Arc<Load>) {
         let end = load.state().rounds.held_until();
         match end {
             None => load.holding_began.notified().await,
-            // The end is read again, because later requests postpone it.
+            // Read the end time again after each wait, because later requests postpone it.
             Some(end) if end > Instant::now() => {
                 let _either = tokio::time::timeout_at(end.into(), load.holding_began.notified()).await;
             }

@@ -18,8 +18,8 @@ use crate::native::{Client, Topic, elements, text};
 const PRODUCER_ID_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const MAX_PRODUCER_ID_ATTEMPTS: usize = 3;
 
-/// librdkafka describes either one topic or all that it knows. It is asked for all if at least one in this many is
-/// wanted, so that the cost stays proportional to the wanted ones.
+/// All topics are described at once if at least one in this many is wanted. librdkafka describes either one topic or
+/// all that it knows, and this ratio keeps the cost proportional to the number of wanted topics.
 const DESCRIBE_ALL_RATIO: usize = 16;
 
 /// A topic's partition count, or `None` if it does not exist.
@@ -45,7 +45,8 @@ impl Metadata {
         Self::fetch(topic.client(), Some(topic), timeout)
     }
 
-    /// Describes all topics that the client has had a handle for, of which there must be one. Blocks for up to `timeout`.
+    /// Describes all topics that the client has had a handle for. There must be at least one such topic. Blocks for up
+    /// to `timeout`.
     pub(super) fn of_known_topics(client: &Client, timeout: Duration) -> Result<Self, RDKafkaErrorCode> {
         Self::fetch(client, None, timeout)
     }

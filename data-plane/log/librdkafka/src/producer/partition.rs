@@ -50,8 +50,8 @@ impl Partition {
         }
     }
 
-    /// Whether the partition holds a full batch. Small batches count as the default size, because several are sent in the
-    /// time of a large one.
+    /// Whether the partition holds a full batch. A batch limit below the default counts as the default, because several
+    /// small batches are sent in the time of a large one.
     pub(super) fn has_backlog(&self, batch: &BatchLimits) -> bool {
         self.held.records() >= batch.records.max(limits::DEFAULT_RECORDS)
             || self.held.bytes() >= batch.bytes.max(limits::DEFAULT_BYTES)
@@ -90,7 +90,8 @@ impl Partition {
             return false;
         }
 
-        // Records that the gate holds are due already, and the new ones join their request.
+        // Do not wait for the round if the gate already holds records: those are due, and the new records join their
+        // request.
         let begins_to_wait = urgency == Urgency::NextRound && !self.is_holding();
         self.is_waiting |= begins_to_wait;
 
@@ -137,7 +138,7 @@ impl Partition {
     ) {
         self.gate.finish(reported.records);
         self.gate.is_known = !reported.has_failed;
-        // A purge is no sign of progress.
+        // Do not measure the latency of purged records, because a purge is no sign of progress.
         if reported.returned.is_empty() {
             self.gate.note_latency(limits, reported.latency, Instant::now());
         }
@@ -148,7 +149,8 @@ impl Partition {
         self.release(topic, limits, reported.partition, rejected);
     }
 
-    /// Puts the unwritten returned records before the held ones, and settles those whose opaque `is_cancelled`.
+    /// Puts the records that librdkafka returned unwritten back before the held ones. Records for whose opaque value
+    /// `is_cancelled` is true get their final report instead.
     pub(super) fn restore(
         &mut self,
         number: i32,
@@ -169,7 +171,7 @@ impl Partition {
         self.held.push(&records, now);
     }
 
-    /// Forgets the clients, which a new one replaces.
+    /// Resets the partition's route, because a new client replaces all existing ones.
     pub(super) fn rebind(&mut self) {
         self.route = Route::default();
         self.gate.is_known = false;
@@ -188,7 +190,7 @@ impl Partition {
         number: i32,
         rejected: &mut Vec<Rejected>,
     ) {
-        // librdkafka's timeout starts when a record is enqueued, so it does not cover the time held.
+        // Expire held records here, because librdkafka's timeout starts only when a record is enqueued.
         if let Some(timeout) = limits.timeout {
             let now = Instant::now();
             let count = self.held.count_expired(timeout, now);

@@ -4,9 +4,10 @@
 //! - forget a topic, which its metadata requests would otherwise recreate after a deletion (its issue 2786);
 //! - accept the lower leader epoch of a recreated topic (its issue 4898).
 //!
-//! New records are held until the old client has reported all of its own, so each lane keeps its order. If those cannot
-//! be waited for, the client's queues are purged, and the records of open lanes are sent again by the new client. They
-//! are written twice only if an earlier request for their partition was unanswered or failed after the append.
+//! New records are held until the old client has reported all of its own, so each lane keeps its order. If waiting for
+//! those reports is not possible, the old client's queues are purged, and the new client sends the records of open
+//! lanes again. A record is written twice only if an earlier request for its partition was unanswered or failed after
+//! the append.
 //!
 //! A transactional producer is never replaced. It has one lane, and its successor fences it. If one of its topics is
 //! recreated, its records fail, so that the task starts a new producer.
@@ -25,7 +26,7 @@ use crate::native::{self, Topic};
 
 /// The interval between checks for unused and recreated topics.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long no lane must have used a topic before it is forgotten. A task that restarts is back sooner.
+/// How long a topic must be unused by all lanes before it is forgotten. A task restart takes less time than this.
 const UNUSED_AFTER: Duration = Duration::from_secs(3);
 /// How long a partition may wait for a report before its topic's ID is checked.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
@@ -35,9 +36,11 @@ const PURGE_INTERVAL: Duration = Duration::from_millis(10);
 /// A purge resets the connections if a closed lane's request is unanswered for this long. That can repeat records of
 /// other lanes, which is better than old records landing after those of the task's next run.
 const RESET_AFTER: Duration = Duration::from_secs(3);
-/// The delay before each check for such a request. It lets the requests that are being answered end first.
+/// The delay before each check for an unanswered request of a closed lane. It gives responses that are on their way
+/// time to arrive.
 const RESET_INTERVAL: Duration = Duration::from_millis(300);
-/// How long records are held only to forget a topic. A stalled partition must not block the other lanes.
+/// The longest time for which records are held when the client is replaced only to forget a topic. The limit keeps a
+/// stalled partition from blocking the other lanes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before the next attempt to forget a topic.
 const FORGET_BACKOFF: Duration = Duration::from_secs(30);
@@ -150,7 +153,7 @@ impl Shared {
         is_due
     }
 
-    /// Advances a replacement. Returns `None` while it continues, and then whether the client was replaced.
+    /// Advances a replacement. Returns `None` while it is in progress, and otherwise whether the client was replaced.
     fn try_replace(&self, has_timed_out: bool) -> Option<bool> {
         if self.replacement.is_purging() {
             self.purge();
@@ -158,7 +161,7 @@ impl Shared {
         self.pump();
 
         let mut topics = self.topics();
-        // Without lanes, the producer is about to close.
+        // Do not replace the client if no lane is open, because the producer is then about to close.
         let is_due = topics.is_drained() && self.lanes().open_count() > 0;
         if !is_due && (self.replacement.is_purging() || !has_timed_out) {
             return None;
@@ -273,7 +276,7 @@ async fn watch_topic_ids(shared: Weak<Shared>, topic_added: Arc<Notify>) {
         }
     }
 
-    // A request in flight can fail later, and its records are then queued again.
+    // Fail the records repeatedly, because a request in flight can fail later, which queues its records again.
     while let Some(producer) = shared.upgrade() {
         producer.fail_all();
         let is_drained = producer.topics().is_drained();

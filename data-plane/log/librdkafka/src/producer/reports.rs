@@ -40,7 +40,8 @@ impl Report<'_> {
         Duration::from_micros(u64::try_from(micros).unwrap_or(0))
     }
 
-    /// Whether the record failed only because the client's queues were purged. That also leaves gaps in the sequence.
+    /// Whether the record failed only because the client's queues were purged. This includes an out-of-order sequence
+    /// number, because a purge leaves gaps in the sequence.
     pub(super) fn is_purged(&self) -> bool {
         use RDKafkaErrorCode as Code;
         matches!(
@@ -97,8 +98,9 @@ pub(super) fn read(event: &Event, loans: &Loans, is_idempotent: bool, mut each: 
             }
 
             let result = if error == NO_ERROR && is_idempotent && message.offset == NO_OFFSET {
-                // No broker has acknowledged the record. librdkafka assumes that it was written because a later batch
-                // was, which is wrong if the broker had lost the producer's sequence number.
+                // Report a failure, because no broker has acknowledged the record. librdkafka assumes that it was
+                // written because a later batch was, which is wrong if the broker had lost the producer's sequence
+                // number.
                 Err(RDKafkaErrorCode::OutOfOrderSequenceNumber)
             } else if error == NO_ERROR {
                 Ok(Position {

@@ -56,7 +56,8 @@ impl Settled {
 /// The records of one partition that were passed to librdkafka and have no final report.
 #[derive(Debug, Default)]
 pub(super) struct Enqueued {
-    /// Their opaques, oldest first. A purge returns queued records before older ones that are in flight.
+    /// The records' opaque values, oldest first. The order is kept here because a purge returns queued records before
+    /// older ones that are in flight.
     order: VecDeque<u64>,
     returned: Vec<Returned>,
 }
@@ -93,7 +94,7 @@ impl Enqueued {
         self.returned.push(record);
     }
 
-    /// Whether a record whose opaque `matches` has not been returned yet.
+    /// Whether librdkafka has yet to return a record for whose opaque value `matches` is true.
     pub(super) fn has_unreported(&self, matches: impl Fn(u64) -> bool) -> bool {
         let returned = self.returned.iter().filter(|record| matches(record.opaque));
         self.order.iter().filter(|opaque| matches(**opaque)).count() > returned.count()
@@ -103,8 +104,8 @@ impl Enqueued {
         !self.returned.is_empty()
     }
 
-    /// Returns the records to send again, in their original order, and settles the others. A written record is sent
-    /// again if an older one is, so that the last record of each key stays the newest.
+    /// Returns the records to send again, in their original order, and gives the others their final report. A record
+    /// that was written is sent again if an older one is, so that the last record of each key stays the newest.
     pub(super) fn take_unwritten(
         &mut self,
         is_cancelled: impl Fn(u64) -> bool,

@@ -24,12 +24,13 @@ pub(super) struct Stalls {
     is_asking: bool,
     /// The known causes, by topic.
     causes: BTreeMap<Arc<str>, String>,
-    /// The number of lookups so far. It rotates them through the stalled topics.
+    /// The number of lookups so far, used to rotate the lookups through the stalled topics.
     lookups: usize,
 }
 
 impl BatchProducer {
-    /// Returns a cause that the last [`Lane::stall`](super::Lane::stall) has just found, even if the records have failed since.
+    /// Returns a cause that a recent [`Lane::stall`](super::Lane::stall) call found, even if the records have failed
+    /// since.
     pub fn last_stall(&self) -> Option<String> {
         let stalls = self.shared.stalls();
         let is_current = stalls.checked.is_some_and(|at| at.elapsed() < CURRENT_FOR);
@@ -77,7 +78,7 @@ impl Shared {
     fn look_up_causes(&self, topics: &[Arc<ProducerTopic>]) {
         for topic in topics {
             let Ok(metadata) = Metadata::of_topic(&topic.native(), REQUEST_TIMEOUT) else {
-                // No broker responds, which the connection error explains.
+                // No broker responds. Clear the causes, because the connection error already explains the stall.
                 self.stalls().causes.clear();
                 break;
             };

@@ -112,8 +112,8 @@ impl TopicState {
             }
             self.layout = Some(layout);
         }
-        // After a long outage librdkafka's metadata expires. The last layout is used until it has new metadata, and a
-        // transaction that was open meanwhile restarts because of the failed probe.
+        // Keep the last layout if librdkafka's metadata has expired after a long outage, until librdkafka has new
+        // metadata. A transaction that was open meanwhile restarts because of the failed probe.
         self.layout.as_ref().ok_or(RDKafkaErrorCode::UnknownTopic)?;
         self.probed = Some(now);
         Ok(())
@@ -221,7 +221,8 @@ impl TopicState {
             .all(|partition| partition.waiting_since().is_none())
     }
 
-    /// Whether librdkafka has a record whose opaque `matches`, in a partition that has waited this long for a report.
+    /// Whether librdkafka has a record for whose opaque value `matches` is true, in a partition that has waited at
+    /// least `after` for a report.
     pub(super) fn is_sending(&self, after: Duration, matches: impl Fn(u64) -> bool) -> bool {
         let has_waited = |partition: &&Partition| {
             partition
@@ -250,7 +251,8 @@ impl TopicState {
         self.partitions.iter_mut().for_each(Partition::rebind);
     }
 
-    /// Sends the unwritten returned records and then the held ones, except those whose opaque `is_cancelled`.
+    /// Sends the records that librdkafka returned unwritten, and then the held ones. Skips those for whose opaque value
+    /// `is_cancelled` is true.
     pub(super) fn resume(
         &mut self,
         is_cancelled: impl Fn(u64) -> bool,

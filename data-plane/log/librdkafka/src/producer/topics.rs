@@ -17,7 +17,7 @@ pub(super) struct Topics {
 
 #[derive(Debug)]
 struct Entry {
-    /// Each lane that has written to the topic holds another reference.
+    /// The topic. Each lane that has written to it holds another reference.
     topic: Arc<ProducerTopic>,
     /// When the topic was last looked up or seen in a lane.
     used: Instant,
@@ -83,7 +83,7 @@ impl Topics {
         topics.map(|entry| entry.topic.name.to_string()).collect()
     }
 
-    /// Returns the topics whose ID has changed.
+    /// Stores the topics' IDs, and returns the topics whose ID has changed.
     pub(super) fn note_ids(&mut self, ids: HashMap<String, TopicId>) -> Vec<String> {
         let mut changed = Vec::new();
         for (name, id) in ids {

@@ -21,7 +21,8 @@ fn open_with(folder: &Path, files: &[Vec<u8>; 2]) -> LocalLog {
     LocalLog::open(folder, None).unwrap()
 }
 
-/// Returns the numbers of the records before a new one. The sink may have to restart once.
+/// Appends marker records, reads up to the first marker, and returns the numbers of the earlier records that survived.
+/// Tries twice, because the sink may have to restart once.
 async fn survivors(log: &LocalLog) -> Vec<i64> {
     for _ in 0..2 {
         write(log, TOPIC, 1000..1001, 10).await;
@@ -136,7 +137,7 @@ async fn inaccessible_log_is_reported_and_kept() {
     assert!(format!("{:?}", open().unwrap_err()).contains("database is locked"));
     drop(other);
 
-    // Unlike missing permissions, this stops root too.
+    // Put a directory in place of the WAL file. Unlike missing permissions, that makes opening fail even for root.
     fs::create_dir(folder.path().join(WAL)).unwrap();
     assert!(open().is_err());
     fs::remove_dir(folder.path().join(WAL)).unwrap();

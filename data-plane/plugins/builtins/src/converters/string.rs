@@ -12,7 +12,7 @@ use towpath_connect::{
 use super::charset::Charset;
 
 const ENCODING: &str = "converter.encoding";
-/// Keys of Kafka's string serializer and deserializer. In Java they take precedence over [`ENCODING`].
+/// The encoding keys of Kafka's string serializer and deserializer. In Java they take precedence over [`ENCODING`].
 const SERDE_ENCODINGS: [&str; 4] = [
     "key.serializer.encoding",
     "key.deserializer.encoding",
@@ -24,8 +24,8 @@ const SERDE_ENCODINGS: [&str; 4] = [
 #[derive(Debug)]
 pub struct StringConverter {
     encoding: String,
-    /// The character set for `encoding`. If that is unknown, this is `None` and every record fails, as in Kafka
-    /// Connect.
+    /// The character set that `encoding` names. `None` if the name is unknown, in which case every record fails, as in
+    /// Kafka Connect.
     charset: Option<Charset>,
     schema: SchemaRef,
 }
@@ -49,7 +49,8 @@ pub(super) fn config_def() -> ConfigDef {
         })
 }
 
-/// Warns about a character set that only Java supports. With one, `errors.tolerance=all` would skip every record.
+/// Warns about a character set that only Java supports, because every record would fail, and `errors.tolerance=all`
+/// would skip them all.
 fn unsupported_charset(config: &ConfigMap) -> Vec<ConfigWarning> {
     let name = config.get(ENCODING).map(str::trim);
     let is_unsupported =

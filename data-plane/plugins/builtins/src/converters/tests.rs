@@ -197,7 +197,7 @@ fn number_converters_write_big_endian_and_read_it_back() {
         ),
     ] {
         let mut converter = new(|config, role| NumberConverter::new(kind, config, role), &[]);
-        // The schema is ignored.
+        // Pass a schema of the wrong type, to check that the converter ignores it.
         let schema = Schema::required(Type::String);
         assert_eq!(
             write(&mut converter, Some(&schema), &value),

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use indexmap::IndexMap;
 use towpath_connect::{Result, SchemaRef};
 
-/// The number of schemas in use at which the cache is cleared. It is high because the records of a whole database
+/// The cache is cleared when this many schemas are in use. The limit is high because the records of a whole database
 /// interleave the schemas of all its tables.
 const LIMIT: usize = 2048;
-/// How many of the newest entries are compared by value with a schema at an unknown address.
+/// If a schema's address is not in the cache, the schema is compared by value with this many of the newest entries.
 const COMPARED: usize = 16;
 
 /// A cache of results by schema.
@@ -44,7 +44,7 @@ impl<T: Clone> SchemaCache<T> {
         make: impl FnOnce(&SchemaRef) -> Result<T>,
     ) -> Result<&T> {
         let address = Arc::as_ptr(schema).addr();
-        // Consecutive records usually share a schema.
+        // Check the most recently used entry first, because consecutive records usually share a schema.
         if self
             .entries
             .get_index(self.last)
@@ -66,8 +66,8 @@ impl<T: Clone> SchemaCache<T> {
             Some(index) => self.entries[index].1.clone(),
             None => make(schema)?,
         };
-        // Some sources build a new schema for every record. Schemas that no record uses any more must not fill
-        // the cache.
+        // Evict schemas that no record uses any more. Some sources build a new schema for every record, and would
+        // otherwise fill the cache.
         if self.entries.len() >= self.next_sweep {
             let mut older = self.entries.len() - COMPARED;
             self.entries.retain(|_, (schema, _)| {

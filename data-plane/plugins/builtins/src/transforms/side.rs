@@ -19,7 +19,7 @@ impl Side {
         }
     }
 
-    /// Like [`Side::get`], for changing them.
+    /// Like [`Side::get`], but returns mutable references.
     pub fn get_mut(self, record: &mut ConnectRecord) -> (&mut Option<SchemaRef>, &mut Value) {
         match self {
             Self::Key => (&mut record.key_schema, &mut record.key),
@@ -60,7 +60,7 @@ impl Side {
     }
 }
 
-/// Returns the value as a map, which a schemaless value must be.
+/// Returns a schemaless value as a map. Fails for any other type.
 pub(super) fn require_map(value: Value, purpose: &str) -> Result<Map> {
     match value {
         Value::Map(map) => Ok(map),
@@ -75,7 +75,7 @@ pub(super) fn not_a_map(value: &Value, purpose: &str) -> ConnectorError {
     ))
 }
 
-/// Returns the value as a struct, which a value with a schema must be.
+/// Returns a value that has a schema as a struct.
 ///
 /// # Errors
 /// [`not_a_struct`] for any other value.
@@ -87,7 +87,7 @@ pub fn require_struct(value: Value, purpose: &str) -> Result<Struct> {
     }
 }
 
-/// Kafka Connect's `Data` error for a value that a transform needs as a struct.
+/// Returns Kafka Connect's `Data` error for a value that is not a struct although the transform requires one.
 #[cold]
 pub fn not_a_struct(value: &Value, purpose: &str) -> ConnectorError {
     ConnectorError::data(format!(

@@ -262,7 +262,7 @@ fn configurations_are_checked_as_kafka_connect_does() {
         of_java.sort_unstable();
 
         let got = configured(class, text);
-        // Java throws only the first error.
+        // Accept a match of the prefix, because Java throws only the first error.
         let is_same = got.starts_with(thrown) || agree(thrown, &got);
         if errors != of_java || !is_same {
             wrong.push(format!(

@@ -54,8 +54,8 @@ pub struct MBeanSample {
     pub value: Option<f64>,
 }
 
-/// Reads a number in any spelling. Inside a tagged enum, an `f64` rejects those that `serde_json` would not write
-/// itself, such as Java's `1.0E7`.
+/// Deserializes a JSON number in any notation. Inside a tagged enum, a plain `f64` rejects notations that `serde_json`
+/// would not write itself, such as Java's `1.0E7`.
 fn any_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
     let number = Option::<serde_json::Number>::deserialize(deserializer)?;
     Ok(number.and_then(|number| number.as_f64()))

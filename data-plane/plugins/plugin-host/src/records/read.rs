@@ -13,7 +13,7 @@ use towpath_plugin_catalog::stages::mark_held;
 
 use super::{FORGET_SCHEMAS, HAS_HELD_NUMBERS, NO_TIMESTAMP, TYPES, tag};
 
-/// The maximum number of source partitions cached for sharing between records. No task uses nearly as many.
+/// The maximum number of source partitions cached for sharing between records. It is far more than any task uses.
 const MAX_PARTITIONS: usize = 1 << 16;
 /// The maximum nesting depth of values.
 const MAX_DEPTH: usize = 100;

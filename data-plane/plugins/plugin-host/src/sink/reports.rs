@@ -30,7 +30,7 @@ pub(super) struct Reports {
     kept_bytes: usize,
     /// How many records the task has reported.
     reported: u64,
-    /// How many of those are known to have their dead letters in Kafka.
+    /// How many of the reported records are known to have their dead letters in Kafka.
     flushed: u64,
 }
 
@@ -49,7 +49,8 @@ impl Reports {
         self.reported += 1;
         let partition = partition((report.topic, report.partition));
         let record = self.find(&partition, report.offset).unwrap_or_else(|| {
-            // The task has rebuilt the record under another topic name, or has already committed it.
+            // The consumed record is not kept if the task rebuilt it under another topic name, or has already committed
+            // it. Use the content from the report instead.
             let place = SinkPlace {
                 topic: partition.topic,
                 partition: partition.partition,

@@ -1,24 +1,26 @@
 //! Keeps the records of a Debezium key change together.
 //!
-//! Debezium turns an update of a primary key into a delete, a tombstone and a create, which all have the offset after
-//! the update. A task that restarted from the offset of the first two would lose the row.
+//! Debezium turns an update of a primary key into a delete, a tombstone and a create, which all carry the offset after
+//! the update. A task that committed the offset of the delete or the tombstone and then restarted would lose the row.
 //!
-//! Regrouping precedes all transforms, including those in Java, because a polled record's placeholder has its headers.
+//! Regrouping runs before all transforms, including Java ones. That is possible because the placeholder for a record
+//! that stays in the JVM includes the record's headers.
 
 use towpath_connect::SourceRecord;
 
-/// The header of the delete and the tombstone.
+/// The header that marks the delete and the tombstone of a key change.
 const NEW_KEY: &str = "__debezium.newkey";
 
 #[derive(Debug, Default)]
 pub(super) struct KeyChanges {
-    /// The start of a key change with which the last batch ended.
+    /// The records of an incomplete key change at the end of the last batch.
     held: Vec<SourceRecord>,
 }
 
 impl KeyChanges {
-    /// Removes the premature offsets of a polled batch. If the batch ends inside a key change, those records move to
-    /// the next one, so that one transaction has the whole change. An empty batch releases them too.
+    /// Removes the offsets from the deletes and tombstones of key changes in a polled batch. If the batch ends inside a
+    /// key change, holds those records for the next batch, so that one transaction has the whole change. An empty batch
+    /// also releases the held records.
     pub(super) fn regroup(&mut self, mut batch: Vec<SourceRecord>) -> Vec<SourceRecord> {
         let mut trailing = 0;
         for source in &mut batch {
@@ -29,7 +31,8 @@ impl KeyChanges {
                 trailing = 0;
             }
         }
-        // Only a lone tombstone can continue the held records without completing them.
+        // If the batch is only the tombstone of a held delete, hold both. No other batch can continue a key change
+        // without completing it.
         if trailing == 1 && batch.len() == 1 && self.held.len() == 1 {
             trailing = 2;
         }
@@ -45,7 +48,8 @@ mod tests {
 
     use super::*;
 
-    /// Each letter is a record. The result shows those with an offset in upper case.
+    /// Regroups batches in which each letter stands for a record. In the result, records that still have an offset are
+    /// in upper case.
     fn regrouped(batches: &[&str]) -> Vec<String> {
         let record = |letter: char| {
             let mut record = ConnectRecord::of_value(letter.to_string().into(), None, Value::Null);

@@ -21,7 +21,7 @@ pub(super) enum Replay {
     PollsAhead,
 }
 
-/// Returns the user's choice, if there is one.
+/// Returns the value of `source.poll.ahead`, or `None` if it is not set.
 pub(super) fn poll_ahead_setting(config: &ConfigMap) -> Option<bool> {
     let value = config.get(POLL_AHEAD)?;
     Some(value.trim().eq_ignore_ascii_case("true"))
@@ -29,7 +29,7 @@ pub(super) fn poll_ahead_setting(config: &ConfigMap) -> Option<bool> {
 
 impl Replay {
     pub(super) fn new(class: &str, config: &ConfigMap, started: &Started) -> Self {
-        // The file source cannot replay its standard input or a pipe.
+        // Trust the file source to replay only a regular file, because it cannot reread standard input or a pipe.
         let is_file = |file: &str| Path::new(file).is_file();
         let reads_a_file = class == FILE_SOURCE && config.get("file").is_some_and(is_file);
         let is_known = reads_a_file || REPLAYING_PACKAGES.iter().any(|name| class.starts_with(name));

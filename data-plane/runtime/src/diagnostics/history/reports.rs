@@ -76,7 +76,7 @@ impl UnitHistory {
             .and_then(|_| slow_start(&self.meter, &spec.connector_config, unit_state, time_in_state));
 
         let state = self.lock();
-        // A plugin that reports its own outage knows better how severe it is.
+        // Ignore the wait if the plugin reports the outage itself, because the plugin knows better how severe it is.
         let is_explained = is_running && state.observed.has_plugin_outage();
         let wait = state.wait.as_ref().filter(|_| !is_explained);
         let blocked = wait
@@ -125,7 +125,8 @@ impl UnitHistory {
         if state.wait.is_some() && !state.readiness.is_ready() {
             return Some("retrying after an error");
         }
-        // The topic may be created much later, so the verdict takes over from here.
+        // Treat the task as ready once the verdict shows the missing topic, because the topic may be created much
+        // later.
         if state.readiness.lacks_topics() && state.observed.has_reported_missing_topics() {
             return None;
         }
@@ -139,7 +140,8 @@ impl UnitHistory {
     }
 
     pub(in crate::diagnostics) fn check_run(&self, goal: RunGoal) -> Option<RunProgress> {
-        // This flag is read before the findings, which contain the loss once the check has ended.
+        // Read this flag before the findings, so that if the check has ended, the findings contain any loss that it
+        // found.
         let is_checking_losses = self.catch_up.is_checking_losses();
         let loss_check =
             is_checking_losses.then(|| "checking for lost records, or reading them again".to_owned());
@@ -169,7 +171,7 @@ impl UnitHistory {
         drop(state);
 
         let not_running = (unit_state != UnitState::Running).then(|| "starting".to_owned());
-        // The goal is checked before the counters are read, so that they are final if the task has caught up.
+        // Check the goal before reading the counters, so that the counters are final if the task has caught up.
         let source_activity = self.catch_up.check(goal, self.meter.read.get());
         // The gap queue is checked last, because the leader judges the run by the gaps that it has stored.
         let is_storing = self.gaps.queue().is_waiting(&self.unit);

@@ -13,12 +13,12 @@ use crate::pipeline::{SinkPipeline, place_of};
 
 /// Converting ahead gains nothing if `put` returns sooner than this.
 const DELAY: Duration = Duration::from_millis(1);
-/// How many records are converted before `put` can continue, for example with its next statement.
+/// How many records are converted before yielding, so that `put` can continue, for example with its next statement.
 const STEP_RECORDS: usize = 32;
 
 #[derive(Default)]
 pub(super) struct ConvertedAhead {
-    /// The place of each consumed record, and the result unless a transform has dropped it.
+    /// The position of each consumed record and its converted form, which is `None` if a transform dropped the record.
     results: VecDeque<(SinkPlace, Option<SinkRecord>)>,
 }
 
@@ -39,7 +39,7 @@ impl ConvertedAhead {
         }
     }
 
-    /// Appends the record's result to `records` and returns true, if it has been converted.
+    /// If `consumed` has already been converted, appends its result to `records` and returns true.
     #[inline]
     pub(super) fn take(&mut self, consumed: &ConsumedRecord, records: &mut Vec<SinkRecord>) -> bool {
         let Some((place, result)) = self.results.pop_front() else {

@@ -14,7 +14,8 @@ struct PartitionState {
     committed: Option<i64>,
     /// The offset at which consumption started. A rewind returns here if nothing has been committed.
     start: Option<i64>,
-    /// The position at assignment, until the task seeks. `None` unless `pre_commit` gets such positions.
+    /// The partition's position when it was assigned. Set only by [`Assignment::record_positions`], and cleared when
+    /// the task seeks.
     assigned_at: Option<i64>,
     /// The offset of the first record that the task reported with an error that is not tolerated.
     failed: Option<i64>,
@@ -85,7 +86,8 @@ impl Assignment {
         }
     }
 
-    /// Lets `pre_commit` get these partitions' positions before they have delivered a record.
+    /// Records the starting positions of newly assigned partitions, so that `pre_commit` receives them even before any
+    /// record is delivered.
     pub(super) fn record_positions(&mut self, offsets: &TopicPartitionOffsets) {
         self.update(offsets, |state, offset| {
             state.delivered = Some(offset);
@@ -146,7 +148,8 @@ impl Assignment {
             .collect()
     }
 
-    /// Returns the committed offsets of these partitions. After a seek there is none until the sink confirms one.
+    /// Returns the committed offsets of these partitions. After a seek, a partition has no committed offset until the
+    /// sink confirms a new one.
     pub(super) fn committed(&self, partitions: &[TopicPartition]) -> TopicPartitionOffsets {
         let committed =
             |partition: &TopicPartition| Some((partition.clone(), self.0.get(partition)?.committed?));

@@ -31,8 +31,8 @@ pub(super) enum State {
     Waiting { retry_at: Instant },
 }
 
-/// The current batch. In offset order, its records are in `records`, `failed` and `unconverted`. The buffers are
-/// reused.
+/// The current batch. Its records are split across `records`, `failed` and `unconverted`, in that offset order. The
+/// buffers are reused between batches.
 pub(super) struct Batch {
     state: State,
     /// The consumer's buffer. It is drained as soon as the batch begins.
@@ -121,7 +121,8 @@ impl Batch {
     /// Begins a batch with the records in the buffer, and returns their number.
     pub(super) fn begin(&mut self, assignment: &mut Assignment) -> usize {
         self.begin_empty();
-        // A partition's records are in order and usually contiguous.
+        // Handle consecutive records of one partition together. A partition's records are in order and usually
+        // contiguous.
         let same = |a: &ConsumedRecord, b: &ConsumedRecord| a.partition == b.partition && a.topic == b.topic;
         for run in self.consumed.chunk_by(same) {
             let [first, ..] = run else { continue };
@@ -192,7 +193,7 @@ impl Batch {
         None
     }
 
-    /// Puts a failed record back in the batch for a retry. Otherwise the record counts as skipped.
+    /// Puts a failed record back in the batch for a retry. A failed record that is not put back counts as skipped.
     pub(super) fn keep(&mut self, failed: FailedRecord) {
         self.failed = Some(failed);
     }

@@ -1,4 +1,5 @@
-//! The parts of a sink's loop that keep working during a call of the task, and the requests that the task sends them.
+//! The parts of a sink's loop that keep working while a call to the task is in progress, and the requests that the task
+//! sends them.
 
 use async_trait::async_trait;
 use tokio::sync::{mpsc, oneshot};
@@ -46,12 +47,12 @@ impl Beside<'_> {
             self.side_output.fail_after_call(error);
             copy
         });
-        // The task may have stopped waiting.
+        // Ignore a send error, because the task may have stopped waiting for the result.
         request.send(flushed).ok();
     }
 }
 
-/// Makes the task's calls of [`SinkTaskContext::flush_reports`] arrive at the returned receiver.
+/// Returns a receiver that gets a request each time the task calls [`SinkTaskContext::flush_reports`].
 pub(super) fn flush_requests(requests: &SinkTaskContext) -> mpsc::Receiver<FlushRequest> {
     let (sender, receiver) = mpsc::channel(1);
     requests.set_report_flusher(Box::new(Flusher(sender)));

@@ -21,7 +21,8 @@ impl SinkLoop {
     /// The periodic commit. If `pre_commit` fails, the error is logged and the uncommitted records are redelivered.
     pub(super) async fn commit(&mut self) -> Result<()> {
         self.commit_due_at = Instant::now() + self.context.environment.settings.offset_flush_interval;
-        // A seek back means that the task still needs records that it was given.
+        // Apply pending seeks before committing, because a backward seek means that the task needs already delivered
+        // records again.
         let sought = self
             .task
             .requests
@@ -67,14 +68,14 @@ impl SinkLoop {
         match self.task.calls {
             SinkCalls::Native => {
                 let commit = self.commit_closing(&delivered, written).await;
-                // The task may forget the losses of a partition that it closes.
+                // Report losses before `close`, because the task may forget the losses of a partition that it closes.
                 self.collect_gaps();
                 let close = self.close(partitions).await;
                 Closed { commit, close }
             }
             SinkCalls::KafkaConnect => {
                 let close = self.close(partitions).await;
-                // Some sinks finish their files in `close`, so its failure means that nothing is written.
+                // Commit nothing if `close` failed, because some sinks finish writing their files only in `close`.
                 let written = written.map(|written| written.filter(|_| close.is_ok()));
                 let commit = self.commit_closing(&delivered, written).await;
                 Closed { commit, close }
@@ -96,8 +97,8 @@ impl SinkLoop {
         self.pre_commit(delivered).await.map(Some)
     }
 
-    /// Commits the `written` offsets of closing partitions. If the task has reported a record that fails it, the offsets
-    /// before that record are still committed, because these partitions get no later commit.
+    /// Commits the `written` offsets of closing partitions. If the task has reported a record with an error that is not
+    /// tolerated, the offsets before that record are still committed, because these partitions get no later commit.
     async fn commit_closing(
         &mut self,
         delivered: &TopicPartitionOffsets,
@@ -115,8 +116,8 @@ impl SinkLoop {
         reported.and(committed.await)
     }
 
-    /// Whether `pre_commit` may be called. A Java sink may store its offsets there, and expects that the earlier dead
-    /// letters are written.
+    /// Returns whether `pre_commit` may be called. For a Java sink, first flushes the dead letters, because the sink
+    /// may store its offsets in `pre_commit` and expects earlier dead letters to be written by then.
     async fn may_pre_commit(&mut self) -> Result<bool> {
         Ok(self.task.calls == SinkCalls::Native || self.side_output.flush().await?)
     }
@@ -150,7 +151,8 @@ impl SinkLoop {
         }
     }
 
-    /// Commits the offsets, and moves those of the other partitions past transaction markers and expired records.
+    /// Commits the `written` offsets. Also advances the other partitions' committed offsets past transaction markers
+    /// and expired records.
     async fn commit_offsets(&mut self, written: TopicPartitionOffsets) -> Result<()> {
         let mut offsets = self.consumer.outdated_commits();
         offsets.extend(written);
@@ -158,7 +160,8 @@ impl SinkLoop {
             return Ok(());
         }
 
-        // After a crash, a loss is found again only if no later offset has been committed.
+        // Store detected losses before committing, because after a crash a loss is detected again only if no later
+        // offset has been committed.
         self.collect_gaps();
         if !self.context.history.await_gaps_stored().await {
             return Err(ConnectorError::retriable(
@@ -166,7 +169,7 @@ impl SinkLoop {
             ));
         }
 
-        // The sink has written records, even if it reads none while it drains its queue.
+        // Count the commit as progress, because a sink that is draining its queue writes records without reading any.
         self.health.restart_idle_period();
         let timeout = self.context.environment.settings.offset_flush_timeout;
         let began = Instant::now();

@@ -130,7 +130,7 @@ impl Consumer {
         meter.settle(waiting_records);
         let failure = self.client.connection_failure();
         let lag = self.client.lag().map(|lag| lag + waiting_records);
-        // While Kafka is unreachable the end offsets are stale, so a lag of zero is meaningless.
+        // Do not report a lag of zero while Kafka is unreachable, because the end offsets are stale.
         meter.set_lag(lag.filter(|lag| *lag > 0 || failure.is_none()));
         let stall = write_stall.or_else(|| self.client.stall());
         self.connection.check(failure, stall, history)
@@ -211,8 +211,8 @@ impl Consumer {
         self.client.reset_positions(partitions).await
     }
 
-    /// Reads the group's offsets of the partitions that `pre_commit` has omitted from `written`. Some sinks, such as
-    /// Iceberg's, commit those themselves.
+    /// Reads the group's committed offsets for the partitions that `pre_commit` omitted from `written`. Some sinks,
+    /// such as Iceberg's, commit those partitions' offsets themselves.
     pub(super) async fn follow_sink_commits(&mut self, written: &TopicPartitionOffsets) {
         let omitted = self
             .assignment

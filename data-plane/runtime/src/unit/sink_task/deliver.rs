@@ -23,8 +23,8 @@ impl SinkLoop {
     /// Converts the consumed records and puts them.
     pub(super) async fn begin_batch(&mut self, processing: &mut Processing) -> Result<()> {
         if self.notes.collect_losses(&mut self.consumer) {
-            // Store the loss first: a task that stores its own offsets would hide it from its successor. The wait is
-            // bounded.
+            // Wait, with a timeout, until the loss is stored. A task that stores its own offsets would otherwise move
+            // past the loss, and the next task could not detect it.
             let _is_stored = self.context.history.await_gaps_stored().await;
         }
         let count = self.batch.begin(&mut self.consumer.assignment);
@@ -171,7 +171,8 @@ impl SinkLoop {
         if let Some(traces) = &mut self.traces {
             traces.begin_writes();
         }
-        // Traces show when each stage ran, and a rate limit decides the size of the next batch only later.
+        // Do not convert ahead when tracing, because traces show when each stage ran, or under a rate limit, which
+        // decides the size of the next batch only later.
         let is_plain = self.traces.is_none() && !self.throttle.is_limited() && !self.batch.is_waiting();
         let ahead = processing.filter(|_| is_plain);
         let beside = Beside {
@@ -224,7 +225,8 @@ impl SinkLoop {
         match (self.task.requests.take_timeout(), self.task.calls) {
             (Some(requested), _) => requested.min(longest),
             (None, SinkCalls::Native) => backoff,
-            // Some Java sinks count their retries, and expect one per commit interval.
+            // Wait until the next commit, because some Java sinks count their retries and expect one per commit
+            // interval.
             (None, SinkCalls::KafkaConnect) => {
                 let until_commit = self.commit_due_at.saturating_duration_since(Instant::now());
                 until_commit.max(FIRST_PUT_RETRY)

@@ -9,16 +9,17 @@ use super::consumer::Consumer;
 use crate::diagnostics::{FINDINGS_INTERVAL, NO_PROGRESS_AFTER, NoProgress, SinkInput, UnitHistory};
 use crate::unit::supervise::UnitContext;
 
-/// How long a run waits for a task's first assignment, in which it finds losses. A surplus task may never get one.
+/// How long a run waits for a task's first partition assignment, which is when the task checks for lost records. A
+/// surplus task may never get an assignment.
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(15);
 
-/// Decides when a task counts as ready, and when as stuck.
+/// Decides when a task counts as ready and when it counts as stuck.
 ///
-/// - A run cannot end before the task has had a chance to find losses: in its first assignment and, for a copy, in the
-///   first `put` after each assignment.
+/// - A run cannot end before the task has checked for lost records. The task checks at its first assignment and, for a
+/// copy, in the first `put` after each assignment.
 /// - Only an uninterrupted idle period counts as a lack of progress.
 pub(super) struct HealthCheck {
-    /// `None` after the first assignment.
+    /// The deadline for the first partition assignment, or `None` once it has arrived.
     awaits_assignment_until: Option<Instant>,
     /// Whether a copy has had no `put` since its assignment. A copy checks its target in `put`, so a run must wait.
     awaits_put: bool,
@@ -56,8 +57,8 @@ impl HealthCheck {
         self.idle = None;
     }
 
-    /// Detects a lack of progress. The lag can be minutes old, so it is evidence only if it grows, or if the sink
-    /// itself has stopped reading.
+    /// Detects a lack of progress. The lag figure can be minutes old, so it counts as evidence only if it grows, or if
+    /// the sink itself has stopped reading.
     fn observe(&mut self, read: u64, lag: u64, is_paused_by_sink: bool) -> Option<NoProgress> {
         if std::mem::replace(&mut self.read, read) != read || (lag == 0 && !is_paused_by_sink) {
             self.restart_idle_period();
@@ -73,11 +74,13 @@ impl HealthCheck {
         }
     }
 
-    /// Reports what the task's readiness depends on until it has read a record.
+    /// Reports the state of the task's input (topics, assignment and lag), which decides its readiness until it has
+    /// read a record.
     pub(super) fn report_input(&self, consumer: &mut Consumer, history: &UnitHistory) {
         let is_assigned = self.awaits_assignment_until.is_none();
         history.note_sink_input(|| {
-            // A consumer joins its group only once one of its topics exists.
+            // Check for missing topics first, because a consumer does not join its group until one of its topics
+            // exists.
             let lacks_all_topics = |missing: Finding| missing.severity == Severity::Failing;
             match consumer.assignment.count() {
                 0 if consumer.missing_input().is_some_and(lacks_all_topics) => SinkInput::NoTopic,
@@ -90,7 +93,7 @@ impl HealthCheck {
         });
     }
 
-    /// Whether the task has yet to make the checks in which it finds losses.
+    /// Whether the task has yet to check for lost records.
     pub(super) fn awaits_loss_checks(&self, now: Instant) -> bool {
         let is_joining = self.awaits_assignment_until.is_some_and(|until| now < until);
         is_joining || self.awaits_put
@@ -128,8 +131,8 @@ impl HealthCheck {
     }
 }
 
-/// In version 1, an empty topic that the consumer may have auto-created is only a notice. Its finding is the one that
-/// blames no key, because the producer may just not have started.
+/// In behavior version 1, lowers the finding for an empty topic that the consumer may have auto-created to a notice.
+/// That finding is recognized by naming no configuration key, since the producer may simply not have started yet.
 fn for_behavior_version(mut missing: Finding, version: u32) -> Finding {
     if version < 2 && missing.kind == FindingKind::MissingInput && missing.key.is_none() {
         missing.severity = Severity::Notice;

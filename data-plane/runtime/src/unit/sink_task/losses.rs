@@ -12,8 +12,9 @@ const RETENTION_FIX: &str = "increase the topic's `retention.ms` or `retention.b
 const DELETION_FIX: &str = "if records were written shortly before the deletion, or while the sink was not running, \
                             send them again";
 
-/// Reports the task's stored offsets in deleted topics. Kafka deletes the group's offsets with a topic, so a partition
-/// in `committed` has since had a task that reported its loss, if there was one.
+/// Reports a loss for each offset that the task had stored for a topic that was since deleted. Skips the partitions in
+/// `committed`: Kafka deletes a group's offsets with the topic, so a committed offset means that another task has run
+/// since the deletion and reported any loss.
 pub(super) fn report_recreated(
     context: &UnitContext,
     requests: &SinkTaskContext,
@@ -38,7 +39,8 @@ pub(super) fn report_recreated(
 
 pub(super) fn report_loss(context: &UnitContext, requests: &SinkTaskContext, lost: &LostRecords) {
     warn!(topic = %lost.partition.topic, partition = lost.partition.partition, offset = lost.offsets.start, "{lost}");
-    // The sink reports the gap itself, until it has loaded the tables again.
+    // Add no finding for a sink that checks its own delivery, because it reports the gap itself until it has reloaded
+    // the tables.
     if context.handling.checks_own_delivery {
         return;
     }
@@ -49,7 +51,8 @@ pub(super) fn report_loss(context: &UnitContext, requests: &SinkTaskContext, los
         }
         LossCause::RecordOrMarker => ("record-or-marker", Severity::Notice, RETENTION_FIX),
         LossCause::TopicDeleted => ("topic-deleted", Severity::Degraded, ""),
-        // A verification can decide whether records were lost only if the sink keeps a copy.
+        // Use the higher severity only if the sink keeps a copy, because only then can a verification decide whether
+        // records were lost.
         LossCause::UnknownTopicEnd if requests.keeps_copy() => ("topic-deleted", Severity::Degraded, ""),
         LossCause::UnknownTopicEnd | LossCause::ReadTopicDeleted => {
             ("topic-end", Severity::Notice, DELETION_FIX)
@@ -58,7 +61,8 @@ pub(super) fn report_loss(context: &UnitContext, requests: &SinkTaskContext, los
 
     let finding = Finding::new(FindingKind::RecordsLost, severity, lost.to_string(), fix);
     let scope = GapScope::Partition(lost.partition.topic.to_string(), lost.partition.partition);
-    // The same loss is found at every assignment until a later offset is committed.
+    // Identify the loss by topic ID and offsets, because the same loss is detected at every assignment until a later
+    // offset is committed.
     let topic_id = lost.topic_id.as_deref().unwrap_or_default();
     let occurrence = format!("{topic_id} {} {}", lost.offsets.start, lost.offsets.end);
     context

@@ -1,6 +1,6 @@
-//! What a sink remembers in the control plane: each partition's topic ID and final position, and the plugin's notes on
-//! its target. The consumer group cannot keep these, because Kafka deletes its offsets with their topic, and expires
-//! them. Notes only reveal losses; they never decide where a task starts.
+//! A sink's *notes*, which it stores in the control plane: each partition's topic ID and final position, and what the
+//! plugin records about its target. The consumer group cannot keep these, because Kafka expires a group's offsets, and
+//! deletes them with their topic. Notes are used only to detect lost records; they never decide where a task starts.
 
 mod topic_note;
 
@@ -19,14 +19,16 @@ use super::losses::report_loss;
 use super::task::Task;
 use crate::unit::supervise::UnitContext;
 
-/// The first and the longest delay before unavailable notes are requested again. No records move during a request.
+/// The initial and maximum delays before unavailable notes are requested again. The task processes no records during a
+/// request.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(300);
 /// How long a stopping task checks whether all partitions have notes.
 const LAST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a rebalance waits for the list of topics.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
-/// The note with the digest of a subscription whose partitions all had notes when a task ended.
+/// The key of the note that holds the subscription's digest. The note means that all subscribed partitions had notes
+/// when a task ended.
 const SUBSCRIPTION_KEY: &str = "subscription";
 
 type TopicNotes = BTreeMap<TopicPartition, TopicNote>;
@@ -42,17 +44,20 @@ pub(super) struct Notes {
     subscription: Subscription,
     /// The assigned partitions whose notes could not be read, and so must not be replaced.
     unread: BTreeSet<TopicPartition>,
-    /// Whether the group had an offset for an assigned partition. In another Kafka cluster, that shows a migration.
+    /// Whether the group had an offset for an assigned partition. If the Kafka cluster has changed, such an offset
+    /// shows that the group was migrated.
     has_group_offsets: bool,
     backoff: ReadBackoff,
-    /// The positions that the notes still have. They stay until a commit passes them, so idle partitions cause no write.
+    /// The positions that are still stored in the notes. Each is kept until a commit passes it, so idle partitions
+    /// cause no write.
     positions: TopicPartitionOffsets,
     is_subscription_noted: bool,
     /// Whether the task has yet to look for topics that were deleted before it started.
     needs_sweep: bool,
 }
 
-/// When unavailable notes are requested again. The delay doubles up to [`MAX_RETRY_INTERVAL`], until a read succeeds.
+/// The backoff for requesting unavailable notes again. The delay doubles up to [`MAX_RETRY_INTERVAL`], until a read
+/// succeeds.
 struct ReadBackoff {
     retry_at: Instant,
     interval: Duration,
@@ -100,7 +105,8 @@ impl Notes {
         }
     }
 
-    /// Returns a hash of the subscription. Another build may hash differently, which then counts as an edit.
+    /// Returns a hash of the subscription. Another build of the worker may compute a different hash, which is treated
+    /// as a changed subscription.
     fn subscription_digest(&self) -> String {
         BuildHasherDefault::<DefaultHasher>::default()
             .hash_one(&self.subscription)
@@ -134,7 +140,8 @@ impl Notes {
 
         self.is_subscription_noted = stored.get(SUBSCRIPTION_KEY) == Some(&self.subscription_digest());
         if self.is_subscription_noted {
-            // These partitions were created since, so the copy needs all of their records.
+            // A partition with neither a note nor a committed offset was created after the subscription was noted, so
+            // the copy needs all of its records.
             let is_new = |partition: &&TopicPartition| {
                 !notes.contains_key(*partition) && !committed.contains_key(*partition)
             };
@@ -176,7 +183,8 @@ impl Notes {
     }
 
     async fn read(&mut self, consumer: &mut Consumer) -> Option<BTreeMap<String, String>> {
-        // A loss that the consumer has found replaces its note, so that it is reported only once.
+        // Collect the consumer's losses before reading. Doing so updates the partitions' notes, so each loss is
+        // reported only once.
         self.collect_losses(consumer);
         self.unread
             .retain(|partition| consumer.assignment.contains(partition));
@@ -190,7 +198,8 @@ impl Notes {
         stored
     }
 
-    /// Reports recreated topics and notes the current ones. Returns the stored positions that are still current.
+    /// Reports recreated topics and records the current topic IDs in the notes. Returns the stored positions that are
+    /// still valid.
     fn review_topics(
         &mut self,
         consumer: &Consumer,
@@ -211,7 +220,7 @@ impl Notes {
                 Some(TopicChange::OtherCluster) => !self.has_group_offsets,
                 None => false,
             };
-            // The first partition's task also reviews the partitions that a recreated topic no longer has.
+            // The task that owns partition 0 also reviews the partitions that a recreated topic no longer has.
             let later = notes
                 .range(partition.clone()..)
                 .take_while(|(other, _)| partition.partition == 0 && other.topic == partition.topic);
@@ -267,8 +276,8 @@ impl Notes {
         self.context.history.set_notes(changes);
     }
 
-    /// Reports the topics of a pattern that no longer exist, and forgets them and the unsubscribed ones. A named topic
-    /// is reported as missing instead.
+    /// Reports deleted topics that match the subscription's pattern, and removes the notes of deleted and unsubscribed
+    /// topics. A topic that is subscribed by name is reported as missing instead.
     async fn sweep(&mut self, consumer: &mut Consumer, notes: &TopicNotes) {
         let mut unknown: Vec<_> = notes.iter().collect();
         unknown.retain(|(partition, note)| {
@@ -341,7 +350,8 @@ impl Notes {
             .set_notes(BTreeMap::from([(TopicNote::key(&lost.partition), text)]));
     }
 
-    /// Reports the plugin's findings, and then its notes, because a new note can hide a gap from the next task.
+    /// Reports the plugin's findings, and then its notes. The findings go first, because a new note can hide a gap from
+    /// the next task.
     pub(super) fn collect_plugin_findings(&self, task: &Task) {
         let changed = self.unread.is_empty().then(|| self.requests.take_target_notes());
         self.context.history.set_plugin_findings(task.findings());
@@ -353,7 +363,7 @@ impl Notes {
         );
     }
 
-    /// Stores where the task has ended. Call it after the last commit.
+    /// Stores the task's final position in each partition. Call it after the last commit.
     pub(super) async fn store_final_positions(&mut self, consumer: &mut Consumer) {
         if !self.unread.is_empty() {
             return;

@@ -39,7 +39,7 @@ pub(super) async fn await_topic(context: &UnitContext, owner: &ClientOwner, subs
                 sleep(TOPIC_INTERVAL).await;
             }
         };
-        // The consumer reports a topic that stays missing.
+        // Ignore a timeout, because the consumer reports the topic later if it is still missing.
         let _outcome = context
             .stop
             .run_until_cancelled(timeout(TOPIC_TIMEOUT, exists))
@@ -52,7 +52,7 @@ async fn is_missing(context: &UnitContext, owner: &ClientOwner, topics: &[String
     ids.is_ok_and(|ids| ids.is_empty())
 }
 
-/// Whether the task's reports show that a long call is working.
+/// Whether the task's copy reports show that a long-running call is still making progress.
 pub(super) fn shows_progress(context: &UnitContext) -> bool {
     let latest = context
         .environment

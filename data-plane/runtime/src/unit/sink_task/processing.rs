@@ -43,7 +43,8 @@ impl FailedRecord {
 
 impl Processing {
     pub(super) fn new(pipeline: SinkPipeline, context: &UnitContext, keeps_originals: bool) -> Self {
-        // Encoded batches need no conversion, so preparing a second poll would only take memory.
+        // Do not convert encoded batches ahead. They need no conversion, so holding a second poll would only use
+        // memory.
         let works_ahead = pipeline.is_stateless() && !context.handling.has_encoded_batches;
         Self {
             ahead: works_ahead.then(ConvertedAhead::default),

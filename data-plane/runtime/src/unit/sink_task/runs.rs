@@ -1,4 +1,4 @@
-//! How a sink task consumes differently in a run.
+//! The differences in how a sink task consumes during a run, in which a connector catches up and then stops.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::unit::task_start::TaskStart;
 
 const AUTO_CREATE: &str = "allow.auto.create.topics";
 
-/// Returns the consumer's owner. In a run the consumer creates no topic, or a misspelled one would look empty.
+/// Returns the consumer's owner. In a run the consumer does not auto-create topics, because a misspelled topic would
+/// then look like an empty one.
 pub(super) fn consumer_owner(context: &UnitContext, start: &TaskStart) -> ClientOwner {
     let mut owner = start.owner("consumer.override.");
     if context.spec.run.is_some() && !owner.overrides.contains_key(AUTO_CREATE) {

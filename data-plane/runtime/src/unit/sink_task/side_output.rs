@@ -163,7 +163,8 @@ impl SideOutput {
         self.postponed = Some(error);
     }
 
-    /// Returns why Kafka does not accept the dead letters or the task's own records, which blocks its commits.
+    /// Returns the reason why Kafka is not accepting the dead letters or the task's own records, if any. Such a stall
+    /// blocks the task's commits.
     pub(super) fn stall(&self) -> Option<String> {
         self.writer.stall()
     }

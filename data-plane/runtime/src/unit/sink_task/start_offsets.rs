@@ -7,7 +7,7 @@ use towpath_kafka_api::ClientError;
 use super::consumer::Consumer;
 use super::runs::SavedOffsets;
 
-/// Each partition is in at most one of the maps.
+/// The start offsets of newly assigned partitions. Each partition is in at most one of the maps.
 #[derive(Default)]
 pub(super) struct StartOffsets {
     pub(super) committed: TopicPartitionOffsets,
@@ -15,7 +15,7 @@ pub(super) struct StartOffsets {
     pub(super) restored: TopicPartitionOffsets,
     /// The positions that `auto.offset.reset` has chosen, if they skip older records.
     pub(super) skipped_to: TopicPartitionOffsets,
-    /// The log start offsets of the other partitions. Only Kafka Connect's calls need them.
+    /// The log start offsets of the remaining partitions. Needed only for tasks with Kafka Connect's call semantics.
     pub(super) beginnings: TopicPartitionOffsets,
 }
 

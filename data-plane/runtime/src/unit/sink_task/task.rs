@@ -26,11 +26,12 @@ use crate::unit::task_start::Activity;
 /// The interval between keepalives during a call. It is well below any usable `max.poll.interval.ms`.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What the sink does during each call, for the `no-progress` finding.
+/// Descriptions of the sink's calls, for the `no-progress` finding.
 const OPENING: &str = "opening its partitions";
 const WRITING: &str = "writing one batch (`put`)";
 const FLUSHING: &str = "flushing for a commit (`preCommit`)";
-/// How long a flush may take before it counts as no progress. Some sinks write a whole commit interval's records then.
+/// How long a flush may take before it counts as no progress. Some sinks write a whole commit interval's records in one
+/// flush.
 const SLOW_FLUSH_AFTER: Duration = Duration::from_secs(30);
 const CLOSING: &str = "closing its partitions";
 const STOPPING: &str = "stopping";

@@ -21,8 +21,8 @@ use crate::unit::supervise::UnitContext;
 /// The delay before a failed send is retried.
 const SEND_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// How long to wait for the producer to accept a record. The task then restarts, before the consumer group would drop
-/// it. The restart also recreates the topic if it was deleted.
+/// How long to wait for the producer to accept a record. After this timeout the task restarts, before the consumer
+/// group would evict it. The restart also recreates the topic if it was deleted.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Describes a record for error messages.
@@ -74,7 +74,7 @@ impl TopicWriter {
             next_token: 0,
             failed: None,
             stop: context.stop.clone(),
-            // The final commit needs the other half of the timeout.
+            // Use only half of the flush timeout, because the final commit needs the other half.
             stop_grace: context.environment.settings.offset_flush_timeout / 2,
             deliveries: Vec::new(),
             known: HashSet::new(),

@@ -25,10 +25,12 @@ pub(super) struct Acknowledged {
     pub(super) originals: HashMap<u64, Box<ConnectRecord>>,
     /// Records that Kafka rejected and that must be written as dead letters.
     pub(super) refused: Vec<RejectedRecord>,
-    /// The numbers of the traced records in flight, by token. Unlike a token, a number is never reused.
+    /// The sequence number of each traced record in flight, by token. Unlike a token, a sequence number is never
+    /// reused.
     traced: BTreeMap<u64, u64>,
     traced_count: u64,
-    /// The numbers and positions of traced records with a delivery report, kept until [`Self::end_spans`].
+    /// The sequence numbers and positions of traced records whose delivery report has arrived, kept until
+    /// [`Self::end_spans`].
     traced_reports: Vec<(u64, Option<Position>)>,
     /// The first delivery failure. The next `check` returns it, which ends the task.
     failed: Option<ConnectorError>,
@@ -82,7 +84,8 @@ impl Acknowledged {
         meter.set_active(self.tracker.in_flight());
     }
 
-    /// Keeps a traced record's delivery report for [`Self::end_spans`]. Returns the record's number.
+    /// Registers a traced record, so that its delivery report is kept for [`Self::end_spans`]. Returns the sequence
+    /// number assigned to the record.
     pub(super) fn add_traced(&mut self, token: u64) -> u64 {
         self.traced_count += 1;
         self.traced.insert(token, self.traced_count);

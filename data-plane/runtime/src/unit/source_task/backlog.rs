@@ -1,5 +1,5 @@
 //! Copies a backlog with [`Helpers`]: the task polls ahead, and sends the converted batches in poll order. No batch is
-//! in progress when the loop commits or pauses, so those work as they do without helpers.
+//! in progress when the loop commits or pauses, so commits and pauses work as they do without helpers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,8 @@ use super::polling::{MAX_POLL_WAIT, Polling};
 pub(super) const STRETCH: Duration = Duration::from_millis(250);
 
 impl SourceLoop {
-    /// Sends a batch. If its conversions keep the task busy, continues with the next ones for a while.
+    /// Sends a batch. If conversion is keeping the task busy, also polls and sends further batches with helpers, for
+    /// about [`STRETCH`].
     pub(super) async fn dispatch_backlog(&mut self, records: Vec<SourceRecord>) -> Result<()> {
         let may_work_ahead = !self.throttle.is_limited() && self.sending.allows_work_ahead();
         let Some(mut helpers) = self.helpers.take_if(|helpers| {
@@ -54,7 +55,7 @@ async fn copy(polling: &mut Polling, dispatcher: &mut Dispatcher<'_>, helpers: &
             is_polled.store(true, Ordering::Relaxed);
             Ok::<_, ConnectorError>(polled)
         };
-        // The earlier batches must not wait for a slow poll.
+        // Send the earlier batches during the poll, so that a slow poll does not delay them.
         let meanwhile = async {
             let mut has_more = true;
             while has_more && !is_polled.load(Ordering::Relaxed) {

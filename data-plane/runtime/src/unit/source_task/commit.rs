@@ -25,7 +25,7 @@ pub(super) struct Committer {
     requests: SourceTaskContext,
     /// The number of records that the task had read when it requested a commit.
     requested_after: Option<u64>,
-    /// The number of records read before this run, if the first records after them must be committed at once.
+    /// The number of records read before this run. Set only if the first records of this run must be committed at once.
     read_at_start: Option<u64>,
 }
 
@@ -36,8 +36,9 @@ impl Committer {
         requests: SourceTaskContext,
         task: &dyn SourceTask,
     ) -> Self {
-        // The first commit opens the offsets topic, which is slow. It must not be the final one, because a plugin with
-        // its own buffer loses whatever arrives between its last `poll` and `stop`.
+        // Commit early if the task cannot replay, because the first commit opens the offsets topic, which is slow. That
+        // delay must not fall on the final commit: a plugin with its own buffer loses whatever arrives between its last
+        // `poll` and `stop`.
         let commits_early = !task.can_replay() && context.environment.offsets_in_kafka.is_some();
         let settings = context.environment.settings;
         Self {
@@ -58,14 +59,15 @@ impl Committer {
         self.due_at
     }
 
-    /// Makes a commit due once the records before the task's request are acknowledged. All polled ones must have been sent.
+    /// Handles the task's commit request: makes a commit due once the records read before the request are acknowledged.
+    /// All polled records must have been sent before this call.
     pub(super) fn follow_task_request(&mut self, unacknowledged: usize) {
         let read = self.meter.read.get();
         if self.read_at_start.take_if(|at_start| read > *at_start).is_some() {
             self.requests.request_commit();
         }
 
-        // A further request waits, so that frequent ones cannot postpone the commit.
+        // Take a new request only when none is pending, so that frequent requests cannot postpone the commit.
         if self.requested_after.is_none() && self.requests.take_commit_request() {
             self.requested_after = Some(read);
         }

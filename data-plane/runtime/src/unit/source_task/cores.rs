@@ -1,4 +1,4 @@
-//! Counts the threads of the process that work ahead, so that helpers start only while there are more cores.
+//! Counts the process's busy source tasks and their helper threads, so that a helper starts only if a core is free.
 
 use std::num::NonZeroUsize;
 use std::sync::LazyLock;
@@ -9,7 +9,7 @@ static CORES: LazyLock<usize> =
     LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZeroUsize::get));
 static OCCUPIED: AtomicUsize = AtomicUsize::new(0);
 
-/// The core of a busy task or of a helper.
+/// A guard that counts one core as occupied by a busy task or a helper thread, until it is dropped.
 pub(super) struct Core(());
 
 impl Core {

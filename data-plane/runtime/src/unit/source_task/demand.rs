@@ -1,8 +1,9 @@
-//! Decides whether a task without exactly-once uses helpers. It does no I/O.
+//! Decides whether a task without exactly-once uses helpers, which are extra threads that convert its records. This
+//! module does no I/O.
 //!
 //! Helpers cost CPU time, because records move between the caches of the cores. They gain nothing if something else
-//! limits the task, and can even slow it down. So they are tried while conversions take much of the task's time, and
-//! kept only if it gets faster.
+//! limits the task, and can even slow it down. So helpers are tried while conversions take much of the task's time, and
+//! kept only if the task gets faster.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ const PERIOD: Duration = Duration::from_millis(200);
 /// Helpers are tried if the conversions take at least `1 / LEAST_PART` of the time.
 const LEAST_PART: u32 = 4;
 const LEAST_SPEEDUP: f64 = 1.1;
-/// The wait after helpers have gained nothing. It doubles each time, until they do.
+/// The initial delay before helpers are tried again after they brought no speedup. It doubles after each failed trial.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
@@ -20,7 +21,7 @@ pub(super) struct Demand {
     records: u32,
     /// The time that the conversions of this period took, on all threads.
     converting: Duration,
-    /// While there are helpers: the records per second before them, and the moving average with them.
+    /// The task's records per second before helpers started, and the moving average since then. `None` without helpers.
     rates: Option<(f64, Option<f64>)>,
     next_trial: Instant,
     pause: Duration,

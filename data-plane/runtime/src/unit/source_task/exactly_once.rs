@@ -79,7 +79,7 @@ struct ExactlyOnceLoop {
     copies: Copies,
     topics: TaskTopics,
     traces: Option<SourceTraces>,
-    /// Numbers the traced records of a task that has no `RecordFollower`.
+    /// A counter that numbers the traced records of a task that has no `RecordFollower`.
     traced_count: u64,
     following: Option<Box<Following>>,
 }
@@ -194,7 +194,7 @@ impl ExactlyOnceLoop {
             self.transaction.make_offsets_due();
             self.commit(stop).await?;
         }
-        // A verification reads the control plane's copy.
+        // Send the offsets to the control plane now, because a verification reads them from there.
         self.copies.send_now();
         Ok(())
     }
@@ -422,7 +422,8 @@ impl ExactlyOnceLoop {
         Ok(())
     }
 
-    /// Announces a commit. `began` is its start if the task is traced.
+    /// Notifies the task, its follower and its traces of a commit. `began` is the commit's start time, if the task is
+    /// traced.
     async fn committed(&mut self, durable: Vec<Committable>, began: Option<SystemTime>) {
         let positions = self.transaction.take_positions();
         if let Some(following) = &mut self.following {

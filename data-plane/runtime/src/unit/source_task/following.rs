@@ -65,7 +65,7 @@ impl Following {
         }
     }
 
-    /// Defers reporting the current record until the commit, and returns its number. `topic` is `None` if it is
+    /// Defers reporting the current record until the commit, and returns its number. `topic` is `None` if the record is
     /// skipped.
     pub(super) fn ends_with_transaction(&mut self, topic: Option<&Topic>) -> u64 {
         self.uncommitted.push((self.number(), topic.cloned()));

@@ -1,5 +1,6 @@
-//! Keeps the record format of a native CDC task without `debezium.version`. It runs before the task starts, and outside
-//! the connector, because the release also applies to the transforms.
+//! Preserves the record format of a native CDC task that does not set `debezium.version`, by detecting which Debezium
+//! release's format its earlier records have. This runs before the task starts, and outside the connector, because the
+//! release also applies to the transforms.
 
 use std::sync::Arc;
 
@@ -55,7 +56,8 @@ impl<'a> Origin<'a> {
     }
 }
 
-/// Gives the task the offset that the guard has examined, without reading the offsets topic again.
+/// An offset reader that returns the offset that the format guard has already read, to avoid reading the offsets topic
+/// again.
 struct ExaminedOffset {
     partition: OffsetMap,
     offset: Option<OffsetMap>,
@@ -120,7 +122,7 @@ pub(super) async fn apply(
     }))
 }
 
-/// Notes the release of a task that has started.
+/// Stores the Debezium release of a task that has started in the connector's note.
 pub(super) fn remember(context: &UnitContext, start: &TaskStart) {
     if keeps_format(&context.environment, &start.config) {
         let version = setting(&start.config, DEBEZIUM_VERSION).map_or_else(default_version, str::to_owned);
@@ -164,18 +166,20 @@ async fn earlier_version(
     if start.config.behavior_version() >= 2 {
         return Err(ConnectorError::config(message));
     }
-    // A standalone connector may have run on an earlier Towpath release, so it must not fail.
+    // Warn instead of failing, because a standalone connector may have run on an earlier Towpath release.
     report(context, message);
     Ok(None)
 }
 
-/// Reads only the tables' topics, because the newest schema change event can be several releases old.
+/// Detects the Debezium release from the connector's records. Reads only the tables' topics, because the newest schema
+/// change event can be several releases old.
 async fn version_in_records(context: &UnitContext, start: &TaskStart) -> Result<Option<String>> {
     let prefix = sanitize(setting(&start.config, "topic.prefix").unwrap_or_default()).replace('.', r"\.");
     let topics = Subscription::Pattern(format!(r"{prefix}\.[^.]+\.[^.]+"));
     let clients = Arc::clone(&context.environment.clients);
     let owner = start.owner("producer.override.");
-    // With transforms, the records that show a release may predate those that were unwrapped or routed elsewhere.
+    // With transforms, trust only the default release, because the records that name a release may be older than
+    // records that were unwrapped or routed elsewhere.
     let is_reliable = setting(&start.config, "transforms").is_none();
     match version_in_topics(clients, owner, ReadAs::Producer, topics).await {
         Ok(found) => Ok(found.filter(|version| is_reliable || is_default(version))),
@@ -189,7 +193,8 @@ async fn version_in_records(context: &UnitContext, start: &TaskStart) -> Result<
     }
 }
 
-/// Validation lets a connector replace a JAR of the default release without naming it.
+/// Returns the version of the connector's installed JAR if that is the default release. Validation lets a native
+/// connector replace such a JAR without setting `debezium.version`.
 fn jar_version(context: &UnitContext, start: &TaskStart) -> Option<String> {
     let catalog = &context.environment.plugins.set;
     let class = catalog.connector(&start.config).ok()?.class;

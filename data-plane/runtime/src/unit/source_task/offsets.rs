@@ -91,8 +91,9 @@ impl SourceOffsets {
         }
     }
 
-    /// Writes the offsets to Kafka and returns the topics that now have them, or `None` after a transient error. A
-    /// permanent error, such as a missing ACL, gives no topics: waiting for it would make the source keep data forever.
+    /// Writes the offsets to Kafka and returns the topics that now have them, or `None` after a transient error.
+    /// Returns an empty list after a permanent error, such as a missing ACL, because waiting for the write would make
+    /// the source keep data forever.
     async fn write_to_kafka(&self, offsets: &[Committable]) -> Option<Vec<String>> {
         if self.environment.offsets_in_kafka.is_none() {
             return Some(Vec::new());
@@ -112,7 +113,7 @@ impl SourceOffsets {
                 }
             };
             topics.write(&changes).await.map_err(|error| match error {
-                // The next write uses a new producer.
+                // Treat this error as retriable, because the next write uses a new producer.
                 ClientError::RestartTask(what) => ConnectorError::retriable(what),
                 other => client_error(other),
             })?;

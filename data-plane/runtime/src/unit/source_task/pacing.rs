@@ -14,8 +14,8 @@ use crate::tracker::PartitionKey;
 /// The records of a polled batch that have not been dispatched yet.
 pub(super) struct Parts {
     rest: std::vec::IntoIter<SourceRecord>,
-    /// For each record, how many of the batch's records remain when its offset may be committed. That is later than the
-    /// record itself if it has no offset, or shares its offset with a later record.
+    /// For each record, how many of the batch's records remain unsent at the point where its offset may be committed.
+    /// That point comes after the record itself if the record has no offset, or shares its offset with a later record.
     covered_at: std::vec::IntoIter<usize>,
 }
 
@@ -56,7 +56,8 @@ impl Parts {
         .collect()
     }
 
-    /// Takes at least `count` records, and as many more as the source needs to resume exactly with the rest.
+    /// Takes at least `count` records, continuing to a point from which the source could resume with exactly the
+    /// remaining records.
     pub(super) fn take_resumable(&mut self, count: usize) -> Vec<SourceRecord> {
         let all = self.remaining();
         let mut end = count.min(all);

@@ -20,7 +20,7 @@ use crate::unit::task_start::TaskStart;
 
 /// More helpers would only wait for the task's own thread, which polls and sends every record.
 const MAX_HELPERS: usize = 3;
-/// The batches in progress besides one per helper: one that waits for a helper, and two for the task.
+/// The number of batches in progress beyond one per helper: one that waits for a helper, and two for the task.
 const SPARE_BATCHES: usize = 3;
 
 pub(super) struct Helpers {
@@ -30,7 +30,7 @@ pub(super) struct Helpers {
     pending: VecDeque<(oneshot::Receiver<Converted>, Option<Committable>)>,
     /// The number of pipelines that have been built.
     pipelines: usize,
-    /// Builds another pipeline, unless that would differ from the task's.
+    /// Builds another pipeline, or returns `None` if it would differ from the task's own pipeline.
     build: Box<dyn Fn() -> Option<SourcePipeline> + Send + Sync>,
     threads: JoinSet<()>,
     /// Whether batches have been discarded.
@@ -108,8 +108,9 @@ impl Work {
 }
 
 impl Helpers {
-    /// Returns `None` unless the task can be polled ahead and its pipeline is stateless. A traced or followed record
-    /// must be observed during its conversion, so that also excludes helpers.
+    /// Creates the helpers for a task, or returns `None` unless the task can be polled ahead and its pipeline is
+    /// stateless. Also returns `None` if records are traced or followed, because they must be observed during their
+    /// conversion.
     pub(super) fn for_task(
         task: &dyn SourceTask,
         processing: &Processing,
@@ -126,7 +127,8 @@ impl Helpers {
         let plugins = Arc::downgrade(&environment.plugins.set.current());
         let stamps_with_now = task.stamps_with_now();
         let build = move || {
-            // If the installed plugins have changed, the same configuration can resolve to different plugins.
+            // Build a pipeline only if the installed plugins are unchanged. Otherwise the same configuration could
+            // resolve to different plugins.
             let is_unchanged = plugins.as_ptr() == Arc::as_ptr(&environment.plugins.set.current());
             let mut pipeline = is_unchanged.then(|| new_pipeline(&environment, &start))?.ok()?;
             if stamps_with_now {
@@ -187,7 +189,8 @@ impl Helpers {
         };
         let Some(pipeline) = idle.or_else(new) else { return };
 
-        // A helper that panics drops the sender of its result, which fails the task.
+        // Remove finished helpers and ignore their results. A helper that panics drops the sender of its batch, which
+        // already fails the task.
         while self.threads.try_join_next().is_some() {}
         let work = Arc::clone(&self.work);
         let span = tracing::Span::current();
@@ -207,7 +210,7 @@ impl Helpers {
             let mut queue = self.work.queue();
             let job = match running {
                 0 => queue.jobs.pop_front(),
-                // Leave a batch, so that a helper that finishes meanwhile has work.
+                // Leave one batch in the queue, so that a helper that finishes meanwhile has work.
                 _ if queue.jobs.len() > 1 => queue.jobs.pop_back(),
                 _ => None,
             };
@@ -232,7 +235,7 @@ impl Helpers {
         Ok(Some((attempts, offset)))
     }
 
-    /// Drops the batches in progress and all later ones. The task must end, so that it reads them again.
+    /// Drops the batches in progress and all later ones. The task must then end, so that its next run reads them again.
     pub(super) fn discard(&mut self) {
         self.work.queue().jobs.clear();
         self.pending.clear();

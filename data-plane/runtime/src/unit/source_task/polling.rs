@@ -49,7 +49,7 @@ pub(super) struct Polling {
 
 impl Polling {
     pub(super) fn new(task: Box<dyn SourceTask>, context: &UnitContext) -> Self {
-        // An earlier instance may have caught up without committing.
+        // Restart the idle period, because an earlier task instance may have caught up without committing.
         context.history.catch_up.restart_idle_period();
         let connector_config = &context.spec.connector_config;
         Self {
@@ -80,7 +80,7 @@ impl Polling {
             && self.awaited_since.get_or_insert_with(Instant::now).elapsed() < self.stopping.timeout
     }
 
-    /// Returns the state of a task that should be in the `wanted` one. A task pauses only after its pending read.
+    /// Returns the task's effective state, given the `wanted` state. A task pauses only after its pending read.
     pub(super) fn state(&mut self, wanted: UnitState) -> UnitState {
         if wanted != UnitState::Running && self.awaits_read() {
             UnitState::Running
@@ -96,9 +96,9 @@ impl Polling {
         request.is_cancelled() && (deadline.is_cancelled() || !self.has_pending_read())
     }
 
-    /// Notifies the task of committed offsets. Some tasks then acknowledge everything that they have read, so this is
-    /// deferred while records are unsent. As in Kafka Connect, a pending read defers it only with exactly-once, or
-    /// while the task is stopping.
+    /// Notifies the task of committed offsets. Some tasks react by acknowledging everything that they have read, so the
+    /// notification is deferred while records are unsent. As in Kafka Connect, a pending read defers the notification
+    /// only with exactly-once, or while the task is stopping.
     pub(super) async fn notify_committed(&mut self, durable: &[Committable]) {
         let mut all = self.deferred.take().unwrap_or_default();
         all.retain(|(earlier, _)| durable.iter().all(|(partition, _)| partition != earlier));
@@ -195,7 +195,8 @@ impl Polling {
     }
 
     pub(super) fn collect_findings(&self, context: &UnitContext) {
-        // A repair is not finished while some of its records may never be sent.
+        // Mark the list as partial while some records may never be sent, because a repair is not finished until they
+        // are.
         let listing = if !self.has_polled || self.has_unsent || context.stop.is_cancelled() {
             Listing::Partial
         } else if context.history.catch_up.is_source_commit_due() {

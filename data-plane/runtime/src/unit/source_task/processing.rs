@@ -235,7 +235,7 @@ impl Processing {
         Attempt::all(&mut self.pipeline, self.dead_letters.is_some(), records, drop)
     }
 
-    /// Counts a filtered record. The result is that of [`Self::process`].
+    /// Turns an attempt into the result that [`Self::process`] would return, and counts the record if it was filtered.
     #[inline(always)]
     pub(super) fn accept(&mut self, attempt: Attempt) -> Result<Option<Processed>, Box<Unprocessed>> {
         match attempt {

@@ -19,11 +19,11 @@ use crate::unit::supervise::UnitContext;
 
 /// The delay before a send is retried after a retriable error.
 const SEND_RETRY: Duration = Duration::from_millis(100);
-/// The memory of a record in flight in addition to its content: librdkafka's descriptor and the source offset.
+/// The memory that a record in flight uses in addition to its content: librdkafka's descriptor and the source offset.
 const RECORD_OVERHEAD_BYTES: usize = 300;
-/// A task that waits for memory checks this often whether its share has grown or its connection has failed.
+/// How often a task that waits for memory checks whether its share has grown or its connection has failed.
 const MEMORY_RECHECK: Duration = Duration::from_millis(500);
-/// A task that waits for delivery reports checks this often why they do not arrive.
+/// How often a task that waits for delivery reports checks why they have not arrived.
 const STATUS_RECHECK: Duration = Duration::from_secs(1);
 
 pub(super) struct Sending<P: ?Sized> {
@@ -38,11 +38,11 @@ pub(super) struct Sending<P: ?Sized> {
     connection: Connection,
     /// `None` if the worker has no memory budget.
     memory: Option<Arc<TaskMemory>>,
-    /// The mean memory of the records in flight.
+    /// The mean memory use of a record in flight.
     record_bytes: usize,
     /// Since when records have been in flight without any delivery report.
     unacknowledged_since: Option<Instant>,
-    /// The producer's `linger.ms`, for which it holds records by design.
+    /// The producer's `linger.ms`: how long it deliberately holds records before sending them.
     linger: Duration,
 }
 
@@ -128,7 +128,8 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
             match taken {
                 Ok(0) => self.report_connection(),
                 Ok(taken) => {
-                    // The producer's buffer accepts records even while Kafka is unreachable.
+                    // Check the connection anyway, because the producer's buffer accepts records even while Kafka is
+                    // unreachable.
                     if self.connection.is_blocked() {
                         self.report_connection();
                     } else {
@@ -153,7 +154,8 @@ impl<P: RecordProducer + ?Sized> Sending<P> {
             let mut has_failed = false;
             self.settle(|delivery| has_failed |= delivered(delivery));
             if has_failed {
-                // Later records would overtake the failed one, and be written again at each restart.
+                // Stop sending, because later records would overtake the failed one, and be written again at each
+                // restart.
                 break;
             }
         }

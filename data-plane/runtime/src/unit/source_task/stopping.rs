@@ -1,8 +1,8 @@
 //! The two steps in which a source task stops. After the request, no new poll begins. After the deadline, the task also
 //! discards the records that it cannot send at once.
 //!
-//! For a task that can replay, both steps are the same moment. Any other task would lose the discarded records, so it
-//! gets `task.shutdown.graceful.timeout.ms` to finish its poll and send them, as in Kafka Connect.
+//! For a task that can replay, both steps happen at the same time. Any other task would lose the discarded records, so
+//! it gets `task.shutdown.graceful.timeout.ms` to finish its poll and send them, as in Kafka Connect.
 
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
@@ -38,7 +38,7 @@ impl Stopping {
         }
     }
 
-    /// Runs the task's loop, and enforces the deadline. A loop that ends on request has passed the deadline too.
+    /// Runs the task's loop, and enforces the deadline. If the loop ends after a stop request, also cancels `deadline`.
     pub(super) async fn run<T>(&self, task_loop: impl Future<Output = T>) -> T {
         let outcome = tokio::select! {
             biased;

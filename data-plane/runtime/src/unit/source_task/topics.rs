@@ -25,7 +25,7 @@ const TOPICS_PER_REQUEST: usize = 250;
 
 pub(super) struct TaskTopics {
     known: HashSet<Topic>,
-    /// The known topic that was noted last.
+    /// The known topic that was most recently passed to `note`.
     last: Option<Topic>,
     /// Topics that have not been reported yet.
     unreported: Vec<Topic>,
@@ -74,7 +74,7 @@ impl TaskTopics {
 
         self.note(&topic.into());
         match Box::pin(self.create(context)).await {
-            // Some brokers only auto-create topics.
+            // Continue without creating the topic, because some brokers create topics only automatically.
             Err(error) if self.denied.is_none() && ordered_copy::has_implied_topic_creation(config) => {
                 warn!(error = %towpath_connect::error::Chain(&error), "leaving the creation of the topic to the brokers");
                 self.creation = None;
@@ -159,8 +159,8 @@ impl TaskTopics {
             match ensured {
                 Ok(()) => {
                     self.wanted.truncate(self.wanted.len() - topics.len());
-                    // Clear only this function's own wait: every start of an ordered source gets here, and must keep
-                    // showing the previous start's error.
+                    // Clear the wait status only if this function set it. Every start of an ordered source reaches this
+                    // point, and the status must keep showing the previous start's error.
                     if std::mem::take(&mut self.is_blocked) {
                         context.history.clear_wait();
                     }

@@ -14,7 +14,7 @@ use crate::validation::MAX_LISTED;
 
 /// How long a reload may wait for its read before the status reports it.
 pub(super) const REPORT_DELAY: Duration = Duration::from_secs(10);
-/// The longest pause before a failed read is retried, in intervals.
+/// The longest pause before a failed read is retried, as a multiple of the retry interval.
 const MAX_BACKOFF: u32 = 64;
 
 /// The tables that cannot be copied, by name, and the tables that wait for their reload.
@@ -29,7 +29,8 @@ pub(crate) struct Withheld {
     finding: Option<Finding>,
     /// The tables that have an [`Extent::Reload`] or an [`Extent::Trial`] in the queue, and since when.
     waiting: BTreeMap<String, Instant>,
-    /// Whether `auto.backfill` is off, so that nothing is withheld. The queue can still have a reload from before.
+    /// Whether `auto.backfill` is off, so that nothing is withheld. The queue can still hold a reload from when it was
+    /// on.
     is_disabled: bool,
 }
 
@@ -58,7 +59,8 @@ impl Withheld {
         withheld
     }
 
-    /// The form in an offset, or `None` if no table is withheld. Only the reasons that the status shows are stored.
+    /// Returns the form that is stored in an offset, or `None` if no table is withheld. Only the reasons that the
+    /// status shows are stored.
     pub(crate) fn stored(&self) -> Option<BTreeMap<&str, Entry>> {
         let entries = self.tables.iter().enumerate().map(|(index, (name, entry))| {
             let reason = if index < MAX_LISTED { &entry.reason } else { "" };
@@ -114,7 +116,7 @@ impl Withheld {
         self.is_disabled
     }
 
-    /// Returns `None` unless the table's changes are withheld.
+    /// Returns why the table's changes are withheld, or `None` if they are not.
     #[inline]
     pub(super) fn reason(&self, table: &str) -> Option<&str> {
         let entry = self.tables.get(table)?;
@@ -242,7 +244,7 @@ impl Withheld {
         } else {
             FindingKind::IncompleteCopy
         };
-        // Each reason includes its fix.
+        // Leave the finding's fix empty, because each reason includes its own.
         self.finding =
             (!lines.is_empty()).then(|| Finding::new(kind, Severity::Degraded, lines.join("\n"), ""));
     }

@@ -1,6 +1,6 @@
 //! Finds the first of many expressions that matches a name. A pipeline can list thousands of tables, each as
-//! `(?-i)NAME` or `(?-i)(?!(?:EXCLUDED|…)$)NAME`. Such names are looked up, because running each expression for each
-//! table would block the worker for seconds.
+//! `(?-i)NAME` or `(?-i)(?!(?:EXCLUDED|…)$)NAME`. Such names are looked up in a hash map, because running each
+//! expression for each table would block the worker for seconds.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -44,7 +44,8 @@ impl Index {
             .map_or(named, |(position, ..)| Some(*position))
     }
 
-    /// Returns `None` unless the expression is valid and has one of a pipeline's forms.
+    /// Adds an expression in one of the forms that a pipeline generates. Returns `None` if it is invalid or has another
+    /// form.
     fn push_parts(&mut self, text: &str) -> Option<()> {
         let mut rest = text.strip_prefix(CASE_SENSITIVE)?;
         let mut excluded = None;

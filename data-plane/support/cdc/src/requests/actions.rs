@@ -11,7 +11,8 @@ use crate::auto_backfill::Extent;
 use crate::signals::{Action, Backfill, Cancellation, Scope};
 
 impl Requests {
-    /// `captured` are the names of the captured tables, without the signal tables. `position` is shown by a `log` signal.
+    /// Carries out the pending signals. `captured` lists the captured tables, without the signal tables. `position` is
+    /// shown by a `log` signal.
     pub fn carry_out(&mut self, captured: &[String], position: &str, notifier: &mut Notifier) {
         for signal in mem::take(&mut self.signals) {
             let id = signal.id.as_str();
@@ -65,7 +66,7 @@ impl Requests {
             return;
         }
         for name in captured {
-            // A withheld table is reloaded as soon as that is possible.
+            // Skip withheld tables, because they are reloaded anyway as soon as possible.
             if (tables.is_empty() || tables.contains(name)) && !self.is_withheld(name) {
                 self.schedule_reload(name, "a resync was requested");
             }
@@ -95,7 +96,8 @@ impl Requests {
         self.dequeue(&stopped, notifier);
     }
 
-    /// Unlike a `stop-snapshot` signal, this also applies to blocking snapshots.
+    /// Cancels the requested reads that `cancellation` covers. Unlike a `stop-snapshot` signal, this also applies to
+    /// blocking snapshots.
     fn cancel(&mut self, cancellation: &Cancellation, notifier: &mut Notifier) {
         let mut stopped = self.requested_names();
         stopped.retain(|name| cancellation.covers(name));
@@ -113,7 +115,8 @@ impl Requests {
         });
     }
 
-    /// The tables whose reads can be stopped. Stopping an automatic read would leave a copy silently wrong.
+    /// Returns the tables whose reads can be stopped. Automatic reads are excluded, because stopping one would leave a
+    /// copy silently wrong.
     fn requested_names(&self) -> Vec<String> {
         let requested = self.queue.iter().filter(|read| read.automatic.is_none());
         requested.map(|read| read.name.clone()).collect()

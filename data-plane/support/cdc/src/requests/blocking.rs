@@ -9,7 +9,7 @@ use crate::filter::Patterns;
 use crate::snapshot::Progress;
 use crate::{Metrics, Notifier, SnapshotSettings};
 
-/// The most attempts without progress. No change is streamed between them, not even a signal.
+/// The maximum number of attempts without progress. No change is streamed between attempts, not even a signal.
 const MAX_ATTEMPTS: u32 = 3;
 
 impl Requests {

@@ -6,7 +6,8 @@ use super::Cursor;
 use crate::auto_backfill::Extent;
 use crate::{Batch, CommonState, Layout, Row, TableId};
 
-/// A chunk ends with the row that reaches this size. Queries aim for half of it, so that few have to be abandoned.
+/// A chunk ends with the row that brings it to this size. Queries aim for half of this size, so that few have to be
+/// abandoned.
 const MAX_BYTES: usize = 16 << 20;
 
 /// The outcome of a chunk's query.
@@ -50,7 +51,8 @@ pub trait ChunkReader<R> {
     /// Converts a row, and also returns its size in bytes.
     fn convert(&self, row: &R) -> (Result<Row>, usize);
 
-    /// Moves the cursor past a row. Rows that share a key are in one chunk, so such a key counts only at its end.
+    /// Moves the cursor past a row. Rows that share a key are always in one chunk, so with a non-unique key the cursor
+    /// moves only at the end of the chunk.
     fn advance(&self, cursor: &mut Cursor, row: &R, ends_chunk: bool);
 }
 
@@ -58,7 +60,7 @@ pub trait ChunkReader<R> {
 pub struct ChunkBuffer<R> {
     pub rows: Vec<R>,
     bytes: usize,
-    /// Whether the result had more rows. The caller then abandons it.
+    /// Whether the query's result had more rows than fit. The caller then abandons the result.
     pub is_cut: bool,
 }
 

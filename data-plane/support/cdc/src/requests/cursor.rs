@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::java_key::{self, JavaType};
 
-/// The most attempts at one chunk. With the delays between them, they take about four minutes.
+/// The maximum number of attempts at one chunk. With the delays between them, they take about four minutes.
 const MAX_ATTEMPTS: u32 = 10;
 pub(super) const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 const LOCK_LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -64,7 +64,8 @@ impl Cursor {
         had_position && !is_valid
     }
 
-    /// Moves the position to `after`. If the key has no Java form, Debezium would start the table again.
+    /// Moves the position to `after`. If the key has no Java form, no position is stored for Debezium, which would then
+    /// read the table from the start.
     pub fn advance(&mut self, after: Vec<String>, types: Option<&[JavaType]>) {
         let encode = |key: &[String]| java_key::encode(types?, key);
         self.serialized = encode(&after)

@@ -11,8 +11,8 @@ use crate::{CommonSettings, Operation, SnapshotWhen};
 
 /// The reasons why copies are incomplete, other than unread and withheld tables.
 ///
-/// Invariant: only a repeated snapshot is part of the offset, and is cleared by its completion. No read clears lost
-/// changes or abandoned reloads, because it cannot replace the missed deletes.
+/// Invariant: of these reasons, only a repeated snapshot is stored in the offset, and it is cleared when the snapshot
+/// completes. No read clears lost changes or abandoned reloads, because a read cannot replace the missed deletes.
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
     /// Whether copies may have records from before the initial snapshot, which is not complete yet.
@@ -137,8 +137,9 @@ impl Gaps {
     }
 }
 
-/// A table's occurrence changes when its read begins, because a reload then empties a copy that may have been
-/// verified. Withheld tables have another finding too, which no verification or acknowledgement clears.
+/// Returns a finding with a gap for each table that is withheld or awaits the end of its reload. A gap gets a new
+/// occurrence when the table's read begins, because a reload then empties a copy that may have been verified. Withheld
+/// tables also have another finding, which no verification or acknowledgement clears.
 pub(crate) fn unfinished_reloads(
     withheld: &Withheld,
     queue: &[Collection],

@@ -16,9 +16,11 @@ const COLLECTIONS: &str = "incremental_snapshot_collections";
 const LAST_KEY: &str = "incremental_snapshot_primary_key";
 const MAXIMUM_KEY: &str = "incremental_snapshot_maximum_key";
 const CORRELATION_ID: &str = "incremental_snapshot_correlation_id";
-/// Replaces `COLLECTIONS` and the two keys while Debezium's task would fail on one of the names.
+/// The field that is stored instead of `COLLECTIONS` and the two key fields while Debezium's task would fail on one of
+/// the table names.
 const OWN_COLLECTIONS: &str = "towpath_incremental_collections";
-/// The names of the automatic reads that have not started, by extent. `COLLECTIONS` has no room for thousands.
+/// The field with the names of the automatic reads that have not started, by extent. `COLLECTIONS` has no room for
+/// thousands of tables.
 const AUTOMATIC: &str = "towpath_automatic_reads";
 const CURSOR: &str = "towpath_incremental_cursor";
 const PAUSED: &str = "towpath_incremental_paused";
@@ -28,7 +30,7 @@ const WITHHELD: &str = "towpath_withheld_tables";
 pub(crate) const UNREAD: &str = "towpath_unread_tables";
 const MISSED_AT: &str = "towpath_unread_times";
 const REPEATED_SNAPSHOT: &str = "towpath_repeated_snapshot";
-/// `kcctl backfill` appends to this field.
+/// The field with the pending signals. `kcctl backfill` appends to it.
 pub const SIGNALS: &str = "towpath_signals";
 /// The position in the topic of the `kafka` signal channel.
 const SIGNAL_POSITION: &str = "towpath_signal_position";
@@ -134,7 +136,7 @@ fn queue_fields(requests: &Requests) -> Vec<Field> {
     fields
 }
 
-/// The caller must refresh the result.
+/// Decodes the requests from an offset. The caller must call [`Requests::refresh`] on the result.
 pub(super) fn decode(offset: &OffsetMap) -> Result<Requests> {
     let keys = [LAST_KEY, MAXIMUM_KEY].map(|name| text(offset, name).unwrap_or(java_key::NULL));
     let cursor = Cursor::restore(parsed(offset, CURSOR)?, keys);

@@ -10,11 +10,12 @@ use super::gaps::table_gap;
 use crate::TableId;
 use crate::filter_history::MAX_ADDED_TABLES;
 
-/// How long a finished read is remembered, for a check that notices only afterwards that the table needed it.
+/// How long a finished read is remembered, in case a check only later notices that the table needed to be read.
 const READS_KEPT_FOR: Duration = Duration::from_secs(300);
 
-/// Invariant: each loss in a table gives its gap a new occurrence, even within one millisecond. A table stays unread
-/// after its gap was acknowledged or verified, so the same occurrence would hide the second loss.
+/// The tables whose existing rows are missing from the topics. Invariant: each loss in a table gives its gap a new
+/// occurrence, even within one millisecond. A table stays unread after its gap was acknowledged or verified, so reusing
+/// the occurrence would hide the second loss.
 #[derive(Debug, Default)]
 pub(crate) struct UnreadTables {
     names: BTreeSet<String>,
@@ -63,7 +64,7 @@ impl UnreadTables {
             .extend(tables.iter().take(room).map(TableId::to_string));
     }
 
-    /// Like [`Self::add`], for a new loss.
+    /// Like [`Self::add`], and also records that the tables have just missed changes.
     pub(super) fn add_missed(&mut self, tables: &[TableId]) {
         self.missed_at.retain(|name, _| self.names.contains(name));
 
@@ -89,7 +90,7 @@ impl UnreadTables {
         self.names.remove(table);
     }
 
-    /// Returns whether it has removed a table.
+    /// Removes the obsolete tables, and returns whether there were any.
     pub(super) fn remove(&mut self, is_obsolete: &dyn Fn(&str) -> bool) -> bool {
         let count = self.names.len();
         self.names.retain(|name| !is_obsolete(name));

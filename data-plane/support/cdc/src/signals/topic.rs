@@ -1,8 +1,9 @@
 //! The `kafka` signal channel. A background task reads the topic, so an unavailable cluster cannot delay the stream. It
 //! ends when its [`SignalTopic`] is dropped.
 //!
-//! The position in the topic enters the source offset together with the signals before it, so a crash neither loses nor
-//! repeats one. Debezium knows only the consumer group's offset, so the group follows the stored position.
+//! The position in the topic is stored in the source offset together with the signals before it, so a crash neither
+//! loses nor repeats a signal. Debezium knows only the consumer group's offset, so the stored position is also
+//! committed to the group.
 
 use std::fmt;
 use std::time::Duration;
@@ -28,8 +29,8 @@ pub(crate) const GROUP: &str = "signal.kafka.groupId";
 pub(crate) const COMMITS: &str = "signal.kafka.consumer.offset.commit.enabled";
 pub(crate) const CONSUMER: &str = "signal.consumer.";
 const RESET: &str = "auto.offset.reset";
-/// The maximum size of a signal, and the size at which a delivery ends. Signals are part of every offset until they
-/// have been executed.
+/// The maximum size of one signal, and the total size at which a [`Delivery`] takes no more signals. Sizes are limited
+/// because signals are part of every offset until they have been executed.
 const MAX_SIGNAL_BYTES: usize = 64 << 10;
 /// How long a stopping task waits for the consumer group to get its position.
 const FINAL_COMMIT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -34,7 +34,8 @@ pub struct TablePlan {
 }
 
 impl TablePlan {
-    /// Whether the ranges omit keys, which an earlier task has emitted. Any range can deliver its rows first.
+    /// Whether the ranges have a gap, which means that an earlier task has already emitted some keys. The gap can be
+    /// anywhere, because any range can deliver its rows first.
     fn is_resumed(&self) -> bool {
         let mut previous_end = &None;
         for range in &self.ranges {
@@ -140,7 +141,8 @@ impl<R> Parts<R> {
         }
     }
 
-    /// Passes on a row that gives no record, without releasing a row that is held back. Its own marker is lost.
+    /// Passes on a row that produces no record, without releasing the row that is held back. The skipped row's own
+    /// marker is lost.
     #[cold]
     fn skip(&mut self, index: usize, row: R, output: &mut impl RowSink<R>) -> Result<()> {
         let part = &mut self.parts[index];
@@ -214,7 +216,7 @@ impl<R> Parts<R> {
         let has_started = &mut self.has_started[part.table];
         let marker = match end {
             Some(Marker::Last) => Marker::Last,
-            // As in Debezium, no row is the first if the first table is empty.
+            // As in Debezium, no row gets the `First` marker if the first table is empty.
             _ if !self.has_emitted && self.open[0] > 0 => Marker::First,
             Some(end) => end,
             None if !*has_started => Marker::FirstInTable,

@@ -34,7 +34,7 @@ pub struct Range {
 }
 
 impl Range {
-    /// The ranges into which ascending keys split a table.
+    /// Returns the ranges into which the ascending keys in `bounds` split a table.
     pub fn between(mut bounds: Vec<Vec<String>>) -> Vec<Self> {
         bounds.dedup();
         let mut after = None;
@@ -75,8 +75,8 @@ impl Progress {
         Some(&left.ranges)
     }
 
-    /// Returns the progress if the offset was stored during an initial snapshot. Debezium stores none, so a snapshot that
-    /// it began starts again.
+    /// Returns the progress if the offset was stored during an initial snapshot. Debezium stores no progress, so a
+    /// snapshot that it began starts again.
     pub fn from_offset(offset: &OffsetMap) -> Option<Self> {
         let is_set = |key| offset.get(key) == Some(&OffsetValue::Boolean(true));
         let is_initial = is_set("snapshot") || offset.get("snapshot") == Some(&"INITIAL".into());
@@ -89,14 +89,14 @@ impl Progress {
         }
     }
 
-    /// Whether an offset has more than Debezium's mark of an unfinished snapshot.
+    /// Whether an offset holds snapshot progress, and not only Debezium's mark of an unfinished snapshot.
     pub fn is_stored(offset: &OffsetMap) -> bool {
         offset.get(PROGRESS_KEY).is_some()
     }
 
     /// Marks an offset as that of an unfinished initial snapshot.
     pub fn mark(release: Release, offset: &mut OffsetMap) {
-        // The earlier releases fail on a string, and the later ones read both forms.
+        // Write a boolean for Debezium releases before 3.1, which fail on a string. Later releases read both forms.
         let kind = if release.is_at_least(3, 1) {
             "INITIAL".into()
         } else {
@@ -105,7 +105,8 @@ impl Progress {
         offset.insert_static("snapshot", kind);
     }
 
-    /// `flags` are the fields that Debezium's connector sets to false during a snapshot.
+    /// Stores the progress in an offset. `flags` are the fields that Debezium's connector sets to false during a
+    /// snapshot.
     pub fn store(&self, release: Release, flags: &[&'static str], offset: &mut OffsetMap) {
         Self::mark(release, offset);
         for flag in flags {

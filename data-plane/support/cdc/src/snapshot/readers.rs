@@ -12,8 +12,8 @@ use towpath_connect::Result;
 use super::{Parts, Range, RowSink};
 use crate::{Batch, QueryTimeout};
 
-/// How long a poll waits for more rows after a table has ended in it, and for how many. Each poll stores the progress of
-/// all tables and waits for the creation of its new topics, so small tables have to share one.
+/// How long a poll waits for more rows after a table has ended, up to `LINGER_RECORDS` records. This lets small tables
+/// share a poll, because each poll stores the progress of all tables and waits for the creation of its new topics.
 const LINGER: Duration = Duration::from_millis(100);
 const LINGER_RECORDS: usize = 1024;
 

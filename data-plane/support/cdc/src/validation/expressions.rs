@@ -1,5 +1,5 @@
-//! Warns about filters, masks and other expressions that match nothing or have no effect. Such a mask publishes private
-//! data.
+//! Warns about filters, masks and other expressions that match nothing or have no effect. A mask that has no effect
+//! publishes private data.
 
 use std::collections::BTreeMap;
 
@@ -95,8 +95,8 @@ impl Expressions<'_> {
         findings.running_only(finding.with_key(key));
     }
 
-    /// Reports expressions that match no table. A missing table degrades the connector, but a pattern may be meant for
-    /// future tables, and signals are optional.
+    /// Reports expressions that match no table. A missing table degrades the connector. A pattern or a signal table
+    /// that matches nothing does not, because a pattern may be meant for future tables, and signals are optional.
     fn report_missing(&self, expressions: Vec<String>, findings: &mut Findings) {
         let (names, others): (Vec<_>, Vec<_>) = expressions
             .into_iter()
@@ -174,7 +174,8 @@ impl Expressions<'_> {
             }
 
             for (reason, names) in exposed {
-                // An expression for all columns of a table is usually meant only for those that can be masked.
+                // Report a wildcard match only as a notice, because an expression for all columns of a table is usually
+                // meant only for those that can be masked.
                 let is_named = expressions(key, list).iter().any(|expression| {
                     !expression
                         .trim_end()

@@ -29,7 +29,8 @@ pub struct PublicationEntry {
     pub may_be_replacement: bool,
 }
 
-/// For the digest of each identity, the entry's OID and the digest of its columns. Both are empty without an entry.
+/// The known tables. Maps the digest of each table's identity to its publication entry's OID and the digest of the
+/// entry's columns. Both are empty for a table without an entry.
 #[derive(Debug)]
 pub(super) struct KnownTables(BTreeMap<String, [String; 2]>);
 

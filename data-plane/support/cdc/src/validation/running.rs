@@ -25,7 +25,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const SETTINGS_INTERVAL: Duration = Duration::from_secs(300);
 /// A check is repeated no sooner than this multiple of its duration, which limits its cost with thousands of tables.
 const PAUSE_FACTOR: u32 = 10;
-/// A longer list of tables is not stored, because every offset commit would repeat it.
+/// The maximum size of the stored list of tables. A longer list is not stored, because every offset commit would repeat
+/// it.
 const MAX_STORED_BYTES: usize = 64 << 10;
 
 /// The checks of one kind of database, on an open connection.
@@ -37,7 +38,7 @@ pub trait Checks: Send {
     /// Checks that the tables to capture exist, and that the server sends their changes.
     async fn check_tables(&mut self, findings: &mut Findings) -> Result<()>;
 
-    /// Whether a table that has just become available may have rows from before that.
+    /// Whether a table that has just become available may have rows that were written before it did.
     async fn has_earlier_rows(&mut self, table: &TableId) -> Result<bool>;
 
     /// Checks the server's settings, the privileges and the tables' definitions.
@@ -56,14 +57,16 @@ struct Results {
     captured: Option<BTreeSet<String>>,
     /// See [`Findings::set_available`].
     available: Option<KnownTables>,
-    /// `available` as the offset has it. It lags until the task has taken `late`, so that a restart finds those again.
+    /// `available` as stored in the offset. It is updated only after the task has taken `late`, so that a restart finds
+    /// the late tables again.
     stored: Option<Arc<str>>,
     is_stored_current: bool,
     /// Whether `available` is from the offset, and no check has been attempted since.
     awaits_comparison: bool,
     /// The steps whose last attempt failed, with the error if the attempt before it failed too.
     failures: BTreeMap<Step, Option<String>>,
-    /// The tables that had rows when they became available, each with the time of the last check before that.
+    /// The tables that had rows when they became available, each with the time of the last check before it became
+    /// available.
     late: BTreeMap<TableId, Instant>,
     /// The names that have left `captured`, until [`ServerFindings::forget_dropped_tables`] takes them.
     dropped: BTreeSet<String>,
@@ -102,7 +105,7 @@ impl Results {
     }
 
     fn set_captured(&mut self, captured: Option<BTreeSet<String>>) {
-        // If a name has appeared too, a missing table may only have been renamed.
+        // Count missing tables as dropped only if no new name has appeared. Otherwise they may only have been renamed.
         if let (Some(previous), Some(current)) = (&self.captured, &captured)
             && current.is_subset(previous)
         {
@@ -173,7 +176,8 @@ impl ServerFindings {
         results.awaits_comparison || !results.late.is_empty()
     }
 
-    /// Returns whether this is the step's first failure in a row. That one is not reported, because DDL can cause it.
+    /// Records an attempt, and returns whether it is the step's first consecutive failure. A first failure is not
+    /// reported, because DDL can cause it.
     fn note_attempt(&self, step: Step, error: Option<String>) -> bool {
         let mut results = self.lock();
         results.awaits_comparison &= step != Step::Tables && error.is_none();
@@ -307,7 +311,8 @@ impl CheckSchedule {
         Ok(())
     }
 
-    /// Returns when the check is due again. After a first failure, that is in the next round, which decides the report.
+    /// Records an attempt, and returns when the check is due again. After a first failure, the check is repeated in the
+    /// next round, and is reported only if it fails again.
     fn end_attempt(&self, step: Step, began: Instant, error: Option<&ConnectorError>) -> Instant {
         if self
             .findings
@@ -349,7 +354,7 @@ impl CheckSchedule {
         Ok(())
     }
 
-    /// Returns whether a setting loses data.
+    /// Checks the settings, and returns whether any of them loses data.
     async fn check_settings(&mut self, checks: &mut dyn Checks) -> Result<bool> {
         let mut found = Findings::default();
         checks.check_settings(&mut found).await?;

@@ -76,7 +76,7 @@ impl<S: Session> Examples<'_, S> {
                     read[*index] = own.clone();
                     new[*index] = streamed.clone();
                 }
-                // Null would look like the absent field.
+                // Invent a value in place of null, which could not be told apart from an absent field.
                 Variation::Omitted if read[*index].is_null() => read[*index] = invent(table, *index),
                 Variation::Omitted => {}
             }
@@ -179,7 +179,8 @@ fn invent<R>(table: &impl KeyedTable<R>, index: usize) -> Value {
     }
 }
 
-/// A valid value of a type that events have as the server's text, unless `0` is one.
+/// Returns a valid example value for a type that events carry as the server's text. Returns `None` if `0` is valid for
+/// the type.
 fn example_text(type_name: &str) -> Option<&'static str> {
     Some(match type_name.to_ascii_lowercase().as_str() {
         "date" => "2001-02-03",

@@ -27,8 +27,9 @@ pub enum Literal {
     Boolean(bool),
 }
 
-/// `value` is as in an event's key, with or without its schema, or text. A string can have several readings, of which the
-/// one that converts back to `value` is preferred.
+/// Returns the text by which a query finds `value` in the key column at `index`. `value` is text, or is as in an
+/// event's key, with or without its schema. If a string can be interpreted in several ways, prefers the one that
+/// converts back to `value`.
 pub(super) fn key_text<R>(table: &impl KeyedTable<R>, index: usize, value: &Value) -> Option<String> {
     let column = &table.table().columns[index];
     let schema = column
@@ -46,7 +47,8 @@ pub(super) fn key_text<R>(table: &impl KeyedTable<R>, index: usize, value: &Valu
     Some(text)
 }
 
-/// Whether every text that converts is also valid in SQL, so that the server need not be asked.
+/// Whether this text is certain to be valid in SQL if it converts to a value of the column, so that the server need not
+/// be asked.
 pub(super) fn is_known_valid(column: &Column, text: &str) -> bool {
     column
         .schema
@@ -104,7 +106,8 @@ fn literals(schema: &Schema, value: &Value) -> Vec<Literal> {
     Vec::from_iter(text.map(Literal::Text))
 }
 
-/// Returns the readings of a string, which is also how `binary.handling.mode`, JSON and a target's key show binary data.
+/// Returns the possible interpretations of a string. It may be encoded binary data, which `binary.handling.mode`, JSON
+/// and a target's key all represent as strings.
 fn string_literals(kind: Type, text: &str) -> Vec<Literal> {
     let base64 = [STANDARD.decode(text).ok(), URL_SAFE.decode(text).ok()];
     let base64 = base64.into_iter().flatten();
@@ -141,7 +144,7 @@ fn decimal_text(decimal: &Decimal) -> Option<String> {
     Some(format!("{sign}{whole}{point}{fraction}"))
 }
 
-/// `logical` is the name of the logical type, without its package.
+/// Formats a date or time value. `logical` is the name of the logical type, without its package.
 fn time_text(logical: &str, value: &Value) -> Option<String> {
     let number = match value {
         Value::Instant(millis) if logical == "Date" => millis.div_euclid(MILLIS_PER_DAY),

@@ -62,7 +62,7 @@ pub trait Session: Send + Sized + 'static {
         cursor: &mut Cursor,
     ) -> Result<Chunk<ChunkRows<Self::Row>>>;
 
-    /// Fails with `Data` if the server rejects a key.
+    /// Reads the wanted rows. Fails with `Data` if the server rejects a key.
     async fn fetch(&mut self, table: &Self::Table, wanted: Wanted<'_>) -> Result<Chunk<Vec<Self::Row>>>;
 
     /// The `source` block of an event. Every field that varies between real events must depend on the stamp.
@@ -135,8 +135,9 @@ struct Scan<R> {
     chunk: ChunkRows<R>,
 }
 
-/// Repeats an expression of the type `Result<Chunk<_>>` while the table is locked, and once after a transient error: the
-/// connection may have been idle for hours. A function would need a bound that makes an async closure's future `Send`.
+/// Repeats an expression of the type `Result<Chunk<_>>` while the table is locked. Also repeats it once after a
+/// transient error, because the connection may have been idle for hours. This is a macro because a function would need
+/// a bound that makes an async closure's future `Send`.
 macro_rules! retry {
     ($session:ident, $attempt:expr) => {{
         let began = Instant::now();
@@ -261,7 +262,8 @@ impl<S: Session> RowReader for CaptureReader<S> {
             let (wanted, later) = rest.split_at(size.min(rest.len()));
             let chunk = retry!(session, session.fetch(table, Wanted::Keys(wanted)).await)?;
             let Some(rows) = content(chunk, name)? else {
-                // One key with too many rows is no longer unique.
+                // Halve the number of keys per query. If a single key returns too many rows, the key is no longer
+                // unique, so fail.
                 size = Some(wanted.len() / 2)
                     .filter(|size| *size > 0)
                     .ok_or_else(|| altered(name))?;
@@ -294,7 +296,8 @@ impl<S: Session> RowReader for CaptureReader<S> {
             return Ok(None);
         };
 
-        // A key that the server rejects would fail the query for all other keys too.
+        // Try a doubtful key in a query of its own, because a key that the server rejects would fail the query for all
+        // other keys too.
         if !(0..key.len()).all(|at| is_known_valid(&columns[key_columns[at]], &key[at])) {
             let wanted = Wanted::Keys(std::slice::from_ref(&key));
             let outcome = retry!(session, session.fetch(table, wanted).await);
@@ -362,7 +365,7 @@ impl<S: Session> RowReader for CaptureReader<S> {
     }
 }
 
-/// Returns `None` if the table is empty, or if the query has to ask for fewer rows.
+/// Returns a chunk's rows, or `None` if the table is empty or the query has to ask for fewer rows.
 fn content<T>(chunk: Chunk<T>, table: &str) -> Result<Option<T>> {
     match chunk {
         Chunk::Rows(rows) => Ok(Some(rows)),

@@ -110,7 +110,8 @@ impl Repairs {
         }
 
         if self.queue.front().is_some_and(|repair| repair.deletes) {
-            // Record keys decide, not the query: it finds the row `a` for the key `A`, which is another key in Kafka.
+            // Decide which rows are deleted by comparing record keys. The query may find the row `a` for the key `A`,
+            // but those are different keys in Kafka.
             let identity = |row: &Row| format!("{:?}", row.key.as_struct().map(Struct::values));
             let mut seen: HashSet<String> = reads.iter().map(|(row, _)| identity(row)).collect();
             let deleted = self.keys().iter().filter_map(|key| deleted_row(table, key));
@@ -125,10 +126,11 @@ impl Repairs {
         })
     }
 
-    /// Drops the first repair, unless this is the first transient error of its next keys.
+    /// Handles a failed read by dropping the first repair. The first transient error for the current keys keeps the
+    /// repair, so that it is retried.
     ///
     /// # Errors
-    /// A transient error, because the caller has to reconnect.
+    /// Returns `error` if it is transient, because the caller has to reconnect.
     pub fn fail(&mut self, error: ConnectorError) -> Result<()> {
         let is_transient = error.kind() == ErrorKind::Retriable;
         if !is_transient || mem::replace(&mut self.has_failed, true) {

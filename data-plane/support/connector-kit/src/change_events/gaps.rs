@@ -1,10 +1,11 @@
-//! Collects the targets of a sink that lack rows for one cause, as a finding that the cluster remembers.
+//! Collects the targets of a sink that lack rows for the same cause, and reports them as one finding that the cluster
+//! stores.
 
 use std::collections::BTreeMap;
 
 use towpath_connect::{Finding, FindingKind, Gap, GapScope, Severity, Topic};
 
-/// The most descriptions in one message. The verdict names the remaining topics.
+/// The maximum number of gap descriptions in one message. The verdict names the remaining topics.
 const MAX_DESCRIBED: usize = 3;
 
 /// The description and the [`Gap::occurrence`] of each topic's latest gap.

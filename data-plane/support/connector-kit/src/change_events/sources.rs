@@ -1,5 +1,5 @@
 //! Verifies that a target, such as a table or an index, receives the change events of only one source table, in their
-//! original order. A truncation or a new key affects all rows, so it is correct only then.
+//! original order. A truncation or a new key affects all rows, so applying one is correct only under that condition.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::Hash;
@@ -24,7 +24,8 @@ pub struct Routing {
 }
 
 impl Routing {
-    /// Whether a transform may route another topic to a task's target in another task, where the first cannot see it.
+    /// Whether a transform in another task may route a different topic to this task's target, which this task could not
+    /// detect.
     pub fn may_merge_in_other_tasks(config: &ConfigMap) -> bool {
         config.get("tasks.max").is_some_and(|count| count.trim() != "1")
             && config
@@ -36,7 +37,7 @@ impl Routing {
 /// What a task has learned about the origin of its records. `T` identifies a target.
 #[derive(Debug)]
 pub struct Sources<T> {
-    /// The highest partition that is known of each topic.
+    /// The highest known partition number of each topic.
     last_partitions: BTreeMap<Topic, i32>,
     /// The topics for which Kafka has reported what the other tasks can read.
     confirmed: HashSet<Topic>,
@@ -64,8 +65,9 @@ impl<T: Clone + Eq + Hash> Sources<T> {
         }
     }
 
-    /// Learns what a single task knows from its assignment: the connector's topics, and the partitions of the record's.
-    /// Call it before [`Self::verify`] decides about a truncation or a new key.
+    /// Asks Kafka for the connector's topics and for the partitions of the record's topic, which the only task of a
+    /// connector would know from its assignment. Call this before [`Self::verify`] decides about a truncation or a new
+    /// key.
     ///
     /// # Errors
     /// `Retriable` if Kafka does not respond.

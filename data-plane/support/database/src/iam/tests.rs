@@ -1,4 +1,5 @@
-//! Which properties turn the login on, and what it signs. Only logins with their own key and region sign here.
+//! Tests which properties enable IAM authentication, and what is signed. Only logins with their own key and region sign
+//! tokens in these tests.
 
 use super::*;
 

@@ -7,8 +7,9 @@ use std::time::Duration;
 pub const TRANSACTION: &str = "pid || '/' || virtualtransaction";
 /// The SQLSTATE with which [`statement`] reports that the scan has blocked another session.
 pub const BLOCKING: &str = "TP001";
-/// How long after its start a scan yields to a concurrent index build. A build on any table waits for the scan's snapshot,
-/// but blocks no reads or writes. Without this limit, periodic builds could keep a long scan from ever finishing.
+/// How long after its start a scan gives way to a concurrent index build. A build on any table waits for the scan's
+/// snapshot, but blocks no reads or writes. Without this limit, periodic builds could keep a long scan from ever
+/// finishing.
 pub const INDEX_WINDOW: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,14 +18,16 @@ pub enum Action {
     Terminate,
 }
 
-/// Runs until the comma-separated `transactions` have ended, or have blocked other sessions for `max_wait`.
-/// Concurrent index builds count only during `index_window`.
+/// Returns the guard's statement, which runs until the comma-separated `transactions` have ended, or have blocked other
+/// sessions for `max_wait`. Concurrent index builds count only during `index_window`.
 ///
-/// It commits each round to hold no old snapshot, so it must be the only statement of its query.
+/// The statement commits after each round so that it holds no old snapshot. It must therefore be sent as a query of its
+/// own.
 pub fn statement(transactions: &str, max_wait: Duration, index_window: Duration, action: Action) -> String {
     let terminate = match action {
         Action::Report => "",
-        // Each round runs this, so that a missing privilege shows at once. Only the login role may end its sessions.
+        // Reset the role, because only the login role may terminate its sessions. Every round runs this statement, so
+        // that a missing privilege is detected at once.
         Action::Terminate => {
             "SET LOCAL ROLE NONE; PERFORM pg_terminate_backend(pid) FROM unnest(scans) pid WHERE is_due;"
         }

@@ -224,7 +224,8 @@ impl Digits {
         let digits = self.number as f64;
         let magnitude = digits / POWERS.get(self.decimals.unwrap_or(0))?;
         if self.is_negative {
-            // The sign of a zero depends on whether there is a schema, which the general path knows.
+            // Leave a negative zero to the general path, because its sign depends on whether there is a schema, which
+            // only that path knows.
             (self.number != 0).then_some(-magnitude)
         } else {
             Some(magnitude)

@@ -19,7 +19,7 @@ pub(crate) struct Role {
     pub(crate) session_seconds: Option<u32>,
     pub(crate) external_id: Option<String>,
     pub(crate) sts_region: Option<String>,
-    /// The access key ID and the secret that assume the role, instead of the default chain.
+    /// The access key ID and secret with which the role is assumed, instead of the default credential chain.
     pub(crate) key: Option<(String, String)>,
     pub(crate) session_token: Option<String>,
 }
@@ -62,7 +62,7 @@ pub(crate) struct Lookup {
 }
 
 impl Lookup {
-    /// `environment` supplies the variables and the home directory.
+    /// Creates a lookup. `environment` supplies the variables and the home directory.
     pub(crate) fn new(environment: &Context) -> Self {
         let transport = Transport::new(environment);
         let context = environment
@@ -83,7 +83,7 @@ impl Lookup {
         region.ok_or_else(|| LoginError::new("found no AWS region; set `AWS_REGION`", is_transient))
     }
 
-    /// `source` names the provider in errors.
+    /// Returns the credentials from `provider`. `source` names the provider in errors.
     pub(crate) async fn find(
         &self,
         source: &str,
@@ -91,7 +91,8 @@ impl Lookup {
     ) -> Result<aws::Credential, LoginError> {
         let found = provider.provide_credential(&self.context).await;
         let cause = match (found, self.transport.take_failure()) {
-            // A chain skips a provider whose service is down, and the next provider may have another identity.
+            // Reject credentials that were found after a transient failure. A chain skips a provider whose service is
+            // down, and the next provider may have another identity.
             (Ok(Some(_)), Some(failure)) if failure.is_transient => failure,
             (Ok(Some(credential)), _) => return Ok(credential),
             (_, Some(failure)) => failure,

@@ -1,4 +1,4 @@
-//! Sends the requests of AWS credential providers, and keeps their failures, which provider chains discard.
+//! Sends the requests of AWS credential providers, and records their failures, because provider chains discard them.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -55,7 +55,7 @@ impl Transport {
             return Ok(body.into());
         }
 
-        // The rest of the response may quote the request, including its session token.
+        // Use only the error code, because the rest of the response may quote the request, including its session token.
         let text = String::from_utf8_lossy(&body);
         let code = text
             .split_once("<Code>")
@@ -68,7 +68,7 @@ impl Transport {
 
 impl HttpSend for Transport {
     async fn http_send(&self, request: Request<Bytes>) -> reqsign_core::Result<Response<Bytes>> {
-        // The only PUT asks for an IMDSv2 token, without which the lookup continues.
+        // Do not record a failed PUT. The only PUT asks for an IMDSv2 token, and the lookup continues without one.
         let is_optional = request.method() == Method::PUT;
         self.send(request).await.map(Response::new).map_err(|error| {
             if !is_optional {

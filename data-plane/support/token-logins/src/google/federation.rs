@@ -126,7 +126,7 @@ async fn caller_identity(file: &Json, environment: &Context) -> Result<String, L
     };
     let mut headers = vec![json!({"key": "x-goog-cloud-target-resource", "value": field(file, "audience")?})];
     for (name, value) in &signer.sign(&Method::POST, &mut url, None)? {
-        // Google documents only this spelling.
+        // Capitalize `Authorization`, because Google documents only that spelling.
         let name = name.as_str().replace("authorization", "Authorization");
         headers.push(json!({"key": name, "value": value.to_str().unwrap_or_default()}));
     }

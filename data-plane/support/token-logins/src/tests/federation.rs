@@ -1,5 +1,5 @@
 //! Google's federated and impersonated credentials. The expected requests are those of google-auth 2.63.7 for Python,
-//! except that it asks for the scope `iam` before an impersonation.
+//! except that google-auth asks for the scope `iam` before an impersonation.
 
 use super::*;
 
@@ -12,7 +12,7 @@ const VARIABLES: Pairs<'_> = &[
 ];
 const ACCOUNT: &str = "/v1/projects/-/serviceAccounts/connect@example.com:generateAccessToken";
 
-/// One response serves all endpoints.
+/// Starts a mock of Google's services, with `file` as the credentials. All endpoints return the same response.
 fn google(file: &Json) -> Mock {
     let mock = Mock::start();
     let response = json!({

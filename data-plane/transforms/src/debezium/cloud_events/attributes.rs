@@ -11,7 +11,7 @@ use super::metadata::{ID, Metadata, TRACEPARENT, TYPE};
 use crate::debezium::envelope::{AFTER, BEFORE, OPERATION, SOURCE, TIMESTAMP};
 
 const TRANSACTION_FIELDS: [&str; 3] = ["id", "total_order", "data_collection_order"];
-/// The capacity reserved for an `id`. It fits a PostgreSQL event's `id` with its `sequence`, which is the longest.
+/// The capacity reserved for an `id`. It fits the longest kind, a PostgreSQL event's `id` with its `sequence`.
 const USUAL_ID_BYTES: usize = 96;
 
 /// The properties in which the events of Debezium's connectors differ.
@@ -23,7 +23,7 @@ pub(super) struct Connector {
     pub(super) data_name: &'static str,
     /// The fields of `source` that make up a generated `id`.
     id_fields: &'static [&'static str],
-    /// The fields of a change event that become the data. `None` is all of them.
+    /// The fields of a change event that become the data. `None` means all fields.
     pub(super) data_fields: Option<[&'static str; 2]>,
 }
 
@@ -77,7 +77,8 @@ impl Connector {
     }
 }
 
-/// Avro data, which is an attribute like the others. JSON data is appended to the serialized attributes instead.
+/// An event's data in Avro, which is written as one of the attributes. JSON data is appended to the serialized
+/// attributes instead.
 #[derive(Debug)]
 pub(super) struct AvroData {
     pub(super) schema_uri: String,
@@ -181,14 +182,15 @@ fn attributes_schema(settings: &Settings, source: &Schema) -> Result<SchemaRef> 
     builder.build()
 }
 
-/// Attribute names may have only letters and digits.
+/// Returns the name of the extension attribute for a field. Attribute names may have only letters and digits, so other
+/// characters are dropped.
 fn extension_name(prefix: &str, field: &str) -> String {
     let mut name = format!("iodebezium{prefix}");
     name.extend(field.chars().filter(char::is_ascii_alphanumeric));
     name
 }
 
-/// CloudEvents has no 64-bit integers, so they become strings.
+/// Returns the type of the extension attribute for a field. CloudEvents has no 64-bit integers, so they become strings.
 fn extension_type(field: &str, kind: Type) -> Result<Type> {
     match kind {
         Type::Boolean => Ok(Type::Boolean),

@@ -7,7 +7,7 @@ use towpath_connect::{
 };
 
 pub(super) const PREFIX: &str = "avro.";
-/// The registry's key and the converter that it selects, in order of precedence.
+/// Each registry URL key and the Avro converter that it selects, in order of precedence.
 const CONVERTERS: [(&str, &str); 2] = [
     (
         "apicurio.registry.url",
@@ -26,9 +26,11 @@ pub(super) struct AvroSettings {
 impl AvroSettings {
     pub(super) fn from_config(config: &ConfigMap) -> Result<Self, String> {
         let mut config = config.with_prefix(PREFIX);
-        // A version could select a Java class, which the checks of a tenant's plugins would not see.
+        // Remove `plugin.version`, because it could select a Java class that the checks of a tenant's plugins would not
+        // see.
         config.remove("plugin.version");
-        // Debezium gives the Avro converter no headers, so Apicurio's puts the schema ID in the payload.
+        // Make Apicurio's converter put the schema ID in the payload, as it does under Debezium, which gives the Avro
+        // converter no headers.
         config.insert("apicurio.registry.headers.enabled", "false");
         let selected = CONVERTERS.iter().find_map(|(key, class)| {
             let urls = config.get(key).filter(|urls| !urls.trim().is_empty())?;
@@ -58,7 +60,7 @@ fn without_credentials(urls: &str) -> String {
     cleaned.collect::<Vec<_>>().join(",")
 }
 
-/// Errors of the delegate keep their kind, so the runtime waits for an unavailable registry as usual.
+/// The delegate Avro converter. Its errors keep their kind, so the runtime waits for an unavailable registry as usual.
 #[derive(Debug)]
 pub(super) struct Avro {
     converter: Box<dyn Converter>,

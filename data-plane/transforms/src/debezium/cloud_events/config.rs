@@ -124,7 +124,7 @@ fn json_keys() -> Vec<ConfigKey> {
 }
 
 fn warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
-    // Validation reports invalid values as errors.
+    // Give no warnings for invalid values, because validation reports them as errors.
     let Ok(parsed) = config_def().parse(config) else {
         return Vec::new();
     };

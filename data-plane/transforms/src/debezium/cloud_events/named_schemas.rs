@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use towpath_connect::{Field, Result, SchemaBuilder, SchemaRef};
 
-/// The number of derived schemas at which the cache is cleared. It is also the default of JsonConverter's cache.
+/// The number of derived schemas at which the cache is cleared. It equals the default size of JsonConverter's cache.
 pub(super) const MAX_SCHEMAS: usize = 1000;
 
 #[derive(Debug, Default)]

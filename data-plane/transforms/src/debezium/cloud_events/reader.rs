@@ -28,8 +28,9 @@ pub(super) struct Reader {
     data_json: JsonConverter,
     /// The advice for a `data` member that cannot be parsed.
     data_error: &'static str,
-    /// The schemas of decoded Avro events, by the addresses of the written event's schema and the data's schema. The
-    /// entry has the written schema first. It keeps both inputs alive, so their addresses are not reused.
+    /// The schemas of decoded Avro events, keyed by the addresses of the written event's schema and the data's schema.
+    /// Each value holds the written schema, then the decoded one. It keeps both input schemas alive, so their addresses
+    /// are not reused.
     schemas: HashMap<[usize; 2], (SchemaRef, SchemaRef)>,
 }
 
@@ -132,7 +133,7 @@ impl Reader {
     }
 }
 
-/// Parses an event's attributes, and returns them with the unparsed text of its data, unless that is absent or null.
+/// Parses an event's attributes. Also returns the unparsed text of the event's data, unless the data is absent or null.
 fn split(text: &ByteString) -> Result<(Map, Option<&str>), ReadError> {
     let mut cursor = Cursor::new(text);
     if cursor.kind()? != Kind::Object {

@@ -16,7 +16,7 @@ use super::named_schemas::{NamedSchemas, struct_of};
 use crate::debezium::envelope;
 
 const HEARTBEAT: &str = "io.debezium.connector.common.Heartbeat";
-/// The schema name suffixes of Debezium's other records that hold no row data.
+/// The schema name suffixes of Debezium's records that hold no row data, other than heartbeats.
 const BOOKKEEPING: [&str; 3] = [".TransactionMetadataValue", ".SchemaChangeValue", ".Notification"];
 
 #[derive(Clone, Copy, Debug)]
@@ -137,7 +137,8 @@ impl Writer {
             return Ok(None);
         }
 
-        // Debezium writes null for a record that is not a change, which loses it and turns it into a tombstone.
+        // Reject a record that is not a change. Debezium writes null instead, which loses the record and turns it into
+        // a tombstone.
         let problem = match (uses_headers, is_change) {
             (_, true) => "the value is not a struct; for an outbox, set `table.expand.json.payload=true`",
             (true, false) => "the record has no `source` or no `op` header; add them with HeaderFrom",

@@ -184,7 +184,7 @@ fn tracing_keys(def: ConfigDef) -> ConfigDef {
         text("tracing.operation.name", "debezium-read")
             .high()
             .without_effect("spans have fixed names, such as `poll` and the connector's name", &[]),
-        // The runtime reads this key, because it decides which records are traced.
+        // The runtime reads this key, because the runtime decides which records are traced.
         flag("tracing.with.context.field.only", false)
             .high()
             .doc("Whether only rows with a trace context are traced. Otherwise, the others are sampled like any record."),

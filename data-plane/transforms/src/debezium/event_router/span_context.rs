@@ -13,7 +13,7 @@ const FIELDS: [&str; 3] = [TRACEPARENT, "tracestate", "baggage"];
 #[derive(Debug)]
 pub(super) struct SpanContext {
     column: String,
-    /// Whether the user has named the column. Most outbox tables lack the default one.
+    /// Whether the user has configured the column's name. Most outbox tables lack a column with the default name.
     is_expected: bool,
     has_warned: bool,
 }
@@ -55,7 +55,8 @@ impl SpanContext {
         };
 
         let context = properties::parse(text).map_err(|_| "is not in the format of Java properties")?;
-        // An application without a current span stores only the comment of `Properties.store`.
+        // An empty context is not an error: an application without a current span stores only the comment line that
+        // `Properties.store` writes.
         if context.is_empty() {
             return Ok(None);
         }
@@ -68,7 +69,7 @@ impl SpanContext {
 
 fn write(context: &ConfigMap, headers: &mut Headers) {
     for name in FIELDS {
-        // The fields of an earlier context belong to another trace.
+        // Remove any existing header, because the fields of an earlier context belong to another trace.
         headers.remove(name);
         if let Some(value) = context.get(name).map(str::trim).filter(|value| !value.is_empty()) {
             headers.add(name, Some(Schema::required(Type::String)), Value::string(value));

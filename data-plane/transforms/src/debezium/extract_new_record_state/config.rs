@@ -36,7 +36,8 @@ pub(in crate::debezium) fn config_def() -> ConfigDef {
 }
 
 /// Warns if neither a delete handling key nor `debezium.version` is set. The default changed in Debezium 3.2, so a
-/// migrated sink could start to delete rows that it used to keep. Also warns of keys that the named release ignores.
+/// migrated sink could start to delete rows that it used to keep. Also warns of keys that the release in
+/// `debezium.version` ignores.
 fn unset_mode_warning(config: &ConfigMap) -> Vec<ConfigWarning> {
     let keys = [
         DELETE_TOMBSTONE_HANDLING,

@@ -37,7 +37,8 @@ impl Plan {
         Self::at_depth(Some(old), targets, 0, creates_parents)
     }
 
-    /// Plans the struct that the first `depth` segments of all `targets` name. `old` is `None` if it does not exist yet.
+    /// Builds the plan for the struct at the first `depth` path segments, which all `targets` share. `old` is `None` if
+    /// that struct does not exist yet.
     fn at_depth(
         old: Option<&Schema>,
         targets: &[Target<'_>],
@@ -88,7 +89,8 @@ impl Plan {
             children.push(Child { index, is_new, plan });
         }
 
-        // Debezium makes every extended struct required. A null one stays optional, so that converters accept it.
+        // Make an extended struct required, as Debezium does, unless it is null. A null struct stays optional, so that
+        // converters accept it.
         let is_null = targets
             .iter()
             .any(|target| target.null_parent.is_some_and(|at| at < depth));

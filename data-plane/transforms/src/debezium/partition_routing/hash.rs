@@ -23,8 +23,8 @@ impl HashFunction {
     }
 }
 
-/// Java's `hashCode`. The hash of a `byte[]` or a struct depends on object identity, so bytes are hashed as a
-/// `ByteBuffer`, and a struct as the list of its values.
+/// Computes Java's `hashCode`. In Java, the hash of a `byte[]` or a struct depends on object identity, so here bytes
+/// are hashed as a `ByteBuffer`, and a struct as the list of its values.
 fn hash_code(value: &Value) -> i32 {
     match value {
         Value::Null => 0,

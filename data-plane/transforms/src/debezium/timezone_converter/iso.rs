@@ -24,7 +24,7 @@ pub(super) fn parse_timestamp(text: &str) -> Option<(Wall, i64)> {
     }
 
     let midnight = days_from_civil(year.parse().ok()?, month, day) * SECONDS_PER_DAY;
-    // A day that the month does not have rolls over to another month.
+    // Reject a day that the month does not have, which shows as a rollover into another month.
     if Wall(Moment::new(midnight, 0)).civil().day != day {
         return None;
     }

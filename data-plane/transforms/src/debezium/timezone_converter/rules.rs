@@ -70,7 +70,7 @@ pub(super) fn has_ignored_part(rule: &str) -> bool {
 }
 
 impl Rules {
-    /// At most one of the lists may have rules, and they must have passed [`check`].
+    /// Parses the rules. At most one of the lists may have rules, and they must have passed [`check`].
     pub(super) fn new(include: &[String], exclude: &[String], config: &ConfigMap) -> Self {
         let mut rules = Self::default();
         let mut fields: Vec<Vec<&str>> = Vec::new();
@@ -132,7 +132,8 @@ fn all_columns() -> Vec<Selection> {
     select(&[], true, false)
 }
 
-/// Divides the fields of a topic or table among the parts of its events.
+/// Splits the field names in a topic's or table's rules into a selection for each part of an event: `before`, `after`
+/// and `source`.
 fn select(fields: &[&str], excludes: bool, has_epochs: bool) -> Vec<Selection> {
     let selections = PARTS.into_iter().map(|part| {
         let listed = fields.iter().filter_map(|field| match field.split_once('.') {

@@ -12,7 +12,7 @@ const MICROS: i64 = 1_000_000;
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
 
-/// A type that can be converted. The numbers are units per second.
+/// A temporal type that can be converted. A variant's number is its units per second.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Temporal {
     ZonedTimestamp,
@@ -51,8 +51,8 @@ impl Temporal {
             }
             (Self::ZonedTimestamp, Value::String(text)) => {
                 let (time, old) = iso::parse_timestamp(text)?;
-                // Debezium looks up the offset at the original local time, not at the instant. Near a DST change the
-                // offset can therefore be the other one, but the instant is preserved.
+                // Look up the offset at the original local time, not at the instant, as Debezium does. Near a DST
+                // change this can give the offset from the other side of the change, but the instant is preserved.
                 let new = local_offset(zone, time.0.seconds());
                 Some(Value::string(iso::format_timestamp(shift(time, new - old), new)))
             }
@@ -63,7 +63,7 @@ impl Temporal {
                 Some(Value::string(iso::format_time(shift(time, new - old), new)))
             }
             (Self::Local(units), Value::Int64(local)) => to_utc(*local, units, zone).map(Value::Int64),
-            // Before 3.7, Kafka's Timestamp type holds infinity divided by 1000.
+            // Keep infinity unchanged. Before Debezium 3.7, Kafka's Timestamp type holds it divided by 1000.
             (Self::Local(_), Value::Instant(local))
                 if [INFINITY / MILLIS, NEGATIVE_INFINITY / MILLIS].contains(local) =>
             {

@@ -47,7 +47,7 @@ pub(super) fn tap(
 
         tapped.skipped += window::count(&unread);
         tapped.is_partial = !unread.is_empty();
-        searched = searched + step;
+        searched += step;
         step = STEP_OFFSETS;
     }
 
@@ -55,7 +55,7 @@ pub(super) fn tap(
     Ok(tapped)
 }
 
-/// Returns `None` for an idle commit.
+/// Summarizes a record for display. Returns `None` for an idle commit.
 fn show(mut record: ConsumedRecord) -> Option<v1::ShownRecord> {
     let Some(summary) = record.value.as_deref().and_then(towpath_copy::render::to_json) else {
         let mut shown = shown::raw(&record, SHOWN_BYTES);

@@ -162,7 +162,8 @@ impl Subject<'_> {
         Ok(sample)
     }
 
-    /// Checks the keys or the values of one topic. A minority that does not match may be ordinary bad records.
+    /// Checks the keys or the values of one topic. If only a minority does not match, those may be ordinary bad
+    /// records.
     fn check_topic(
         &self,
         decoder: &mut Decoder,

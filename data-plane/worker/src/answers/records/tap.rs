@@ -47,7 +47,8 @@ impl Subject<'_> {
         };
 
         let mut partitions = reader.partitions(&topics)?;
-        // A source's active topics may date from before its tenant's current allowlists.
+        // Omit the topics that the tenant may not use, because a source's active topics may predate the current
+        // allowlists.
         partitions.retain(|partition| {
             self.environment
                 .check_topic(&partition.topic, TopicAccess::Read)

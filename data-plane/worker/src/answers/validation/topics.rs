@@ -1,4 +1,5 @@
-//! Checks what Kafka would refuse of a source that `kcctl replicate` is about to create. Nothing is created.
+//! Checks whether Kafka would reject the topics or records of a source that `kcctl replicate` is about to create.
+//! Nothing is created.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,13 +19,14 @@ use towpath_runtime::unit::Environment;
 use towpath_types::copy::ORDERED;
 use towpath_types::debezium::topics::{CHECK, CHECK_OVERRIDES, CHECK_REFUSED};
 
-/// The most refusals to list. A rejected setting would otherwise be listed for every topic.
+/// The maximum number of refusals to list. A rejected setting would otherwise be listed for every topic.
 const MAX_REFUSALS: usize = 5;
 const NEEDS_KAFKA: &str = "the built-in broker of `towpath dev` cannot run a topic per table, because it \
     would lose records beyond 5 MB; add `--ordered`, or use Kafka with \
     `towpath dev --bootstrap-servers HOST:PORT`";
 
-/// The configuration must have passed validation, including its tenant's allowlists.
+/// Returns warnings about the source's topics. The configuration must have passed validation, including its tenant's
+/// allowlists.
 pub(super) async fn check(
     environment: &Environment,
     config: &ConfigMap,
@@ -40,7 +42,8 @@ pub(super) async fn check(
             refused.push(Chain(&error).to_string());
             continue;
         }
-        // The brokers compare a name only with the topics that exist.
+        // Check for collisions among the new topics here, because the brokers compare a name only with topics that
+        // already exist.
         let first = *topics.entry(topic.replace('.', "_")).or_insert(topic);
         if first != topic {
             refused.push(format!(
@@ -69,7 +72,7 @@ pub(super) async fn check(
             Err(_elapsed) => warnings.push(unchecked("no broker responded in time")),
         }
     } else if environment.settings.topic_creation {
-        // Without topic creation, the broker auto-creates the topics, and small tables can be copied.
+        // Only warn. Without topic creation, the broker auto-creates the topics, and small tables can still be copied.
         warnings.push(warning(ORDERED, NEEDS_KAFKA));
     }
 
@@ -120,7 +123,8 @@ async fn check_copy_topic(
     (fitting < largest).then(|| warning(RECORD_MAX_BYTES, &message))
 }
 
-/// Warns of replaced settings. Names only keys and compares no values, because the worker's values may be secret.
+/// Warns about connector overrides that replace the worker's producer settings. It names only keys and compares no
+/// values, because the worker's values may be secret.
 fn replaced_settings(environment: &Environment, config: &ConfigMap) -> Vec<Warning> {
     let replaced = config.iter().filter(|(key, _)| {
         let name = key.strip_prefix("producer.override.");

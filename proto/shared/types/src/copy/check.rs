@@ -1,10 +1,11 @@
 //! What the two ends of a copy tell each other before it starts. The control plane asks the source for a
 //! [`SourcePreparation`], and gives each sink a [`TargetCheck`]. Both are answered as part of a validation.
 
-/// The key of a sink's warning that a load will overwrite a table that a sink of its name created. Users see this key.
+/// The key of a sink's warning that a load will overwrite a table that was created by a sink with the same name. Users
+/// see this key.
 pub const OWN_COPY: &str = super::legacy_check::EXISTING;
 
-/// What a validation does for a pipeline, in addition to validating.
+/// The additional work that a validation does for a pipeline.
 #[derive(Clone, Copy, Debug)]
 pub enum CopyCheck<'a> {
     PrepareSource,
@@ -22,11 +23,11 @@ pub struct SourcePreparation {
     pub is_slot_idle: bool,
 }
 
-/// The SQL that an administrator must run in the source. It has gaps for the value of `database.user`, because a
-/// worker must not reveal a config provider's value.
+/// The SQL that an administrator must run in the source. The value of `database.user` is left blank, because a worker
+/// must not reveal a config provider's value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SetupScript {
-    /// The user's name belongs between each two parts. Empty if the source needs nothing.
+    /// The pieces of the SQL, to be joined with the user's name. Empty if the source needs nothing.
     parts: Vec<String>,
 }
 
@@ -57,7 +58,7 @@ pub struct PostgresSchema {
 /// What a sink checks its target against.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TargetCheck {
-    /// Only for an ordered copy.
+    /// The source's schema. Set only for an ordered copy.
     pub schema: SourceSchema,
     /// The fingerprint of the source whose earlier copy the sink may adopt. Only for a new sink of an ordered copy.
     pub adoptable_source: Option<u32>,
@@ -69,7 +70,7 @@ pub struct TargetCheck {
 }
 
 impl SetupScript {
-    /// Marks a gap in a template. No SQL identifier can contain this character.
+    /// The placeholder for the user's name in a template. No SQL identifier can contain this character.
     pub const USER: char = '\0';
 
     pub fn from_template(template: &str) -> Self {

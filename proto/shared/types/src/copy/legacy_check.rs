@@ -24,13 +24,13 @@ pub const DEFINITIONS: &str = "copy.check.definitions";
 pub const DEPENDENCIES: &str = "copy.check.dependencies";
 pub const EXISTING: &str = "copy.check.existing";
 pub const EXTENSIONS: &str = "copy.check.extensions";
-/// Also the key of the warning that a sink can adopt an earlier copy.
+/// The key of the check's fingerprint. It is also the key of the warning that a sink can adopt an earlier copy.
 pub const FINGERPRINT: &str = "copy.check.fingerprint";
-/// Also the key of the warnings about names that are taken in the target.
+/// The key of the check's tables. It is also the key of the warnings about names that are taken in the target.
 pub const TABLES: &str = "copy.check.tables";
 pub const TARGETS: &str = "copy.check.targets";
 
-/// Stands for the user's name in the script.
+/// The placeholder for the user's name in the script.
 const USER: &str = "\0";
 
 /// What a warning of a sink means, if its configuration had the result of [`encode_check`].

@@ -8,7 +8,8 @@ pub const NAMESPACES: &str = "topic.naming.namespaces";
 pub const CHECK: &str = "towpath.check.topics";
 /// The key of that check's warnings about topics that Kafka would refuse.
 pub const CHECK_REFUSED: &str = "towpath.check.refused";
-/// The key of that check's warnings whose message is the key of an override that replaces a worker setting.
+/// The key of that check's warnings about client overrides that replace a worker setting. Each warning's message is the
+/// override's key.
 pub const CHECK_OVERRIDES: &str = "towpath.check.overrides";
 
 /// Kafka's limit for a topic name.

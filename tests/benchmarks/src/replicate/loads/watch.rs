@@ -11,7 +11,7 @@ use crate::cdc::postgres::Postgres;
 use crate::replicate::runs::Bench;
 use crate::report::note;
 
-/// An age includes up to one interval.
+/// The interval between samples. A measured age includes up to one interval.
 const INTERVAL: Duration = Duration::from_millis(50);
 /// A peak above this age is printed with its time, which helps to find its cause in the logs.
 const NOTABLE_AGE_SECONDS: f64 = 1.0;

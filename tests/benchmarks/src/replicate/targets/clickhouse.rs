@@ -18,16 +18,18 @@ use crate::report::note;
 const USER: &str = "app";
 const PASSWORD: &str = "secret";
 const TABLE: &str = "orders_0";
-/// A latency includes up to one interval.
+/// The interval between polls of the target. A measured latency includes up to one interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
-/// The interval for the end of a copy or backlog. At [`POLL_INTERVAL`], the queries would take a third of a core from it.
+/// The interval between polls for the end of a copy or backlog. At [`POLL_INTERVAL`], the queries would take a third of
+/// a core away from the copy.
 const END_INTERVAL: Duration = Duration::from_millis(100);
-/// The aggregate is too quick to time once.
+/// How many times the aggregate runs, because it is too quick to time once.
 const AGGREGATES: u32 = 20;
-/// By default, MaterializedPostgreSQL would sleep for up to ten seconds before it noticed the backlog.
+/// The backoff settings of MaterializedPostgreSQL. By default, it would sleep for up to ten seconds before it noticed
+/// the backlog.
 const BACKOFF: &str =
     "materialized_postgresql_backoff_min_ms = 20, materialized_postgresql_backoff_max_ms = 20";
-/// Gives the same text in both servers.
+/// A checksum query that gives the same text in PostgreSQL and ClickHouse.
 const CHECKSUM: &str = "SELECT concat_ws(' ', count(*), sum(id * quantity), sum(CAST(price * 100 AS bigint)), \
     sum(id * ascii(note)), sum(length(customer) + length(city)))";
 
@@ -106,7 +108,8 @@ impl<'r> Run<'r> {
             .await?;
         self.bench.limit("snapshot", self.await_row("id = 1")).await?;
         self.await_streaming().await?;
-        // The database cannot be detached, so its user loses the privilege to read the slot.
+        // Pause the native copy by revoking its user's privilege to read the slot, because the database cannot be
+        // detached.
         self.source.execute("ALTER ROLE native NOSUPERUSER").await?;
         let backlog = self
             .backlog(None, self.source.execute("ALTER ROLE native SUPERUSER"))
@@ -127,7 +130,7 @@ impl<'r> Run<'r> {
         let backlog = self
             .backlog(measured, rest.set_state(&connector, "resume"))
             .await?;
-        // The backlog has left parts that overlap, as in a copy that is in use.
+        // Measure after the backlog, which has left overlapping parts, as in a copy that is in use.
         let aggregates = bench.measure("aggregates", measured, self.aggregate()).await?;
         let mut latencies = Vec::new();
         let stream = bench
@@ -190,7 +193,7 @@ impl<'r> Run<'r> {
                     format!("SELECT dateDiff('ms', created, now64(6)) FROM shop.{TABLE} WHERE id > {last}");
                 let began = Instant::now();
                 for age in self.query(&sql).await?.lines() {
-                    // `now64` is the start of the query.
+                    // Add the query's duration, because `now64` is the time at which the query started.
                     latencies.push(age.parse::<f64>()? + began.elapsed().as_secs_f64() * 1000.0);
                     last += 1;
                 }
@@ -214,7 +217,7 @@ impl<'r> Run<'r> {
         Ok(format!("{key} AND city = '{marker}'"))
     }
 
-    /// The table need not exist yet. The caller sets the deadline.
+    /// Polls until a row matches the condition. The table need not exist yet. The caller sets the deadline.
     async fn await_row(&self, condition: &str) -> Outcome<()> {
         let sql = format!("SELECT 1 FROM shop.{TABLE} WHERE {condition}");
         loop {

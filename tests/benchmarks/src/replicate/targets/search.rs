@@ -1,6 +1,7 @@
 //! Articles with their authors and tags. Both first copies include all four tables, and only one embeds them.
 //!
-//! Author 0 has four articles in five. Article `5 * n` is by author `n`, wrapping around, so those have ten each.
+//! Author 0 has four articles in five. Article `5 * n` is by author `n`, wrapping around, so the other authors have ten
+//! articles each.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub(super) const JOINED_COPY: &str = "copy-with-joins";
 const AUTHORS: u32 = 2500;
 const ARTICLES_PER_AUTHOR: u32 = 50;
 const CHANGE_INTERVAL: Duration = Duration::from_millis(5);
-/// A latency includes up to one interval.
+/// The interval between polls of the target. A measured latency includes up to one interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 const JOINED: [&str; 3] = [

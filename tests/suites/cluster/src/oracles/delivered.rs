@@ -19,7 +19,7 @@ pub struct Line {
     pub number: u64,
 }
 
-/// The numbers of each source that must arrive. Lower ones may arrive.
+/// The range of each source's numbers that must arrive. Lower numbers may also arrive.
 pub type Written = BTreeMap<String, Range<u64>>;
 
 impl Line {
@@ -135,7 +135,7 @@ fn out_of_order(lines: &[&Line]) -> Option<String> {
 }
 
 /// Finds an old record that ends up behind a newer one of its partition. If the two had the same key, a compacted topic
-/// or an upsert would keep the old value. Sending again is fine as long as all later records follow again.
+/// or an upsert would keep the old value. Resending a record is fine as long as all later records are resent after it.
 pub fn stale(lines: &[Line]) -> Option<String> {
     let mut seen = BTreeSet::new();
     let mut following = BTreeMap::new();

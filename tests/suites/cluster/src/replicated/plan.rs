@@ -12,10 +12,10 @@ pub(super) const SOURCES: usize = 3;
 /// Faults of workers are planned for this long, so that they last as long as those of Kafka on a slow machine.
 const LONGEST_KAFKA_FAULTS: Duration = Duration::from_secs(300);
 
-/// A fault of Kafka. They follow one another, because a broker takes an unknown time to start.
+/// A fault of Kafka. These faults run one after another, because a broker takes an unknown time to start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum KafkaFault {
-    /// Stops these brokers together, and starts them after `lasts`. Two cause a shortfall of replicas in every topic.
+    /// Stops these brokers together, and starts them after `lasts`. Stopping two leaves every topic short of replicas.
     Restart {
         brokers: Vec<usize>,
         is_killed: bool,
@@ -59,7 +59,8 @@ pub(super) fn new(seed: u64, faulty: Duration) -> (Plan, Vec<KafkaFault>) {
     (plan, faults)
 }
 
-/// Faults that move tasks, one at a time. No worker is frozen: it would send its queued records when it continues.
+/// Returns faults that move tasks, one at a time. No worker is frozen, because it would send its queued records when it
+/// continues.
 fn worker_faults(rng: &mut StdRng, faulty: Duration) -> Vec<Timed> {
     let mut faults = Vec::new();
     let mut at = Duration::from_millis(rng.random_range(1500..4000));

@@ -1,4 +1,5 @@
-//! The rules that Kafka Connect's calls obey. This file has those for connectors and for all tasks.
+//! The rules that Kafka Connect's calls obey. This file has the rules for connectors, and those that apply to all
+//! tasks.
 
 mod sink;
 mod source;
@@ -70,7 +71,7 @@ fn check_connectors(trace: &Trace, broken: &mut Broken) {
         }
     }
 
-    // A failed connector is replaced, as is one whose start is cancelled.
+    // Skip the remaining checks if a connector failed, because it is then replaced, as is one whose start is cancelled.
     let calls = || instances.iter().flatten();
     if calls().any(|call| call.threw().is_some() || call.has_step("raise")) {
         return;
@@ -85,7 +86,8 @@ fn check_connectors(trace: &Trace, broken: &mut Broken) {
 }
 
 fn check_task(calls: &[&Call], trace: &Trace, broken: &mut Broken) {
-    // Kafka Connect's periodic `commit` has its own thread, and can be late.
+    // Ignore `commit` when finding the last call, because Kafka Connect's periodic `commit` has its own thread, and can
+    // be late.
     let first = calls[0];
     let last = calls.iter().rfind(|call| call.name != "commit").unwrap_or(&first);
     let count = |name: &str| calls.iter().filter(|call| call.name == name).count();

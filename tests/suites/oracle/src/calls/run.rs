@@ -16,7 +16,7 @@ use crate::systems::{Request, Rest, Side, Systems};
 
 /// How long each step may take. Kafka Connect starts and stops the tasks of all scenarios on one thread.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// More than the steps of any script can cause, even if an outdated status adds some.
+/// The limit on restarts. It exceeds what the steps of any script can cause, even if an outdated status adds some.
 const MAX_RESTARTS: usize = 20;
 const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 /// How long a connector stays paused.

@@ -135,7 +135,7 @@ impl Scenario {
             "key.converter": STRING_CONVERTER,
             "value.converter": STRING_CONVERTER,
             "errors.tolerance": if self.tolerates_errors { "all" } else { "none" },
-            // The scenario restarts failed tasks itself, as Kafka Connect needs.
+            // Disable automatic restarts. The scenario restarts failed tasks itself, because Kafka Connect does not.
             "restart.policy": "none",
             // Towpath runs Kafka's transforms natively. A Java transform would keep it from polling ahead.
             "transforms": "drop,cast",
@@ -163,7 +163,8 @@ impl Source {
         if let Some(boundary) = self.boundary {
             config["transaction.boundary"] = json!(format!("{boundary:?}").to_lowercase());
             config["transaction.boundary.interval.ms"] = json!("700");
-            // In a shared topic, another scenario's open transaction would block this task's start.
+            // Use a separate offsets topic, because in a shared one another scenario's open transaction would block
+            // this task's start.
             config["offsets.storage.topic"] = json!(format!("{name}-offsets"));
         }
     }
@@ -243,7 +244,7 @@ fn source(rng: &mut StdRng) -> (Kind, Vec<String>) {
         });
     }
 
-    // Steps in one call would conflict, as taking a record and then throwing does.
+    // Keep only one step per call, because steps can conflict, such as taking a record and then throwing.
     script.sort();
     script.dedup_by(|one, other| one.split('=').next() == other.split('=').next());
     (Kind::Source(source), script)

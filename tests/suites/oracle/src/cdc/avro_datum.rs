@@ -49,7 +49,7 @@ impl<'a> Reader<'a> {
             "null" => Json::Null,
             "boolean" => (self.take(1)? != [0]).into(),
             "int" | "long" => self.long()?.into(),
-            // As text, because JSON has no NaN.
+            // Decode floats as text, because JSON has no NaN.
             "float" => format!("{:?}", f32::from_le_bytes(self.take(4)?.try_into().ok()?)).into(),
             "double" => format!("{:?}", f64::from_le_bytes(self.take(8)?.try_into().ok()?)).into(),
             "string" => self.string()?.into(),
@@ -60,7 +60,7 @@ impl<'a> Reader<'a> {
                 let entry =
                     |reader: &mut Self| Some((reader.string()?, reader.datum(&schema["values"], namespace)?));
                 let mut map = self.blocks(entry)?;
-                // Java's converter writes the entries in hash order.
+                // Sort the keys, because Java's converter writes the entries in hash order.
                 map.as_object_mut()?.sort_keys();
                 map
             }

@@ -188,10 +188,10 @@ fn normalize(mut records: Vec<Json>, dialect: Dialect) -> Vec<Json> {
     records
 }
 
-/// Removes what Towpath writes differently in a history record on purpose. It adds fields that Debezium ignores, and names
-/// the previous table of `ALTER TABLE ... RENAME`, without which Debezium recovers a table that no longer exists. A
-/// streamed statement's `gtids` include its own, because Debezium applies it too early otherwise. The groups that restart
-/// check that both connectors read these records in the same way.
+/// Removes the intentional differences from a schema history record. Towpath adds fields that Debezium ignores. It
+/// names the previous table of `ALTER TABLE ... RENAME`, without which Debezium recovers a table that no longer exists.
+/// It also includes a streamed statement's own GTID in `gtids`, because Debezium would otherwise apply the statement
+/// too early. The groups that restart check that both connectors read these records in the same way.
 fn normalize_history(record: &mut Json) {
     let Some(Json::Object(fields)) = record.pointer_mut("/value/payload") else {
         return;
@@ -228,8 +228,8 @@ fn normalize_history(record: &mut Json) {
     }
 }
 
-/// Where a binlog has only whole seconds, Debezium gives BEGIN and END the time of the event before them, which can
-/// belong to a much older transaction.
+/// Masks the time of BEGIN and END records. Where a binlog has only whole seconds, Debezium gives them the time of the
+/// preceding event, which can belong to a much older transaction.
 fn mask_transaction_time(record: &mut Json) {
     let time = record["value"]["payload"]["ts_ms"].as_i64();
     if matches!(operation(record), "BEGIN" | "END") && time.is_some_and(|time| time % 1000 == 0) {
@@ -237,7 +237,8 @@ fn mask_transaction_time(record: &mut Json) {
     }
 }
 
-/// Debezium counts each logical message as a table of its own, which is named after a Java object's address.
+/// Masks the event counts of logical messages. Debezium counts each message as a table of its own, which is named after
+/// a Java object's address.
 fn mask_message_counts(record: &mut Json) {
     if operation(record) == "m" {
         mask(record, "/value/payload/transaction", &["data_collection_order"]);
@@ -292,7 +293,7 @@ fn in_values(record: &str, path: &str, [java, towpath]: [&Json; 2], found: &mut 
                 in_values(record, &below(name), [java, towpath], found);
             }
         }
-        // Objects with the same members in another order are equal as values.
+        // Do not accept equal objects here, because equality ignores the order of their members.
         _ if java == towpath && !java.is_object() => {}
         _ => {
             let names = |value: &Json| {

@@ -24,8 +24,9 @@ use super::settings::{SERVER_PREFIX, Settings};
 use super::{Dialect, Group, read_table};
 use crate::Outcome;
 
-/// Without a strict mode the server accepts zero dates, and adjusts other invalid values. Every database has a
-/// table, because Debezium does not read the character set of an empty one, and then garbles text.
+/// Sets up the session and the databases. Strict mode is off, so that the server accepts zero dates, and adjusts other
+/// invalid values. Every database has a table, because Debezium does not read the character set of an empty one, and
+/// then garbles text.
 const DEFINITIONS: &str = "\
     SET NAMES utf8mb4; SET sql_mode = '', time_zone = '+00:00';
     CREATE DATABASE public; CREATE DATABASE sales CHARACTER SET latin1;
@@ -106,7 +107,7 @@ impl Database for MySql {
         result.map_err(|error| format!("{error}\n  in: {sql}").into())
     }
 
-    /// Each connector has a user of its own, which identifies its connections.
+    /// Creates a separate user for each connector, so that its connections can be identified.
     async fn admit(&self, name: &str, _group: &Group) -> Outcome<Json> {
         let server = &self.server;
         self.execute(&format!(

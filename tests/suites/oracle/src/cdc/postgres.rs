@@ -116,7 +116,7 @@ impl Database for Postgres {
         Ok(None)
     }
 
-    /// The slots are dropped with the database, once their clients have disconnected.
+    /// Drops the database, and with it the slots, once their clients have disconnected.
     async fn discard(self: Box<Self>) -> Outcome<()> {
         let admin = Self::connect(&self.server, "postgres").await?;
         let sql = format!("DROP DATABASE {} WITH (FORCE)", self.name);

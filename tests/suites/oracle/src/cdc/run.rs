@@ -180,7 +180,8 @@ impl<'s> Runner<'s> {
     /// Returns a connector's records, followed by those of its schema history.
     async fn finish(&self, capture: Capture<'_>) -> Outcome<Output> {
         let history = capture.config[HISTORY_TOPIC].as_str().map(str::to_owned);
-        // With this setting Debezium forgets the character sets of databases, and Towpath does not.
+        // With this setting, ignore the records without table changes, because Debezium then forgets the character sets
+        // of databases, and Towpath does not.
         let only_tables = capture.config["schema.history.internal.store.only.captured.tables.ddl"] == "true";
         let mut output = capture.close().await;
         if let Some(history) = history {

@@ -102,14 +102,15 @@ pub(super) fn for_avro(rng: &mut StdRng) -> Json {
             if field[0] == "attrs" {
                 field[1]["keys"] = "string".into();
             }
-            // Apicurio's converter reads doubles in an array as floats.
+            // Avoid arrays of doubles, which Apicurio's converter reads as floats.
             if field[1]["values"]
                 .as_str()
                 .is_some_and(|values| values.starts_with("float64"))
             {
                 field[1]["values"] = "float32".into();
             }
-            // Apicurio's converter reads these defaults as null, or through narrower number types.
+            // Remove the default, because Apicurio's converter reads such defaults as null, or through narrower number
+            // types.
             if let Some(attributes) = field[1].as_object_mut() {
                 attributes.shift_remove("default");
             }
@@ -117,7 +118,8 @@ pub(super) fn for_avro(rng: &mut StdRng) -> Json {
     }
 
     schema["name"] = "com.acme.Order".into();
-    // Apicurio's converter writes an optional record without the union that its schema declares.
+    // Make the record required, because Apicurio's converter writes an optional record without the union that its
+    // schema declares.
     schema["optional"] = false.into();
     schema
 }

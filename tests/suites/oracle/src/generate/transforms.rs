@@ -215,7 +215,8 @@ fn mask_field(rng: &mut StdRng) -> Keys {
     with_defaults_kept(rng, keys)
 }
 
-/// Every replacement must keep the topic's prefix, which identifies the connector that wrote the record.
+/// Generates a `RegexRouter`'s keys. Every replacement must keep the topic's prefix, which identifies the connector
+/// that wrote the record.
 fn regex_router(rng: &mut StdRng) -> Keys {
     let (regex, replacement) = pick(
         rng,

@@ -31,7 +31,7 @@ fn between<'t>(text: &'t str, before: &str, after: &str) -> Option<&'t str> {
 /// The message of an exception that was printed with its trace.
 pub(super) fn message_of(printed: &str) -> String {
     let text = printed.split("\n\tat ").next().unwrap_or_default();
-    // Some exceptions have no stack trace and are followed directly by the next log entry.
+    // Cut at the next log entry, which directly follows an exception that has no stack trace.
     let text = text.split("\n[20").next().unwrap_or_default();
     let text = text
         .split("\nCaused by: ")

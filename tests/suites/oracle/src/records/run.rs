@@ -260,7 +260,7 @@ impl<'s> Runner<'s> {
         let text = text
             .replace(&self.name(side.letter(), number), "@")
             .replace(&self.name('c', number), "@")
-            // It does not matter which map class a transform creates.
+            // Ignore which map class a transform creates.
             .replace("java.util.LinkedHashMap", "java.util.HashMap");
         without_identities(&text)
     }

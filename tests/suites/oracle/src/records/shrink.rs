@@ -15,7 +15,7 @@ pub(crate) struct Mismatch {
     pub(crate) differences: Vec<Difference>,
 }
 
-/// Shrinks each mismatch. One that no smaller case reproduces keeps its original case.
+/// Shrinks each mismatch. A mismatch that no smaller case reproduces keeps its original case.
 pub(crate) async fn shrink(runner: &mut Runner<'_>, mut mismatches: Vec<Mismatch>) -> Outcome<Vec<Mismatch>> {
     let mut open: Vec<usize> = (0..mismatches.len()).collect();
     for _round in 0..MOST_ROUNDS {

@@ -22,7 +22,8 @@ pub(super) fn start(environment: &Environment) -> Outcome<Started> {
 
     let properties = folder.join("towpath.properties");
     std::fs::write(&properties, settings(environment, grpc))?;
-    // The scripted plugins need no native twins, so they also run on the worker of an earlier release.
+    // Use the plain worker for the scripted plugins. They need no native counterparts, so they also run on the worker
+    // of an earlier release.
     let worker = if environment.scripted.is_some() {
         "towpath-worker"
     } else {

@@ -16,7 +16,7 @@ pub(crate) struct Drains {
 }
 
 impl Drains {
-    /// `state` already has this command applied.
+    /// Checks a committed command. `state` already has this command applied.
     pub(crate) fn written(&mut self, command: &Command, outcome: &Outcome, state: &ClusterState) -> Check {
         let Ok(applied) = outcome else { return Ok(()) };
         self.note(command, state);

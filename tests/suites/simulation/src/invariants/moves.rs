@@ -19,7 +19,8 @@ pub(crate) fn moves_are_few(state: &ClusterState) -> Check {
     ))
 }
 
-/// A unit whose worker cannot run it must leave immediately, so it does not count as a move.
+/// Whether the unit's reassignment counts as a move. It does not if its worker cannot run it, because it must then
+/// leave immediately.
 fn is_move(state: &ClusterState, unit: &UnitId, from: &WorkerId) -> bool {
     let name = unit.connector_name().as_str();
     let (Some(connector), Some(worker)) = (state.connector(name), state.workers().get(from)) else {

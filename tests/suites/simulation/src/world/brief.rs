@@ -2,7 +2,7 @@
 
 use towpath_state::Command;
 
-/// Omits session IDs, which differ from run to run.
+/// Summarizes a command. Omits session IDs, which differ from run to run.
 pub(super) fn brief(command: &Command) -> String {
     match command {
         Command::RegisterWorker(registration) => {

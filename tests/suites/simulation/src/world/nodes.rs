@@ -53,7 +53,8 @@ impl World {
     }
 
     pub(super) fn plan_user(&mut self) {
-        // A stale read needs a write to the new leader and a read from the old one in quick succession.
+        // Send requests faster while there is a deposed leader, because a stale read needs a write to the new leader
+        // and a read from the old one in quick succession.
         let has_deposed_leader = lock(&self.group).deposed_leader().is_some();
         let longest_pause = if has_deposed_leader { 100 } else { 1_200 };
         let at = self.now() + self.rng.random_range(20..=longest_pause);

@@ -65,7 +65,8 @@ impl World {
         process.clock.is_frozen = false;
         process.clock.thawed = Some(now);
         self.note(|world| format!("{} goes on", world.workers[number].id));
-        // Messages are waiting in its sockets and its timers are overdue. Either may be handled first.
+        // Pick a random order, because a thawed process has both messages waiting in its sockets and overdue timers,
+        // and may handle either first.
         let hears_first = self.rng.random_bool(0.5);
         if hears_first {
             self.deliver_unread(number);

@@ -14,7 +14,8 @@ use crate::untrusted_text::sanitize_line;
 /// The source's keys for `--tables` and `--exclude-tables`.
 const FILTERS: [&str; 2] = ["table.include.list", "table.exclude.list"];
 
-/// Paused connectors copy nothing, and stay paused. Another pipeline is refused, because nothing would resume it.
+/// Stops the pipeline's running connectors. Paused connectors copy nothing, and stay paused. Fails if a connector of
+/// another pipeline is running, because nothing would resume it.
 pub(super) async fn stop(session: &Session<'_>, pipeline: &str) -> Result<(), CommandError> {
     let source = format!("{pipeline}-source");
     let mut running = session.cluster.stored(true).await?;
@@ -39,7 +40,8 @@ pub(super) async fn update(
     let mut stored = session.cluster.stored(true).await?;
     let mut plan = create(session, given).await?;
 
-    // The plan names the connector of each URL. Another host or user is refused before any login.
+    // Restore each URL's stored password from the connector that the plan names for it. This is safe because a
+    // different host or user is refused before any login.
     let request = &mut given.clone();
     let urls = std::iter::once(&mut request.source_url).chain(&mut request.target_urls);
     for (url, planned) in urls.zip(&plan.connectors) {
@@ -72,7 +74,8 @@ pub(super) async fn update(
         {
             plan = Box::pin(check_tables(session, request, &source.config, plan)).await?;
             if plan.is_valid {
-                // The server's own change could write other filters, which the next run would take for a difference.
+                // Write the request's filters explicitly, because the server's own change could write different ones,
+                // which the next run would mistake for a change.
                 let mut patch = ConnectorConfig::new();
                 patch.extend(FILTERS.map(|key| (key.to_owned(), wanted.get(key).map(str::to_owned))));
                 session.cluster.patch_config(&pipeline.source, &patch).await?;
@@ -151,7 +154,8 @@ fn rule_change<'a>(
     pipeline: &Pipeline,
     stored: impl Fn(&str) -> Option<&'a ConnectorConfig>,
 ) -> Option<ChangePipelineRequest> {
-    // The change would also reach the targets that the command omits, as when it only adds one.
+    // Make no change unless the command names all targets, because the change would also reach the targets that it
+    // omits, as when it only adds one.
     if !has_all_targets(plan, pipeline) {
         return None;
     }

@@ -31,7 +31,8 @@ pub(super) struct Usage {
 pub(super) struct Ownership {
     pub(super) pipeline: String,
     pub(super) source: Usage,
-    /// The source's configurations, oldest first. A switch to the ordered format removes the history topic's key.
+    /// The source's configurations, oldest first. Old ones are needed because a switch to the ordered format removes
+    /// the key that names the history topic.
     pub(super) revisions: Vec<Arc<ConnectorConfig>>,
     /// The connectors outside the pipeline.
     pub(super) others: Vec<Usage>,
@@ -50,7 +51,7 @@ impl Ownership {
         ]
     }
 
-    /// Returns the source's topics, and those of `listed` that may be its topics.
+    /// Returns the source's known topics, and the topics in `listed` that may belong to the source.
     pub(super) fn topics(&self, listed: &[String]) -> Vec<Resource> {
         let mut revisions = self.revisions.iter().chain([&self.source.config]).rev();
         let history = revisions.find_map(|config| Some((config.get(HISTORY_TOPIC)?.trim(), config)));
@@ -102,7 +103,8 @@ impl Ownership {
             )
         };
 
-        // Claims see through config providers. A generated name needs no host, because it has a hash.
+        // Compare claims, because they have config provider references resolved. A generated name contains a hash, so
+        // it can be compared directly, without the host.
         let is_generated = self.is_generated_name(name);
         let is_own = |claim: &ResourceClaim| {
             claim.key == key && self.source.claims.iter().any(|own| own.digest == claim.digest)
@@ -122,7 +124,8 @@ impl Ownership {
         })
     }
 
-    /// A transform can route records to a topic that other producers write too.
+    /// Whether the topic has a name that the pipeline generates. Any other topic may be shared, because a transform can
+    /// route records to a topic that other producers write too.
     fn is_generated_topic(&self, topic: &str) -> bool {
         let heartbeats = self
             .source

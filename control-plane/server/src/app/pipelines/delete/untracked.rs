@@ -1,5 +1,5 @@
-//! Recognizes table topics by their records. A source's active topics lack those that it first wrote while stopping, and
-//! all of them if topic tracking is disabled or was reset.
+//! Recognizes a source's table topics by their records. This is needed because a source's active topics omit those that
+//! it first wrote while stopping, and omit all topics if topic tracking is disabled or was reset.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ impl Deletion<'_> {
         let mut foreign = BTreeSet::new();
         for batch in untracked.chunks(TOPICS_PER_TAP) {
             let mut unread = batch.to_vec();
-            // A few busy topics can fill a response.
+            // Repeat for the topics that are still unread, because a few busy topics can fill a response.
             while !unread.is_empty() && Instant::now() < deadline {
                 let records = timeout_at(deadline, self.newest_records(&unread)).await;
                 let Some(records) = records.ok().flatten().filter(|records| !records.is_empty()) else {
@@ -58,7 +58,8 @@ impl Deletion<'_> {
         &own - &foreign
     }
 
-    /// Reads with the login of the default format's sink. Without one, the topics may be another cluster's CDC topics.
+    /// Reads the topics' newest records with the credentials of the pipeline's default-format sink. Returns `None` if
+    /// there is no such sink, because the topics may then be another cluster's CDC topics.
     async fn newest_records(&self, topics: &[&str]) -> Option<Vec<v1::ShownRecord>> {
         let app = self.app;
         let sink = self.members.sinks.first()?;

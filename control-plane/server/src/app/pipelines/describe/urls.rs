@@ -13,8 +13,8 @@ const POSTGRES: &str = "postgresql";
 /// The scheme, and what follows `://`.
 pub(super) type Url = (String, String);
 
-/// The schema of a table name without one. MySQL's source does not store its URL's database, so in the default format,
-/// it is the only database that the filter names.
+/// Returns the schema that applies to a table name without a schema. MySQL's source does not store the database of its
+/// URL, so in the default format the result is the only database that the table filter names.
 pub(crate) fn default_schema(state: &ClusterState, members: &Members) -> Option<String> {
     let source = &state.connector(&members.source)?.config;
     let mut sinks = members.sinks.iter().filter_map(|sink| state.connector(sink));

@@ -13,8 +13,8 @@ use super::super::metadata::text;
 use crate::sink::store::{Coupling, Descriptions, Fallback, TableColumn, TableFacts, UniqueKey};
 use crate::table::TableId;
 
-/// Lists columns, once a comparison for the table name is appended. Parameter: database. A join would make MariaDB open
-/// every table on the server.
+/// Lists a table's columns. The caller appends a comparison for the table name. Parameter: database. The query has no
+/// join, because that would make MariaDB open every table on the server.
 const COLUMNS: &str = "SELECT column_name, data_type, is_nullable, CASE WHEN extra LIKE '% GENERATED%' THEN 'generated' \
      WHEN extra LIKE '%auto_increment%' THEN 'sequence' WHEN column_default IS NULL THEN 'null' ELSE 'constant' END, \
      column_type, collation_name, table_name FROM information_schema.columns \
@@ -33,14 +33,15 @@ const UNIQUE_KEYS: &str = "SELECT index_name, column_name FROM information_schem
      WHERE table_schema = COALESCE(?, DATABASE()) AND table_name = ? AND generation_expression = 'ROW END') \
      ORDER BY index_name, seq_in_index";
 
-/// The two parts of [`BEHAVIOR`], in the form of [`COLUMNS`].
+/// `TABLES` and `TRIGGERS` are the two parts of [`BEHAVIOR`]. As with [`COLUMNS`], the caller appends a comparison for
+/// the table name.
 const TABLES: &str = "SELECT table_type, engine, table_name FROM information_schema.tables \
      WHERE table_schema = COALESCE(?, DATABASE()) AND table_name";
 const TRIGGERS: &str = "SELECT event_object_table FROM information_schema.triggers \
      WHERE event_object_schema = COALESCE(?, DATABASE()) AND event_object_table";
 
-/// The minimum number of tables to describe in one query. Fewer are faster to describe separately, because MariaDB
-/// searches the database's folder for a list of names.
+/// The minimum number of tables to describe in one query. Fewer tables are faster to describe separately, because a
+/// list of names makes MariaDB search the database's folder.
 const MIN_LISTED_TABLES: usize = 8;
 const MAX_LISTED_TABLES: usize = 512;
 
@@ -101,7 +102,7 @@ pub(super) async fn describe_many(
 
     let mut described = Descriptions::new();
     for list in lists {
-        // Repeating names limits the number of different prepared statements.
+        // Pad the list to a power of two by repeating names, to limit the number of different prepared statements.
         let container = &list[0].container;
         let count = list.len().next_power_of_two();
         let mut binds = vec![mysql_async::Value::from(container.as_deref())];
@@ -153,7 +154,8 @@ fn facts(table: &Row, has_triggers: bool, columns: Vec<TableColumn>) -> TableFac
     {
         Coupling::NoRollback
     } else if kind != "BASE TABLE" || has_triggers {
-        // The rows of one statement share a timestamp, so a system-versioned table would merge their versions.
+        // Write one record per statement. The rows of a statement share a timestamp, so a system-versioned table would
+        // merge their versions.
         Coupling::PerRecord
     } else {
         Coupling::Referenced

@@ -12,7 +12,8 @@ use crate::sink::text;
 
 /// The latest instant that a TIMESTAMP can hold in every server version.
 const LAST_TIMESTAMP: i64 = 2_147_483_647;
-/// The floats whose shortest digits overflow or round to a neighbor, because the server reads a double first.
+/// The floats whose shortest decimal form the server misreads: it parses a double first, which then overflows or rounds
+/// to a neighboring float.
 const MISREAD_FLOATS: [f32; 2] = [f32::MAX, 7.038_531e-26];
 
 /// The session settings that affect how literals are interpreted.
@@ -81,7 +82,8 @@ impl Literals {
                 }
                 sql.push('\'');
             }
-            // A TIMESTAMP is an instant, but a text literal would be interpreted in the session's time zone.
+            // Write an instant with `FROM_UNIXTIME`, because a text literal would be interpreted in the session's time
+            // zone.
             Cell::Moment(moment, _)
                 if self.writes_instant(column) && (1..=LAST_TIMESTAMP).contains(&moment.seconds()) =>
             {

@@ -29,7 +29,7 @@ const NON_ROW_CLASSES: [&str; 18] = [
 fn problem(server_error: &ServerError) -> Option<&'static str> {
     let is_of_class = |classes: &[&str]| classes.iter().any(|class| server_error.state.starts_with(class));
     Some(match server_error.code {
-        // A `SIGNAL` can set any error number.
+        // Check the SQLSTATE before the error number, because a `SIGNAL` can set any error number.
         _ if is_of_class(&["45"]) => "a trigger refuses the row",
         1048 | 1263 => "must not be null; make it nullable, or give the field a default",
         1364 => "has no default, and the record has no field for it; add a default or the field",

@@ -1,5 +1,5 @@
 //! Reads a MySQL or MariaDB table for `kcctl verify`. Rows come over the binary protocol, because the text protocol
-//! prints only six digits of a `FLOAT`. `types` repeats the server's conversions, which no cast reproduces.
+//! prints only six digits of a `FLOAT`. The `types` module imitates the server's conversions, which no cast reproduces.
 
 mod times;
 mod types;

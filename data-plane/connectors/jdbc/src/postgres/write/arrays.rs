@@ -47,9 +47,10 @@ impl Wire {
             Kind::Boolean if sql_type == "boolean" => Self::Bool,
             Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 if is_number => Self::Int8,
             Kind::Boolean if matches!(sql_type, "\"bit\"" | "bit varying") => Self::Bit,
-            // The text of an amount would be read in the server's `lc_monetary`.
+            // Send `money` as `numeric` too, because the text of an amount would be read in the server's `lc_monetary`.
             Kind::Decimal(_) if is_integer(sql_type) || sql_type == "money" => Self::Numeric,
-            // The cast from a float to `numeric` keeps only 6 or 15 digits, which would defeat the check.
+            // Send a checked float as text, because a cast from float to `numeric` keeps only 6 or 15 digits, which
+            // would defeat the check.
             Kind::Float32 | Kind::Float64 if sql_type == "numeric" && column.check.is_some() => Self::Cast,
             Kind::Float32 if is_number => Self::Float4,
             Kind::Float64 if is_number => Self::Float8,
@@ -121,7 +122,7 @@ impl Column<'_> {
 
     fn encode(&self, out: &mut BytesMut) {
         let cells = self.rows.clone().map(|row| &self.step.row(row)[self.index]);
-        // A long column would otherwise be copied again each time that the buffer grows.
+        // Reserve the space at once. Otherwise a long column would be copied again each time the buffer grows.
         let length = |cell: &Cell| match cell {
             Cell::Text(text) => 4 + text.len(),
             Cell::Bytes(bytes) => 4 + bytes.len(),
@@ -201,7 +202,7 @@ fn moment(out: &mut BytesMut, moment: Moment) {
 }
 
 fn sized(out: &mut BytesMut, bytes: &[u8]) {
-    // The server rejects values larger than 1 GB anyway.
+    // Saturating the length is harmless, because the server rejects values larger than 1 GB anyway.
     out.put_i32(i32::try_from(bytes.len()).unwrap_or(i32::MAX));
     out.put_slice(bytes);
 }

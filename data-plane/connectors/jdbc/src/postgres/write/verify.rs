@@ -29,8 +29,9 @@ use crate::sink::verify::values::{self, JsonNumbers, Rounding};
 use crate::sink::writer::{self, Pass};
 
 const EPOCH_MICROS: i64 = EPOCH_SECONDS * 1_000_000;
-/// The session settings for a verification. Without the extra digits, the text of floats in arrays and geometric types
-/// may be lossy. A new copy has no statistics, so the planner would read and sort the rest of the table for every page.
+/// The session settings for a verification. `extra_float_digits` keeps the text of floats in arrays and geometric types
+/// exact. Sorting is disabled because a new copy has no statistics, so the planner would otherwise read and sort the
+/// rest of the table for every page.
 const PREPARE: &str =
     "SET TRANSACTION READ ONLY; SET LOCAL extra_float_digits = 3; SET LOCAL enable_sort = off";
 
@@ -244,7 +245,7 @@ impl ColumnType for PostgresType {
 impl PostgresType {
     /// The type to which a cast converts a value as an assignment to the column would.
     fn cast_type<'c>(&self, column: &'c TargetColumn, rounding: Rounding) -> &'c str {
-        // A cast would cut off the strings that an assignment rejects.
+        // Omit the length for these types, because a cast would truncate strings that an assignment rejects.
         let cuts_off = ["bit(", "bit varying", "character varying"]
             .iter()
             .any(|name| column.declared.starts_with(name));
@@ -286,7 +287,8 @@ impl PostgresType {
         }
     }
 
-    /// Takes a date or time as the server counts it. Only a key is formatted, because that is slow.
+    /// Converts a date or time, given as the server's internal count. Only a key is formatted, because formatting is
+    /// slow.
     fn temporal(&self, count: i64) -> Option<Value> {
         let cell = match (count, &self.capacity) {
             _ if self.role != Role::Key => return Some(Value::Int64(count)),

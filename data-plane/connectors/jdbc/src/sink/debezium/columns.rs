@@ -107,7 +107,8 @@ impl Columns {
         Ok(layout)
     }
 
-    /// Returns the key's fields in the order of their schema. `primary.key.fields` may list those of other topics too.
+    /// Returns the key's fields in the order of their schema. `primary.key.fields` may also list the key fields of
+    /// other topics.
     fn key_names(&self, topic: &str, fields: &Fields, shapes: Shapes<'_>) -> Result<Vec<String>, String> {
         let schema = match fields.key_mode {
             KeyMode::RecordKey => shapes.key,

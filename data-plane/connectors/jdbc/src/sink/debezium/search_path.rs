@@ -6,8 +6,8 @@ use towpath_sql_client::error::DbError;
 use crate::sink::store::Store;
 use crate::table::TableId;
 
-/// Lists the schemas of the writable tables with a name, and whether `search_path` resolves to each. The order is that of
-/// the JDBC driver: by the name of the table type, and then by schema.
+/// Builds the query that lists the schemas with a writable table of this name, and whether `search_path` resolves to
+/// each. The order is that of the JDBC driver: by the name of the table type, and then by schema.
 fn query(name: &str) -> String {
     format!(
         "SELECT n.nspname::text, pg_table_is_visible(c.oid)::text FROM pg_catalog.pg_class c \

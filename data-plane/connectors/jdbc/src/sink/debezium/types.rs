@@ -47,7 +47,7 @@ pub(super) struct Column<'s> {
 }
 
 impl Column<'_> {
-    /// Sets the field's column type and its conversion. The sink's own type applies where it is the same, and where
+    /// Sets the field's column type and its conversion. The sink's own type is kept if it equals Debezium's, or if
     /// Debezium has no type that stores the values exactly.
     pub(super) fn apply(&self, field: &mut Field, database: Database) {
         let (sql_type, conversion) = match database {
@@ -59,8 +59,9 @@ impl Column<'_> {
             field.semantic = None;
         }
 
-        // The event has no sequence, and the sink has no literals for these types. MySQL would read the literal of a
-        // `TIMESTAMP` in the server's zone.
+        // Drop a default that cannot be written as a literal. The event does not name a serial column's sequence, and
+        // the sink has no literals for the other types here. MySQL would read the literal of a `TIMESTAMP` in the
+        // server's zone.
         let has_no_literal = self.source_type().ends_with("serial")
             || match (database, self.logical_name()) {
                 (Database::MySql, name) => name == "ZonedTimestamp",
@@ -100,7 +101,8 @@ impl Column<'_> {
         }
     }
 
-    /// The name of one of Debezium's types, without its package, or of one of Connect's in Debezium's terms.
+    /// Returns the name of a Debezium logical type without its package. A Connect logical type gets the name that
+    /// Debezium uses for it.
     fn logical_name(&self) -> &str {
         match self.schema.name().unwrap_or_default() {
             logical::DECIMAL => "Decimal",
@@ -126,7 +128,7 @@ impl Column<'_> {
             .filter(|length| *length > 0)
     }
 
-    /// The digits after the seconds. MySQL sources state them as the length.
+    /// The number of fractional digits of a second. MySQL sources state it as the column's length.
     fn fraction(&self) -> u32 {
         let digits = self.number("__debezium.source.column.scale");
         let digits = digits.or_else(|| self.source_length());
@@ -174,7 +176,7 @@ impl Column<'_> {
             "ZonedTimestamp" => format!("timestamp({}) with time zone", self.fraction()),
             "MicroDuration" => "interval".to_owned(),
             "Json" if ["hstore", "jsonb"].contains(&source.as_str()) => source,
-            // `json` cannot be indexed.
+            // Do not use `json` for a key, because it cannot be indexed.
             "Json" if self.is_key => return None,
             name @ ("Json" | "Uuid" | "Xml" | "Ltree" | "Point") => name.to_ascii_lowercase(),
             name @ ("Geometry" | "Geography") => {
@@ -253,7 +255,8 @@ impl Column<'_> {
             },
             (Type::String, _) => match self.characters()? {
                 (_, length) if self.is_key && length > MYSQL_CHAR => None,
-                // With the default collation, keys that differ in case would share a row.
+                // Use a binary collation, because with the default one, keys that differ only in case would share a
+                // row.
                 ("char", length) if self.is_key => Some(format!(
                     "char({length}) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin"
                 )),
@@ -270,7 +273,8 @@ impl Column<'_> {
     }
 }
 
-/// Gives MySQL's text and binary key columns that have no length Debezium's 255, or as much as fits into the index.
+/// Sets the length of MySQL's text and binary key columns that have none: 255 as in Debezium, or less if that does not
+/// fit into the index.
 pub(super) fn fit_mysql_key(key: &mut [Field]) {
     const CHAR_BYTES: usize = 4;
     let mut room = MAX_KEY_CHARS * CHAR_BYTES;

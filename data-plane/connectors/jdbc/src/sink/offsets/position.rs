@@ -7,7 +7,7 @@ use towpath_connect::sink::TopicChange;
 use super::table::{Row, UNWRITTEN};
 use crate::table::TableId;
 
-/// What the target holds of a partition.
+/// Which of a partition's records the target holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Stored {
     #[default]
@@ -25,7 +25,7 @@ pub(super) struct Position {
     pub(super) follows_mirror: bool,
     /// What the target has to hold before the task's next record.
     pub(super) expected: Stored,
-    /// The offset of the first record that the target received, or 0 if this task did not write that one.
+    /// The offset of the first record that the target received, or 0 if this task did not write that record.
     pub(super) first: i64,
     /// The offset of the last `pre_commit`, or 0 after a seek.
     pub(super) processed: i64,
@@ -58,7 +58,7 @@ impl Position {
         self.expected == Stored::Nothing && !self.is_rewound
     }
 
-    /// The offset in the current topic that follows what is `stored`.
+    /// Returns the offset in the current topic at which to continue, given what is `stored`.
     pub(super) fn resume_at(&self, stored: Stored) -> i64 {
         match stored {
             Stored::Nothing => self.first,
@@ -71,7 +71,8 @@ impl Position {
     pub(super) fn needs_seek(&self, stored: Stored) -> bool {
         match (stored, self.expected) {
             _ if stored == self.expected => false,
-            // The rewind may have seen an unfinished restore, and Kafka may no longer have that offset.
+            // Seek again if the stored offset has changed since a rewind, even if it is ahead. The rewind may have seen
+            // an unfinished restore, and Kafka may no longer have the offset that it moved to.
             _ if self.is_rewound => true,
             (Stored::UpTo(stored), Stored::UpTo(expected)) => stored < expected,
             (Stored::UpTo(_), _) => false,

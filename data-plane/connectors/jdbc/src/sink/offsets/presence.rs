@@ -1,7 +1,7 @@
-//! Keeps watching the target tables across an upgrade, an offset reset and a table's return.
+//! Keeps watching for dropped target tables across an upgrade, an offset reset and a dropped table's return.
 //!
 //! A partition's [note](SinkTaskContext::target_note) is [`UNWATCHED`], or counts how often its table has vanished or
-//! returned. An odd count means that it is missing.
+//! returned. An odd count means that the table is missing.
 
 use towpath_connect::{SinkRecord, SinkTaskContext, TopicPartition};
 use towpath_connector_kit::change_events;
@@ -67,7 +67,8 @@ impl Offsets {
         Ok(())
     }
 
-    /// Counts the changes, and watches the tables again that have returned.
+    /// Counts each disappearance or return of a table in its partition's note, and resumes watching the tables that
+    /// have returned.
     pub(super) fn note_presence(&mut self, survey: &StoredOffsets) {
         for (partition, row) in &survey.rows {
             let Some(position) = self.positions.get_mut(partition) else {
@@ -94,8 +95,8 @@ pub(super) fn describe_drop(table: &TableId) -> String {
     format!("table \"{table}\" was dropped or renamed in the target, so its earlier rows are missing")
 }
 
-/// Identifies the occurrence of a dropped table. All of the task's partitions of a topic give the same one, which
-/// changes with a write or the table's return.
+/// Returns an ID for this occurrence of a dropped table. All of the task's partitions of a topic give the same ID,
+/// which changes with a write or the table's return.
 pub(super) fn occurrence(
     context: &SinkTaskContext,
     survey: &StoredOffsets,
@@ -111,7 +112,8 @@ pub(super) fn occurrence(
     format!("{table}@{written}+{count}")
 }
 
-/// Gives the altered rows their stored tables. One that is missing now was dropped to be rebuilt.
+/// Copies the stored lists of watched tables into the altered offset rows. A table that is missing now is omitted,
+/// because it was dropped in order to be rebuilt.
 pub(super) async fn keep_tables(
     store: &mut dyn Store,
     database: Database,

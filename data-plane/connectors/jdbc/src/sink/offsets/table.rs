@@ -24,14 +24,14 @@ pub(super) const UNWRITTEN: i64 = -1;
 const CHECK_COLUMNS: [&str; 2] = ["topic_id", "target_tables"];
 /// The pause after a failed attempt to add the [`CHECK_COLUMNS`].
 const ALTER_INTERVAL: Duration = Duration::from_secs(60);
-/// The most partitions in one query, because SQLite allows no more parts in a `UNION`.
+/// The maximum number of partitions in one query, because SQLite allows no more parts in a `UNION`.
 const PARTITIONS_PER_QUERY: usize = 500;
 
 #[derive(Clone, Debug)]
 pub(super) struct Row {
     pub(super) next: i64,
-    /// Stored as `ID@OFFSET`, and ignored once the offset differs: an earlier release or a manual update changes only
-    /// the offset, possibly to one in a newer topic.
+    /// The topic's ID. It is stored as `ID@OFFSET`, and ignored once the row's offset differs, because an earlier
+    /// release or a manual update changes only the offset, possibly to one in a newer topic.
     pub(super) topic_id: Option<String>,
     /// The tables that the partition's change events have been written to.
     pub(super) tables: BTreeSet<TableId>,
@@ -39,7 +39,7 @@ pub(super) struct Row {
 
 pub(super) type Rows = HashMap<TopicPartition, Row>;
 
-/// One connector's rows.
+/// One connector's rows in the offsets table.
 #[derive(Debug)]
 pub(super) struct OffsetsTable {
     database: Database,
@@ -180,8 +180,8 @@ impl OffsetsTable {
         .await
     }
 
-    /// `suffix` follows the condition for each row. Each row has its own subquery, so that no query plan can lock the rows
-    /// in another order, or lock those of other tasks.
+    /// Reads the partitions' rows. `suffix` is appended after each row's condition. Each row has its own subquery, so
+    /// that no query plan can lock the rows in another order, or lock the rows of other tasks.
     pub(super) async fn read(
         &self,
         store: &mut dyn Store,

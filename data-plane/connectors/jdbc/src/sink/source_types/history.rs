@@ -46,8 +46,9 @@ pub(crate) struct History {
     versions: HashMap<TableId, Version>,
     /// The columns that the task has altered.
     altered: HashSet<(TableId, String)>,
-    /// The columns that became text or bytes for a value, with the type that could not store it. That value may not be
-    /// committed yet, so converting them back could succeed and repeat forever.
+    /// The columns that were changed to text or bytes because of a value, each with the type that could not store the
+    /// value. The value may not be committed yet, so converting the column back could succeed, and the two changes
+    /// could then repeat forever.
     limited: HashMap<(TableId, String), String>,
 }
 
@@ -86,7 +87,8 @@ impl History {
         limited.is_some_and(|limited| limited == declared)
     }
 
-    /// Returns whether the event has a new type. Dropped columns are remembered, because a replay brings them back.
+    /// Records the event's column types, and returns whether any is new. Dropped columns are remembered, because a
+    /// replay brings them back.
     pub(crate) fn record(&mut self, table: &TableId, version: &Version) -> bool {
         let known = self
             .versions

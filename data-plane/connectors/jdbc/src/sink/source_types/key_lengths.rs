@@ -33,11 +33,13 @@ pub(super) fn fit(layout: &mut Layout, facts: Option<&TableFacts>) {
             .copied
             .as_ref()
             .and_then(|copied| mysql_length(&copied.declared));
-        // A column that is longer than its field, as in a replay, still takes its room.
+        // Count the existing column's length if it is longer than the field's, as in a replay, because the column still
+        // takes that much of the key.
         let column = facts.and_then(|facts| layout.column(facts, &field.name));
         let current = column.and_then(|column| mysql_length(&column.declared));
         let needed = wanted.max(current.filter(|length| *length <= MAX_KEY_CHARS));
-        // A column of another family may have to become text.
+        // Reserve a share for a column whose type is of another family than the field's, because it may have to become
+        // text.
         let is_unrelated = column
             .zip(field.copied.as_ref())
             .is_some_and(|(column, copied)| Relation::new(&column.declared, copied) == Relation::Unrelated);
@@ -63,14 +65,15 @@ pub(super) fn fit(layout: &mut Layout, facts: Option<&TableFacts>) {
         };
 
         copied.key_length = Some(share);
-        // `TEXT`, `BLOB` and `JSON` cannot be indexed at any length.
+        // Use the fallback type if the column exceeds its share or its type has no length, because `TEXT`, `BLOB` and
+        // `JSON` cannot be indexed at any length.
         if wanted[index].is_some_and(|length| !copied.declared.contains('(') || length > share) {
             copied.declared = copied.catch_all();
         }
     }
 }
 
-/// The length that the text columns can have together. The other columns are `None`.
+/// Returns the total length available to the key's text columns. In `lengths`, the other columns are `None`.
 fn room(lengths: &[Option<usize>]) -> usize {
     let others = lengths.iter().filter(|length| length.is_none()).count();
     MAX_KEY_CHARS.saturating_sub(others * OTHER_CHARS)

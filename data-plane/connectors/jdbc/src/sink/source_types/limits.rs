@@ -19,7 +19,7 @@ const MYSQL_DAYS: RangeInclusive<i64> = -719_162..=2_932_896;
 const MAX_DIGITS: u64 = (1 << 53) - 1;
 const MAX_POWER: u64 = 22;
 
-/// The test for a column's values, and the alteration for one that fails it.
+/// A check of a column's values, and the alteration to make when a value fails the check.
 #[derive(Clone, Debug)]
 pub(crate) struct Limit {
     rule: Rule,
@@ -29,18 +29,19 @@ pub(crate) struct Limit {
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// PostgreSQL's text cannot contain U+0000, `jsonb` cannot contain its escape, and an integer cannot be NaN.
+    /// The value must not contain this text. PostgreSQL's text cannot contain U+0000, `jsonb` cannot contain its
+    /// escape, and an integer cannot be NaN.
     Without(&'static str),
     Labels(Vec<String>),
-    /// MySQL's invalid enum value is the empty string.
+    /// The value must not be the empty string, which is MySQL's invalid enum value.
     NotEmpty,
     MaxBytes(usize),
     Finite,
     Dates,
-    /// PostgreSQL has no year, month or day 0, and no February 30.
+    /// The value must be a real calendar date. PostgreSQL has no year, month or day 0, and no February 30.
     CalendarDates,
     Digits(Check),
-    /// MySQL's `JSON` stores a number as a 64-bit integer or a double.
+    /// Each number must be exact as a 64-bit integer or a double, which is how MySQL's `JSON` stores it.
     JsonNumbers,
 }
 
@@ -70,7 +71,7 @@ impl Limit {
             }
             (Database::Postgres, _) if column.sql_type == "jsonb" => Rule::Without("\\u0000"),
             (Database::Postgres | Database::Sqlite, _) => return None,
-            // The source's character set may need fewer bytes than `utf8mb4`.
+            // Check the length in bytes, because the source's character set may need fewer bytes than `utf8mb4`.
             (_, Some(Capacity::Text(Some(most)))) if column.sql_type.ends_with("text") => {
                 Rule::MaxBytes(most)
             }
@@ -113,7 +114,7 @@ impl Limit {
             (Rule::Dates, Cell::Moment(_, wall)) => {
                 MYSQL_DAYS.contains(&wall.0.seconds().div_euclid(SECONDS_PER_DAY))
             }
-            // Infinity.
+            // A date that arrives as text is infinity.
             (Rule::Dates, Cell::Text(_)) => false,
             (Rule::CalendarDates, Cell::Text(text)) => starts_with_calendar_date(text),
             (Rule::Digits(check), _) => check.accepts(cell),
@@ -137,7 +138,7 @@ fn has_exact_numbers(json: &str) -> bool {
         is_escaped = c == '\\' && !is_escaped;
         was_in_string || !matches!(c, '0'..='9' | '.' | '-' | '+' | 'e' | 'E')
     });
-    // `true` and `false` leave an `e`.
+    // Accept a lone `e`, which is what the split leaves of `true` and `false`.
     tokens.all(|token| {
         matches!(token, "" | "e")
             || token.parse::<i64>().is_ok()

@@ -33,7 +33,8 @@ impl MySqlServer {
         self.is_mariadb && self.version >= (major, minor)
     }
 
-    /// MariaDB's `JSON` is a `LONGTEXT` with a check, which would outlive a change of the source's type.
+    /// Returns the type for JSON. MariaDB gets a plain `LONGTEXT`, because its `JSON` adds a check constraint that
+    /// would outlive a change of the source's type.
     fn json(self) -> &'static str {
         if self.is_mariadb { "longtext" } else { "json" }
     }
@@ -99,13 +100,13 @@ pub(super) fn mysql_to_postgres(source: &str, engine: Engine) -> Option<String> 
             return Some(format!("numeric({})", name.modifiers));
         }
         ("bit", _) if size > 1 => return Some(format!("bit({size})")),
-        // PostgreSQL's `character` would pad the values.
+        // Use `character varying` for `char` too, because PostgreSQL's `character` would pad the values.
         ("char" | "varchar", _) if size > 0 => return Some(format!("character varying({size})")),
         ("json", _) if engine == Engine::MariaDb => "text",
         ("date", _) => "date",
         ("datetime", _) => return Some(format!("timestamp({size}) without time zone")),
         ("timestamp", _) => return Some(format!("timestamp({size}) with time zone")),
-        // MySQL's `TIME` ranges from -838 to 838 hours.
+        // Use `interval`, because MySQL's `TIME` ranges from -838 to 838 hours.
         ("time", _) => "interval",
         _ if name.is_spatial() => "bytea",
         _ => return None,
@@ -125,16 +126,16 @@ pub(super) fn postgres_to_mysql(source: &str, kind: &Kind, server: MySqlServer) 
         (Some(Capacity::Decimal(None)), ..) => {
             return Some(format!("decimal({MYSQL_PRECISION},{MYSQL_SCALE})"));
         }
-        // MySQL's `CHAR` would remove the padding.
+        // Use `VARCHAR` for fixed-length text too, because MySQL's `CHAR` would remove the padding.
         (Some(Capacity::Text(length)), ..) => return Some(varchar(length)),
         (Some(Capacity::Time(digits)), ..) => return Some(format!("time({digits})")),
-        // MySQL's `TIMESTAMP` covers only the years from 1970 to 2038.
+        // Use `DATETIME`, because MySQL's `TIMESTAMP` covers only the years from 1970 to 2038.
         (Some(Capacity::Timestamp(digits) | Capacity::Instant(digits)), ..) => {
             return Some(format!("datetime({digits})"));
         }
         (_, "money", Kind::Decimal(Some(scale @ 0..=19))) => return Some(format!("decimal(19,{scale})")),
         (_, "oid", _) => "int unsigned",
-        // Like PostgreSQL's `json`, this keeps spaces and duplicate members.
+        // Use `LONGTEXT`, which keeps spaces and duplicate members as PostgreSQL's `json` does.
         (_, "json", _) => "longtext",
         (_, "jsonb", _) => server.json(),
         _ => return None,

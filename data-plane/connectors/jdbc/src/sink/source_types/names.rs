@@ -6,7 +6,7 @@ use towpath_sql_client::database::Database;
 
 use crate::sink::capacity::Capacity;
 
-/// The words of PostgreSQL's type names that have several.
+/// The words that occur in PostgreSQL's multi-word type names.
 const POSTGRES_WORDS: &str = "bit character varying double precision time timestamp with without zone interval year \
      month day hour minute second to";
 const MYSQL_INTEGERS: &str = "tinyint smallint mediumint int bigint";

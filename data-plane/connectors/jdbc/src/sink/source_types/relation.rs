@@ -138,7 +138,8 @@ fn wider_integer(have: &RangeInclusive<i128>, need: &RangeInclusive<i128>, wante
     if covers(need, have) {
         return vec![wanted.to_owned()];
     }
-    // Only MySQL's unsigned types overlap with others.
+    // Neither range contains the other, which happens only with MySQL's unsigned types. Find a signed type that covers
+    // both.
     let mut both = [(16, "smallint"), (32, "int"), (64, "bigint")].into_iter();
     let both = both.find(|(bits, _)| covers(&signed(*bits), have) && covers(&signed(*bits), need));
     let preferred = (need.end() > have.end()).then_some(wanted);
@@ -204,7 +205,7 @@ fn more_labels(base: &str, have: &[String], mut labels: Vec<String>) -> Option<V
         .iter()
         .map(|label| have.iter().position(|listed| is_same(listed, label)));
     let places: Option<Vec<usize>> = places.collect();
-    // A value of a `SET` lists its members in the column's order.
+    // For a `SET`, the labels must also be in the same order, because a value lists its members in the column's order.
     if places.is_some_and(|places| base == "enum" || places.is_sorted()) {
         return Some(Vec::new());
     }

@@ -11,9 +11,10 @@ use towpath_connector_kit::change_events;
 use super::retyping::Retyping;
 use crate::table::TableId;
 
-/// No event marks the end of a backfill, so a pause of this length in its rows is treated as the end.
+/// The shortest pause in backfill rows that is treated as the end of the backfill, because no event marks the end.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
-/// An attempt scans the table, so the pause before the next one is at least this multiple of its duration.
+/// The pause before the next attempt is at least this multiple of the previous attempt's duration, because each attempt
+/// scans the table.
 const PAUSE_FACTOR: u32 = 10;
 
 #[derive(Debug, Default)]
@@ -30,7 +31,7 @@ struct Restoration {
 }
 
 impl Restorations {
-    /// Sets the columns of a table that wait for a backfill. They may be none.
+    /// Sets which columns of a table wait for a backfill. The set may be empty.
     pub(super) fn set(&mut self, table: &TableId, retyping: Retyping) {
         if retyping.columns.is_empty() {
             self.tables.remove(table);

@@ -39,7 +39,8 @@ pub(crate) struct Retype {
 enum Attempt {
     /// A type of the same family.
     Widen(String),
-    /// A shorter MySQL type, if no value is longer. Strict mode would still cut off trailing spaces.
+    /// A shorter MySQL type, used only if no stored value is longer. Even strict mode would silently cut off trailing
+    /// spaces.
     Shorten(String),
     /// The field's type, if every stored value can be converted and restored.
     Restorable,
@@ -72,14 +73,15 @@ impl Retyping {
 }
 
 impl Retype {
-    /// Returns `None` if the column stays as it is.
+    /// Plans the alteration of a column. Returns `None` if the column stays as it is.
     pub(super) fn new(column: &TableColumn, copied: &CopiedType, sight: Sight) -> Option<Self> {
         let relation = Relation::new(&column.declared, copied);
         let is_mysql = copied.target == Database::MySql;
         let merges_keys =
             is_mysql && copied.is_key && column.sql_type.ends_with("char") && !column.compares_bytes;
         let is_optional = matches!(relation, Relation::Holds | Relation::CatchAll) && !merges_keys;
-        // A key that is not narrowed with its source could later become the text `5.00` instead of `5`.
+        // Narrow a key column when its source is narrowed. Otherwise its values could later become the text `5.00`
+        // instead of `5`.
         let narrows_key = copied.is_key
             && sight == Sight::Changed
             && has_own_spelling(copied.target, &column.declared)
@@ -89,7 +91,7 @@ impl Retype {
             && !TypeName::new(&copied.declared).is_binary();
 
         let mut attempts = match (relation, sight) {
-            // The definition of a key column has a binary collation.
+            // Redeclare the column with the same type, because the definition of a key column adds a binary collation.
             (Relation::Holds | Relation::CatchAll, _) if merges_keys => {
                 vec![Attempt::Widen(column.declared.clone())]
             }
@@ -109,7 +111,7 @@ impl Retype {
             _ => vec![Attempt::Restorable, Attempt::CatchAll],
         };
 
-        // The stored bytes may not be valid text.
+        // Fall back to a bytes type, because the stored bytes may not be valid text.
         if may_keep_bytes && !is_optional {
             attempts.push(Attempt::Convert(copied.mysql_bytes_type()));
         }
@@ -175,7 +177,7 @@ impl Retype {
             .find(|column| column.name == self.column))
     }
 
-    /// `is_replay` means that a truncation follows if the key's type conflicts with the rows.
+    /// Alters the column. `is_replay` means that a truncation follows if the key's type conflicts with the rows.
     async fn alter(
         &self,
         store: &mut dyn Store,
@@ -298,7 +300,7 @@ impl Retype {
                 Attempt::FromHex => format!(" USING {name}::bytea"),
                 _ => format!(" USING {}", conversion(&name, &column.declared, &declared)),
             };
-            // `USING` does not apply to the default.
+            // Drop the default first, because `USING` does not apply to it.
             if !using.is_empty() && column.fallback != Fallback::Null {
                 statements.push(format!("ALTER TABLE {table} ALTER {name} DROP DEFAULT"));
             }
@@ -408,8 +410,8 @@ fn has_own_spelling(database: Database, declared: &str) -> bool {
     )
 }
 
-/// Builds the PostgreSQL expression that converts a value. It leaves lengths to the assignment, since a cast would cut
-/// off the value instead of failing.
+/// Builds the PostgreSQL expression that converts a value. The expression applies no length limit and leaves that to
+/// the assignment to the column, because a cast would truncate the value instead of failing.
 fn conversion(value: &str, from: &str, to: &str) -> String {
     let [source, target] = [from, to].map(|declared| Capacity::parse(Database::Postgres, declared));
     let name = TypeName::new(to);

@@ -19,7 +19,7 @@ use crate::sink::text::{self, postgres_text};
 pub(crate) enum Form {
     /// MySQL's internal format of a spatial value: the SRID, followed by WKB.
     Spatial,
-    /// The same for a PostGIS column.
+    /// A spatial value for a PostGIS column: like `Spatial`, the SRID followed by WKB.
     PostGis,
     /// WKB in hex, because PostGIS accepts no SRID prefix for a `geography`.
     Geography,
@@ -65,7 +65,8 @@ pub(crate) fn field_type(field: &Field, copied: &CopiedType, column: &TableColum
         _ if source.base() == "bit" && field.field_type.kind == Kind::Bytes => match column.sql_type.as_str()
         {
             "bit" => (Kind::Decimal(Some(0)), Form::BitNumber),
-            // MySQL can convert a column of digits to `BIT` later, but not one of bytes.
+            // Write the bits as a number, because MySQL can later convert a column of digits to `BIT`, but not a column
+            // of bytes.
             _ if !is_postgres && column.declared == copied.catch_all() => {
                 (Kind::Decimal(Some(0)), Form::BitNumber)
             }
@@ -89,7 +90,7 @@ pub(crate) fn field_type(field: &Field, copied: &CopiedType, column: &TableColum
 }
 
 impl Form {
-    /// `value` is not null.
+    /// Converts a value, which must not be null, to this form.
     pub(crate) fn cell(self, value: &Value, clocks: &Clocks) -> Result<Cell, &'static str> {
         let time = |reading| {
             FieldType {
@@ -152,7 +153,7 @@ fn elements(reading: Reading, values: &[Value], clocks: &Clocks) -> Result<Cell,
         reading,
     };
     let cells = values.iter().map(|value| match value {
-        // A placeholder is not a time. Its column is dropped from the row later.
+        // Pass a placeholder through unchanged, because it is not a time. Its column is dropped from the row later.
         Value::String(text) if is_placeholder(value) => Ok(Cell::Text(text.clone())),
         _ => element.cell(value, clocks, false),
     });

@@ -71,7 +71,8 @@ impl Started {
             return Ok(());
         };
 
-        // Comparing all partitions for each new table would take quadratic time.
+        // After one full comparison, check only this batch, because comparing all partitions for each new table would
+        // take quadratic time.
         if self.is_surveyed && offsets.is_intact_for(store, &self.settings, batch).await? {
             self.are_positions_confirmed = true;
             return Ok(());
@@ -93,7 +94,8 @@ impl Started {
         Err(BatchError::Refused(ConnectorError::retriable(message)))
     }
 
-    /// Finds what the database has lost of partitions that have no new records. An error does not fail the task.
+    /// Checks whether the database has lost data from partitions that have no new records. An error does not fail the
+    /// task.
     pub(super) async fn check_target(&mut self) {
         if !self.check.is_due() {
             return;
@@ -135,7 +137,7 @@ impl Started {
 
         self.store = Some(store);
         self.is_surveyed &= !differs;
-        // Act on the second sighting, so that a short restore or a table swap can finish first.
+        // Act only on the second consecutive difference, so that a short restore or a table swap can finish first.
         let acts = std::mem::replace(&mut self.acts_on_difference, differs);
         if acts && std::mem::take(&mut self.acts_on_difference) {
             let moved = offsets.adopt(&survey);
@@ -152,7 +154,8 @@ impl Started {
         }
 
         let stored = async {
-            // Outside of `put`, only the group's commit shows that the dead letters are in Kafka.
+            // Keep only the offsets that the consumer group has committed. Outside of `put`, only that commit shows
+            // that the dead letters are in Kafka.
             if self.context.keeps_reports() {
                 let partitions: Vec<_> = skipped.keys().cloned().collect();
                 let committed = self.context.consumer_group()?.committed(&partitions).await.ok()?;

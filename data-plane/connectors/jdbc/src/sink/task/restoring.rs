@@ -27,7 +27,7 @@ impl Started {
                 Ok(_) => self.store = Some(store),
                 Err(error) => {
                     tracing::warn!(%table, error = %Chain(&error), "columns did not return to their source's types");
-                    // The retry needs the connection, because only a batch opens a new one.
+                    // Keep the connection for the retry, because only a batch opens a new one.
                     if error.remedy() == Remedy::Retry && store.run("ROLLBACK").await.is_ok() {
                         self.store = Some(store);
                     } else {

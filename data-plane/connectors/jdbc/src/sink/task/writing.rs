@@ -122,7 +122,8 @@ impl Started {
                     (Some(DbError::Row(error)), Some(next)) if !(error.is_retriable && can_retry) => {
                         pass = next;
                     }
-                    // A MySQL request can have the statements of several tables. The next pass sends them separately.
+                    // The timeout names no table, because a MySQL request can have the statements of several tables.
+                    // Retry with the next pass, which sends them separately.
                     (Some(error), Some(next @ Pass::Isolating))
                         if locks::is_timeout(error)
                             && matches!(failure, BatchError::Db(WriteError { table: None, .. })) =>
@@ -271,8 +272,8 @@ impl Started {
         lock.release(store, followed).await
     }
 
-    /// Fails the task if a change event could damage other rows. As a bad record, it could be skipped, and its
-    /// tombstone would still be applied.
+    /// Fails the task if a change event could damage other rows. The event is not treated as a bad record, because it
+    /// could then be skipped while its tombstone would still be applied.
     async fn verify(
         &mut self,
         record: &SinkRecord,
@@ -384,7 +385,8 @@ impl Started {
             return Ok(Outcome::TooNarrow(batch.narrow));
         }
 
-        // A record must not be rejected because of a column that has been widened since.
+        // Check that the table definitions are current before rejecting records, because a column may have been widened
+        // meanwhile.
         if !batch.refused.is_empty() && !self.tables.are_current(store, &targets).await? {
             return Ok(Outcome::Outdated);
         }
@@ -442,7 +444,8 @@ impl Started {
             )));
         }
 
-        // Other sinks append records to tables that their users may drop on purpose, for example after a month.
+        // Watch the tables only in upsert mode. Other sinks append records to tables that their users may drop on
+        // purpose, for example after a month.
         if self.settings.mode == InsertMode::Upsert {
             watch_copies(offsets, records, plans);
         }

@@ -33,7 +33,7 @@ struct Checker<'c> {
     described: Option<Descriptions>,
     /// For each PostgreSQL schema, the grants that a new table needs.
     creation_grants: HashMap<Option<String>, Vec<String>>,
-    /// Whether a table may have rows if all of them come from change events.
+    /// Whether a table that already has rows is accepted, provided that all of them came from change events.
     accepts_copies: bool,
     findings: Findings,
 }
@@ -72,7 +72,7 @@ pub(super) async fn check(
     if database == Database::Postgres {
         let ids: Vec<_> = tables.iter().flatten().map(|(table, _)| table).collect();
         match checker.store.describe_many(&ids).await {
-            // The separate queries find the table that has caused the error.
+            // Ignore a permanent error here, because the per-table queries will find the table that caused it.
             Err(error) if error.remedy() == Remedy::Fail => {}
             described => checker.described = Some(described?),
         }
@@ -142,8 +142,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Returns the statements that give the user the missing privileges. Only an owner may alter a table, but a new
-    /// owner would lock out the present one, unless that is a superuser or has the user's role.
+    /// Returns the statements that give the user the missing privileges. Only an owner may alter a table, but changing
+    /// the owner would lock out the present one, unless the present owner is a superuser or has the user's role.
     async fn postgres_grants(
         &mut self,
         table: &TableId,
@@ -223,7 +223,8 @@ impl Checker<'_> {
                     )]);
                 }
                 Err(error) if error.remedy() != Remedy::Fail => return Err(error),
-                // Any other error, such as for a missing table, comes after the check of the privileges.
+                // Ignore any other error, such as for a missing table, because the server raises it only after the
+                // privilege check has passed.
                 _ => {}
             }
         }

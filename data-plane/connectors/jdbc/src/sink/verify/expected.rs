@@ -56,7 +56,7 @@ struct Pending<T> {
     rows: Vec<Row>,
 }
 
-/// `problem` is phrased to follow "the record".
+/// Returns the change for a rejected record. `problem` is phrased to follow "the record".
 pub(super) fn rejection(problem: &str) -> TargetChange {
     TargetChange::Reject(format!("the record {problem}"))
 }
@@ -105,7 +105,7 @@ impl<T: ColumnType> Expected<T> {
         pending.step.cells.append(cells);
         pending.step.records.push(self.changes.len());
         pending.rows.push(row);
-        // `cast` replaces this.
+        // Push a placeholder, which `cast` replaces.
         self.push(TargetChange::Nothing);
         Ok(())
     }
@@ -175,7 +175,8 @@ impl<T: ColumnType> Expected<T> {
 }
 
 impl<T: ColumnType> Binding<T> {
-    /// Converts the cells, and replaces them with null. Those that remain have to be cast.
+    /// Converts the cells that can be converted locally, and replaces them with null. The remaining cells have to be
+    /// cast by the database.
     fn convert(
         &self,
         cells: &mut [Cell],

@@ -15,7 +15,7 @@ use crate::table::TableId;
 /// The memory that a cell of a `TargetRow` takes, besides its text or bytes.
 const CELL_BYTES: usize = 64;
 
-/// What a column holds, as far as its type does not show it.
+/// The role of a column, where its type alone does not show how to compare it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     /// A part of the key. Its canonical values have a text that [`ColumnType::literal`] accepts.

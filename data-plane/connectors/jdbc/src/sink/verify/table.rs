@@ -22,9 +22,9 @@ use crate::table::TableId;
 
 /// The size at which a page of a scan is cut off. Pages aim for half of it, because the rows beyond it are read twice.
 const MAX_PAGE_BYTES: usize = 4 << 20;
-/// The rows of the first page, and the factor by which pages grow. It is small because rows may be large.
+/// The number of rows in the first page, and the factor by which pages grow. It is small because rows may be large.
 const PAGE_GROWTH: usize = 16;
-/// The keys in one query. SQLite limits the depth of an expression to 1,000.
+/// The maximum number of keys in one query. SQLite limits the depth of an expression to 1,000.
 const KEYS_PER_QUERY: usize = 200;
 
 pub(super) struct ComparedTable<S: TargetSession> {
@@ -183,7 +183,7 @@ impl<S: TargetSession> ComparedTable<S> {
         }
     }
 
-    /// The target's columns must have been added.
+    /// Returns how the target's rows are compared. The target's columns must have been added first.
     pub(super) fn binding(&self, target: &Arc<Target>, rounding: Rounding) -> Binding<S::Type> {
         let comparison = |column: &TargetColumn| match self.position(&column.name) {
             Some(index) => Comparison::As(self.types[index].clone()),
@@ -241,7 +241,8 @@ impl<S: TargetSession> ComparedTable<S> {
         self.if_unchanged(session, rows).await
     }
 
-    /// Checks the definition after a read, since an earlier check could race with DDL. A change also explains a failed read.
+    /// Returns the result of a read unless the table's definition has changed. The check follows the read, because an
+    /// earlier check could race with DDL. A change is also reported in place of the read's own error.
     async fn if_unchanged<T>(&self, session: &mut S, result: Result<T, DbError>) -> Result<T, DbError> {
         let current = match Self::describe(session, self.id.clone()).await {
             Ok(current) => current,
@@ -285,13 +286,14 @@ impl<S: TargetSession> ComparedTable<S> {
         Ok((rows, Some(scan)))
     }
 
-    /// Returns `None` if the table has no rows.
+    /// Starts a scan. Returns `None` if the table has no rows.
     async fn begin_scan(&self, session: &mut S) -> Result<Option<Scan>, DbError> {
         if self.facts.is_none() {
             return Ok(None);
         }
 
-        // A unique index allows any number of nulls, and no comparison finds them.
+        // Reject a table with null keys, because a unique index allows any number of nulls, and no comparison finds
+        // them.
         for name in &self.key {
             let table = self.id.quoted(S::DATABASE);
             let column = S::DATABASE.quoted(name);
@@ -321,7 +323,7 @@ impl<S: TargetSession> ComparedTable<S> {
         for clauses in self.key_clauses(keys) {
             found.extend(self.read(session, &clauses, usize::MAX).await?.0);
         }
-        // Keys that differ only in case may select the same row in different queries.
+        // Remove duplicates, because keys that differ only in case may select the same row in different queries.
         let mut seen = HashSet::new();
         found.retain(|row| seen.insert(row.key.clone()));
         Ok(found)
@@ -368,7 +370,8 @@ impl<S: TargetSession> ComparedTable<S> {
         format!("SELECT {} FROM {table} AS t {clauses}", columns.join(","))
     }
 
-    /// Without the table's alias, `ORDER BY` would sort by the selected expression of the same name.
+    /// Returns a column's name with the table's alias. Without the alias, `ORDER BY` would sort by the selected
+    /// expression of the same name.
     fn qualified_column(&self, index: usize) -> String {
         format!("t.{}", S::DATABASE.quoted(&self.names[index]))
     }
@@ -412,7 +415,8 @@ impl<S: TargetSession> ComparedTable<S> {
                 literals.join(",")
             ));
         }
-        // MySQL and MariaDB do not use an index range for a row comparison.
+        // Expand the comparison column by column, because MySQL and MariaDB do not use an index range for a row
+        // comparison.
         let (column, literal) = terms.pop()?;
         let strict = operator.trim_end_matches('=');
         let mut condition = format!("{column} {operator} {literal}");

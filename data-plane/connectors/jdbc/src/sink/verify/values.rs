@@ -71,7 +71,7 @@ impl Rounding {
 /// Whether `stored` lacks digits of the cell. `exact` is the cell's conversion with [`Rounding::Exact`].
 pub(super) fn is_rounded(cell: &Cell, stored: &Value, exact: &Value) -> bool {
     match (cell, stored) {
-        // A server's cast to an integer has no exact variant.
+        // Look for a fraction directly, because the server's cast to an integer has no exact variant to compare with.
         (Cell::Decimal(number), Value::Int64(_)) => digits(number).contains('.'),
         (Cell::Float32(number), Value::Int64(_)) => number.fract() != 0.0,
         (Cell::Float64(number), Value::Int64(_)) => number.fract() != 0.0,
@@ -84,7 +84,7 @@ pub(crate) fn round_to(number: i64, step: i64) -> i64 {
     number.saturating_add(step / 2 * number.signum()) / step * step
 }
 
-/// Negative zero becomes zero, because not every database keeps the sign.
+/// Returns the canonical form of a float. Negative zero becomes zero, because not every database keeps the sign.
 pub(crate) fn float32(number: f32) -> Value {
     Value::Float32(number + 0.0)
 }

@@ -30,7 +30,7 @@ pub(crate) struct SqliteType {
 
 #[derive(Clone, Copy, Debug)]
 enum Affinity {
-    /// Also the affinity of an integer column, which stores the same values.
+    /// NUMERIC affinity. Also used for INTEGER affinity, which stores the same values.
     Numeric,
     Real,
     Text,
@@ -43,7 +43,7 @@ impl TargetSession for SqliteTarget {
 
     type Type = SqliteType;
 
-    /// Does not create the file or change its journal mode.
+    /// Opens the file without creating it or changing its journal mode.
     async fn open(settings: &SinkSettings) -> Result<Self, DbError> {
         let pragmas = vec!["PRAGMA query_only = true".to_owned()];
         let store = SqliteStore::open_with(&settings.connection, OpenFlags::empty(), pragmas).await?;
@@ -54,7 +54,8 @@ impl TargetSession for SqliteTarget {
         &mut self.0
     }
 
-    /// A rowid alias is a primary key without an index, so the primary key is listed separately.
+    /// Lists the table's unique keys. The primary key is queried separately, because a rowid alias is a primary key
+    /// without an index.
     async fn unique_keys(&mut self, table: &TableId) -> Result<Vec<UniqueKey>, DbError> {
         let name = Database::Sqlite.literal(&table.name);
         let sql = format!(

@@ -21,7 +21,8 @@ use crate::snapshot::keys::{RangeKey, from_text, select_all_sql, to_text};
 use crate::snapshot::lock::LOCK_WAIT_TIMEOUT;
 use crate::snapshot::tables::{Declared, LiveTable, describe, is_table_missing, lock_definition};
 
-/// The errors for a literal that is not a value of its column, or that its character set lacks. Most quote the literal.
+/// The error codes for a literal that is not a valid value of its column, or that the column's character set cannot
+/// represent. Most of these errors quote the literal.
 const INVALID_LITERALS: [u16; 11] = [1064, 1267, 1270, 1271, 1292, 1300, 1366, 1411, 1525, 3854, 3988];
 
 /// Describes a table, unless another session has locked it.
@@ -159,8 +160,8 @@ impl Reader {
         }
     }
 
-    /// The comparisons are spelled out, so that every server uses the index. A key without literals, such as an unknown
-    /// `ENUM` label, has no row.
+    /// Builds the condition that selects `keys`. The comparisons are spelled out, so that every server uses the index.
+    /// A key that has no SQL literal, such as an unknown `ENUM` label, matches no row.
     fn key_condition(&self, keys: &[RowKey]) -> Result<String> {
         let captured = &self.captured;
         check_keys(&captured.layout, keys)?;

@@ -20,7 +20,8 @@ const RANGE_ROWS: u32 = 20_000;
 #[derive(Clone)]
 pub(super) struct Cursor {
     columns: Vec<KeyColumn>,
-    /// Identifies the key's order. Unlike other changes of that order, a new collation does not reload the table.
+    /// Identifies the key's sort order. It is needed because a new collation, unlike other changes to that order, does
+    /// not reload the table.
     signature: String,
     /// The cells of the key at which the load ends. Empty until that is known.
     maximum: Vec<u8>,
@@ -53,7 +54,8 @@ impl Cursor {
             }
 
             let collation = column.collation.as_ref().map_or("", |collation| &collation.name);
-            // MariaDB indexes a `CHAR` with its padding, but these collations compare it without.
+            // Reject a `CHAR` key with a no-pad collation, because MariaDB indexes the value with its padding but
+            // compares it without.
             if collation.contains("_nopad_") && column.r#type.as_ref()?.name.as_ref()?.name == "char" {
                 return None;
             }
@@ -93,8 +95,8 @@ impl Cursor {
         copy_key(&self.columns, row, &mut self.after);
     }
 
-    /// Plans the next query. Returns the clauses that follow the table's name, and the cursor after the query's range
-    /// unless that ends the table.
+    /// Plans the next query. Returns the clauses that follow the table's name, and the cursor after the query's range,
+    /// unless the range reaches the end of the table.
     pub(super) async fn next_range(
         &mut self,
         connection: &mut Connection,

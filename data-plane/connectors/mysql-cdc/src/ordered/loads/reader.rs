@@ -33,7 +33,8 @@ pub(super) struct Plan {
     pub(super) server: Server,
     pub(super) definitions: Vec<Arc<Definition>>,
     pub(super) watched: BTreeSet<TableId>,
-    /// Whether the tables are one family whose last snapshot has failed. The next one then tries to avoid an overlap.
+    /// Whether the tables are one family whose last snapshot failed. If so, this snapshot tries to avoid an overlap
+    /// with transactions.
     pub(super) is_retry: bool,
     /// Where the only table is read from, if its load is resumable. The snapshot then need not have an exact position.
     pub(super) cursor: Option<Cursor>,
@@ -103,7 +104,8 @@ impl Plan {
             self.lock_tables(&mut database).await
         };
         if outcome.is_err() {
-            // The receiver stops this task, and closing must first cancel a waiting lock.
+            // Close the connection before reporting the error, because the receiver then stops this task, and closing
+            // must first cancel a waiting lock.
             database.connection.close().await;
             return drop(opened.send(outcome));
         }
@@ -220,7 +222,7 @@ impl Plan {
         for definition in &self.definitions {
             let mut scan = Scan::start(connection, definition).await?;
             if !definition.is_transactional {
-                // The application's writes must not wait for a sink.
+                // Unlock as soon as the table has been read, so that the application's writes do not wait for a sink.
                 connection.query("UNLOCK TABLES").await.map_err(unreadable)?;
             }
             while scan.next(connection, &mut row).await? {

@@ -1,4 +1,5 @@
-//! Decides which foreign keys a sink can follow, and which tables the others make stale.
+//! Decides which cascading foreign keys a sink can follow, and which tables become stale through the keys that it
+//! cannot follow.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,12 +19,12 @@ pub(super) enum Event {
     Update,
 }
 
-/// What one event in a parent causes through one foreign key.
+/// The effect that one event on a parent row has through one foreign key.
 pub(super) struct Trigger {
     pub(super) event: Event,
     /// The positions of the referenced columns. The list is empty if one of them is missing.
     pub(super) positions: Vec<usize>,
-    /// The child and its reference, if the sink can follow that.
+    /// The child table's layout and the number of its reference, if the sink can follow this foreign key.
     pub(super) address: Option<(Layout, u32)>,
     /// The copied tables that the sink cannot reach, each with the reason.
     pub(super) stale: BTreeMap<TableId, &'static str>,
@@ -37,7 +38,7 @@ impl Event {
         }
     }
 
-    /// What happens to the child rows.
+    /// Returns the event that this event causes in the child rows through `key`, if any.
     fn next(self, key: &ForeignKey) -> Option<Self> {
         Some(match self.reaction(key)? {
             Reaction::Cascade => self,
@@ -46,7 +47,7 @@ impl Event {
     }
 }
 
-/// By parent, the tables with a cascading key whose changes the binlog omits.
+/// Maps each parent table to its children: the tables with a cascading foreign key whose changes the binlog omits.
 #[derive(Default)]
 pub(super) struct Children(BTreeMap<TableId, BTreeSet<TableId>>);
 
@@ -64,7 +65,7 @@ impl Children {
     }
 }
 
-/// A read-only view of all that decides what a cascade means for the copies.
+/// A read-only view of the state that determines how a cascade affects the copied tables.
 pub(super) struct Cascades<'a> {
     tables: &'a Tables,
     children: &'a Children,
@@ -129,7 +130,7 @@ impl<'a> Cascades<'a> {
             .collect()
     }
 
-    /// In the order of the constraints' names, as in InnoDB.
+    /// Returns the triggers of a parent table, ordered by constraint name as in InnoDB.
     pub(super) fn triggers(&self, parent: &TableId, sent: &Definitions) -> Vec<Trigger> {
         let Some(entry) = self.tables.entries().get(parent).filter(|entry| entry.is_known()) else {
             return Vec::new();
@@ -205,7 +206,8 @@ impl<'a> Cascades<'a> {
             let reached = keys.filter(|(.., further)| {
                 next == Event::Delete || further.parent_columns.iter().any(is_updated)
             });
-            // The sink lacks the excluded rows, so it cannot find their children.
+            // A cascade cannot be followed through a table with a row condition: the sink lacks the excluded rows, so
+            // it cannot find their children.
             let reason = reason.or(child
                 .filter()
                 .map(|_| "passes through a table with a row condition"));
@@ -249,7 +251,8 @@ impl<'a> Cascades<'a> {
         key.columns.iter().enumerate().map(folding).collect()
     }
 
-    /// InnoDB compares and copies stored bytes, which must have the same text in both columns.
+    /// Returns the name of the folding with which a sink compares two linked columns, or why it cannot compare them.
+    /// InnoDB compares and copies the stored bytes, so those bytes must represent the same text in both columns.
     fn folding_between(
         &self,
         child: &ColumnType,
@@ -264,7 +267,8 @@ impl<'a> Cascades<'a> {
 
         let folding = self.foldings.get(&child.collation);
         let folding = folding.ok_or("compares text in a collation with contractions or several levels")?;
-        // A `CHAR` is stored with its padding.
+        // `CHAR` and `VARCHAR` can be mixed only if values are not copied and the collation ignores padding, because a
+        // `CHAR` is stored with its padding.
         if child.collation != parent.collation
             || (child.name != parent.name && (copies_values || !folding.pads))
         {
@@ -284,7 +288,7 @@ impl Entry {
     }
 }
 
-/// The tables, copied or not, whose changes can cascade into these.
+/// Returns the tables, copied or not, whose changes can cascade into the given tables.
 pub(super) fn ancestors<'a>(
     tables: &'a Tables,
     keys: impl Iterator<Item = &'a TableId>,
@@ -299,7 +303,7 @@ pub(super) fn ancestors<'a>(
     })
 }
 
-/// The tables that one or more steps lead to.
+/// Returns the tables that are reachable from `queue` by applying `step` one or more times.
 fn reachable<'a>(
     mut queue: Vec<&'a TableId>,
     step: impl Fn(&TableId) -> Vec<&'a TableId>,

@@ -18,16 +18,17 @@ use crate::snapshot::tables::quoted;
 /// IDs have at most this many bits, so that they are exact in JSON.
 const ID_BITS: u32 = 48;
 
-/// By table ID.
+/// Table definitions, keyed by table ID.
 pub(super) type Definitions = BTreeMap<u64, Arc<Definition>>;
 
 /// What the catalogs so far have told the sink.
 ///
 /// Invariants:
 /// - `sent` and `children` describe the tables at the last catalog. Only [`Self::take`] changes them.
-/// - A run sends one complete catalog, as soon as the server's tables are listed. The others have only changes.
+/// - A run sends one complete catalog, as soon as the server's tables are listed. Later catalogs contain only changes.
 pub(super) struct Catalogs {
-    /// The tables that the include list names without a pattern. None of them is a shadow table.
+    /// The tables that the include list names without a pattern. They are never treated as shadow tables of an online
+    /// schema change.
     named: BTreeSet<TableId>,
     sent: Definitions,
     children: Children,
@@ -37,7 +38,7 @@ pub(super) struct Catalogs {
 /// The parts of a table's definition that its entry does not have.
 struct Draft<'a> {
     references: Vec<Reference>,
-    /// Set if an ancestor is unknown. See [`Catalogs::blocked`].
+    /// Set if the definition of one of the table's ancestors is unknown. See [`Catalogs::blocked`].
     block: Option<&'a Option<Problem>>,
     /// The number of a new generation or refresh.
     token: u64,
@@ -111,14 +112,14 @@ impl Catalogs {
         (catalog != Catalog::default()).then_some(catalog)
     }
 
-    /// The selected table of which this is a shadow table.
+    /// If `name` is the shadow table of an online schema change, returns the selected table that it will replace.
     fn original_of(&self, tables: &Tables, name: &TableId) -> Option<TableId> {
         let exists = |entry: &Entry| entry.has_columns() && tables.scope().admits(&entry.name);
         let original = shadowed(name).find(|original| tables.entry(original).is_some_and(exists));
         original.filter(|_| !self.named.contains(name))
     }
 
-    /// Returns the copied tables. Adds the entries that they need, and removes the others.
+    /// Returns the copied tables. Also adds the entries that these tables need, and removes all other entries.
     fn select_tables(&mut self, tables: &mut Tables) -> BTreeSet<TableId> {
         let scope = Arc::clone(tables.scope());
         let originals: Vec<_> = tables
@@ -142,7 +143,8 @@ impl Catalogs {
             });
 
             let exists = entry.has_columns() || entry.flaw.is_some();
-            // A table with hidden columns or rows can be renamed back into the filter.
+            // Keep the entry of a table with hidden columns or rows, because a rename can bring the table back into the
+            // filter.
             let has_hidden =
                 entry.condition.is_some() || entry.shape.columns.iter().any(|column| column.hidden_by != 0);
             if exists && view.is_admitted && !view.is_shadow {
@@ -173,7 +175,8 @@ impl Catalogs {
         copied
     }
 
-    /// The descendants of unknown tables, each with a problem if a survey has failed to read such a table.
+    /// Returns the descendants of the tables whose definition is unknown. A descendant has a problem attached if a
+    /// survey has failed to read its unknown ancestor.
     fn blocked(&self, tables: &Tables) -> BTreeMap<TableId, Option<Problem>> {
         let mut blocked: BTreeMap<TableId, Option<Problem>> = BTreeMap::new();
         for (key, entry) in tables.entries().iter().filter(|(_, entry)| entry.is_unknown) {
@@ -191,7 +194,8 @@ impl Catalogs {
     }
 }
 
-/// An ID derives from the table's first name, so a reset offset or a replay usually gives the same one.
+/// Assigns an ID to each copied table that has none. The ID is derived from the table's name at that time, so the table
+/// usually gets the same ID after an offset reset or in a replay.
 fn assign_ids(tables: &mut Tables, copied: &BTreeSet<TableId>) {
     let salt = tables.drop_count().to_string();
     let mut used: BTreeSet<_> = tables.entries().values().map(|entry| entry.id).collect();
@@ -248,7 +252,7 @@ fn foreign_keys(tables: &Tables, entry: &Entry, copied: &Table) -> Vec<ForeignKe
     keys.collect()
 }
 
-/// Returns `old` if that is still valid.
+/// Builds a table's definition, or returns `old` if that is still valid.
 fn define(
     tables: &mut Tables,
     key: &TableId,

@@ -16,7 +16,7 @@ const DIALECT: Dialect = Dialect {
     quote_identifier,
     quote_literal,
     exact_text: |column| format!("CAST(CONVERT({column} USING utf8mb4) AS BINARY)"),
-    // `IS NULL` would also match a zero date in a `NOT NULL` column.
+    // Avoid `IS NULL`, which would also match a zero date in a `NOT NULL` column.
     is_null: "<=> NULL",
 };
 
@@ -32,7 +32,7 @@ impl Entry {
         self.view.as_ref()?.filter.as_ref()
     }
 
-    /// Completes a new view. `original` is the table whose rule applies to a shadow table.
+    /// Adds the table's row condition to a new view. For a shadow table, `original` is the table whose rule applies.
     pub(super) fn add_filter(
         &mut self,
         view: &mut View,
@@ -60,8 +60,9 @@ impl Entry {
     }
 }
 
-/// If a filtered table has vanished without a statement, as in a gap of the binlog, any table that has appeared
-/// without one may have its rows.
+/// Passes a vanished table's row condition on to every new table. If a filtered table has vanished without a logged
+/// statement, as in a gap of the binlog, it may have been renamed to any table that has appeared without a logged
+/// statement.
 pub(super) fn mark_possible_renames(tables: &mut Tables, survey: &CatalogSnapshot, mentioned: &Mentioned) {
     let mut missing = survey
         .tables
@@ -83,7 +84,8 @@ pub(super) fn mark_possible_renames(tables: &mut Tables, survey: &CatalogSnapsho
     }
 }
 
-/// Call this once the stream has passed every rename that preceded this run's configuration.
+/// Unmutes and reloads the muted tables. Call this once the stream has passed every rename that happened before this
+/// run was configured.
 pub(super) fn unmute_tables(tables: &mut Tables) {
     for entry in tables.entries_mut().values_mut().filter(|entry| entry.is_muted) {
         entry.is_muted = false;
@@ -95,7 +97,7 @@ fn operand_type(column: &ColumnType) -> OperandType {
     match column.name.as_str() {
         "tinyint" | "bit" => OperandType::Flag,
         "uuid" => OperandType::Uuid,
-        // Without strict mode, an invalid value is stored as the empty label.
+        // Add the empty label, because without strict mode an invalid value is stored as that label.
         "enum" => OperandType::Labels([&column.labels[..], &[String::new()]].concat()),
         "char" => OperandType::PaddedText,
         _ if !column.collation.is_empty() => OperandType::Text,

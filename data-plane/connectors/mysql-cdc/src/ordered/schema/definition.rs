@@ -142,7 +142,7 @@ impl Treatment {
 }
 
 impl Entry {
-    /// Ends the protection of the columns that no rule hides, because the operator has changed the rules.
+    /// Unhides the columns that no rule hides any longer, after the operator has changed the rules.
     pub(super) fn reveal_columns(&mut self, common: &CommonSettings) {
         let mut is_revealed = false;
         for column in self
@@ -172,7 +172,8 @@ impl Entry {
         let mut exposed = Vec::new();
         let mut is_remasked = false;
         for column in &mut self.shape.columns {
-            // `column.include.list` has no reason to name the columns of a parent that is not copied.
+            // Apply only masks to a parent table that is not copied, because a user has no reason to name its columns
+            // in `column.include.list`.
             let mut treatment = match original.or(is_admitted.then_some(&self.name)) {
                 Some(table) => Treatment::new(common, table, column),
                 None => Treatment::from_masks(common, &self.name, column),

@@ -19,19 +19,24 @@ const FULL_UCA: [&str; 2] = ["unicode_520_ci", "0900_ai_ci"];
 const BASIC_UCA: &str = "unicode_ci";
 /// The collations with one weight for each character. All those of `latin1` are suitable too.
 const SIMPLE: [&str; 3] = ["general_ci", "general_cs", "general_mysql500_ci"];
-/// In the algorithm, a weight that starts with this byte continues in the next one.
+/// In the Unicode Collation Algorithm (UCA), the first byte of an implicit weight. Such a weight continues in the next
+/// weight.
 const IMPLICIT_WEIGHT: u8 = 0xfb;
-/// The blocks of 4096 code points in which Unicode 9 lists weights. In the others, each character has an implicit one.
+/// The blocks of 4096 code points in which Unicode 9 lists explicit weights. In all other blocks, each character has an
+/// implicit weight.
 const LISTED_BLOCKS: [u32; 22] = [
     0, 1, 2, 3, 4, 0xa, 0xb, 0xc, 0xd, 0xf, 0x10, 0x11, 0x12, 0x13, 0x14, 0x16, 0x1b, 0x1d, 0x1e, 0x1f, 0x2f,
     0xe0,
 ];
-/// The start of a plane without characters. They stand for the weights that only occur in expansions.
+/// The first code point of a plane without assigned characters. Its code points represent the weights that occur only
+/// in expansions.
 const FIRST_SPARE: char = '\u{d0000}';
-/// The cache is small, because a folding of the full algorithm has tens of thousands of characters.
+/// The maximum number of cached foldings. It is small, because a folding of a full UCA collation has tens of thousands
+/// of characters.
 const MAX_CACHED: usize = 16;
 
-/// The latest foldings, by server, version and collation. It outlives tasks, because one can take 40,000 rows to derive.
+/// The most recent foldings, by server, version and collation. The cache outlives tasks, because deriving one folding
+/// can require reading 40,000 rows.
 static CACHE: Mutex<Vec<(String, Option<Folding>)>> = Mutex::new(Vec::new());
 
 /// The foldings of the collations that cascading keys use.
@@ -133,7 +138,7 @@ fn family(collation: &str) -> String {
         .replace("nopad_", "")
 }
 
-/// A folding without characters, if the collation can have one.
+/// Returns a folding with no characters filled in yet, or `None` if the collation cannot have a folding.
 fn outline(collation: &str) -> Option<Folding> {
     let family = family(collation);
     let is_listed = FULL_UCA
@@ -148,8 +153,9 @@ fn outline(collation: &str) -> Option<Folding> {
     })
 }
 
-/// The weights of the characters that can equal other texts, in the characters' order. Most of Unicode has implicit weights,
-/// which encode the code point. Such a character is read only if the weight of another one names it.
+/// Reads the weights of the characters that can compare equal to other texts, in character order. Most of Unicode has
+/// implicit weights, which encode the code point. A character with an implicit weight is read only if another
+/// character's weight refers to it.
 async fn read_weights(connection: &mut Connection, collation: &str) -> Result<Vec<(char, Box<[u8]>)>, Error> {
     const IS_EXPLICIT: &str = "CAST(CONV(HEX(LEFT(weight, 4)), 16, 10) AS UNSIGNED) & 0xff3fffff \
         <> (0xfb008000 | (code >> 15 << 16) | (code & 0x7fff))";
@@ -161,7 +167,7 @@ async fn read_weights(connection: &mut Connection, collation: &str) -> Result<Ve
     };
     let mut weights = Vec::new();
     for block in blocks {
-        // After a surrogate, MySQL returns null for valid characters too.
+        // Stop before the surrogates, because after a surrogate MySQL returns null for valid characters too.
         let count = if block == 0xd { 2048 } else { 4096 };
         let code = |index: &str| format!("{block} * 4096 + {index}");
         weights.extend(query_weights(connection, collation, count, code, IS_EXPLICIT).await?);
@@ -193,8 +199,9 @@ fn implicit_character(weight: &[u8]) -> Option<char> {
     char::from_u32((u32::from(page & 0x3f) << 15) | u32::from(u16::from_be_bytes([high & 0x7f, low])))
 }
 
-/// Reads the weights of `count` code points, if the character set has them and they meet `condition`. `code` turns the SQL of
-/// an index into that of its code point. Each weight ends with that of an `a`, which keeps the server from trimming it.
+/// Reads the weights of `count` code points, skipping those that the character set lacks or that fail `condition`.
+/// `code` turns the SQL expression for an index into the expression for its code point. Each weight is followed by the
+/// weight of an `a`, which keeps the server from trimming it.
 async fn query_weights(
     connection: &mut Connection,
     collation: &str,
@@ -222,8 +229,8 @@ async fn query_weights(
     Ok(weights.collect())
 }
 
-/// Folds each character to the representatives of its weights. Returns `None` if printable ASCII would fold to anything but
-/// its lower case, which targets rely on.
+/// Maps each character to the characters that represent its weights. Returns `None` if a printable ASCII character
+/// would fold to anything but its lower case, because targets rely on that mapping.
 fn derive(mut folding: Folding, weights: &[(char, Box<[u8]>)]) -> Option<Folding> {
     let family = family(&folding.name);
     let is_full = FULL_UCA.contains(&family.as_str());

@@ -31,7 +31,7 @@ const MAX_MAPS: usize = 1 << 15;
 /// Invariant: a lookup returns only what was resolved at the current [`Tables::revision`].
 #[derive(Default)]
 pub(super) struct Maps {
-    /// By the ID of a table map. `None` if its rows are skipped.
+    /// Each table map by its ID, with the way to read its rows, or `None` if its rows are skipped.
     by_id: HashMap<u64, (Arc<TableMap>, Option<Arc<Mapped>>)>,
     revision: u64,
 }
@@ -48,7 +48,7 @@ pub(super) struct Mapped {
     triggers: Vec<Trigger>,
 }
 
-/// The cells of one change. An insert has no old ones, and a delete no new ones.
+/// The cells of one change. An insert has no old cells, and a delete has no new cells.
 #[derive(Clone, Copy)]
 struct Row<'a> {
     old: &'a [Cell<'a>],
@@ -62,7 +62,7 @@ enum RowError {
 }
 
 impl Maps {
-    /// Returns `None` if the table's rows are skipped.
+    /// Returns how to read the rows of a table map, or `None` if the table's rows are skipped.
     pub(super) fn get(
         &mut self,
         map: &Arc<TableMap>,
@@ -79,7 +79,8 @@ impl Maps {
             return mapped.clone();
         }
 
-        // A map that does not fit changes the tables. The result is valid for their new revision.
+        // Resolving a map that does not match the definition changes the tables' revision, so drop outdated entries
+        // afterwards. The result is valid for the new revision.
         let mapped = resolve(map, tables, catalogs, foldings).map(Arc::new);
         self.drop_outdated(tables);
 
@@ -98,7 +99,7 @@ impl Maps {
     }
 }
 
-/// Returns `None` if the rows are skipped.
+/// Works out how to read the rows of a table map. Returns `None` if the rows are skipped.
 fn resolve(
     map: &Arc<TableMap>,
     tables: &mut Tables,
@@ -111,7 +112,8 @@ fn resolve(
     };
     let key = tables.key(&name);
     let Some(entry) = tables.entries().get(&key) else {
-        // The table is hidden from the connector's user, or was created without a statement in the binlog.
+        // Have a selected but untracked table surveyed. It is hidden from the connector's user, or was created without
+        // a statement in the binlog.
         if tables.surveys().has_listed() && tables.scope().admits(&name) {
             tables.touch(&name);
         }
@@ -146,7 +148,7 @@ fn resolve(
 
 fn fits(scope: &Scope, entry: &Entry, view: &View, map: &TableMap) -> bool {
     let columns = &entry.shape.columns;
-    // MariaDB logs a hidden hash for each unique index on a long value.
+    // Allow for extra columns, because MariaDB logs a hidden hash column for each unique index on a long value.
     let hashes = entry
         .shape
         .indexes
@@ -220,7 +222,8 @@ impl Mapped {
         cascades: bool,
         emit: Emit<'_>,
     ) -> Result<(), RowError> {
-        // A table map fits only if its columns in the old temporal formats have no fractional digits.
+        // Whole seconds can be assumed, because a table map is accepted only if its columns in the old temporal formats
+        // have no fractional digits.
         rows.assume_whole_seconds();
         let kind = rows.kind();
         let mut buffer = Vec::new();
@@ -307,7 +310,7 @@ impl Mapped {
         Ok(true)
     }
 
-    /// Returns `None` if the row condition excludes both the old and the new row.
+    /// Builds the stream's change for a row. Returns `None` if the row condition excludes both the old and the new row.
     fn change(&self, row: Row<'_>, buffer: &mut Vec<u8>) -> Result<Option<RowChange>, RowError> {
         let copied = || {
             self.view

@@ -1,17 +1,19 @@
-//! Decides when the server is surveyed, and for which tables a survey is outdated before it is adopted.
+//! Decides when to run a *survey*, which reads table definitions from the server. Also tracks the tables for which a
+//! survey becomes outdated before it is adopted.
 
 use std::collections::BTreeSet;
 
 use towpath_cdc::TableId;
 
-/// Invariants:
+/// The state of the surveys in one run. Invariants:
 /// - A survey is wanted until this run has listed the server's tables.
 /// - A survey can be adopted only once, and only if every statement since its start was noted.
 pub(super) struct SurveySchedule {
-    /// Whether this run has listed the server's tables, which changed filters may select differently.
+    /// Whether this run has listed the server's tables. Every run lists them, because changed filters may select
+    /// different tables.
     has_listed: bool,
     is_wanted: bool,
-    /// `None` unless a survey is in flight.
+    /// What statements have named since the survey in flight began. `None` if no survey is in flight.
     mentioned: Option<Mentioned>,
 }
 
@@ -54,7 +56,8 @@ impl SurveySchedule {
         !self.has_listed || !self.is_wanted
     }
 
-    /// Returns `None` if no survey is in flight, as after a gap in the binlog.
+    /// Ends the survey, and returns what statements have named since it began. Returns `None` if no survey is in
+    /// flight, as after a gap in the binlog.
     pub(super) fn end(&mut self) -> Option<Mentioned> {
         self.mentioned.take()
     }

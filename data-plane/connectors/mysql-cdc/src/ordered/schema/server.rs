@@ -19,7 +19,7 @@ use crate::validation::{is_denied, quote_account};
 
 /// A lock wait timeout, a deadlock, and concurrent DDL.
 const LOCKED: [u16; 3] = [1205, 1213, 1684];
-/// The engines whose tables have other rows than the binlog shows under their names.
+/// The storage engines whose tables do not contain the rows that the binlog shows under their names.
 const INDIRECT_ENGINES: [&str; 5] = ["blackhole", "connect", "federated", "mrg_myisam", "spider"];
 
 /// The settings and server properties that stay the same during a run.
@@ -81,7 +81,7 @@ impl Scope {
         }
     }
 
-    /// The form in which all spellings of a table's name are equal.
+    /// Returns the table's key: a normalized name that is the same for all spellings of the name.
     pub(super) fn key(&self, name: &TableId) -> TableId {
         TableId {
             namespace: self.fold(&name.namespace),
@@ -116,7 +116,7 @@ impl Scope {
         shape.cascading_keys().filter(move |_| !are_logged)
     }
 
-    /// Applies an edit, and names the parents by their keys.
+    /// Applies an edit to a shape, and normalizes the parent names of its foreign keys with [`Self::key`].
     pub(super) fn apply(&self, edit: &Edit, old: &Shape, database_collation: &str) -> Option<Edited> {
         let mut edited = edit.apply(old, &self.server, database_collation)?;
         for key in &mut edited.shape.foreign_keys {
@@ -168,7 +168,7 @@ impl Scope {
 
 impl Request {
     pub(crate) async fn read(mut self, connection: &mut Connection) -> Result<CatalogSnapshot> {
-        // Modes such as `ANSI` hide parts of a definition.
+        // Clear `sql_mode`, because modes such as `ANSI` hide parts of a definition.
         connection
             .query("SET lock_wait_timeout = 1, sql_mode = ''")
             .await?;
@@ -231,7 +231,8 @@ impl Request {
             kinds.insert(name.namespace.clone(), pairs(connection, &sql).await?);
         }
 
-        // A table can be missing from the list while the statement that creates it is committing.
+        // Treat an unlisted table as a base table, because a table can be missing from the list while the statement
+        // that creates it is committing.
         match kinds[&name.namespace].get(&name.name).map(String::as_str) {
             Some("BASE TABLE") | None => {}
             Some("SYSTEM VERSIONED") => {
@@ -257,7 +258,8 @@ impl Request {
     }
 }
 
-/// Takes each unclear label from a row that has it. If there is none, the first such row causes another survey.
+/// Reads the exact text of each unclear `ENUM` or `SET` label from a row that has that label. If no row has it yet, the
+/// first row that gets it causes another survey.
 async fn clarify_labels(
     connection: &mut Connection,
     table: &TableId,

@@ -14,7 +14,8 @@ use tracing::info;
 use super::Reload;
 use super::definition::View;
 
-/// How many dropped tables are remembered for a sink that has missed their catalog. It keeps its copies of older ones.
+/// How many dropped tables are remembered for a sink that has missed the catalog that dropped them. Such a sink keeps
+/// its copies of tables that were dropped earlier.
 const MAX_DROPPED: usize = 256;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -28,10 +29,12 @@ pub(super) struct State {
     pub(super) is_complete: bool,
     /// The last generation or refresh. It counts up from the run's number, which is a time in microseconds.
     pub(super) token: u64,
-    /// Counts the drops, so that a recreated table gets another ID, and the same one in a replay.
+    /// The number of table drops so far. It salts table IDs, so that a recreated table gets a new ID, and gets that
+    /// same ID again in a replay.
     pub(super) drop_count: u64,
     pub(super) dropped: VecDeque<u64>,
-    /// The dropped tables whose copies still wait for a successor, each with the time of the first check since.
+    /// The dropped tables whose copies still wait for a new table with the same name, each with the time of the first
+    /// check after the drop.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) deferred_drops: BTreeMap<u64, Option<i64>>,
     /// A digest of the column filters and masks.
@@ -56,7 +59,7 @@ pub(super) struct Entry {
     pub(super) is_unknown: bool,
     /// Whether the table needs a survey.
     pub(super) is_unconfirmed: bool,
-    /// Whether an ancestor is unknown, so that cascades are missed.
+    /// Whether an ancestor's definition is unknown, so that cascades into this table are missed.
     pub(super) is_blocked: bool,
     pub(super) is_stale: bool,
     pub(super) is_withheld: bool,
@@ -64,13 +67,14 @@ pub(super) struct Entry {
     pub(super) is_other_object: bool,
     /// Whether statements with the table's name may be about a temporary table.
     pub(super) is_ambiguous: bool,
-    /// Set while the name is free for its shadow table: when a survey first saw that, or 0 before.
+    /// Set while the table's name is free and waiting for its shadow table. Holds the time at which a survey first saw
+    /// the name free, or 0 until then.
     pub(super) vacated_at: Option<i64>,
-    /// The row condition, which protects the rows even after a rename.
+    /// The table's row condition. It is stored so that it still filters the rows after a rename.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) condition: Option<Mark>,
-    /// Whether rows are skipped because the table has lost its rule. That rule may have moved to a name which the table
-    /// gets later in the binlog.
+    /// Whether rows are skipped because the table's row condition is no longer configured under its name. The rule may
+    /// have moved to a new name that the table gets later in the binlog.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_muted: bool,
     #[serde(skip)]
@@ -152,10 +156,10 @@ impl Entry {
         self.is_stale = false;
     }
 
-    /// Takes a shape whose columns can be matched with the old ones only by name, and returns the old shape.
+    /// Replaces the shape with one whose columns can be matched to the old columns only by name. Returns the old shape.
     pub(super) fn replace_shape(&mut self, mut new: Shape) -> Shape {
         let mut old = std::mem::take(&mut self.shape);
-        // A hidden column that is gone may have any of the new names.
+        // If a hidden column is gone, hide all new columns, because it may have been renamed to any of them.
         let gone = old
             .columns
             .iter()

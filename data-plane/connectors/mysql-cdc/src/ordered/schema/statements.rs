@@ -14,9 +14,9 @@ use super::tables::Tables;
 const NOT_UNDERSTOOD: &str = "a statement about it was not understood";
 const REPLACED: &str = "another table has replaced it";
 
-/// The endings of the tables that pt-online-schema-change and gh-ost fill, and then rename into place.
+/// The name suffixes of the tables that pt-online-schema-change and gh-ost fill, and then rename into place.
 const SUCCESSORS: [&str; 2] = ["_new", "_gho"];
-/// The endings of their other tables.
+/// The name suffixes of the other tables that pt-online-schema-change and gh-ost create.
 const HELPERS: [&str; 4] = ["_old", "_del", "_ghc", "_ghk"];
 
 /// The tables for which an online schema change would create a table with this name.
@@ -25,7 +25,8 @@ pub(super) fn shadowed(shadow: &TableId) -> impl Iterator<Item = TableId> {
         .iter()
         .chain(&HELPERS)
         .find_map(|ending| shadow.name.strip_suffix(ending));
-    // gh-ost can add the time, and pt-online-schema-change adds underscores until the name is free.
+    // Strip the timestamp that gh-ost can add, and the underscores that pt-online-schema-change adds until the name is
+    // free.
     let stem = stem.map(|stem| match stem.rsplit_once('_') {
         Some((start, time))
             if time.len() == 14 && time.parse::<u64>().is_ok() && shadow.name.ends_with("_del") =>
@@ -147,7 +148,7 @@ fn alter(tables: &mut Tables, name: &TableId, edit: &Edit) {
         return tables.lose(name, NOT_UNDERSTOOD);
     };
 
-    // A row condition can test an excluded column.
+    // An excluded column still matters if the table has a row condition, because the condition can test that column.
     let matters = |column: &Column| column.hidden_by != EXCLUDED || entry.condition.is_some();
     if shape
         .columns
@@ -207,8 +208,8 @@ fn move_rows(tables: &mut Tables, names: &[TableId]) {
     }
 }
 
-/// A table keeps its ID, unless another one takes its name. The ID then stays with the name, so that readers keep the
-/// old rows until the reload.
+/// Applies a list of renames. A table keeps its ID, unless another table takes its old name. In that case the ID stays
+/// with the name, so that readers keep the old rows until the reload.
 fn rename(tables: &mut Tables, pairs: &[(TableId, TableId)]) {
     let mut holders = BTreeMap::new();
     for name in pairs.iter().flat_map(|(from, to)| [from, to]) {
@@ -265,7 +266,8 @@ fn rename(tables: &mut Tables, pairs: &[(TableId, TableId)]) {
 }
 
 impl Entry {
-    /// Continues with another table. The copy of a shadow table's original has the same rows, so it can take changes.
+    /// Makes this entry describe `arrival`, a table that has taken its name. A shadow table has the same rows as its
+    /// original, so the original's copy can continue to receive changes.
     fn take_over(&mut self, arrival: Self, is_shadow: bool) {
         self.condition = self.condition.or(arrival.condition);
         self.is_muted |= arrival.is_muted;
@@ -277,7 +279,7 @@ impl Entry {
 
         let may_follow = is_shadow && !self.is_unknown;
         let old = self.replace_shape(arrival.shape);
-        // A column that is gone may have been renamed to a new one.
+        // Check that all old columns remain, because a missing column may have been renamed to one that looks new.
         let has_all = old
             .columns
             .iter()

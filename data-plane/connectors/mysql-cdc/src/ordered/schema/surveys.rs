@@ -1,7 +1,8 @@
 //! Compares the predicted definitions with the server's.
 //!
-//! A survey begins after the stream's position, and ends before the position at which it is adopted. So it has the
-//! definition at that position of each table that no statement in between has mentioned.
+//! A *survey* reads definitions from the server. It begins after the stream's position, and ends before the position at
+//! which it is adopted. So for each table that no statement in between has mentioned, the survey has the definition at
+//! that later position.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use super::server::Request;
 use super::state::{Entry, Flaw};
 use super::tables::Tables;
 
-/// How long a dropped table's name waits for its shadow table. The tools rename that at once, unless they have failed.
+/// How long a dropped table's name waits for its shadow table. Online schema change tools rename the shadow table
+/// immediately, unless they have failed.
 const SUCCESSOR_TIMEOUT_MS: i64 = 10_000;
 const MISPREDICTED: &str = "the server has another definition than the binlog explains";
 
@@ -68,7 +70,8 @@ pub(super) fn adopt(tables: &mut Tables, children: &Children, survey: CatalogSna
 
     for (name, shown) in survey.tables {
         let key = tables.key(&name);
-        // A statement about a parent can change its children's foreign keys.
+        // The survey is also outdated if a statement has mentioned a parent, because that can change its children's
+        // foreign keys.
         let has_new_parent = matches!(&shown, Shown::Table(shape) if shape.cascading_keys().any(|key| mentioned.has_table(&key.parent)));
         if has_new_parent || mentioned.has_table(&key) || mentioned.has_database(&key.namespace) {
             tables.touch(&name);
@@ -98,7 +101,8 @@ fn adopt_table(tables: &mut Tables, children: &Children, name: TableId, shown: S
         }
         (Shown::Locked, _) => entry.is_unconfirmed = was_unconfirmed,
         (Shown::Flawed(flaw), _) => {
-            // A parent's rows stay readable without a privilege.
+            // A missing privilege does not make the definition unknown, because a parent's binlog rows stay readable
+            // without the privilege.
             entry.is_unknown |= flaw != Flaw::Denied;
             entry.flaw = Some(flaw);
             entry.vacated_at = None;
@@ -110,7 +114,8 @@ fn adopt_table(tables: &mut Tables, children: &Children, name: TableId, shown: S
         (Shown::Missing, Some(since)) if time_ms - since < SUCCESSOR_TIMEOUT_MS => {
             entry.is_unconfirmed = true;
         }
-        // The copy may have the only rows that are left.
+        // Report a table that vanished without a statement instead of dropping it, because the copy may have the only
+        // rows that are left.
         (Shown::Missing, _) if !was_unconfirmed && entry.id != 0 && entry.has_columns() => {
             entry.flaw = Some(Flaw::Vanished);
         }
@@ -136,7 +141,7 @@ impl Entry {
             .zip(&mut shown.columns)
             .filter(|_| was_known)
         {
-            // A statement has the labels that the server cannot show.
+            // Keep the labels that are known from a statement, because the server cannot show every label exactly.
             new.unclear_labels.retain(|index| {
                 let known = old
                     .r#type
@@ -168,7 +173,7 @@ impl Entry {
     }
 }
 
-/// All that decides the cascades into a table.
+/// Returns the properties of a shape that determine the cascades into its table.
 fn effects(shape: &Shape) -> BTreeSet<impl Ord + use<>> {
     let effect = |key: &ForeignKey| {
         let columns = key.columns.iter().filter_map(|name| shape.column(name));

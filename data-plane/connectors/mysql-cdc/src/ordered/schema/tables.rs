@@ -14,21 +14,22 @@ use super::server::Scope;
 use super::state::{Entry, State};
 use crate::hash::stable_hash;
 
-/// Invariants:
+/// The tracked tables. Invariants:
 /// - Every method that returns an entry as mutable also makes a catalog due.
 /// - While no catalog is due, `stored` is absent or encodes `state`, apart from the start times of deferred drops.
-/// - A table whose definition may have changed is unconfirmed, and outdates the survey in flight.
+/// - A table whose definition may have changed is marked as unconfirmed, and the survey in flight is outdated for that
+/// table.
 pub(super) struct Tables {
     scope: Arc<Scope>,
     state: State,
     /// The default collation of each database.
     collations: BTreeMap<String, String>,
     surveys: SurveySchedule,
-    /// The encoding of `state`, until that changes.
+    /// The cached encoding of `state`. It is cleared when `state` changes.
     stored: Option<Arc<str>>,
     /// Whether the state has changed since the last catalog.
     is_changed: bool,
-    /// Saves a search for stale tables at every commit.
+    /// Whether any table may be stale. This flag avoids a search for stale tables at every commit.
     may_have_stale: bool,
     /// See [`Self::revision`].
     revision: u64,
@@ -220,7 +221,7 @@ impl Tables {
         }
     }
 
-    /// Changes the foreign keys that refer to a table, and has their tables confirmed.
+    /// Changes the foreign keys that refer to `parent`, and marks their tables as needing a survey.
     pub(super) fn edit_children(&mut self, parent: &TableId, mut change: impl FnMut(&mut ForeignKey)) {
         let parent = self.scope.key(parent);
         for entry in self.state.entries.values_mut() {
@@ -237,7 +238,8 @@ impl Tables {
         }
     }
 
-    /// The copy is only released at first, so that a recreated table inherits it with its grants, indexes and aliases.
+    /// Handles a dropped table. At first its copy is only released rather than dropped, so that a recreated table
+    /// inherits the copy with its grants, indexes and aliases.
     pub(super) fn drop_table(&mut self, name: &TableId) {
         if let Some(id) = self.entry(name).map(|entry| entry.id).filter(|id| *id != 0) {
             self.state.deferred_drops.insert(id, None);
@@ -245,7 +247,8 @@ impl Tables {
         self.remove(name);
     }
 
-    /// Leaves an entry without columns, from which the table's children know that they have no parent.
+    /// Removes a table. An entry without columns remains, which tells the table's children that their parent no longer
+    /// exists.
     pub(super) fn remove(&mut self, name: &TableId) {
         if let Some(entry) = self.touch(name) {
             let old = std::mem::replace(entry, Entry::absent(entry.name.clone()));

@@ -18,7 +18,7 @@ fn name(name: &str) -> TableId {
     }
 }
 
-/// Tables whose names start with `x` are not copied.
+/// Opens a schema for a test. Tables whose names start with `x` are not copied.
 fn open(stored: &str, entries: &[(&str, &str)]) -> Schema {
     let base = [
         ("copy.ordered", "true"),

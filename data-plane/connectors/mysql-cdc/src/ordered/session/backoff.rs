@@ -1,11 +1,11 @@
-//! Spaces out the refreshes of a table that cascades keep making stale. The offset stores the need for a refresh, but not
-//! the pause, so a restart refreshes at once.
+//! Spaces out the refreshes of a table that cascades keep making stale. The offset stores the need for a refresh, but
+//! not the pause, so after a restart the table is refreshed immediately.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The first pause is a second for this many rows, which is a few times as long as their reload.
+/// The first pause lasts one second per this many rows, which is a few times as long as reloading them takes.
 const ROWS_PER_SECOND: u64 = 20_000;
 const MIN_FIRST_PAUSE: Duration = Duration::from_secs(2);
 const MAX_FIRST_PAUSE: Duration = Duration::from_mins(15);

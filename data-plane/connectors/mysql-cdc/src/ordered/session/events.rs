@@ -23,7 +23,7 @@ impl Session {
     pub(super) async fn receive(&mut self, event: Event) -> Result<()> {
         let is_first = match event.body {
             Body::Gtid { .. } => true,
-            // MySQL 5.6 has no event for an anonymous GTID.
+            // A query can also start a group, because MySQL 5.6 has no event for an anonymous GTID.
             Body::Query { .. } => self.group.is_none(),
             _ => false,
         };
@@ -98,7 +98,7 @@ impl Session {
             .expect("a GTID or a statement has opened the group")
     }
 
-    /// Whether the server is passing over a part of its binlog that an earlier run has read.
+    /// Whether the server is skipping a part of its binlog that an earlier run has read.
     fn is_before_offset(&self) -> bool {
         let (file, position) = self.reader.position();
         let offset = &self.offset;
@@ -151,7 +151,7 @@ impl Session {
             }
             StatementKind::Commit => group.has_ended = true,
             StatementKind::Rollback => {
-                // It does not undo the changes of tables without transactions.
+                // A rollback does not undo changes to non-transactional tables.
                 group.held.abandon();
                 group.has_ended = true;
             }
@@ -198,14 +198,16 @@ impl Session {
     /// Handles a write that was logged as a statement.
     fn follow_write(&mut self, sql: &str, session: ddl::Session<'_>) {
         let mut tables = mentioned_tables(sql, session);
-        // Older servers log such a `DELETE` for each `MEMORY` table after a restart.
+        // Ignore a `DELETE` that empties a non-transactional table, because older servers log one for each `MEMORY`
+        // table after a restart.
         let emptied = emptied_table(sql, session);
         let is_routine = self
             .schema
             .definitions()
             .any(|one| !one.is_transactional && Some(&one.name) == emptied.as_ref());
 
-        // Triggers, views and functions can write to the database's other tables.
+        // Treat every table of the database as affected, because triggers, views and functions can write to its other
+        // tables.
         let is_reached = |database: &String| match &tables[..] {
             [] => {
                 session.database == database || sql.contains(&towpath_mysql_wire::quote_identifier(database))
@@ -268,7 +270,7 @@ impl Session {
                     .into_iter()
                     .map(|(namespace, name)| TableId { namespace, name }),
             ),
-            // It was prepared before this log began.
+            // The XA transaction was prepared before this log began, so its rows are unknown.
             (None, None) => HeldRows::from_unknown(self.copied_tables()),
         };
         let group = self.group();
@@ -319,7 +321,8 @@ impl Session {
                 }
             });
 
-        // The table's loads then fail with the reason, for as long as such a row exists.
+        // Reload a table that has an oversized row. Its loads then fail with that reason, for as long as such a row
+        // exists.
         if let Some(table) = too_large {
             self.schema
                 .reload(table, Reload::Generation, "a row is too large");
@@ -348,7 +351,8 @@ impl Session {
         }
 
         self.offset.pass(gtid);
-        // A session can set any time for its statements. While a table is stale, only checks advance the time.
+        // Cap the commit's time at the last check's, because a session can set any time for its statements. While a
+        // table is stale, commits do not advance the time at all; only checks do.
         let limit = if self.schema.has_stale() {
             0
         } else {

@@ -8,8 +8,9 @@ use towpath_copy::source::Writer;
 
 use crate::stream::READ_PAUSE;
 
-/// When the socket may be read again. Every read ends the silence, and only waits add to it: the time between polls
-/// does not count.
+/// Decides when the socket may be read again, and measures the *silence*: how long the task has waited without
+/// receiving anything. Every read resets the silence. Only time spent waiting for the server counts, not the time
+/// between polls.
 pub(super) struct ReadPacing {
     last_read: Instant,
     pause: ReadPause,

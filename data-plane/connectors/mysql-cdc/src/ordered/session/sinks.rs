@@ -7,7 +7,8 @@ use super::spread::SinkSpread;
 
 /// What the sinks reported at the last check.
 ///
-/// The stream counts as replaying until every sink, and at least one, has reported in this run and none is ahead.
+/// The stream counts as replaying until at least one sink has reported in this run, every sink has done so, and no sink
+/// is ahead of the stream.
 pub(super) struct SinkPositions {
     is_replaying: bool,
     is_any_ahead: bool,
@@ -23,7 +24,7 @@ impl SinkPositions {
         }
     }
 
-    /// Whether a sink may be ahead of the stream, and must then be able to compare its lineage.
+    /// Whether a sink may be ahead of the stream. Such a sink must be able to compare its lineage with the stream's.
     pub(super) fn is_replaying(&self) -> bool {
         self.is_replaying
     }
@@ -33,8 +34,8 @@ impl SinkPositions {
         self.is_any_ahead
     }
 
-    /// Compares the reports with the stream's `run` and `position`. Returns those of the sinks that follow this run
-    /// and keep up with the fastest one.
+    /// Compares the reports with the stream's `run` and `position`. Returns the reports of the sinks that follow this
+    /// run and keep up with the fastest sink.
     pub(super) fn observe<'r>(
         &mut self,
         reports: &'r [CopyReport],

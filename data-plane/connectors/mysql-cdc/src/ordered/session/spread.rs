@@ -1,4 +1,5 @@
-//! Tells which sinks keep up with the fastest one. It compares sequences, because a stale table stops the commits' time.
+//! Determines which sinks keep up with the fastest one. It compares sequence numbers rather than commit times, because
+//! commit times stop advancing while a table is stale.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,7 +14,7 @@ const MAX_SPREAD: Duration = Duration::from_mins(1);
 pub(super) struct SinkSpread {
     /// The fastest sink's run and sequence at each call within [`MAX_SPREAD`].
     recent: VecDeque<(Instant, (u64, u64))>,
-    /// The latest of the older samples.
+    /// The newest sample that is older than [`MAX_SPREAD`]. A sink that has not reached it is lagging.
     required: (u64, u64),
 }
 

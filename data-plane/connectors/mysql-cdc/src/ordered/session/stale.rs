@@ -10,7 +10,7 @@ use towpath_copy::source::Writer;
 use super::backoff::Backoff;
 use crate::ordered::schema::{Reload, Schema};
 
-/// The tables that wait for a refresh, because a sink is still loading them or has just done so.
+/// The stale tables whose refresh is postponed, because a sink is still loading them or has just finished.
 ///
 /// While a table waits, [`Self::complete_until`] stays at the last check before that table became stale.
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub(super) struct StaleTables {
     waiting: BTreeMap<u64, i64>,
     /// The time of the last check that the stream has passed, or 0.
     settled_time: i64,
-    /// By table ID.
+    /// The refresh backoff of each table, by table ID.
     backoffs: BTreeMap<u64, Backoff>,
 }
 
@@ -42,8 +42,9 @@ impl StaleTables {
         self.settled_time = time;
     }
 
-    /// Refreshes the stale tables. A refresh discards the load of the previous one, so it waits for that. Returns
-    /// whether any refresh waits only for its backoff, which the end of a scheduled run skips.
+    /// Refreshes the stale tables. A new refresh would discard the previous refresh's load, so it waits until that load
+    /// has finished. Returns whether any refresh is waiting only for its backoff. The backoff is skipped at the end of
+    /// a scheduled run.
     pub(super) fn refresh(
         &mut self,
         schema: &mut Schema,

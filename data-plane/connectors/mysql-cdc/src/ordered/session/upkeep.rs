@@ -19,11 +19,12 @@ use crate::stream::start::unread;
 
 /// How many microseconds the copy of a dropped table waits for a new table with its name.
 const DROP_DELAY: u64 = 5_000_000;
-/// How long the cause of a reload is reported. A session that repeats it keeps the finding.
+/// How long the cause of a reload is reported. The finding stays for as long as a database session keeps causing
+/// reloads.
 const UNREADABLE_REPORT_TIME: Duration = Duration::from_secs(10);
 
 impl Session {
-    /// Returns whether a scheduled run has just been completed.
+    /// Does the work that is due between transactions. Returns whether a scheduled run has just been completed.
     pub(super) async fn maintain(&mut self, context: &SourceTaskContext) -> Result<bool> {
         let reports = context.copy_reports();
         self.writer.observe(&reports, Instant::now());
@@ -63,7 +64,8 @@ impl Session {
         });
         self.send_catalog().await?;
         self.counts.read += self.loads.readers.pump(&mut self.writer);
-        // A snapshot would stay open for as long as the stream lags.
+        // Open loads only while no check is pending. Otherwise a snapshot would stay open for as long as the stream
+        // lags.
         if self.checks.pending.is_none() {
             self.loads
                 .open(&mut self.writer, &self.schema, &self.server)
@@ -100,10 +102,12 @@ impl Session {
             if let Some(run) = &mut self.scheduled {
                 run.is_reached |= time >= run.time && self.stale.is_empty();
             }
-            // The lag and `--wait` rely on live tables having every change up to a commit's time.
+            // Advance the time only as far as all tables are complete, because the lag and `--wait` rely on live tables
+            // having every change up to a commit's time.
             self.writer
                 .advance(self.offset.position, self.stale.complete_until());
-            // A verification waits for this position, and must not compare a stale table that its sink considers live.
+            // Hold the catalog position back while a refresh is postponed. A verification waits for this position, and
+            // must not compare a stale table that its sink considers live.
             if !is_backing_off {
                 self.writer.set_catalog_position(time.unsigned_abs());
             }
@@ -112,7 +116,7 @@ impl Session {
         Ok(())
     }
 
-    /// A sink ignores the ID of a copy that another table has inherited.
+    /// Sends the deferred table drops that are due. A sink ignores the drop if another table has inherited the copy.
     fn send_due_drops(&mut self, time: i64) {
         let is_run_ending = self.scheduled.as_ref().is_some_and(|run| time >= run.time);
         let delay = if is_run_ending { 0 } else { DROP_DELAY };
@@ -136,7 +140,8 @@ impl Session {
                 self.offset.pass_unlogged(&missed);
             }
         }
-        // A restore can reorder columns or labels, which the binlog's rows do not reveal.
+        // Recheck the definitions of recreated tables, because a restore can reorder columns or labels, and the
+        // binlog's rows would not reveal that.
         if mem::take(&mut self.offset.restores.has_unchecked_definitions) {
             for id in self.find_tables(|name| self.offset.restores.recreated.may_contain(name)) {
                 self.schema.recheck(id);
@@ -152,7 +157,7 @@ impl Session {
         found.map(|(id, _)| id).collect()
     }
 
-    /// Reloads these tables, or all if there are none. Returns whether any is copied.
+    /// Reloads these tables, or all tables if the list is empty. Returns whether any of them is a copied table.
     pub(crate) fn resync(&mut self, tables: &[String]) -> bool {
         let is_named = |name: &str| tables.is_empty() || tables.iter().any(|table| table == name);
         self.offset.restores.recreated.retain(|name, _| !is_named(name));
@@ -164,7 +169,7 @@ impl Session {
         !ids.is_empty()
     }
 
-    /// `connector` is quoted for a shell.
+    /// Returns the session's findings. `connector` is the connector's name, quoted for a shell.
     pub(crate) fn findings(&self, connector: &str) -> Vec<Finding> {
         let mut findings = withheld_findings(&self.writer, listed);
         findings.extend(self.loads.delays.findings(&self.writer));

@@ -1,4 +1,5 @@
-//! Statements that wait on the server for the watcher's lease, and then end the scan of a silent worker.
+//! Statements that wait on the server for the watcher's lease to be released, and then end the scan of the unresponsive
+//! worker.
 //!
 //! They kill the scan as soon as a session waits for one of its tables, and otherwise after about 15 seconds, so that a
 //! brief network outage does not restart a long scan.
@@ -11,18 +12,22 @@ use towpath_mysql_wire::{Connection, Error, Settings, quote_literal};
 use super::lock_definitions;
 use crate::snapshot::lock::{MAX_TIMEOUT, limit_silence};
 
-/// How long the lease survives a silent worker. The first probe takes another second to find a waiting session.
+/// How long the lease lasts after the worker stops responding. The first probe takes another second to find a waiting
+/// session.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of probes, which are a second apart.
 const PROBE_COUNT: usize = 14;
-/// The most tables that a probe opens, which it does all at once. With more tables, the scan is killed without a probe.
+/// The maximum number of tables to probe, because a probe opens all of them at once. With more tables, the scan is
+/// killed without a probe.
 const MAX_PROBED_TABLES: usize = 500;
 
-/// The scan's sessions. They are identified by named locks, because behind a proxy, an ID could belong to another client.
+/// The scan's sessions. They are identified by named locks, because behind a proxy, a connection ID could belong to
+/// another client.
 #[derive(Clone)]
 pub(super) struct Sessions {
     names: Vec<String>,
-    /// Sets `@is_clear` if no session waits. The server cannot tell which tables are locked, so it covers all planned ones.
+    /// The SQL that sets `@is_clear` if no session waits. The server cannot tell which tables the scan has locked, so
+    /// the probe covers all planned tables.
     probe: String,
 }
 
@@ -62,8 +67,9 @@ impl Sessions {
         self.names.iter().map(kill).collect()
     }
 
-    /// Only stored programs can loop or branch. So the loop is unrolled, and does nothing once a probe has failed or the
-    /// scan has ended. Waiting for the scan's named lock is the pause between probes.
+    /// Returns the statements of the probe loop. The loop is unrolled, because only stored programs can loop or branch.
+    /// The remaining rounds do nothing once a probe has failed or the scan has ended. Each round pauses by waiting for
+    /// the scan's named lock.
     fn probes(&self) -> Vec<String> {
         let mut statements = Vec::new();
         if let Some(name) = self.names.first() {
@@ -121,7 +127,7 @@ impl Killer {
     }
 }
 
-/// Returns the lock's name as a literal.
+/// Takes a named lock with a unique name, and returns that name as an SQL literal.
 async fn take_unique_lock(connection: &mut Connection) -> Result<String, Error> {
     let id = connection.query_value("SELECT UUID()").await?.unwrap_or_default();
     let name = quote_literal(&format!("towpath-scan-{id}"));

@@ -34,8 +34,9 @@ impl Capture {
         self.is_in_snapshot = true;
     }
 
-    /// Call this when the task starts without an offset. The control plane knows of earlier records from this cluster,
-    /// and the schema history shows those from others.
+    /// Checks whether the topics already have records from an earlier connector or offset. Call this when the task
+    /// starts without an offset. The control plane knows of earlier records from this cluster, and the schema history
+    /// reveals those from other clusters.
     pub(super) async fn check_predecessor(&mut self) {
         let mode = self.settings.common.snapshot.mode;
         if !mode.streams || mode.when == SnapshotWhen::Always {
@@ -43,7 +44,7 @@ impl Capture {
         }
 
         let mut writers = Writers::None;
-        // A first start does not depend on the history's consumer.
+        // Only warn about an error or a timeout, because a first start must not depend on the history's consumer.
         limit_start_checks(async {
             match self.schemas.writers().await {
                 Ok(found) => writers = found,
@@ -68,8 +69,9 @@ impl Capture {
         }
     }
 
-    /// Call this when a stream starts at a file position. Another `server_id` does not fail the task, because the server
-    /// may have kept its binlog, or the user may have translated the position.
+    /// Reports possible data loss if the server's `server_id` has changed. Call this when a stream starts at a file
+    /// position. The task does not fail, because the server may have kept its binlog, or the user may have translated
+    /// the position.
     pub(super) async fn check_server(&mut self, database: &mut Database) -> Result<()> {
         let current = database.variable("server_id").await?;
         if let Some(known) = self
@@ -140,8 +142,9 @@ impl Capture {
         Ok(())
     }
 
-    /// A restore can reorder columns or labels, which the binlog's rows do not reveal. The comparison waits for the
-    /// stream, because logged statements can explain a difference.
+    /// Adopts the server's definitions of restored tables whose columns or labels differ. A restore can reorder them,
+    /// which the binlog's rows do not reveal. The comparison waits until the stream has caught up, because logged
+    /// statements can explain a difference.
     pub(in crate::task) async fn adopt_restored_definitions(&mut self) {
         let Phase::Streaming(stream, _) = &self.phase else {
             return;

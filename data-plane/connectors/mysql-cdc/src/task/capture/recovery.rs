@@ -26,7 +26,7 @@ use crate::snapshot::tables::captured_tables;
 
 pub(super) const UNKNOWN_DEFINITION: &str = "its definition is unknown, and is read from the server once the connector has \
     caught up with the binlog; if this lasts, grant `SELECT` on the table or exclude it";
-/// The number of consecutive failed checks from which the status has their error. A brief outage is only logged.
+/// The number of consecutive failed checks after which the status shows their error. A brief outage is only logged.
 const REPORTED_FAILURES: u32 = 3;
 
 pub(super) struct Recovery {
@@ -37,14 +37,15 @@ pub(super) struct Recovery {
     pub(super) has_new_catalog: bool,
     /// The tables that are examined when the stream has read the binlog that existed when they were listed.
     waiting: Vec<TableId>,
-    /// The server's cascading keys, which replace the known ones when the stream has read the binlog that existed then.
+    /// The server's cascading keys. They replace the known ones once the stream has read the binlog that existed when
+    /// they were listed.
     keys: Option<Vec<CascadingKey>>,
     /// The number of consecutive checks that failed. After a failure, the next check waits for `due_at`.
     failures: u32,
     /// Set if checks keep failing.
     pub(super) finding: Option<Finding>,
-    /// The newest stored offset. A table is retried only if that withholds it: a retry truncates the table, and a restart
-    /// from an earlier offset would not read all of its rows again.
+    /// The newest stored offset. A table is retried only if this offset marks it as withheld: a retry truncates the
+    /// table, and a restart from an earlier offset would not read all of its rows again.
     committed: Option<OffsetMap>,
 }
 
@@ -116,7 +117,8 @@ impl Capture {
         if self.recovery.has_failed() && Instant::now() < self.recovery.due_at {
             return;
         }
-        // These checks need new connections, which the server may refuse while the stream is healthy.
+        // Record an error instead of failing, because these checks need new connections, which the server may refuse
+        // while the stream is healthy.
         let outcome = self.query_server(has_backlog).await;
         self.recovery.note_check(outcome);
     }
@@ -144,7 +146,7 @@ impl Capture {
             return Ok(());
         }
 
-        // The stream waits during a check, so it gets at least as much time before the next one.
+        // Pause for at least as long as the check took, because the stream is blocked during a check.
         let interval = self.recovery.interval.unwrap_or_default();
         self.recovery.due_at = Instant::now() + interval.max(began.elapsed());
         Ok(())
@@ -182,7 +184,8 @@ impl Capture {
         let mut database = Database::open(&self.settings).await?;
         let mut tables = captured_tables(&mut database).await?;
         tables.retain(|id| {
-            // A table that is withheld for its definition is unpublished, and only DDL can fix it.
+            // Retry only published tables. A table that is withheld because of its definition is unpublished, and only
+            // DDL can fix it.
             let key = self.schemas.catalog().key(id);
             let name = key.to_string();
             let requests = &self.records.common.requests;
@@ -213,7 +216,8 @@ impl Capture {
             let options = self.schemas.options();
             let name = key.to_string();
             let outcome = if !self.is_known(&id) {
-                // This saves closing the stream for a table whose definition is unreadable.
+                // Try to read the definition first, so that the stream is not closed for a table whose definition is
+                // unreadable.
                 let shown = read_tables(&mut database.connection, options, std::slice::from_ref(&id)).await;
                 shown.map(|shown| missing.extend((!shown.is_empty()).then_some(id)))
             } else if self.records.common.requests.is_withheld(&name) {

@@ -23,8 +23,8 @@ use crate::snapshot::{Output, Snapshot, View, changed};
 use crate::stream::Stream;
 use crate::stream::start::{self, Gap};
 
-/// Whether the task will stream from the stored position. An unfinished snapshot keeps its position once its definitions
-/// have been stored and emitted, which the progress shows.
+/// Whether the task will stream from the stored position. An unfinished snapshot keeps its position once its
+/// definitions have been stored and emitted, which is the case if the offset has snapshot progress.
 pub(super) fn keeps_position(stored: &OffsetMap, reads_rows: bool) -> bool {
     match Progress::from_offset(stored) {
         Some(_) => Progress::is_stored(stored),
@@ -78,7 +78,7 @@ impl Capture {
         )
         .await?;
 
-        // The plan is valid only if no table has been renamed while it was made.
+        // Check for renames again, because the plan is valid only if no table was renamed while it was made.
         if let Some(id) = self.find_renamed(resumed.as_ref()).await? {
             snapshot.close().await;
             return Err(changed(&id.to_string()));
@@ -88,7 +88,7 @@ impl Capture {
         Ok(())
     }
 
-    /// Checks that the stream will be able to start, before a snapshot resumes that can take hours.
+    /// Checks that the stream will be able to start. Called before resuming a snapshot, which can take hours.
     async fn find_start(&mut self, database: &mut Database) -> Result<Result<Start, Gap>> {
         let start = match start::find(database, &self.records.position).await? {
             Ok(start) => start,
@@ -185,7 +185,8 @@ impl Capture {
             }
         }
 
-        // Every row follows all schema change events, so its offset can already let the snapshot resume.
+        // Store the progress in the rows' offset. All schema change events precede the rows, so the snapshot can resume
+        // from any row.
         let mut offset = self.records.offset();
         if let Some(progress) = &self.snapshot {
             progress.store(self.settings.common.modes.release, &[], &mut offset);

@@ -11,7 +11,8 @@ use super::Options;
 use super::scalar::{Scalar, mismatch};
 use crate::spool::frame;
 
-/// The maximum nesting depth. Each step adds up to two to a repetition or definition level, which must fit in a byte.
+/// The maximum nesting depth. Each nesting step adds up to two to a repetition or definition level, which must fit in a
+/// byte.
 const MAX_DEPTH: u8 = 100;
 
 pub(crate) struct Table {

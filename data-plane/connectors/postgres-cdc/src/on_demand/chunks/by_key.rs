@@ -21,8 +21,8 @@ use crate::on_demand::visibility::Horizon;
 
 /// The class of the SQLSTATEs for invalid values. Their messages quote the value.
 const DATA_EXCEPTION: &str = "22";
-/// Without statistics, the planner assumes that a key range has 0.5 % of the rows, which is less than a large chunk. It
-/// would then read and sort the rest of the table for every chunk.
+/// Makes the planner read in index order. Without statistics, it assumes that a key range has 0.5 % of the rows, which
+/// is less than a large chunk. It would then read and sort the rest of the table for every chunk.
 const FORCE_INDEX_ORDER: &str = "SET LOCAL enable_sort = off; ";
 
 impl KeyedTable<Tuple> for Reader {
@@ -57,7 +57,8 @@ impl KeyedTable<Tuple> for Reader {
 }
 
 impl Reader {
-    /// Fails unless the record key identifies a row. The reader scans large chunks, in the order of a unique index.
+    /// Opens a reader that scans large chunks, in the order of a unique index. Fails unless the record key identifies a
+    /// row.
     pub(crate) async fn for_keys(
         database: &mut Database,
         listed: ListedTable,
@@ -79,7 +80,8 @@ impl Reader {
         let reader = reader.map_err(|unreadable| unreadable.error)?;
 
         let indexes = unique_indexes(database, oid).await?;
-        // With `lossy.type.handling.mode=string`, the schema of a `NOT NULL` column can be optional.
+        // Ask the catalog for the `NOT NULL` columns, because with `lossy.type.handling.mode=string` their schemas can
+        // be optional.
         let sql =
             format!("SELECT attname FROM pg_catalog.pg_attribute WHERE attrelid = {oid} AND attnotnull");
         let required = database.connection.query(&sql).await?;

@@ -17,7 +17,7 @@ const DIALECT: Dialect = Dialect {
     quote_identifier,
     quote_literal,
     exact_text: |column| format!("{column}::pg_catalog.text COLLATE pg_catalog.\"C\""),
-    // `IS NULL` would also match a composite value whose fields are all null.
+    // Avoid `IS NULL`, which would also match a composite value whose fields are all null.
     is_null: "IS NOT DISTINCT FROM NULL",
 };
 
@@ -51,8 +51,9 @@ impl Definition {
         self.filter = Some(filter);
     }
 
-    /// Reports a tested column with a default. In an old row that predates a column, some server versions log null instead
-    /// of that default. A row that leaves the condition or is deleted would then stay in the copy.
+    /// Returns a flaw if the row condition tests a column that has a default. For an old row that predates the column,
+    /// some server versions log null instead of the default. A row that is deleted or stops matching the condition
+    /// would then stay in the copy.
     pub(super) fn default_flaw(&self, columns: &HashMap<u32, Vec<Member>>, version: u32) -> Option<Flaw> {
         let filter = self.filter.as_ref()?;
         if !matches!(version, 150_000..150_006 | 160_000..160_002) {

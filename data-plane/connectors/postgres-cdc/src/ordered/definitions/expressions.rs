@@ -1,5 +1,5 @@
-//! Reads the texts of index expressions and generated columns. The server locks a table to print them, so those of a
-//! locked table come from the previous reading.
+//! Reads the texts of index expressions and generated columns. The server locks a table to print them, so for a table
+//! that is already locked, the texts from the previous reading are used.
 
 use std::collections::HashMap;
 
@@ -18,10 +18,11 @@ pub(super) struct Object {
     pub(super) names: Vec<String>,
 }
 
-/// A generated column has one text. An index has its predicate, and then one text for each part.
+/// The texts of each object. A generated column has one text. An index has its predicate, and then one text for each
+/// part.
 pub(super) type Expressions = HashMap<Object, Vec<String>>;
 
-/// Omits the objects whose texts are unavailable.
+/// Reads the texts of the objects, and omits the objects whose texts are unavailable.
 pub(super) async fn read(
     connection: &mut Connection,
     objects: Vec<Object>,
@@ -44,7 +45,8 @@ pub(super) async fn read(
     );
     let mut texts = grouped(connection, &sql, |row| row.text(2).map(str::to_owned)).await?;
 
-    // The texts have the columns' latest names, which can be newer than the transaction's snapshot.
+    // Find the tables with a column that was renamed after the transaction's snapshot, and discard their texts, because
+    // the server prints the columns' latest names.
     let sql = format!(
         "SELECT attrelid, attname FROM pg_attribute WHERE attrelid = ANY ({tables}) AND CASE WHEN attnum > 0 AND NOT attisdropped \
          THEN (pg_identify_object_as_address('pg_class'::regclass, attrelid, attnum)).object_names[3] \

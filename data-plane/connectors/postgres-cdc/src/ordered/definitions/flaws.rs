@@ -72,7 +72,9 @@ struct Reference {
     steps: [String; 3],
 }
 
-/// A publication for all tables includes a target as soon as that is logged, so it also gets an identity.
+/// Returns the query for the foreign keys that refer to an unlogged table, with the statements that make that table
+/// logged. Those also give it a replica identity, because a publication for all tables includes it as soon as it is
+/// logged.
 fn references_query() -> String {
     format!(
         "SELECT conrelid, confrelid, format('ALTER TABLE %s DROP CONSTRAINT %I;', conrelid::regclass, conname), \
@@ -185,8 +187,8 @@ impl<'a> Inspector<'a> {
         flaws
     }
 
-    /// A logged table cannot refer to an unlogged one. References can form a cycle, so one atomic statement drops and
-    /// restores them.
+    /// Returns the statement that makes the tables which this table references logged, because a logged table cannot
+    /// refer to an unlogged one. References can form a cycle, so one atomic statement drops and restores them.
     fn log_referenced_tables(&self, table: &Surveyed) -> Option<String> {
         let mut queue: Vec<_> = table.relations().map(oid_of).collect();
         let mut steps = BTreeSet::new();
@@ -201,7 +203,8 @@ impl<'a> Inspector<'a> {
         (!body.is_empty()).then(|| format!("DO {};", quote_literal(&format!("BEGIN {body}END"))))
     }
 
-    /// `FULL` is advised even if a unique index would do, because a migration that dropped that index would break updates.
+    /// Returns the flaw in the table's replica identity, if any. `FULL` is advised even if a unique index would do,
+    /// because a migration that dropped that index would break updates.
     fn identity_flaw(&self, definition: &Definition) -> Option<Flaw> {
         let table = &definition.surveyed;
         let is_filtered = definition.filter.is_some();
@@ -243,7 +246,8 @@ impl<'a> Inspector<'a> {
         ))
     }
 
-    /// Publishing generated columns is only advice, because it changes what the publication's other readers receive.
+    /// Returns the advice for a table whose updates the server would reject with `REPLICA IDENTITY FULL`. Publishing
+    /// generated columns is given only as advice, because it changes what the publication's other readers receive.
     fn restricted_advice(&self, definition: &Definition, relation: &Relation) -> String {
         let is_virtual = |one: &&Attribute| one.is_virtual && !one.column.is_dropped();
         if let Some(column) = relation
@@ -292,7 +296,8 @@ impl<'a> Inspector<'a> {
         let is_unsuitable = !self.survey.publication.has_all_operations
             || (table.own.is_partitioned && !self.survey.publication.is_via_root);
         Some(if is_unsuitable {
-            // Changing these options could break the publication's other tables and readers.
+            // Give advice instead of a statement, because changing these options could break the publication's other
+            // tables and readers.
             let reason = "the publication omits operations, or lacks `publish_via_partition_root`";
             Flaw::with_advice(
                 FlawKind::Publication,

@@ -8,7 +8,8 @@ use towpath_postgres_wire::{Connection, Tuple};
 
 use super::{field, grouped, name_at};
 
-/// `conparentid = 0` omits the copies of a constraint that the server makes for each partition.
+/// The query for the foreign keys. `conparentid = 0` omits the copies of a constraint that the server makes for each
+/// partition.
 const QUERY: &str = "SELECT DISTINCT conrelid, conkey[1], nspname, relname, attname FROM pg_constraint \
     JOIN pg_class c ON c.oid = confrelid JOIN pg_namespace n ON n.oid = relnamespace \
     JOIN pg_attribute ON attrelid = confrelid AND attnum = confkey[1] \

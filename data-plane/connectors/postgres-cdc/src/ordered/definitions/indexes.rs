@@ -14,10 +14,10 @@ use crate::database::is_true;
 pub(super) struct IndexRow {
     pub(super) oid: u32,
     pub(super) index: Index,
-    /// Whether every change keeps its columns unique.
+    /// Whether the index's columns stay unique after every single change.
     pub(super) is_strictly_unique: bool,
     pub(super) is_identity: bool,
-    /// The OID of its constraint, which outlasts `REINDEX CONCURRENTLY`, or else its own.
+    /// The OID of the index's constraint, which outlasts `REINDEX CONCURRENTLY`, or else the OID of the index.
     pub(super) constraint: u64,
     /// The columns that its expressions and predicate use, or `None` if it has neither.
     pub(super) referenced: Option<Vec<u32>>,
@@ -41,7 +41,8 @@ impl IndexRow {
         )
     }
 
-    /// Turns a partition's index into one of its table. That is not unique, and its name outlasts the partition.
+    /// Converts a partition's index into an index of the partitioned table. The result is not unique, and has a name
+    /// that outlasts the partition.
     fn for_root(mut self, partition: &Relation, root: &Relation) -> Option<Self> {
         let columns = self.index.parts.iter_mut().map(|part| &mut part.column);
         for id in columns.chain(&mut self.index.included) {
@@ -56,8 +57,8 @@ impl IndexRow {
     }
 }
 
-/// Takes the table's indexes from `all`, with those that its partitions share. Half of the partitions are enough, so that
-/// the copy keeps an index while a new partition still lacks it.
+/// Takes the table's indexes from `all`, together with the indexes that its partitions share. An index counts as shared
+/// if half of the partitions have it, so that the copy keeps it while a new partition still lacks it.
 pub(super) fn take(all: &mut HashMap<u32, Vec<IndexRow>>, table: &Surveyed) -> Vec<IndexRow> {
     let mut own = all.remove(&table.listed.oid).unwrap_or_default();
     let mut leaves: Vec<_> = table
@@ -93,7 +94,8 @@ pub(super) async fn read(
         oid_array(tables.iter().flat_map(|table| &table.partitions).map(oid_of))
     );
 
-    // An operator class can be the default of another type than the column's, as `text_ops` is for `citext`.
+    // Also treat an operator class as the default if it is the default of another type and the column's type has none,
+    // as with `text_ops` for `citext`.
     let sql = format!(
         "SELECT i.indexrelid, i.indkey[k], i.indoption[k] & 1 > 0, i.indoption[k] & 2 > 0, cn.nspname, c.collname, \
          CASE WHEN NOT o.opcdefault OR o.opcintype <> a.atttypid AND EXISTS (SELECT FROM pg_opclass d \

@@ -15,12 +15,12 @@ use crate::database::parsed;
 
 const INTERVAL: u32 = 1186;
 
-/// For a type `t`, its fields, base type or subtype.
+/// SQL that selects the fields, base type or subtype of a type `t`.
 const MEMBERS: &str = "SELECT attnum, attname::text, atttypid, atttypmod, attcollation FROM pg_attribute \
     WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped \
     UNION ALL SELECT 0, '', t.typbasetype, t.typtypmod, t.typcollation WHERE t.typtype = 'd' \
     UNION ALL SELECT 0, '', rngsubtype, -1, rngcollation FROM pg_range WHERE rngtypid = t.oid";
-/// For a type `t`, the element of an array or the range of a multirange.
+/// SQL for the element type of an array `t`, or the range type of a multirange `t`.
 const ELEMENT: &str = "CASE WHEN t.typtype = 'm' THEN (SELECT rngtypid FROM pg_range r WHERE to_jsonb(r) ->> 'rngmultitypid' = t.oid::text) \
     ELSE (SELECT e.oid FROM pg_type e WHERE e.oid = t.typelem AND e.typarray = t.oid) END";
 /// The values of a [`Member`] `a`, and the joins that they need.
@@ -100,7 +100,7 @@ fn modifiers(type_oid: u32, modifier: i32, spelling: Option<&str>) -> Vec<String
     let Some(spelling) = spelling else {
         return Vec::new();
     };
-    // The next OID is that of the array type.
+    // `INTERVAL + 1` is the OID of the array type `interval[]`.
     if [INTERVAL, INTERVAL + 1].contains(&type_oid) {
         let parts = [modifier >> 16, modifier & ANY_PRECISION].into_iter();
         return parts
@@ -170,7 +170,8 @@ impl Types {
         Ok(all)
     }
 
-    /// Whether a label in a recent change of this type can have meant another value.
+    /// Whether this type's labels were changed so recently that a label in a logged change may have meant another
+    /// value.
     pub(crate) fn may_be_relabeled(&self, oid: u64) -> bool {
         let mut contained = Vec::new();
         self.collect(oid.try_into().unwrap_or_default(), &mut contained);

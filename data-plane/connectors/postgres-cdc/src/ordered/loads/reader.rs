@@ -1,4 +1,4 @@
-//! Reads the tables of one snapshot, until they are in the application's way.
+//! Reads the tables of one snapshot, and stops early if the snapshot blocks the application.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::ordered::definitions::Definition;
 use crate::ordered::rows::RowEncoder;
 use crate::settings::Settings;
 
-/// The most keys in one query, because the server tests each row against every key.
+/// The maximum number of keys in one query, because the server tests each row against every key.
 const KEYS_PER_QUERY: usize = 50;
 
 pub(super) struct OpenSnapshot {
@@ -172,7 +172,7 @@ impl TableRead {
         connection.query("COMMIT").await.map(drop)
     }
 
-    /// The encoder ignores a trailing `ctid`.
+    /// Encodes a row into the chunks. The encoder ignores a trailing `ctid`.
     #[inline]
     fn push(&self, row: &Tuple, chunks: &mut Chunks) {
         chunks.push(|rows| {

@@ -16,17 +16,18 @@ use crate::ordered::definitions::{Definition, field, grouped};
 
 /// The first version with TID range scans.
 const MIN_VERSION: u32 = 140_000;
-/// The pages of one query. The limit lets a scan pause in a long stretch without copied rows.
+/// The number of pages that one query reads. The limit lets a scan pause in a long stretch without copied rows.
 const RANGE_PAGES: u64 = 8192;
 
-/// Leaves only the TID range scan, which returns rows in order. `ORDER BY ctid` would add a sort.
+/// Planner settings that leave only the TID range scan, which returns rows in order. `ORDER BY ctid` would add a sort.
 pub(super) const PLAN_BY_CTID: &str = "SET LOCAL enable_tidscan = on; SET LOCAL enable_seqscan = off; \
     SET LOCAL enable_indexscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL synchronize_seqscans = off; \
     SET LOCAL max_parallel_workers_per_gather = 0";
 pub(super) const PLAN_BY_KEY: &str = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = on";
 
-/// Describes each leaf in `wanted`. Reading `ctid` needs a privilege on a whole table. Without one on a partition, the
-/// scan reads its root and relies on pruning, which does not work for a hash partition's constraint.
+/// The query that describes each leaf in `wanted`. Reading `ctid` needs a privilege on a whole table. If the role lacks
+/// that privilege on a partition, the scan reads the root table and relies on partition pruning, which does not work
+/// for a hash partition's constraint.
 const LEAVES: &str = "SELECT root, c.oid, c.relfilenode, pg_relation_size(c.oid) / current_setting('block_size')::int, \
     pg_relation_size(c.oid) + COALESCE(pg_relation_size(c.reltoastrelid), 0), greatest(c.reltuples, 0)::int8, \
     CASE WHEN m.amname <> 'heap' THEN NULL \
@@ -55,7 +56,8 @@ const KEY_COLUMNS: &str = "SELECT root, a.attnum, quote_ident(a.attname), \
 pub(super) struct Cursor {
     leaf: u64,
     file: u64,
-    /// The leaf's size in pages when the load reached it. Later pages have only changed rows, and may never stop coming.
+    /// The leaf's size in pages when the load reached it. The scan stops there, because later pages hold only changed
+    /// rows, and the table may grow indefinitely.
     end: u64,
     /// With `item`, the first `ctid` that has not been read.
     page: u64,
@@ -189,8 +191,8 @@ impl ScanPlan {
 
     /// Decodes a request's cursor. Returns `None` if its file is gone.
     ///
-    /// The other partitions need no check. One that gains or loses rows outside the log causes a refresh or a prune, which
-    /// restarts the load.
+    /// The other partitions need no check. A partition that gains or loses rows outside the log causes a refresh or a
+    /// prune, which restarts the load.
     pub(super) fn resume(&self, cursor: &[u8]) -> Option<Cursor> {
         let mut starts = self.leaves.iter().map(|leaf| leaf.start);
         if cursor.is_empty() {
@@ -243,8 +245,9 @@ impl ScanPlan {
 }
 
 impl KeyColumn {
-    /// The planner removes each `CASE`, which gives its operand the column's base type. A cast would need a privilege on
-    /// the type's schema. The texts must match too, because equal values such as `1.0` and `1.00` are two keys to a sink.
+    /// Returns the condition that compares this key column with a parameter. Each `CASE` gives its operand the column's
+    /// base type, and the planner then removes it; a cast would need a privilege on the type's schema. The texts must
+    /// match too, because equal values such as `1.0` and `1.00` are two keys to a sink.
     fn condition(&self, parameter: usize) -> String {
         let Self { quoted, equals, .. } = self;
         format!(

@@ -42,7 +42,7 @@ impl Session {
         Ok(())
     }
 
-    /// Returns the IDs of the former and the current tables.
+    /// Applies the latest check's catalog, and returns the IDs of the former and the current tables.
     async fn adopt_latest(&mut self) -> Result<BTreeSet<u64>> {
         let previous = Arc::clone(&self.tables.reading);
         let latest = Arc::clone(&self.checks.latest);
@@ -92,7 +92,8 @@ impl Session {
         }
     }
 
-    /// A table that has become a partition of a copied table counts as dropped, because its rows move to that copy.
+    /// Whether the table still exists but is no longer copied. A table that has become a partition of a copied table
+    /// counts as dropped instead, because its rows move to that table's copy.
     fn has_left_filter(&self, id: u64) -> bool {
         let reading = &self.tables.reading;
         let copied = reading.definitions.tables.values();
@@ -115,7 +116,7 @@ impl Session {
         Ok(())
     }
 
-    /// Acts on the pending check once the stream has every transaction that it sees.
+    /// Acts on the pending check once the stream has sent every transaction that the check sees.
     #[inline]
     pub(super) async fn settle_if_reached(&mut self) -> Result<()> {
         if self.checks.is_pending

@@ -49,7 +49,7 @@ impl Announced {
 impl Relations {
     /// Forgets dropped tables.
     pub(super) fn retain(&mut self, existing: &BTreeSet<u64>) {
-        // A table that no check has seen may be newer than the list.
+        // Keep a table that no check has seen, because it may be newer than `existing`.
         self.announced
             .retain(|oid, one| one.version.is_none() || existing.contains(&u64::from(*oid)));
     }
@@ -109,7 +109,7 @@ impl Session {
         if self.checks.is_pending && commit >= self.checks.moment.end {
             self.writer.advance(commit.0, 0);
             self.settle_if_reached().await?;
-            // Under constant DDL, this is the only time without a pending check.
+            // Begin loads here too, because under constant DDL this is the only time without a pending check.
             Box::pin(self.loads.begin(&mut self.writer, &mut self.checks, &self.tables)).await?;
         }
         self.store_tables();
@@ -166,7 +166,8 @@ impl Session {
         self.counts.streamed += 1;
 
         if self.writer.change(&mapping.layout, change).is_err() {
-            // Its loads then fail with the reason, for as long as the row exists.
+            // Start a new generation of the table. Its loads then fail with the same reason, for as long as the row
+            // exists.
             self.demand(oid, Need::Generation("a row is too large"));
         }
         Ok(())
@@ -245,7 +246,7 @@ fn row_change(
                 .encode(updated_cells(old, tuple).map(|(cell, _)| cell), buffer),
             None => mapping.encoder.encode(tuple.cells(), buffer),
         }
-        // The rest of a large row's allocation would keep all of it alive.
+        // Give a large row the whole buffer, because reusing the rest of its allocation would keep all of it alive.
         if buffer.len() > BUFFER_BYTES {
             std::mem::take(buffer).freeze()
         } else {

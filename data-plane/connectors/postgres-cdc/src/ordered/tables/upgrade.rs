@@ -1,5 +1,5 @@
-//! Carries the offset's tables over a `pg_upgrade`. That keeps the tables' OIDs and files, but recreates every catalog row,
-//! so only the operator can know that a table of the same shape has not changed.
+//! Carries the offset's tables over a `pg_upgrade`. The upgrade keeps the tables' OIDs and files, but recreates every
+//! catalog row, so only the operator can know that a table of the same shape has not changed.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,8 @@ use super::{decode, encode, versions};
 use crate::auto_backfill::fingerprint::{Column, Fingerprint};
 use crate::ordered::Definitions;
 
-/// Returns `None` if a table is missing. This may then be another database, and sinks would drop that table's copy.
+/// Converts the stored tables to the upgraded server's catalog. Returns `None` if a table is missing, because this may
+/// then be another database, and sinks would drop that table's copy.
 pub(crate) fn migrate(stored: &str, definitions: &Definitions) -> Option<String> {
     let mut tables = decode(stored)?;
     for (oid, tracked) in &mut tables {
@@ -20,7 +21,7 @@ pub(crate) fn migrate(stored: &str, definitions: &Definitions) -> Option<String>
         let is_unchanged = shape(&tracked.print) == shape(&print)
             && definition.flaws.is_empty()
             && !print.columns.iter().any(is_relabeled);
-        // An unsettled table is reloaded.
+        // Leave a changed table unsettled, which causes a reload.
         if tracked.settled.take().is_some() && is_unchanged {
             tracked.settled = Some(versions(definition));
             tracked.print = print;

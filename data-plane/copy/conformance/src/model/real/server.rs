@@ -238,7 +238,7 @@ impl Server {
         let absent = self.absent_tables(&tables);
         let mut visible = BTreeMap::clone(&self.contents.visible);
         let real = self.real();
-        // A job's locks can block readers, so its tables are read after it has ended.
+        // Skip the tables that have a job, whose locks can block readers. They are read after the job has ended.
         visible.retain(|_, table| real.has_job_on_visible(table.identity));
         tables.retain(|table| !real.has_job_on_visible(table.id));
         let contents = wait(&real.runtime, rows::read(&mut *real.reader, &tables, &absent));
@@ -274,7 +274,7 @@ impl Server {
 
     /// Returns a placeholder definition for each table name that must not exist in the target.
     fn absent_tables(&self, described: &[Table]) -> Vec<Table> {
-        // An interrupted table can have any name.
+        // Return no names if a table is interrupted, because an interrupted table can have any name.
         if !self.contents.interrupted.is_empty() {
             return Vec::new();
         }

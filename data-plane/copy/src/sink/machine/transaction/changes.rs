@@ -63,7 +63,8 @@ impl OpenTransaction {
                 continue;
             }
 
-            // Reordering changes and cascades relies on exact rows.
+            // Reorder changes and cascades only if the target's rows are exact, which they are not with a tolerant
+            // merger.
             let is_exact = !self.merger.is_tolerant;
             let cascades = &self.cascades;
             if cascades.has_pending() && !(is_exact && cascades.admits_change(table_set, layout, change)) {
@@ -143,7 +144,8 @@ impl OpenTransaction {
         Ok(rows)
     }
 
-    /// Lets this transaction's changes meet rows that already reflect them. Call it before the first change.
+    /// Allows this transaction's changes to be applied to rows that already reflect them. Call it before the first
+    /// change.
     pub(in crate::sink::machine) fn tolerate_newer_rows(&mut self) {
         self.merger = Merger::tolerant();
     }

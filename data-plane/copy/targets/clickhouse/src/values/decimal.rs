@@ -15,7 +15,7 @@ pub(super) fn width(precision: u8) -> usize {
     }
 }
 
-/// Returns `None` unless the text is a plain number whose digits all fit.
+/// Appends a decimal. Returns `None` unless the text is a plain number whose digits all fit.
 pub(super) fn encode(text: &[u8], precision: u8, scale: u8, out: &mut Vec<u8>) -> Option<()> {
     let unsigned = text.strip_prefix(b"-").unwrap_or(text);
     let mut parts = unsigned.splitn(2, |byte| *byte == b'.');
@@ -72,7 +72,7 @@ pub(super) fn decode(value: &[u8], scale: u8, out: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
-/// Returns the remainder.
+/// Divides the number by ten in place, and returns the remainder.
 fn divide_by_ten(limbs: &mut [u32]) -> Option<u8> {
     let mut remainder = 0;
     for limb in limbs.iter_mut().rev() {

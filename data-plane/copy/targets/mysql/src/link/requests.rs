@@ -27,8 +27,8 @@ pub(crate) enum Expected {
     Rows(usize),
     /// The statement is an `INSERT … ON DUPLICATE KEY UPDATE` of this many rows, and must insert none.
     Updates(usize),
-    /// The statement is an upsert that assigns only the key. It must change no existing row, which it does if their keys
-    /// are equal by collation but not identical.
+    /// The statement is an upsert that assigns only the key, and must change no existing row. It changes one if the two
+    /// keys are equal by collation but not identical.
     NoCollision,
 }
 
@@ -137,7 +137,7 @@ impl Link {
             let (owner, .., keys) = checks.swap_remove(0);
             return Err(self.attribute(error.into(), owner, &keys));
         }
-        // All results are read, because an unread error would fail the rollback.
+        // Read all results, because an unread error would fail the rollback.
         let mut outcome = Ok(());
         for (owner, expected, warnings, keys) in checks {
             let checked = self.check_result(expected, warnings).await;
@@ -185,7 +185,8 @@ impl Link {
             }
         }
 
-        // Even strict mode only warns when it rounds a decimal or cuts off spaces.
+        // Treat extra warnings as a divergence, because even strict mode only warns when it rounds a decimal or cuts
+        // off spaces.
         if usize::from(warnings) > expected_warnings && !self.server.logs_statements {
             return Err(TableError::diverged("the target would round or shorten a value"));
         }
@@ -202,7 +203,7 @@ impl Link {
         self.queue.counts_before_updates
     }
 
-    /// Names the row that caused the latest error, only once.
+    /// Takes the name of the row that caused the latest error. Later calls return `None`.
     pub(crate) fn take_rejected_row(&mut self) -> Option<String> {
         self.queue.rejected_row.take()
     }

@@ -1,8 +1,8 @@
 //! Builds indexes and merges reloads on a second connection.
 //!
 //! A job stores no mark, and commits only work that can be repeated. A merge stays uncommitted until `finish` adds the
-//! checkpoint. All other jobs are completed by the first connection, whose named lock fences `RENAME TABLE`.
-//! A job has a named lock of its own, by which `cancel` and the next task find its session.
+//! checkpoint. All other jobs are completed by the first connection, whose named lock fences `RENAME TABLE`. A job has
+//! a named lock of its own, which `cancel` and the next task use to find the job's session.
 
 use std::mem::replace;
 
@@ -75,7 +75,8 @@ impl Jobs for MySqlTarget {
 
         job.link.close().await;
         outcome?;
-        // `Alter` and `Publish` find their slow steps done, but `Index` would search for repeated keys again.
+        // Run the actions on the first connection, except `Index`, which would search for repeated keys again. `Alter`
+        // and `Publish` find their slow steps already done.
         let rest = actions
             .iter()
             .filter(|action| !matches!(action, Action::Index { .. }));
@@ -85,7 +86,8 @@ impl Jobs for MySqlTarget {
     async fn cancel(&mut self) {
         let Some(job) = self.job.take() else { return };
         job.abort().await;
-        // If the first connection was interrupted or is lost, the next `open` ends the job.
+        // End the job on the server only if the first connection is idle. If it was interrupted or is lost, the next
+        // `open` ends the job.
         if let Some(Session { link, .. }) = &mut self.session
             && link.is_idle()
         {
@@ -96,11 +98,11 @@ impl Jobs for MySqlTarget {
 
 impl Session {
     async fn run_job(&mut self, actions: &[Action]) -> Result<(), ActionError> {
-        // An earlier job holds the lock until it has rolled back.
+        // Wait for the job lock, which an earlier job holds until it has rolled back.
         let lock = format!("SELECT GET_LOCK({}, 1)", self.link.names().job_lock_name());
         while self.link.value(&lock).await? != "1" {}
-        // Check for a successor now, because one that started before the job took its lock could not find the job.
-        // A successor that has started by now did not find this job.
+        // Check for a successor task now, because one that started before the job took its lock could not have found
+        // the job.
         let sinks_lock = self.link.names().lock_name();
         if locks::holder(&mut self.link, &sinks_lock).await? != self.link.lock_holder() {
             return Err(ActionError::Target(TargetError::Fenced));
@@ -146,7 +148,7 @@ impl Session {
     async fn commit_merge(&mut self, job: Self, actions: &[Action]) -> Result<(), TargetError> {
         let first_link = replace(&mut self.link, job.link);
         self.transaction.adopt_writes(job.transaction);
-        // The next inspection reports any index that the job could not build.
+        // Have the next inspection check these tables again, so that it reports any index that the job could not build.
         for table in self.transaction.written_tables() {
             self.registry.unverify(table);
         }

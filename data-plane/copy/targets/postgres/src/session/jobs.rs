@@ -103,7 +103,7 @@ impl Jobs for PostgresTarget {
 
 impl PostgresTarget {
     fn take_job(&mut self) -> Option<Job> {
-        // Even a failed job may have committed indexes and constraints.
+        // Clear the cache, because even a failed job may have committed indexes and constraints.
         if let Some(session) = &mut self.session {
             session.cache.clear();
         }
@@ -186,8 +186,8 @@ async fn prebuild(db: &Database, builds: &Builds, old: &Place, new: &Place, scop
         return Ok(());
     }
 
-    // A single request leaves no pause in which a successor could miss the job. The explicit lock makes a lock
-    // timeout fail the job, instead of leaving the index to the first connection.
+    // Commit and begin again in a single request, which leaves no pause in which a successor could miss the job. The
+    // explicit lock makes a lock timeout fail the job, instead of leaving the index to the first connection.
     let next = format!(
         "COMMIT; {}; LOCK ONLY {} IN SHARE MODE",
         db.link().begin(),
@@ -196,7 +196,7 @@ async fn prebuild(db: &Database, builds: &Builds, old: &Place, new: &Place, scop
 
     for (name, index) in indexes::unbuilt_indexes(db, new, &old.definition).await? {
         db.run(&next).await?;
-        // Inspections report rejected indexes.
+        // Ignore a rejected index here, because inspections report it.
         if let Err(error @ TableError::Database(_)) =
             indexes::build_index(db, builds, new, &index, &name).await
         {

@@ -67,7 +67,7 @@ fn rewrite(place: &Place, rows: &[Row<'_>]) -> [Action; 2] {
 }
 
 impl Session {
-    /// Like [`Self::recover`], and names the rejected row of `run` if it also fails alone.
+    /// Like [`Self::recover`], but also names the row of `run` that was rejected, if that row fails on its own too.
     pub(super) async fn recover_from(&mut self, run: &[Action], error: ActionError) -> TargetError {
         let cause = row_error(&error);
         let mut error = self.recover(error).await;

@@ -10,9 +10,10 @@ use super::layout::{Step, term};
 use crate::documents::{DIGESTS, Shape};
 use crate::names::alias_of;
 
-/// The most rows that are remembered for one step, which bounds memory use. Beyond it, all documents are checked.
+/// The maximum number of written rows that are remembered for one step, which bounds memory use. Beyond it, all
+/// documents are checked.
 const MAX_ROWS: usize = 100_000;
-/// Each row needs three clauses, and a query may have 1,024 by default.
+/// The number of rows in one query. Each row needs three clauses, and a query may have 1,024 clauses by default.
 pub(super) const ROWS_PER_QUERY: usize = 250;
 
 #[derive(Default)]

@@ -1,4 +1,5 @@
-//! Looks up the rows that root rows embed, in the joined tables' visible indexes. The sink and verification share it.
+//! Looks up the rows that a root's rows embed, in the joined tables' visible indexes. Both the sink and verification
+//! use this module.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ const MAX_PAGE_BYTES: usize = 16 << 20;
 /// The approximate memory that a joined row takes in addition to its values.
 const ROW_OVERHEAD_BYTES: usize = 200;
 
-/// Yields what each of some root rows embeds. It looks up as many rows at once as fit in memory.
+/// Yields the embedded rows for each root row in a list. It looks up as many rows at once as fit in memory.
 pub(crate) struct Joiner<'a> {
     admin: Admin,
     root: &'a Shape,
@@ -95,17 +96,17 @@ impl<'a> Joiner<'a> {
         }
 
         self.covered = page.len();
-        // Grow again, so that one large document does not slow down all later ones.
+        // Increase the page size again, so that one large document does not slow down all later ones.
         if page.len() == 1 || self.free_bytes > MAX_PAGE_BYTES / 2 {
             self.page_size = 2 * page.len();
         }
         Ok(())
     }
 
-    /// The result is incomplete if no `free_bytes` remain.
+    /// Looks up the rows of a step that have these join values. The result is incomplete if no `free_bytes` remain.
     async fn look_up(&mut self, state: &State, step: &Step, values: &[Vec<u8>]) -> Result<Matches> {
         let mut matches = Matches::new();
-        // A table without an index has not been loaded. Its publication updates all documents.
+        // A table without an index has not been loaded, so nothing matches. Publishing it later updates all documents.
         let Some(index) = state.visible_index(alias_of(&step.table)) else {
             return Ok(matches);
         };
@@ -179,7 +180,7 @@ fn query(shape: &Shape, step: &Step, values: &[Vec<u8>]) -> Json {
             .map(|value| shape.id([Cell::Value(value)].into_iter()));
         return json!({ "ids": { "values": Vec::from_iter(ids) } });
     }
-    // The search engine rejects a query with a number that the field's type cannot hold.
+    // Omit numbers that the field's type cannot hold, because the search engine would reject the query.
     let field = step.join_field();
     let fits = |value: &&Vec<u8>| match kind_of(field.kind) {
         Kind::Integer => String::from_utf8_lossy(value).parse::<i64>().is_ok(),

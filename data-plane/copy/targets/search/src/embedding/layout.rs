@@ -17,9 +17,10 @@ use crate::cluster::Object;
 use crate::documents::{DIGESTS, Field, Fields, kind_of, stored_digests};
 use crate::state::Index;
 
-/// The most rows that one join may yield for a document. It is the default of `index.mapping.nested_objects.limit`.
+/// The maximum number of rows that one join may yield for a document. It is the default of
+/// `index.mapping.nested_objects.limit`.
 pub(super) const MAX_JOINED_ROWS: usize = 10_000;
-/// The other entries of [`DIGESTS`] are longer.
+/// The length of an embedded row's digest. The other entries of [`DIGESTS`] are longer, which tells them apart.
 const DIGEST_CHARS: usize = 16;
 
 /// The rows that one [`Step`] has found, by the canonical value of its join column.
@@ -224,7 +225,8 @@ impl Step {
         digest(self.salt, id.as_bytes())
     }
 
-    /// In a join by key, this equals the key digest, so documents store only one of them.
+    /// Returns the digest of a join value. In a join by key, it equals the key digest, so documents store only one of
+    /// the two.
     pub(super) fn join_digest(&self, value: &[u8]) -> u64 {
         if !self.is_by_key() {
             return digest(!self.salt, value);
@@ -289,7 +291,8 @@ pub(super) fn term(digest: u64) -> String {
     format!("{digest:0DIGEST_CHARS$x}")
 }
 
-/// 64 bits suffice: a collision hides a change only if it occurs within one document.
+/// Hashes bytes with a salt. 64 bits are enough, because a collision hides a change only if it occurs within one
+/// document.
 fn digest(salt: u64, bytes: &[u8]) -> u64 {
     let hash = Sha256::new_with_prefix(salt.to_be_bytes())
         .chain_update(bytes)

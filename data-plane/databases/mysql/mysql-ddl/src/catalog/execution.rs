@@ -12,7 +12,7 @@ use crate::statement::{Database, IfExists, NewIndex, Rename, Statement};
 use crate::text::{Source, quoted_table};
 use crate::{Effect, Event, Known, Session, TableDef, alter};
 
-/// How many characters of a statement the reason for an unknown table quotes.
+/// The maximum number of characters of a statement that are quoted as the reason why a table is unknown.
 const MAX_REASON_LENGTH: usize = 1000;
 
 pub(super) struct Execution<'a> {
@@ -80,7 +80,7 @@ impl Execution<'_> {
         }
     }
 
-    /// As in Debezium, a copy has no comment.
+    /// Returns a copy of a table's definition under a new name. As in Debezium, the copy has no comment.
     fn copy(&self, original: &TableId, id: &TableId) -> Option<TableDef> {
         Some(TableDef {
             id: id.clone(),
@@ -170,7 +170,7 @@ impl Execution<'_> {
         }
     }
 
-    /// Removes a table for which Debezium has no event.
+    /// Removes a table in a case where Debezium emits no event.
     fn forget(&mut self, id: TableId) {
         if self.catalog.take(&id).is_some() {
             self.report(Effect::Dropped(id), None);
@@ -247,7 +247,8 @@ impl Execution<'_> {
         Some(self.catalog.store(altered))
     }
 
-    /// Follows the unique indexes of a table without a primary key, where Debezium has no event.
+    /// Applies index clauses to a table without a primary key, to keep track of its unique indexes. Debezium emits no
+    /// event for such a change.
     fn change_indexes(&mut self, id: TableId, clauses: Vec<Clause>) {
         let Some(old) = self
             .definition(&id)
@@ -322,7 +323,8 @@ impl Execution<'_> {
         if if_exists != IfExists::Keep || self.catalog.database_charset(&database.name).is_none() {
             self.set_charset(&database);
         }
-        // A history restores the character set from this text, so it must not be cut off as the legacy parser does.
+        // Report the complete statement where the legacy parser would cut off a versioned character set, because the
+        // schema history restores the character set from this text.
         let is_cut_off = database.has_versioned_charset && self.source.dialect.is_legacy;
         let text = if is_cut_off {
             self.source.complete()

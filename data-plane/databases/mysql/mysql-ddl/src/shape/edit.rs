@@ -25,7 +25,7 @@ pub struct Edit {
 #[derive(Debug)]
 pub struct Edited {
     pub shape: Shape,
-    /// The IDs of the columns whose values neither the old rows nor a fill explain.
+    /// The IDs of the columns whose new values follow neither from the old rows nor from the column's `fill`.
     pub rewritten: Vec<u32>,
 }
 
@@ -81,7 +81,7 @@ impl Edit {
                 is_kept &= before.r#type.widens_to(&column.r#type);
                 retyped.push(column.name.clone());
             }
-            // A new table has no rows to fill.
+            // Treat every column of a new table as rewritten, with no `fill`, because the table has no rows to fill.
             if !is_kept || old.columns.is_empty() {
                 retyped.push(column.name.clone());
                 rewritten.push(column.id);
@@ -110,7 +110,7 @@ impl Edit {
             match action {
                 Action::Add(declared, _) | Action::Replace { column: declared, .. } => {
                     let r#type = ColumnType::from_declaration(declared, collation, server);
-                    // `ON UPDATE` sets the same flag for a time.
+                    // Exclude time columns, because `ON UPDATE` also sets `is_auto_incremented` for them.
                     let is_numbered =
                         declared.definition.is_auto_incremented && !r#type.name.contains("time");
                     let is_nullable = declared.definition.can_be_null();
@@ -136,7 +136,7 @@ impl Edit {
     }
 
     fn add_keys(&self, new: &mut Shape, old: &Shape, server: &Server) {
-        // Earlier versions ignore a foreign key in a column's definition.
+        // Servers before MariaDB 10.5 and MySQL 9.0 ignore a foreign key in a column's definition.
         let has_inline_keys = server.version >= if server.is_mariadb { 100_500 } else { 90_000 };
         let mut foreign_keys = Vec::new();
         for clause in &self.alteration.clauses {
@@ -175,7 +175,7 @@ impl Edit {
                 key.parent.namespace.clone_from(&self.table.namespace);
             }
 
-            // Other engines accept foreign keys and ignore them.
+            // Keep foreign keys only for InnoDB, because other engines accept them but ignore them.
             if new.engine == "innodb"
                 && !new
                     .foreign_keys
@@ -203,7 +203,7 @@ impl Shape {
     /// The IDs of the generated columns that depend on these columns, also indirectly.
     pub fn computed_from(&self, mut names: Vec<String>) -> Vec<u32> {
         let mut found = Vec::new();
-        // An expression can use only earlier generated columns.
+        // One pass is enough, because an expression can use only earlier generated columns.
         for column in &self.columns {
             if column
                 .inputs
@@ -217,8 +217,8 @@ impl Shape {
         found
     }
 
-    /// The generated columns that may have other values once these columns are retyped. That also recomputes those that use
-    /// a `TIMESTAMP`, in the session's time zone.
+    /// Returns the generated columns whose values may change when the `retyped` columns change type. Any type change
+    /// also recomputes the generated columns that use a `TIMESTAMP`, in the session's time zone.
     fn recomputed_columns(&self, mut retyped: Vec<String>) -> Vec<u32> {
         if !retyped.is_empty() {
             let instants = self
@@ -266,7 +266,8 @@ impl Shape {
                 Clause::DropForeignKey(name) | Clause::DropConstraint(name) if key_named(name).is_some() => {
                     self.foreign_keys.retain(|key| !is_same_name(&key.name, name));
                 }
-                // The predicted name of one of these keys may be wrong.
+                // Give up if the name is unknown and the table has cascading keys, because the clause may mean one of
+                // them whose name was predicted wrongly.
                 Clause::DropForeignKey(_) if self.cascading_keys().next().is_some() => return None,
                 Clause::DropIndex(name) | Clause::DropConstraint(name) => {
                     self.indexes.retain(|index| !is_same_name(&index.name, name));
@@ -298,7 +299,7 @@ impl Shape {
         }
     }
 
-    /// Skips an index whose name is taken, as `IF NOT EXISTS` does.
+    /// Adds an index, unless its name is taken, as with `IF NOT EXISTS`.
     fn add_index(&mut self, name: Option<&str>, kind: IndexKind, parts: &KeyParts) {
         let parts: Vec<Part> = parts.iter().cloned().collect::<Option<_>>().unwrap_or_default();
         let Some(first) = parts.first() else { return };

@@ -21,7 +21,8 @@ pub enum Step {
         table: TableId,
         original: TableId,
     },
-    /// Only a session with statement-based logging logs this. Its later statements do not show which table they mean.
+    /// `CREATE TEMPORARY TABLE`, which is logged only by a session with statement-based logging. That session's later
+    /// statements do not show whether they mean the temporary table.
     CreateTemporary(TableId),
     Alter(TableId, Edit),
     /// Pairs of an old and a new name, which apply one after another.
@@ -47,7 +48,7 @@ pub enum Step {
 
 /// Returns the steps of a statement. A statement about anything but tables and databases has none.
 pub fn steps(sql: &str, session: Session<'_>, server: &Server) -> Vec<Step> {
-    // Unlike Debezium's current parser, the legacy one keeps all attributes of a column.
+    // Use the legacy parser's dialect, because it keeps all attributes of a column, unlike Debezium's current parser.
     let dialect = Dialect {
         is_mariadb: server.is_mariadb,
         is_legacy: true,
@@ -73,7 +74,7 @@ pub fn steps(sql: &str, session: Session<'_>, server: &Server) -> Vec<Step> {
     match statement::parse(&mut cursor) {
         Some(Statement::CreateTable(table, if_exists)) => create(table, if_exists, cursor),
         Some(Statement::AlterTable(table)) => alter(table, sql, cursor),
-        // `DROP SEQUENCE IF EXISTS` is logged even if it names a table.
+        // Do not drop anything, because `DROP SEQUENCE IF EXISTS` is logged even if it names a table.
         Some(Statement::DropSequences(names)) => names.into_iter().map(Step::Touch).collect(),
         Some(Statement::DropTables { tables, .. }) => tables.into_iter().map(Step::Drop).collect(),
         Some(Statement::RenameTables(renames)) => vec![Step::Rename(
@@ -163,13 +164,15 @@ fn create(table: TableId, if_exists: IfExists, mut cursor: Cursor<'_>) -> Vec<St
 fn alter(table: TableId, sql: &str, mut cursor: Cursor<'_>) -> Vec<Step> {
     let others = OtherTables::find(cursor);
     let mut moved = repartitioned(&table, cursor);
-    // `IGNORE` deletes the rows that violate a new constraint, and MariaDB's `SET STATEMENT` can change `sql_mode`.
+    // Do not count the statement as strict if it has `IGNORE`, which deletes the rows that violate a new constraint, or
+    // MariaDB's `SET STATEMENT`, which can change `sql_mode`.
     let ignores = cursor.since(0).iter().any(|token| token.is("IGNORE"));
     let has_own_mode = Lexer::new(sql, cursor.dialect)
         .next()
         .is_some_and(|token| token.is("SET"));
     let is_strict = cursor.dialect.is_strict() && !ignores && !has_own_mode;
-    // With `ALGORITHM=COPY`, the servers differ in whether the children's foreign keys follow a rename.
+    // Treat a rename with `ALGORITHM=COPY` as not understood, because servers differ in whether the children's foreign
+    // keys follow it.
     let is_unclear = others.new_name.is_some() && cursor.rest().iter().any(|token| token.is("COPY"));
 
     let mut steps = vec![match Alteration::parse(&mut cursor).filter(|_| !is_unclear) {

@@ -1,4 +1,5 @@
-//! The canonical type of a column, which changes of it keep its values, and the value that a new column has.
+//! Computes a column's canonical type, which type changes preserve its values, and the value that existing rows get in
+//! a new column.
 
 use serde::{Deserialize, Serialize};
 use towpath_cdc::modes::hex;
@@ -215,7 +216,8 @@ impl ColumnType {
             None => (None, false),
         };
         let integer = || Some(text.unwrap_or("0").parse::<i128>().ok()?.to_string());
-        // Other text depends on the client's character set or on `sql_mode`, and trailing spaces can be removed.
+        // Accept only printable ASCII without backslashes, because other text depends on the client's character set or
+        // on `sql_mode`. Reject trailing spaces, which the server may remove.
         let is_plain = |byte: u8| matches!(byte, b' '..=b'~') && byte != b'\\';
         let plain =
             Some(text.unwrap_or_default()).filter(|text| text.bytes().all(is_plain) && !text.ends_with(' '));

@@ -4,13 +4,13 @@ use crate::{ColumnDef, jdbc};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Conversion {
-    /// The same type, a string type with a greater length, or appended labels.
+    /// The type is the same, is a string type whose length has grown, or has labels appended.
     Unchanged,
     Lossless,
     Lossy,
 }
 
-/// A type without the differences between its spellings.
+/// A normalized column type, which is the same for all spellings of the type.
 #[derive(PartialEq)]
 enum Type<'a> {
     Integer {

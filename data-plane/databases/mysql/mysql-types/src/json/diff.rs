@@ -46,7 +46,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Applies a list of changes. Each has an operation, a path and, unless it removes, a document.
+    /// Applies a list of changes. Each change has an operation, a path and, unless it is a removal, a document.
     pub(super) fn apply(&mut self, mut changes: &'a [u8]) -> Option<()> {
         while let Some(&operation) = changes.split_off_first() {
             let path = parse_path(with_length(&mut changes)?)?;
@@ -87,7 +87,7 @@ impl<'a> Node<'a> {
     }
 
     fn child<'n>(&'n mut self, leg: &Leg<'_>) -> Option<&'n mut Self> {
-        // In a path, any other value counts as an array that contains only this value.
+        // In a path, a value that is not an array is treated as an array with that value as its only element.
         if matches!(leg, Leg::Index(0) | Leg::FromEnd(0)) && !self.is_array() {
             return Some(self);
         }
@@ -139,7 +139,7 @@ impl<'a> Node<'a> {
     }
 }
 
-/// Reads bytes after their length, which is a length-encoded integer of the client protocol.
+/// Reads length-prefixed bytes. The prefix is a length-encoded integer of the client protocol.
 fn with_length<'a>(data: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = match *data.split_off_first()? {
         0xfc => little_endian(data.split_off(..2)?).ok()?,

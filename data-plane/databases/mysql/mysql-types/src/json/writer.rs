@@ -22,8 +22,8 @@ use crate::{Parsed, ValueError, string};
 
 pub(super) struct Writer {
     text: Vec<u8>,
-    /// How many bytes of the input have not been read. Offsets that point to the same value twice would otherwise make
-    /// the text grow exponentially.
+    /// The number of input bytes that may still be read. Without this limit, offsets that point to the same value twice
+    /// could make the text grow exponentially.
     unread: usize,
     notation: Notation,
 }
@@ -217,7 +217,7 @@ impl Writer {
     }
 }
 
-/// Reads bytes after their length, which has seven bits in each of up to five bytes.
+/// Reads length-prefixed bytes. The prefix is a varint of up to five bytes, with seven bits in each.
 fn with_length(data: &[u8]) -> Parsed<&[u8]> {
     let last = data.iter().take(5).position(|byte| byte & 0x80 == 0);
     let (length, rest) = data.split_at(last.ok_or(ValueError::Malformed)? + 1);
@@ -227,7 +227,8 @@ fn with_length(data: &[u8]) -> Parsed<&[u8]> {
     slice(rest, 0, length)
 }
 
-/// Formats a number as MySQL does: with the fewest digits, and with an exponent only if the point is far from them.
+/// Formats a number as MySQL does: with the fewest digits, and with an exponent only if the decimal point is far from
+/// those digits.
 fn server_double(number: f64) -> String {
     let magnitude = number.abs();
     let is_integer = number.fract() == 0.0;
@@ -240,7 +241,7 @@ fn server_double(number: f64) -> String {
     }
 }
 
-/// Formats a number as Java does, except that all its exact digits replace scientific notation.
+/// Formats a number as Java does, except that it writes all exact digits where Java would use scientific notation.
 fn double(number: f64) -> String {
     let text = java_text::float64(number);
     if !text.contains('E') {

@@ -10,7 +10,8 @@ use super::HEADER_BYTES;
 use crate::cursor::{Cursor, DecodeError};
 use crate::error::Error;
 
-/// How much is decompressed at a time. A larger event grows in steps, so that a corrupt length allocates little.
+/// The number of bytes decompressed at a time. The buffer for a larger event grows in steps, so that a corrupt length
+/// cannot cause a large allocation.
 const STEP_BYTES: usize = 128 * 1024;
 
 /// Returns the value in a cell of one of MariaDB's `COMPRESSED` columns.
@@ -40,7 +41,7 @@ pub(super) fn inflate(packed: &[u8], has_wrapper: bool) -> Result<Vec<u8>, Decod
     let mut inflater = Decompress::new(has_wrapper);
     let mut plain = Vec::new();
     loop {
-        // One byte more than announced reveals excess data.
+        // Reserve one byte more than announced, so that excess data can be detected.
         plain.reserve_exact((length - plain.len()).min(plain.len().max(STEP_BYTES)) + 1);
         let read = inflater.total_in();
         let written = plain.len();
@@ -124,7 +125,8 @@ impl Payload {
         }
     }
 
-    /// Returns the next event. The last one commits the transaction, so it is returned only if the payload ends with it.
+    /// Returns the next event. The last event commits the transaction, so it is returned only after checking that the
+    /// payload ends with it.
     pub(super) fn next_event(&mut self) -> Result<Bytes, DecodeError> {
         loop {
             let mut header = Cursor(&self.output);
@@ -155,7 +157,7 @@ impl Payload {
             filled += self.step(&mut output[filled..])?.ok_or(DecodeError::Truncated)?;
         }
         self.output = output;
-        self.remaining = self.remaining - wanted;
+        self.remaining -= wanted;
 
         if self.remaining > 0 {
             return Ok(());

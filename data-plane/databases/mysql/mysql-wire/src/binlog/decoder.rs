@@ -56,7 +56,8 @@ const WITHOUT_CHANGES: [u8; 14] = [
 const FLAG_ARTIFICIAL: u16 = 0x20;
 const FLAG_IGNORABLE: u16 = 0x80;
 const CHECKSUM_BYTES: usize = 4;
-/// The server gives a table a new id whenever it reopens it, so old maps are dropped once there are this many.
+/// The number of cached table maps above which the cache is cleared. Old maps accumulate, because the server gives a
+/// table a new id whenever it reopens the table.
 const MAX_TABLE_MAPS: usize = 16_384;
 
 #[derive(Clone, Copy)]
@@ -146,7 +147,8 @@ impl Decoder {
         )
     }
 
-    /// Makes a stream from the start of a file look like one from `position`.
+    /// Drops the events before `position`, so that a stream that starts at the beginning of a file appears to start
+    /// there.
     pub(crate) fn skip_to(&mut self, position: u64) {
         self.skip_target = Some(position);
     }
@@ -236,7 +238,8 @@ impl Decoder {
             ROTATE if header.end == 0 && header.time == 0 => return (0, 0),
             // MariaDB 11.4 and later do not fill in the position of the events inside a transaction.
             _ if header.end == 0 => adjacent,
-            // The server omits events, for example by GTID, so this is the first position with the right lower bits.
+            // Use the first position at or after `adjacent` whose lower 32 bits match the header. There can be a gap,
+            // because the server omits events, for example by GTID.
             _ => adjacent.saturating_add(u64::from(header.end).wrapping_sub(adjacent) & u64::from(u32::MAX)),
         };
         self.position = end;
@@ -277,7 +280,7 @@ impl Decoder {
         }
 
         self.skip_target.take_if(|_| self.position == target);
-        // A heartbeat shows the caller that the stream is alive.
+        // Return a heartbeat in place of the skipped event, to show the caller that the stream is alive.
         Ok(Some(assemble(header, (0, 0), Body::Heartbeat)))
     }
 
@@ -304,7 +307,8 @@ impl Decoder {
                 Body::Heartbeat
             }
             HEARTBEAT_V2 => {
-                // This event has all 64 bits of the position, however much the server has omitted.
+                // Take the position from this heartbeat, because it has all 64 bits and so is correct however many
+                // events the server has omitted.
                 let (file, position) = events::heartbeat(&body)?;
                 if file == self.file.as_bytes() {
                     self.position = self.position.max(position);
@@ -348,7 +352,8 @@ impl Decoder {
             EXECUTE_LOAD_QUERY => events::query(&body, 13, false)?,
             COMPRESSED_QUERY => events::query(&body, 0, true)?,
             GTID | ANONYMOUS_GTID | TAGGED_GTID | MARIADB_GTID => {
-                // Tables without transactions have no XID event.
+                // Limit the cache at the start of a transaction too, because non-transactional tables produce no XID
+                // event.
                 if self.layouts.len() > MAX_TABLE_MAPS {
                     self.layouts.clear();
                 }
@@ -359,7 +364,7 @@ impl Decoder {
                 }
             }
             ROWS_QUERY | ANNOTATE_ROWS if !self.wants_queries => Body::Other,
-            // The first byte is a length, which is wrong for a long statement.
+            // Skip the first byte, which is a length that is wrong for a long statement.
             ROWS_QUERY => Body::RowsQuery(text(body.get(1..).ok_or(DecodeError::Truncated)?)),
             ANNOTATE_ROWS => Body::RowsQuery(text(&body)),
             XA_PREPARE if body.first() == Some(&1) => Body::Xid,

@@ -8,7 +8,7 @@ use crate::charset::Charset;
 use crate::cursor::{Cursor, DecodeError, text};
 use crate::gtid::{Gtid, Identifier, Last, MAX_NUMBER, Origin, Uuid, parse_tag};
 
-/// Reads from a format description whether it and the following events have checksums.
+/// Returns whether a format description event declares checksums for itself and the following events.
 pub(super) fn announces_checksums(body: &[u8]) -> Result<bool, DecodeError> {
     let mut cursor = Cursor(body);
     let version = cursor.u16()?;
@@ -72,7 +72,7 @@ impl Status {
     /// Parses the status variables. They have no lengths, so reading ends at the first unknown one.
     fn parse(mut cursor: Cursor<'_>) -> Result<Self, DecodeError> {
         const DDL_XID: u8 = 17;
-        /// MySQL 8 logs this with every statement, after `DDL_XID`.
+        /// A variable that MySQL 8 logs with every statement, after `DDL_XID`.
         const DEFAULT_COLLATION: u8 = 18;
         /// The count that stands for too many databases to list.
         const UNLISTED: u8 = 254;
@@ -123,7 +123,7 @@ impl Status {
     }
 }
 
-/// Parses a statement. Its fixed fields are followed by `extra_bytes` more.
+/// Parses a query event. `extra_bytes` further bytes follow its fixed fields.
 pub(super) fn query(body: &[u8], extra_bytes: u64, is_compressed: bool) -> Result<Body, DecodeError> {
     let mut cursor = Cursor(body);
     let thread = cursor.u32()?;
@@ -141,7 +141,7 @@ pub(super) fn query(body: &[u8], extra_bytes: u64, is_compressed: bool) -> Resul
     } else {
         Cow::Borrowed(cursor.0)
     };
-    // Skip decoding `BEGIN`, which every transaction of MySQL has.
+    // Skip decoding for `BEGIN`, which occurs in every MySQL transaction.
     let charset = status
         .client_collation
         .filter(|_| *bytes != *b"BEGIN")
@@ -165,7 +165,8 @@ pub(super) fn gtid(body: &[u8], is_anonymous: bool) -> Result<Body, DecodeError>
     let uuid = Uuid(cursor.array()?);
     let number = cursor.u64()?;
 
-    // The logical clock was added in 5.7, and the commit times in 8.0.
+    // Skip the logical clock and read the commit time. Both may be absent: the clock was added in 5.7, and the times in
+    // 8.0.
     let time = match cursor.bytes(17).and_then(|_| cursor.uint(7)) {
         Ok(immediate) if immediate & HAS_ORIGINAL_TIME != 0 => cursor.uint(7)?,
         immediate => immediate.unwrap_or_default(),
@@ -201,7 +202,8 @@ pub(super) fn tagged_gtid(body: &[u8]) -> Result<Body, DecodeError> {
                     *byte = u8::try_from(cursor.varint()?).map_err(|_| DecodeError::Invalid("GTID"))?;
                 }
             }
-            // The lowest bit is the sign, which the rotation turns into an invalid number.
+            // The lowest bit is the sign. Rotate it to the top, so that a negative value becomes an invalid transaction
+            // number.
             2 => number = cursor.varint()?.rotate_right(1),
             3 => {
                 let length = cursor.varint()?;

@@ -50,8 +50,8 @@ fn collations(fields: Cursor<'_>, count: usize) -> Option<Vec<u64>> {
     Some(collations)
 }
 
-/// The indexes of the columns that have an entry in a field. Servers and releases disagree on whether the `disputed` types
-/// have one, so the entries after such a column are not used.
+/// Returns the indexes of the columns that have an entry in a metadata field. Servers and releases disagree on whether
+/// the `disputed` types have an entry, so the entries after a column of such a type are not used.
 fn listed_columns(columns: &[LoggedColumn], kinds: &[u8], disputed: &[u8]) -> Vec<usize> {
     let certain = columns
         .iter()

@@ -12,7 +12,7 @@ use crate::error::Error;
 
 /// The bit of an image's options which says that a bitmap of partial JSON values follows.
 const PARTIAL_JSON: u64 = 1;
-/// An event's flags follow its table ID.
+/// The byte index of an event's flags, which follow its table ID.
 const FLAGS_INDEX: usize = 6;
 const NO_FOREIGN_KEY_CHECKS: u8 = 2;
 
@@ -83,7 +83,7 @@ impl Format {
 /// Which columns an image has.
 #[derive(Clone)]
 struct Presence {
-    /// `None` if it has all of them.
+    /// The bitmap of present columns, or `None` if all columns are present.
     bitmap: Option<Bytes>,
     null_bitmap_bytes: usize,
 }
@@ -226,7 +226,7 @@ impl Rows {
             .filter(|_| self.expects_after_image)
             .unwrap_or(&self.first);
 
-        // Rows without any column would never use up the data.
+        // Reject rows without any column, because reading them would never use up the data.
         let has_columns = self
             .second
             .iter()

@@ -115,7 +115,8 @@ impl Layout {
                 metadata: 0,
                 is_nullable: is_set(nullable, index),
             };
-            // The metadata of an unknown type has an unknown size.
+            // Stop reading metadata after a column of an unknown type, because the size of that column's metadata is
+            // unknown.
             if extents.len() == index && column.read_metadata(&mut metadata).is_ok() {
                 extents.extend(column.extent());
             }
@@ -208,7 +209,8 @@ impl LoggedColumn {
     }
 }
 
-/// Nine digits take four bytes, and the remaining ones a byte for every two.
+/// Returns the encoded size of this many decimal digits: four bytes for every nine digits, and a byte for every two of
+/// the rest.
 fn decimal_bytes(digits: u8) -> u8 {
     digits / 9 * 4 + (digits % 9).div_ceil(2)
 }

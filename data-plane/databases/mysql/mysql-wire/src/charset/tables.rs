@@ -103,7 +103,8 @@ fn build(charset: Charset) -> Vec<char> {
     table
 }
 
-/// Applies one run of `mappings.txt`. The tests compare every table with the servers, so an invalid run is noticed there.
+/// Applies one run of corrections from `mappings.txt`. The tests compare every table with the servers, so they detect
+/// an invalid run.
 fn apply(table: &mut [char], run: &str) -> Option<()> {
     let (codes, target) = run.split_once('=')?;
     let (first, last) = codes.split_once('-').unwrap_or((codes, codes));

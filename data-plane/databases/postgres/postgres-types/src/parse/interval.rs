@@ -63,7 +63,8 @@ impl Interval {
         (self.micros / 1_000_000) as f64 + (self.micros % 1_000_000) as f64 / 1e6
     }
 
-    /// Computes in floating point and in Debezium's order, so that the rounding is the same.
+    /// Converts the interval to microseconds. Computes in floating point and in Debezium's order, so that the rounding
+    /// is the same.
     #[expect(
         clippy::cast_possible_truncation,
         reason = "Java truncates and saturates in the same way"

@@ -9,7 +9,8 @@ use super::{Parsed, owned_string};
 use crate::ValueError;
 use crate::mapping::Infinities;
 
-/// Debezium's values for the infinite timestamps. They count milliseconds, and microseconds before 3.7.
+/// Debezium's values for the infinite timestamps. The unit is milliseconds from Debezium 3.7 on, and microseconds
+/// before.
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
 /// Debezium's values for the infinite dates, in days.

@@ -30,7 +30,7 @@ pub(super) fn sparse(schema: &SchemaRef, text: &[u8]) -> Parsed {
             Value::Float64(float(number)?),
         ));
     }
-    // The order of a Java `HashMap`, in which the hash of a small number is the number.
+    // Sort the entries in the iteration order of a Java `HashMap`, in which a small number is its own hash.
     let buckets = i64::try_from(java_order::made_for(entries.len())).unwrap_or(i64::MAX);
     entries.sort_by_key(|(index, _)| index.as_integer().map(|index| index % buckets));
     let dimensions = Value::Int16(narrow(integer(dimensions)?)?);

@@ -27,7 +27,8 @@ pub(super) fn apply(draft: &mut Draft<'_>, login: Option<&Login>) {
     match allowed.and_then(|()| TokenLogin::read(&|key| draft.filled(key), login)) {
         Ok((login, warnings)) => {
             draft.set(TOKEN_LOGIN, login.encode());
-            // Diverts librdkafka's token requests to a queue that nothing reads, because tokens are pushed to it.
+            // Divert librdkafka's token requests to a queue that nothing reads, because Towpath pushes tokens to the
+            // client instead.
             draft.set("enable_sasl_queue", "true");
             for warning in warnings {
                 draft.warn(warning.key, warning.message);

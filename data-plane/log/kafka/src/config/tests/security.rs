@@ -105,7 +105,7 @@ fn token_logins_are_translated_to_oauthbearer() {
 #[test]
 fn a_connectors_token_endpoint_must_be_an_allowed_host() {
     const URL: &str = "sasl.oauthbearer.token.endpoint.url";
-    // The list applies to the whole process, so it has the endpoint of the other tests.
+    // Allow the host that the other tests use, because the allowlist applies to the whole process.
     let allowed: towpath_connect::hosts::AllowedHosts = "idp".parse().unwrap();
     allowed.enforce();
     done(&sasl("OAUTHBEARER", OAUTH, &[(URL, "https://idp/token")]));

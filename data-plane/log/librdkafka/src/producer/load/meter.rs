@@ -34,7 +34,7 @@ impl RequestObserver for ClientMeter {
 
     fn produce_ended(&self) {
         let totals = &mut self.load.state().totals;
-        // A request can also fail before it is sent.
+        // Subtract with saturation, because a request can also fail before it is sent.
         totals.unanswered = totals.unanswered.saturating_sub(1);
     }
 
@@ -71,7 +71,8 @@ impl Connection {
         let network = self.network.map_or(round_trip, |least| least.min(round_trip));
         self.network = Some(network);
         let at_broker = round_trip.saturating_sub(network);
-        // The broker cannot have begun this request before it answered the previous one.
+        // Measure the service time from no earlier than the previous response, because the broker cannot have begun
+        // this request before then.
         let previous = self.last_response.replace(now);
         let service = previous.map_or(at_broker, |previous| at_broker.min(now - previous));
         Sample {

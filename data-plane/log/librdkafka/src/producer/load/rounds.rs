@@ -5,10 +5,10 @@
 
 use std::time::{Duration, Instant};
 
-/// Records are held only if the round would last this much longer, so that short bursts are sent at once.
+/// The minimum time that must remain in a round for records to be held, so that short bursts are sent at once.
 const SHORTEST_HOLD: Duration = Duration::from_millis(75);
-/// A round lasts at most this long times the square root of its requests. Few partitions thus keep a low latency,
-/// while many, whose requests cost the brokers most, wait longer.
+/// A round lasts at most this long times the square root of its number of requests. A producer with few partitions thus
+/// keeps a low latency, while one with many partitions, whose requests cost the brokers most, waits longer.
 const ROUND_UNIT: Duration = Duration::from_millis(60);
 const LONGEST_ROUND: Duration = Duration::from_millis(500);
 
@@ -68,16 +68,17 @@ impl Rounds {
     }
 }
 
-/// A rate of records that do not wait for a round, so that a quiet task keeps its low latency while another is busy.
+/// A rate limiter for records that are exempt from waiting for a round. The exemption lets a quiet task keep its low
+/// latency while another task is busy.
 #[derive(Debug)]
 pub(in crate::producer) struct Allowance {
     per_record: Duration,
-    /// When the records so far are paid for.
+    /// The time at which the records counted so far would all have been sent at the allowed rate.
     paid_at: Instant,
 }
 
 impl Allowance {
-    /// The time whose allowance may be used at once.
+    /// The burst size: the records allowed in this much time may be sent at once.
     const BURST: Duration = Duration::from_millis(500);
 
     pub(in crate::producer) fn of_lane(now: Instant) -> Self {
@@ -95,7 +96,8 @@ impl Allowance {
         }
     }
 
-    /// Returns whether the records are within the rate. They count either way, so a busy stream never gets an exemption.
+    /// Counts the records and returns whether they are within the rate. Records above the rate count too, so a busy
+    /// stream never gets an exemption.
     pub(super) fn take(&mut self, records: usize, now: Instant) -> bool {
         let cost = self.per_record * u32::try_from(records).unwrap_or(u32::MAX);
         self.paid_at = (self.paid_at.max(now) + cost).min(now + Self::BURST * 2);

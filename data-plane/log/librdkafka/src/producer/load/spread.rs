@@ -1,5 +1,5 @@
-//! Adds clients to a busy producer, and divides the partitions among them. All are added together, because each move
-//! costs a partition an extra request, and the first client is overloaded until the last one has joined.
+//! Adds clients to a busy producer, and divides the partitions among them. All clients are added together, because each
+//! move costs a partition an extra request, and the first client is overloaded until the last one has joined.
 //!
 //! Each partition has a fixed slot. It uses the first client until the client of its slot has described its topic, and
 //! changes clients only while it has no record in librdkafka, which keeps its order. A
@@ -19,12 +19,13 @@ use crate::producer::metadata::{MAX_PRODUCER_ID_ATTEMPTS, Metadata};
 use crate::producer::topic::ProducerTopic;
 use crate::producer::{Shared, replacement};
 
-/// The interval between decisions. The start of a burst ends it early.
+/// The interval between decisions to add or close clients. The start of a burst triggers a decision early.
 const PERIOD: Duration = Duration::from_millis(500);
 const MOST_CLIENTS: usize = 8;
 /// Clients are added only while they and the first one have at most this many connections to brokers together.
 const MOST_CONNECTIONS: usize = 24;
-/// An additional client gets no more topics once they have this many partitions, each of which costs memory.
+/// An additional client gets no more topics once its topics have this many partitions, because each partition costs
+/// memory.
 const MOST_PARTITIONS: usize = 2500;
 /// A period with fewer produce requests is quiet.
 const BUSY_REQUESTS: u32 = 20;
@@ -35,12 +36,12 @@ const MANY_PARTITIONS: usize = 32;
 const MANY_TOPICS: usize = 500;
 /// Clients are added if a request waits this long behind others, on average.
 const LONG_QUEUE: Duration = Duration::from_millis(10);
-/// Larger requests queue for bandwidth, not for replication.
+/// The size above which a request counts as large. Large requests queue for bandwidth, not for replication.
 const LARGE_REQUEST_BYTES: usize = 256 << 10;
 /// The additional clients are closed after this long without a busy period.
 const CLOSE_AFTER: Duration = Duration::from_secs(300);
-/// The additional clients are removed if one is disconnected while a partition waits this long for no other reason.
-/// By then Kafka has replaced a leader that has crashed.
+/// The additional clients are removed if one of them is disconnected while a partition has been stalled for this long
+/// with no other known cause. This is long enough for Kafka to replace a crashed leader.
 const STRANDED_AFTER: Duration = Duration::from_secs(15);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before the next attempt if a new client cannot connect.
@@ -58,7 +59,8 @@ impl Route {
         self.current.as_deref().unwrap_or(first)
     }
 
-    /// Completes a move, and returns whether there was one. Call it only while librdkafka has none of the records.
+    /// Completes a pending move to another client, and returns whether there was one. Call this only while librdkafka
+    /// has none of the partition's records.
     pub(in crate::producer) fn advance(&mut self) -> bool {
         let has_moved = self.current.as_ref().map(Arc::as_ptr) != self.next.as_ref().map(Arc::as_ptr);
         if has_moved {
@@ -87,20 +89,21 @@ impl Spreading {
     pub(in crate::producer) fn new() -> Self {
         static TOPICS: AtomicUsize = AtomicUsize::new(0);
         Self {
-            // Small topics avoid the first client, which visits the partitions of all topics for each request.
+            // Start after slot 0, so that small topics avoid the first client, which visits the partitions of all
+            // topics for each request.
             first_slot: 1 + TOPICS.fetch_add(1, Ordering::Relaxed) % (MOST_CLIENTS - 1),
             is_attached: [false; MOST_CLIENTS],
             is_active: false,
         }
     }
 
-    /// Returns whether any client was attached.
+    /// Detaches the topic from all additional clients, and returns whether any was attached.
     pub(in crate::producer) fn detach(&mut self) -> bool {
         std::mem::take(&mut self.is_attached).contains(&true)
     }
 
     /// Returns the partitions of a slot. Consecutive partitions usually have different leaders, so a slot gets as many
-    /// in a row as there are brokers.
+    /// consecutive partitions as there are brokers.
     fn partitions_of(
         &self,
         slot: usize,
@@ -122,7 +125,7 @@ fn is_queueing(period: Period) -> bool {
         && period.bytes / (period.requests as usize) < LARGE_REQUEST_BYTES
 }
 
-/// Whether a busy producer gains from clients even before its requests queue.
+/// Whether a busy producer benefits from additional clients even before its requests queue.
 fn is_wide(shared: &Shared, is_burst: bool, brokers: usize) -> bool {
     let topics = shared.topics();
     let partitions = topics.iter().map(|topic| topic.lock().partition_count());
@@ -165,7 +168,8 @@ pub(super) async fn adapt(shared: Weak<Shared>, load: Arc<Load>) {
         last_busy = Instant::now();
 
         let queues = is_queueing(period) && load.is_replicated.load(Ordering::Relaxed);
-        // Managed services limit the rate of token logins, and a failure suggests a limit on connections.
+        // Add only one client at a time with a token login, because managed services limit the rate of such logins. Do
+        // the same after a failure, which suggests a limit on connections.
         let wanted = match failed_at {
             Some(at) => usize::from(queues && at.elapsed() >= CONNECT_BACKOFF),
             None if !queues && !is_wide(&shared, is_burst, brokers) => 0,
@@ -209,7 +213,7 @@ async fn spread(shared: &Arc<Shared>, added: usize, brokers: usize) -> Result<()
     }
 
     if added > 0 {
-        // The held records wait for the new clients, instead of queueing in the first one.
+        // Extend the round, so that the held records wait for the new clients instead of queueing in the first one.
         shared.load.state().rounds.extend();
     }
 
@@ -268,8 +272,9 @@ fn new_handles(
     handles
 }
 
-/// Returns the new client and its slot, or `None` if the clients were replaced meanwhile. It joins only once it has logged
-/// in. It describes `topic` for that, because a request without a topic would make it cache the whole cluster's metadata.
+/// Adds a client and returns it with its slot, or `None` if the clients were replaced meanwhile. The client is added
+/// only once it has logged in, which it does by describing `topic`. A request without a topic would make it cache the
+/// whole cluster's metadata.
 fn add_client(shared: &Shared, topic: &str) -> Result<Option<(usize, Arc<Native>)>, String> {
     let first = Arc::downgrade(&shared.native());
     let native = shared.new_client().map_err(|error| error.to_string())?;
@@ -286,8 +291,8 @@ fn add_client(shared: &Shared, topic: &str) -> Result<Option<(usize, Arc<Native>
     Ok(Some((slot, native)))
 }
 
-/// Moves a slot's partitions to its client. Only those that the client has seen move, because it would reject the
-/// records of others.
+/// Moves a slot's partitions to the slot's client. Only the partitions that the client has seen in its metadata are
+/// moved, because it would reject records for any other.
 fn attach(
     shared: &Shared,
     active: &[Arc<ProducerTopic>],
@@ -299,7 +304,8 @@ fn attach(
         return;
     }
 
-    // The response also makes a new client request its producer ID. A request on its closing bootstrap connection fails.
+    // Fetch the metadata, which also makes a new client request its producer ID. Retry, because a request on the
+    // closing bootstrap connection fails.
     let end = Instant::now() + REQUEST_TIMEOUT;
     let describe =
         |_| Metadata::of_known_topics(&native.client, end.checked_duration_since(Instant::now())?).ok();

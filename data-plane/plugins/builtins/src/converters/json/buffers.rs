@@ -12,7 +12,7 @@ pub(super) const LEAST_START_BYTES: usize = 2048;
 const FREE_PER_USED: usize = 4;
 /// The maximum size of a reused buffer. A larger envelope gains little, and its buffer would hold much memory.
 const MAX_KEPT_BYTES: usize = 128 << 10;
-/// The room for the payload in a new buffer, in addition to the size of the last one.
+/// The extra room in a new buffer, beyond what the size of the last payload suggests.
 const SLACK_BYTES: usize = 128;
 
 #[derive(Debug, Default)]
@@ -31,7 +31,8 @@ struct Pool {
 #[derive(Debug, Default)]
 struct Buffer {
     text: Text,
-    /// The envelope start that `text` begins with. Keeping it alive makes its address unique.
+    /// The envelope start that `text` begins with. Holding this reference keeps the address from being reused, so
+    /// starts can be compared by address.
     start: Option<Arc<[u8]>>,
 }
 

@@ -211,8 +211,8 @@ impl<'c, 'a> Directed<'c, 'a> {
         )?))
     }
 
-    /// Finds an error in the unread fields before field `failed` of the object at `start`. Kafka Connect reads fields
-    /// in the schema's order, and so reports that one.
+    /// Finds an error in the unread fields before field `failed` of the object at `start`. Kafka Connect would report
+    /// that earlier error, because it reads fields in the schema's order.
     #[cold]
     fn earlier_error(&self, start: usize, fields: &mut FieldsFound<'_>, failed: usize) -> Option<ReadError> {
         let schema = fields.schema;

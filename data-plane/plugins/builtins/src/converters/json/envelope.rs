@@ -190,8 +190,8 @@ impl Reader {
             return Ok(Some(schema));
         }
 
-        // Read a copy, because a default value would keep the message's whole fetch buffer in the cache. Only an error
-        // needs the original, for its position.
+        // Parse a copy of the text, because a cached schema's default value would otherwise keep the message's whole
+        // fetch buffer alive. The original is needed only to report an error's position.
         let replace = self.replace_null_with_default;
         let schema = self
             .parser

@@ -13,7 +13,8 @@ use super::names::Names;
 /// The number of records that must miss the cached layout before a new one is learned. Learning a layout costs more
 /// than parsing a record.
 const MISSES_BETWEEN_LEARNING: u32 = 50;
-/// How many levels of structs have a layout. Each level can make the general parser repeat the work of the next.
+/// How many levels of nested structs have a layout. The depth is limited, because each level can make the general
+/// parser repeat the work for the level below it.
 const MAX_DEPTH: usize = 3;
 
 /// Limits how often a new layout is learned.
@@ -98,7 +99,8 @@ impl StructLayout {
             if !is_read {
                 let mut directed = Directed::new(cursor, replace_null_with_default);
                 fill(slot, directed.field_or_null(&self.schema, index).ok()?);
-                // The general parser then validates the enclosing structs too.
+                // Fall back to the general parser after an unexpected null, because it also validates the enclosing
+                // structs.
                 if directed.has_unexpected_nulls() {
                     return None;
                 }

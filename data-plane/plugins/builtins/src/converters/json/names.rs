@@ -83,7 +83,7 @@ impl Pool {
         }
     }
 
-    /// Returns `None` if the name is new and does not fit.
+    /// Returns the interned copy of a name, or `None` if the name is new and does not fit in the pool.
     fn intern(&mut self, name: &str) -> Option<&'static str> {
         if let Some(known) = self.names.get(name) {
             return Some(known);

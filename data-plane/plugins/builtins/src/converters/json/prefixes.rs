@@ -1,4 +1,5 @@
-//! The start of each topic's envelopes, up to the payload. The messages of a topic almost always start the same way.
+//! Caches the start of each topic's envelopes, up to the payload. The messages of a topic almost always start the same
+//! way.
 
 use indexmap::IndexMap;
 use towpath_connect::SchemaRef;
@@ -36,7 +37,7 @@ impl Prefixes {
         }
     }
 
-    /// Begins a message of this topic.
+    /// Selects the entry for the topic of the message that is about to be read.
     #[inline]
     pub(super) fn select(&mut self, topic: &str) {
         let current = self.by_topic.get_index(self.current);
@@ -61,14 +62,16 @@ impl Prefixes {
         self.by_topic.get_index(self.current)?.1.prefix.as_ref()
     }
 
-    /// Notes that the current message's schema had to be parsed. Learning its prefix costs less than parsing it again.
+    /// Resets the throttle after the current message's schema had to be parsed, because learning the prefix costs less
+    /// than parsing the schema again.
     pub(super) fn note_parse(&mut self) {
         if let Some((_, learned)) = self.by_topic.get_index_mut(self.current) {
             learned.throttle = LearnThrottle::default();
         }
     }
 
-    /// Notes that the current message has another prefix, which may replace its topic's.
+    /// Notes that the current message did not match its topic's cached prefix, and replaces that prefix if the throttle
+    /// allows it.
     pub(super) fn note_miss(&mut self, text: &str, schema: Option<&SchemaRef>) {
         if let Some((_, learned)) = self.by_topic.get_index_mut(self.current)
             && learned.throttle.record_miss()

@@ -14,7 +14,7 @@ const MAX_DEPTH: usize = 200;
 /// The maximum total number of struct fields in one default value.
 const MAX_DEFAULT_FIELDS: usize = 10_000;
 
-/// The limits for the number of remembered fields on each level, and for the text of each.
+/// The maximum number of fields remembered per nesting level. `MAX_SHARED_BYTES` limits the text of each field.
 const MAX_SHARED_FIELDS: usize = 256;
 const MAX_SHARED_BYTES: usize = 4096;
 
@@ -39,7 +39,8 @@ type Read<T> = Result<T, ReadError>;
 /// A field's name and schema.
 type Field = (Arc<str>, SchemaRef);
 
-/// Lets schemas share their equal fields. Most fields of a change event are the same for all tables.
+/// A schema parser that lets schemas share their equal fields. Most fields of a change event are the same for all
+/// tables.
 #[derive(Debug)]
 pub(super) struct SchemaParser {
     replace_null_with_default: bool,
@@ -148,7 +149,8 @@ impl<'a> Object<'a> {
         self.finish(self.builder(parser, depth)?, parser.replace_null_with_default)
     }
 
-    /// Adds the attributes that all types have. A separate function keeps the frames of the recursion small.
+    /// Adds the attributes that all types have. This is a separate function to keep the recursive calls' stack frames
+    /// small.
     fn finish(&self, builder: SchemaBuilder, replace: bool) -> Read<SchemaRef> {
         let mut builder = builder.with_optional(self.is_true(OPTIONAL)?);
         if let Some(name) = self.text(NAME)? {

@@ -1,4 +1,4 @@
-//! Serializes schemas as JSON, and caches the start of an envelope with each.
+//! Serializes schemas as JSON, and caches each schema's envelope text up to the payload.
 
 use std::sync::Arc;
 
@@ -48,7 +48,8 @@ impl SchemaTexts {
         if self.by_address.len() >= self.limit {
             self.by_address.clear();
         } else if self.by_address.len() == self.by_address.capacity() {
-            // A schema that only this cache holds cannot be looked up again. The spare room keeps these passes rare.
+            // Evict the schemas that only this cache holds, because they cannot be looked up again. Then reserve spare
+            // room, so that these evictions are rare.
             self.by_address
                 .retain(|_, (schema, _)| Arc::strong_count(schema) > 1);
             self.by_address.reserve(self.by_address.len());

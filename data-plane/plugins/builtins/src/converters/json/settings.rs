@@ -11,14 +11,16 @@ const SCHEMA_CONTENT: &str = "schema.content";
 const DECIMAL_FORMAT: &str = "decimal.format";
 const REPLACE_NULL: &str = "replace.null.with.default";
 
-/// The default of [`Settings::active_schemas`]. A database's change events interleave the schemas of all its tables.
+/// The default of [`Settings::active_schemas`]. It is large, because a database's change events interleave the schemas
+/// of all its tables.
 const MAX_ACTIVE_SCHEMAS: usize = 10_000;
 
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) schemas_enable: bool,
     pub(super) schemas_cache_size: usize,
-    /// The limit for the schemas that a source still uses, and for the latest schemas of topics.
+    /// The size limit of two caches: the texts of the schemas that a source still uses, and the latest schema of each
+    /// topic.
     pub(super) active_schemas: usize,
     pub(super) schema_content: Option<String>,
     pub(super) format: Format,

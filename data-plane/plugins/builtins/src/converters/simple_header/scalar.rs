@@ -44,7 +44,7 @@ impl Temporals {
         }
     }
 
-    /// Parses text with the format of the same length, as leniently as Java does. Colons may be escaped.
+    /// Parses text with the format whose length matches the text's, as leniently as Java does. Colons may be escaped.
     pub(super) fn parse(&self, text: &str) -> Option<Typed> {
         let text = text.replace("\\:", ":");
         let temporal = self.formats.iter().find(|t| t.length == text.len())?;

@@ -97,7 +97,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// Trims spaces and the control characters below them, as Java's `String.trim` does.
+/// Trims spaces and all characters with lower code points, as Java's `String.trim` does.
 pub(super) fn trim(text: &str) -> &str {
     text.trim_matches(|c| c <= ' ')
 }

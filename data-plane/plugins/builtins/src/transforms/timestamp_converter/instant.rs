@@ -156,7 +156,8 @@ impl Conversion {
         Ok(match self.target {
             Form::String => Value::String(self.text(millis)?),
             Form::Unix => Value::Int64(self.precision.scale_millis(millis)),
-            // Midnight of the earliest representable day underflows an `i64`. Java's calendar also wraps around there.
+            // Use wrapping subtraction, because midnight of the earliest representable day underflows an `i64`. Java's
+            // calendar also wraps around there.
             Form::Date => Value::Instant(millis.wrapping_sub(millis.rem_euclid(MILLIS_PER_DAY))),
             Form::Time => Value::Instant(millis.rem_euclid(MILLIS_PER_DAY)),
             Form::Timestamp => Value::Instant(millis),

@@ -1,17 +1,19 @@
-//! The stored form of what a sink remembers about a partition, and what it has lost if the topic is gone. Performs no I/O.
+//! The stored form of a sink's note on a partition, and the records that count as lost if the topic is deleted.
+//! Performs no I/O.
 
 use std::fmt;
 
 use towpath_connect::TopicPartition;
 use towpath_kafka_api::{LossCause, LostRecords, SinkPosition};
 
-/// Precedes the ID in the note of a copy that has seen its topic's deletion, and so reports only a successor.
+/// The prefix of a note's topic ID once a copy has seen the topic's deletion. After that, only a recreation of the
+/// topic is reported.
 pub(super) const DELETED: &str = "deleted-";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TopicNote {
     pub(super) topic_id: String,
-    /// Where the last task ended. `None` once a later task has committed more.
+    /// The last task's final position. `None` once a later task has committed past it.
     pub(super) position: Option<SinkPosition>,
 }
 

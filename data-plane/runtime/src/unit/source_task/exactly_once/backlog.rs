@@ -26,7 +26,7 @@ const LEAST_RECORDS: usize = 100;
 const POLL_WAIT: Duration = Duration::from_millis(50);
 
 impl ExactlyOnceLoop {
-    /// Returns the helpers if the task should work ahead from a batch of this many records on.
+    /// Takes the helpers if the task should start to work ahead, given that its current batch has `records` records.
     pub(super) fn take_helpers(&mut self, records: usize) -> Option<Box<Helpers>> {
         let may_work_ahead = records >= LEAST_RECORDS
             && matches!(self.boundary, Boundary::Poll)
@@ -35,7 +35,7 @@ impl ExactlyOnceLoop {
         self.helpers.take_if(|_| may_work_ahead)
     }
 
-    /// Sends and commits a batch, and the next ones for a while.
+    /// Sends and commits a batch, then continues with the following batches for a limited time.
     pub(super) async fn copy_backlog(
         &mut self,
         mut helpers: Box<Helpers>,
@@ -84,7 +84,7 @@ impl ExactlyOnceLoop {
                 self.committed(durable, None).await;
             }
 
-            // The offset of an empty poll.
+            // Take the offset that an empty poll may have returned without records.
             let alone = self.polling.offset.take();
             match prepared? {
                 _ if stop.is_cancelled() => return Ok(()),

@@ -49,7 +49,8 @@ impl Copies {
             sent: Vec::new(),
         };
 
-        // These offsets include those of other tasks, so copying them later could replace newer ones.
+        // Send the missing offsets at once. They include other tasks' offsets, so a later copy could overwrite newer
+        // values.
         for missing in stored.missing_from_store() {
             copies.pending.put(missing);
         }

@@ -1,6 +1,6 @@
 //! Sends a polled batch in parts under a rate limit. One transaction for the whole batch could expire, and would reach
-//! `read_committed` consumers as a burst. So each part is committed, and ends where the source could resume. A part
-//! that exceeds the limit for that reason is paid for afterwards, outside its transaction.
+//! `read_committed` consumers as a burst. So each part is committed, and ends where the source could resume. If
+//! reaching that point exceeds the limit, the task compensates by waiting afterwards, outside the part's transaction.
 
 use std::time::Duration;
 
@@ -61,7 +61,8 @@ impl ExactlyOnceLoop {
         let is_running = state == UnitState::Running;
         if !is_running {
             if self.boundary.is_connector_defined() {
-                // The task cannot pause before it has committed, and it cannot commit here.
+                // Send the rest of the batch, because the task must commit before it pauses, and only the connector may
+                // end the transaction.
                 return Ok(Some(remaining));
             }
             self.commit(stop).await?;
@@ -72,7 +73,7 @@ impl ExactlyOnceLoop {
         if is_running && let Some(count) = self.throttle.take_records(remaining) {
             return Ok(Some(count));
         }
-        // Paying for the last part can take longer than an open transaction may last.
+        // Commit before waiting for the rate limit, because the wait can outlast the transaction timeout.
         let is_open = self.transaction.is_open() && !self.boundary.is_connector_defined();
         if is_open && self.boundary.is_reached() {
             self.commit(stop).await?;

@@ -133,14 +133,16 @@ impl Transaction {
     pub(super) async fn end_batch(&mut self, offset: Option<Committable>, stop: &CancellationToken) {
         let Some((partition, offset)) = offset else { return };
         if stop.is_cancelled() {
-            // Only part of the batch may have been sent, and no other offset may cover that part.
+            // Abandon the transaction, because only part of the batch may have been sent, possibly with no offset that
+            // covers that part.
             self.abandon().await;
         } else {
             self.offsets.put((Some(partition), Some(offset)));
         }
     }
 
-    /// Returns whether offsets have waited long enough for a transaction of their own, or the task is stopping.
+    /// Returns whether offsets without records are due for a transaction of their own, because they have waited long
+    /// enough or the task is stopping.
     pub(super) fn are_offsets_alone_due(&self, stop: &CancellationToken) -> bool {
         let is_over = |since: Instant| since.elapsed() >= self.offsets_interval;
         !self.is_open
@@ -176,7 +178,8 @@ impl Transaction {
         }
 
         if !self.is_open {
-            // A stopping task skips this, and `enqueue` then sends only what it can at once.
+            // A stopping task skips `prepare`, and `enqueue` then sends only the records that it can send without
+            // waiting.
             let prepared = stop
                 .run_until_cancelled(self.sending.producer.prepare(&batch.records))
                 .await;

@@ -23,8 +23,9 @@ pub(super) fn check(
     let read = decoder.read(record, role)?;
 
     let side = role.name();
-    // A converter can read formats that it does not write. That matters for the worker's default converter, whose
-    // settings may differ from those of the worker that ran the connector before.
+    // Also check the written format if the connector inherits the worker's converter, whose settings may differ from
+    // those of the worker that ran the connector before. Reading is not proof enough, because a converter can read
+    // formats that it does not write.
     let is_inherited = subject.config.get(&format!("{side}.converter")).is_none();
     let Some(bytes) = serialized(record, role).filter(|_| is_inherited) else {
         return Ok(());

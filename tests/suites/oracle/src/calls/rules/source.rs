@@ -6,7 +6,7 @@ use super::{Broken, Kafka, check_failures, check_no_overlap};
 use crate::calls::scenario::{Boundary, Scenario, Source};
 use crate::calls::trace::{Call, Mark, Taken, Thrown, Trace};
 
-/// What must have become of the records of one task instance.
+/// The expected outcomes of the records of one task instance.
 #[derive(Default)]
 struct Expected {
     written: BTreeSet<i64>,
@@ -137,7 +137,7 @@ impl Expected {
             expected.commit(&mut open);
         }
         if source.boundary.is_some() {
-            // Kafka Connect acknowledges these only with a later record that is written.
+            // Kafka Connect acknowledges a filtered or skipped record only once a later record is written.
             let last_written = expected.written.last().copied();
             expected.left_out.retain(|number| Some(*number) < last_written);
         }
@@ -154,7 +154,7 @@ impl Expected {
     }
 }
 
-/// `offsets` has the Kafka offset of each written record.
+/// Checks the acknowledgements that a task has received. `offsets` has the Kafka offset of each written record.
 fn check_acknowledgements(
     calls: &[&Call],
     expected: &Expected,

@@ -57,7 +57,7 @@ impl Generator<'_> {
                 self.push(Sql::new(format!("{verb} {table}")));
             }
             4 => {
-                // Debezium fails if `OR REPLACE` does replace a table.
+                // Drop the table first, because Debezium fails if `OR REPLACE` actually replaces a table.
                 self.push(Sql::new(format!("DROP TABLE {table}")));
                 let replaces = self.is_mariadb && self.rng.random_bool(0.5);
                 self.create_table(if replaces {
@@ -69,7 +69,8 @@ impl Generator<'_> {
             5..9 => {
                 let other = self.qualify(&format!("{}_other", self.name));
                 let mut script = pick(self.rng, &SCRIPTS).replace("$table", &table);
-                // Debezium keeps a unique index as the key after it is dropped, so that rows can share a key.
+                // Do not drop the index of a table without a primary key. Debezium would keep using it as the key, and
+                // rows could then share a key.
                 if !self.has_primary_key && script.starts_with("CREATE UNIQUE INDEX") {
                     script = format!(
                         "CREATE UNIQUE INDEX kept{} ON {table} (id)",
@@ -148,7 +149,7 @@ impl Generator<'_> {
                 )
             }
             (8..10, _) if !column.is_key => {
-                // Most values cannot be converted to the new type.
+                // Delete the rows first, because most values cannot be converted to the new type.
                 let clear = format!("DELETE FROM {}", self.table());
                 self.ids.clear();
                 self.push(Sql::new(clear));
@@ -178,8 +179,9 @@ impl Generator<'_> {
         let (second, second_definition) = self.new_column();
         self.columns.push(second);
 
-        // In a list, Debezium's MariaDB parser gives each column the nullability of the previous one, and so turns NULL
-        // into zero. Its MySQL parser ignores `COLLATE`, and so decodes with the wrong character set.
+        // Use separate `ADD` clauses where Debezium misparses a list. Its MariaDB parser gives each column the
+        // nullability of the previous one, and so turns NULL into zero. Its MySQL parser ignores `COLLATE`, and so
+        // decodes with the wrong character set.
         let mut added = self.columns.iter().rev().take(2);
         if added.any(|column| match self.is_mariadb {
             true => column.is_required,
@@ -221,7 +223,8 @@ impl Generator<'_> {
 
     fn rename_table(&mut self) {
         let old = self.table();
-        // Debezium fails if a table whose definition it has not stored gets a captured name.
+        // Take a new name only if all definitions are stored, because Debezium fails if a table whose definition it has
+        // not stored gets a captured name.
         if self.stores_all_tables {
             self.name = format!("{}{TAG}", pick(self.rng, &["orders", "audit"]));
             if self.rng.random_bool(0.3) {

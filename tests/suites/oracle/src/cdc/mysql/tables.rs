@@ -202,7 +202,8 @@ impl<'r> Generator<'r> {
         // In existing rows, MariaDB fills a required spatial column with an invalid value, and Debezium drops those rows.
         let fits_rows = self.is_creating || !column.kind.is_spatial();
         column.is_required = fits_rows && column.kind.can_be_required() && self.rng.random_bool(0.3);
-        // Debezium keeps a unique index as the key after it has become nullable, so that rows can share a key.
+        // Keep the columns of a unique key required. Debezium keeps using the index as the key after it has become
+        // nullable, and rows could then share a key.
         column.is_required |= column.is_in_unique_key;
         column.has_default = default.is_some();
 

@@ -98,7 +98,7 @@ impl<'t> Type<'t> {
         random.or_else(|| listed.cloned()).unwrap_or_default()
     }
 
-    /// The server clamps a value that is out of the type's range.
+    /// Returns a random value, which may be out of the type's range because the server clamps it.
     fn random_value(self, rng: &mut StdRng) -> Option<String> {
         let magnitude = rng.random::<i64>() >> rng.random_range(0..64);
         let mut up_to = |limit: i32| rng.random_range(0..limit);

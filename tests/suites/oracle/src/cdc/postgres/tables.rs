@@ -44,7 +44,8 @@ pub(super) fn case(rng: &mut StdRng, types: &[Type<'_>], number: usize) -> Case 
     let mut unused_names = COLUMNS.to_vec();
     unused_names.shuffle(rng);
 
-    // With a domain over an enum, Debezium streams a generated column as null, or drops the table's changes.
+    // Do not combine a generated column with a domain over an enum, because Debezium then streams the column as null,
+    // or drops the table's changes.
     let has_generated_column = rng.random_bool(0.05);
     let mut types = types.to_vec();
     types.retain(|kind| !has_generated_column || kind.name() != "feeling");
@@ -76,7 +77,8 @@ impl Generator<'_> {
         self.create_table();
 
         let has_composite_key = self.columns.iter().any(|column| column.is_key);
-        // A partitioned table cannot be clustered in a transaction.
+        // Insert at most one row if the rows would need to be clustered, because a partitioned table cannot be
+        // clustered in a transaction.
         let most_rows = if has_composite_key && self.is_partitioned {
             1
         } else {
@@ -88,7 +90,8 @@ impl Generator<'_> {
         }
 
         if has_composite_key && !self.is_partitioned {
-            // A skipped row takes its `snapshot` marker with it, so both connectors must read the rows in the same order.
+            // Cluster the table, so that both connectors read the rows in the same order. The order matters because a
+            // skipped row's `snapshot` marker is lost with it.
             self.push(
                 Sql::new(format!("CLUSTER {} USING \"key{TAG}\"", self.table)),
                 false,

@@ -85,7 +85,7 @@ impl Form {
         })
     }
 
-    /// Whether the conversion of such a field is known.
+    /// Whether it is known how the server converts a field of this kind for this column type.
     pub(super) fn takes(&self, kind: &Kind) -> bool {
         let is_integer = matches!(kind, Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64);
         let is_exact = is_integer || matches!(kind, Kind::Boolean | Kind::Decimal(_));
@@ -96,7 +96,7 @@ impl Form {
             }
             Self::Year => is_integer,
             Self::Bit => is_exact || *kind == Kind::Bytes,
-            // The server would read bytes in the column's character set.
+            // Exclude bytes, which the server would interpret in the column's character set.
             Self::Char | Self::Text(_) => *kind != Kind::Bytes,
             Self::Json(_) | Self::Enum(_) | Self::Set(_) | Self::Uuid | Self::Inet => is_text,
             Self::Bytes(_) => true,
@@ -107,10 +107,11 @@ impl Form {
         }
     }
 
-    /// Whether each value has a literal that compares as the column sorts.
+    /// Whether the column can serve as a key, which requires literals that compare in the same order as the column
+    /// sorts.
     pub(super) fn can_be_key(&self) -> bool {
         match self {
-            // The catalog shows some characters of a label as question marks.
+            // Reject labels with question marks, because the catalog shows some characters of a label that way.
             Self::Enum(labels) => !labels.iter().any(|label| label.contains('?')),
             _ => !matches!(
                 self,
@@ -189,7 +190,8 @@ impl ColumnType for MySqlType {
             }
             Form::Float32(_) => float(f64::from(key.parse::<f32>().ok()?)),
             Form::Float64(_) => float(key.parse().ok()?),
-            // An enum sorts by the number of its label, but compares with text alphabetically. The invalid value is 0.
+            // Use the label's number, because an enum sorts by that number but compares with text alphabetically. The
+            // invalid value has the number 0.
             Form::Enum(labels) => Some(find_label(labels, key).map_or(0, |index| index + 1).to_string()),
             Form::Bytes(_) => values::bytes_literal(key),
             _ => Some(Database::MySql.literal(key)),
@@ -294,7 +296,7 @@ fn text(cell: &Cell) -> Option<ByteString> {
     })
 }
 
-/// Gives a decimal the type in which the server returns it from an integer column.
+/// Converts a decimal to the type that the server returns for an integer column.
 fn whole(number: Value) -> Value {
     match number {
         Value::Decimal(number) if number.scale() == 0 => match number.unscaled().to_i64() {
@@ -315,7 +317,7 @@ fn bits(bytes: &[u8]) -> Option<Value> {
     bytes.iter().try_fold(0, append).map(unsigned)
 }
 
-/// Finds a label as the server does, which ignores trailing spaces and, in most collations, case.
+/// Finds a label as the server does, ignoring trailing spaces and, as most collations do, case.
 fn find_label(labels: &[String], text: &str) -> Option<usize> {
     let text = text.trim_end_matches(' ');
     labels.iter().position(|label| label == text).or_else(|| {
