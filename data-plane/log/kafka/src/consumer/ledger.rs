@@ -24,7 +24,7 @@ type Ranges = BTreeMap<TopicPartition, Range<i64>>;
 ///   causes a rebalance before the consumer notices it.
 /// - The progress in a deleted topic is removed only together with a report of what was lost.
 /// - Expired records are reported before a commit can move past them. The task takes and stores its losses before each
-/// commit.
+///   commit.
 pub(super) struct Ledger {
     identities: Identities,
     progress: BTreeMap<TopicPartition, Progress>,

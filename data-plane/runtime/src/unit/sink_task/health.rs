@@ -16,7 +16,7 @@ const ASSIGNMENT_WAIT: Duration = Duration::from_secs(15);
 /// Decides when a task counts as ready and when it counts as stuck.
 ///
 /// - A run cannot end before the task has checked for lost records. The task checks at its first assignment and, for a
-/// copy, in the first `put` after each assignment.
+///   copy, in the first `put` after each assignment.
 /// - Only an uninterrupted idle period counts as a lack of progress.
 pub(super) struct HealthCheck {
     /// The deadline for the first partition assignment, or `None` once it has arrived.

@@ -18,7 +18,7 @@ use crate::hash::stable_hash;
 /// - Every method that returns an entry as mutable also makes a catalog due.
 /// - While no catalog is due, `stored` is absent or encodes `state`, apart from the start times of deferred drops.
 /// - A table whose definition may have changed is marked as unconfirmed, and the survey in flight is outdated for that
-/// table.
+///   table.
 pub(super) struct Tables {
     scope: Arc<Scope>,
     state: State,
