@@ -12,7 +12,7 @@ groups:
           summary: 'Connector {{ $labels.connector }} is failing'
           description: >-
             It or one of its tasks moves no data, although it should. `kcctl describe connector {{ $labels.connector }}` shows
-            the reasons and their fixes.
+            the reasons and their fixes, as does `towpath replicate NAME --status` for that command's copy.
 
       - alert: ConnectorDegraded
         expr: max by (cluster, connector) (towpath_connector_health) == 1
@@ -22,7 +22,7 @@ groups:
           summary: 'Connector {{ $labels.connector }} is degraded'
           description: >-
             Some of its data is missing, late or at risk. `kcctl describe connector {{ $labels.connector }}` shows the reasons
-            and their fixes.
+            and their fixes, as does `towpath replicate NAME --status` for that command's copy.
 
       - alert: PipelineLagging
         # The lag also grows while a pipeline is paused, and between scheduled runs. The window bridges a slow database that looks idle.
@@ -34,6 +34,17 @@ groups:
           description: >-
             Its readers see old rows. `kcctl describe pipeline {{ $labels.pipeline }}` shows whether it is paused, failing or
             only slow.
+
+      - alert: TableParked
+        # The window bridges a restart of the sink, during which it reports no tables.
+        expr: max by (cluster, pipeline, sink) (last_over_time(towpath_pipeline_tables{state="parked"}[2m])) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $value }} tables of pipeline {{ $labels.pipeline }} are parked'
+          description: >-
+            An error keeps their copies stale. `kcctl describe pipeline {{ $labels.pipeline }}` or
+            `towpath replicate {{ $labels.pipeline }} --status` shows each table's error and its fix.
 
       - alert: ConnectorFailed
         # A failed connector restarts after a few seconds. The two-minute window merges repeated failures into one alert, even
@@ -181,10 +192,48 @@ groups:
             It may be waiting for Kafka, for a table lock or for an open transaction. See
             `kcctl describe connector {{ $labels.connector }}` and the database's `pg_stat_activity`.
 
+  - name: towpath-without-kafka
+    rules:
+      - alert: CopyProcessDown
+        # The window is long, because the slot of a stopped copy keeps retaining WAL, and nothing measures that.
+        expr: >-
+          max by (cluster, job, instance, pipeline) (last_over_time(towpath_replicate_info[7d]))
+          and on (cluster, job, instance) up == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'The process of copy {{ $labels.pipeline }} at {{ $labels.instance }} is unreachable'
+          description: >-
+            Nothing is copied, and a PostgreSQL source retains WAL. Check `towpath replicate {{ $labels.pipeline }} --status`
+            and the process's log, and start it again. After `--remove`, remove it from Prometheus's targets.
+
+      - alert: DiskFull
+        # The window bridges a restart, because the process can exit on a full disk.
+        expr: max by (cluster, instance) (max_over_time(towpath_disk_full[1m])) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: 'The disk of the data directory at {{ $labels.instance }} is full'
+          description: >-
+            Copies stop once their reserve is used up, and a PostgreSQL source then retains WAL. Free some space. The
+            process's log names the directory.
+
+      - alert: LocalLogFilling
+        # The window bridges the moment at which a full log deletes unread changes.
+        expr: max by (cluster, instance) (max_over_time(towpath_local_log_filling[1m])) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Unread changes fill more than half of the local log at {{ $labels.instance }}'
+          description: >-
+            A target is unavailable or slow. When the log is full, it deletes the oldest changes, and that target's tables
+            are reloaded. Fix the target, or restart the process with a larger `--log-limit`.
+
   - name: towpath-workers
     rules:
       - alert: WorkerLost
-        expr: up == 0 and on (cluster, job, instance) last_over_time(towpath_worker_registered[1d])
+        expr: >-
+          up == 0 and on (cluster, job, instance) last_over_time(towpath_worker_registered[1d])
+          unless on (cluster, job, instance) last_over_time(towpath_replicate_info[1d])
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -226,7 +275,9 @@ groups:
             reach each other. Start the missing nodes, and check the logs of the others.
 
       - alert: NodeLost
-        expr: up == 0 and on (cluster, job, instance) last_over_time(towpath_members[1d])
+        expr: >-
+          up == 0 and on (cluster, job, instance) last_over_time(towpath_members[1d])
+          unless on (cluster, job, instance) last_over_time(towpath_replicate_info[1d])
         for: 1m
         labels: { severity: critical }
         annotations:

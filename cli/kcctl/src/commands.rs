@@ -6,7 +6,7 @@ mod backfill;
 mod backup;
 mod batch;
 mod config;
-mod copy;
+pub(crate) mod copy;
 mod dead_letters;
 mod delete;
 mod describe;

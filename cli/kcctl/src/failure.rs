@@ -228,7 +228,11 @@ impl CommandError {
     }
 
     pub(crate) fn print(&self, printer: &Printer) {
-        printer.error(&self.message(), &self.details(), self.hint().as_deref());
+        let hint = match self {
+            Self::Copy(_) if printer.is_embedded => Some(copy::LOCAL_HINT.to_owned()),
+            _ => self.hint(),
+        };
+        printer.error(&self.message(), &self.details(), hint.as_deref());
     }
 
     /// The message with all its causes.

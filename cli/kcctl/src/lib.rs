@@ -2,6 +2,7 @@
 
 mod api;
 mod args;
+mod command_log;
 mod commands;
 mod completion;
 mod config;
@@ -25,6 +26,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
+pub use command_log::{CommandLog, Level};
+pub use commands::copy::monitor::{FullDisk, Monitor};
+pub use commands::replicate::local::status::StoredCopy;
 pub use commands::replicate::local::{Ending, LocalCopy, LocalCopyArgs, LocalServer};
 use commands::{Cli, Command};
 use failure::{CommandError, Exit};

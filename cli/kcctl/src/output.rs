@@ -40,12 +40,12 @@ impl<'a> Documents<'a> {
         let value = serde_json::to_value(document).expect("what kcctl shows has texts as keys");
         if self.format == Format::Yaml {
             if self.printed > 0 {
-                self.printer.line("---");
+                self.printer.document("---");
             }
             let text = serde_yaml_ng::to_string(&yaml(value)).expect("a tree of plain values can be written");
-            self.printer.line(text.trim_end());
+            self.printer.document(text.trim_end());
         } else {
-            self.printer.line(&pretty_json(&value));
+            self.printer.document(&pretty_json(&value));
         }
         self.printed += 1;
     }

@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal, Write};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use crate::command_log::{CommandLog, Level};
 use crate::style::Style;
 
 /// The spinner appears only after this delay.
@@ -26,6 +27,8 @@ pub(crate) struct Printer {
     shows_waiting: bool,
     /// Whether the program is `towpath`, which has its own `replicate`.
     pub(crate) is_embedded: bool,
+    /// If set, it receives all output except for documents.
+    log: Option<CommandLog>,
     /// A std mutex: never held across an await.
     live: Mutex<Live>,
 }
@@ -54,6 +57,7 @@ impl Printer {
             err: Style::new(err_is_terminal && !no_color),
             shows_waiting: err_is_terminal && !quiet,
             is_embedded: false,
+            log: None,
             live: Mutex::new(Live {
                 activity: String::new(),
                 since: Instant::now(),
@@ -66,6 +70,15 @@ impl Printer {
         }
     }
 
+    /// Creates the printer of `towpath replicate`.
+    pub(crate) fn embedded(log: Option<CommandLog>) -> Self {
+        let mut printer = Self::new(false, log.is_some() || crate::config::no_color());
+        printer.is_embedded = true;
+        printer.shows_waiting &= log.is_none();
+        printer.log = log;
+        printer
+    }
+
     /// The style of standard output.
     pub(crate) fn style(&self) -> Style {
         self.out
@@ -73,6 +86,15 @@ impl Printer {
 
     /// Prints a line of requested data to standard output.
     pub(crate) fn line(&self, text: &str) {
+        if self.log.is_some() {
+            self.to_stderr(Level::Info, text);
+        } else {
+            self.document(text);
+        }
+    }
+
+    /// Prints input for another program, such as an SQL script, to standard output. It never goes to a log.
+    pub(crate) fn document(&self, text: &str) {
         let line = self.prepare_line(text);
         let mut live = self.live();
         live.clear();
@@ -106,20 +128,24 @@ impl Printer {
     /// Prints a message that is not a problem to standard error, unless `--quiet` is set.
     pub(crate) fn status(&self, text: &str) {
         if !self.quiet {
-            self.to_stderr(text);
+            self.to_stderr(Level::Info, text);
         }
     }
 
     pub(crate) fn warning(&self, text: &str) {
-        self.status(&format!("warning: {text}"));
+        if !self.quiet {
+            self.to_stderr(Level::Warn, &format!("warning: {text}"));
+        }
     }
 
     /// Prints an error with its details and an optional hint.
     pub(crate) fn error(&self, message: &str, details: &[String], hint: Option<&str>) {
-        self.to_stderr(&self.err.red(&format!("error: {message}")));
-        details.iter().for_each(|details| self.to_stderr(details));
+        self.to_stderr(Level::Error, &self.err.red(&format!("error: {message}")));
+        details
+            .iter()
+            .for_each(|details| self.to_stderr(Level::Error, details));
         if let Some(hint) = hint {
-            self.to_stderr(&format!("hint: {hint}"));
+            self.to_stderr(Level::Info, &format!("hint: {hint}"));
         }
     }
 
@@ -190,7 +216,7 @@ impl Printer {
     /// Prints `hint` if an embedded printer has named a kcctl command since the last call.
     pub(crate) fn explain_kcctl(&self, hint: &str) {
         if self.live().has_named_kcctl {
-            self.to_stderr(&format!("hint: {hint}"));
+            self.to_stderr(Level::Info, &format!("hint: {hint}"));
             self.live().has_named_kcctl = false;
         }
     }
@@ -205,8 +231,12 @@ impl Printer {
         line
     }
 
-    fn to_stderr(&self, text: &str) {
+    fn to_stderr(&self, level: Level, text: &str) {
         let line = self.prepare_line(text);
+        if let Some(log) = self.log {
+            return log.write(level, &line);
+        }
+
         let mut live = self.live();
         live.clear();
         // There is nowhere to report a failed write to standard error.

@@ -108,9 +108,18 @@ fn run() -> ExitCode {
     let cli = Cli::try_parse().unwrap_or_else(|error| towpath_kcctl::exit_for_usage(error));
     let mut printer = Printer::new();
 
-    if let Err(error) = init_log(&cli) {
-        printer.error(&format!("error: the log settings cannot be used: {error}"));
-        return ExitCode::FAILURE;
+    let log_format = match init_log(&cli) {
+        Ok(format) => format,
+        Err(error) => {
+            printer.error(&format!("error: the log settings cannot be used: {error}"));
+            return ExitCode::FAILURE;
+        }
+    };
+    if let Command::Replicate(args) = &cli.command {
+        printer.log = args.copy.command_log(log_format);
+        if args.copy.is_status() {
+            return replicate::show_status(args, log_format, &mut printer);
+        }
     }
     if matches!(cli.command, Command::Server(_) | Command::Standalone(_)) {
         towpath_telemetry::unoptimized::log();
@@ -222,7 +231,7 @@ fn checked<T: FromStr>(text: &str) -> Result<String, T::Err> {
 }
 
 /// Sets up logging to standard error.
-fn init_log(cli: &Cli) -> Result<(), Box<dyn std::error::Error>> {
+fn init_log(cli: &Cli) -> Result<LogFormat, Box<dyn std::error::Error>> {
     let mut levels = cli.log.clone();
     let mut format = cli.log_format.clone();
     let mut default_levels = "info";
@@ -247,5 +256,5 @@ fn init_log(cli: &Cli) -> Result<(), Box<dyn std::error::Error>> {
 
     let log = printed.and_then(towpath_worker::log_lines());
     init_subscriber(towpath_worker::log_filter(&levels)?, log);
-    Ok(())
+    Ok(format)
 }

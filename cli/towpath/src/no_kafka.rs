@@ -19,6 +19,8 @@ use towpath_worker::WorkerSettings;
 use tracing::warn;
 
 const FULL_DISK_RETRY: Duration = Duration::from_secs(1);
+/// How long to wait before the second attempt to lock the log, which `--status` locks for an instant.
+const LOCK_RETRY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub(crate) struct LogArgs {
@@ -88,7 +90,13 @@ pub(crate) async fn open(
     settings.runtime.lacks_kafka = true;
     // The cluster gets no identity, so that it can later move to any Kafka cluster and `group.id`.
     settings.group_id.clear();
-    let log = retry_while_full(data_dir, || attach_log(data_dir, settings)).await?;
+    let mut log = retry_while_full(data_dir, || attach_log(data_dir, settings)).await;
+    if matches!(log, Err(NoKafkaError::Log(OpenError::Locked(_)))) {
+        tokio::time::sleep(LOCK_RETRY).await;
+        log = retry_while_full(data_dir, || attach_log(data_dir, settings)).await;
+    }
+    let log = log?;
+
     // Check for free space now that the log has released its own. Without space, the control plane would fail to start.
     let checked = retry_while_full(data_dir, || check_space(data_dir)).await;
     checked.map_err(|error| NoKafkaError::Directory(data_dir.to_owned(), error))?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use towpath_kafka_api::KafkaClients;
 use towpath_runtime::unit::Environment;
-use towpath_server::{Config, ControlPlane, RunError, Running, Security, StartError, Storage};
+use towpath_server::{Config, ControlPlane, MetricsWriter, RunError, Running, Security, StartError, Storage};
 use towpath_transport::{Authority, AuthorityError, Dialer, Protection, Subject, Tls};
 use towpath_worker::{RunningWorker, Worker, WorkerError, WorkerSettings};
 
@@ -60,6 +60,8 @@ pub(crate) struct Planes {
     exposed: Vec<String>,
     control_plane: Running,
     worker: RunningWorker,
+    /// The control plane serves these metrics for as long as they are kept here.
+    _worker_metrics: MetricsWriter,
     stop_control_plane: CancellationToken,
 }
 
@@ -117,6 +119,8 @@ impl Planes {
             clients: options.clients,
         };
         let mut worker = worker.start()?;
+        let worker_metrics: MetricsWriter = Arc::new(worker.metrics_writer());
+        control_plane.include_worker_metrics(&worker_metrics);
 
         if tokio::time::timeout(REGISTRATION_TIMEOUT, worker.wait_registered())
             .await
@@ -133,6 +137,7 @@ impl Planes {
             exposed,
             control_plane,
             worker,
+            _worker_metrics: worker_metrics,
             stop_control_plane,
         })
     }
@@ -149,6 +154,16 @@ impl Planes {
 
     pub(crate) fn environment(&self) -> &Environment {
         self.worker.environment()
+    }
+
+    /// Returns a function that writes the metrics of both planes.
+    pub(crate) fn metrics_writer(&self) -> MetricsWriter {
+        self.control_plane.metrics_writer()
+    }
+
+    /// Waits until the control plane can no longer store its state.
+    pub(crate) async fn store_failed(&self) -> RunError {
+        self.control_plane.store_failed().await
     }
 
     /// Marks startup as complete, so that `/health` reports the process as healthy.

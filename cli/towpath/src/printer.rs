@@ -2,12 +2,16 @@
 
 use std::io::{IsTerminal, Write};
 
+use towpath_kcctl::{CommandLog, Level};
+
 /// Writes lines and, on a terminal, a progress line that updates in place.
 #[derive(Debug)]
 pub(crate) struct Printer {
     is_terminal: bool,
     /// Whether a progress line is displayed and must be terminated before the next line.
     live: bool,
+    /// If set, it receives the lines instead.
+    pub(crate) log: Option<CommandLog>,
 }
 
 impl Printer {
@@ -15,17 +19,29 @@ impl Printer {
         Self {
             is_terminal: std::io::stdout().is_terminal(),
             live: false,
+            log: None,
         }
     }
 
     /// Prints a line to standard output.
     pub(crate) fn line(&mut self, text: &str) {
+        if let Some(log) = self.log {
+            return log.write(Level::Info, text);
+        }
         self.end_live();
         write_to(&mut std::io::stdout(), &format!("{text}\n"));
     }
 
     /// Prints a line to standard error.
     pub(crate) fn error(&mut self, text: &str) {
+        self.message(Level::Error, text);
+    }
+
+    /// Prints a line to standard error. Only a log shows the level.
+    pub(crate) fn message(&mut self, level: Level, text: &str) {
+        if let Some(log) = self.log {
+            return log.write(level, text);
+        }
         self.end_live();
         write_to(&mut std::io::stderr(), &format!("{text}\n"));
     }

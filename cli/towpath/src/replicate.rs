@@ -2,29 +2,37 @@
 //! drives them through the API.
 
 mod directory;
+mod monitoring;
+mod status;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 use tokio_util::sync::CancellationToken;
 use towpath_config::worker_config::WorkerKind;
-use towpath_kcctl::{LocalCopy, LocalCopyArgs, LocalServer, shell_word};
+use towpath_kcctl::{Level, LocalCopy, LocalCopyArgs, LocalServer, shell_word};
 use towpath_server::{Group, RunError, Storage};
 use towpath_transport::Protection;
 use towpath_types::NodeId;
 use towpath_worker::{SettingsError, WorkerSettings};
 
+use self::monitoring::Monitoring;
+pub(crate) use self::status::show_status;
 use crate::addresses::{ANY_LOCAL_PORT, AddressError, Endpoint, GRPC, REST};
 use crate::no_kafka::{self, LogArgs, NoKafkaError};
 use crate::planes::{Planes, PlanesError, PlanesOptions};
 use crate::printer::Printer;
 
+/// How long the tasks may take to stop after the control plane has failed. They can no longer store their offsets.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Args)]
 pub(crate) struct ReplicateArgs {
     #[command(flatten)]
-    copy: LocalCopyArgs,
+    pub(crate) copy: LocalCopyArgs,
     #[command(flatten)]
     process: ProcessArgs,
 }
@@ -37,6 +45,9 @@ struct ProcessArgs {
     data_dir: Option<PathBuf>,
     #[command(flatten)]
     log: LogArgs,
+    /// Serve only Prometheus metrics at /metrics and a health check at /health, without a login, on this address
+    #[arg(long, value_name = "HOST:PORT")]
+    metrics_address: Option<String>,
     /// Serve the API and the web UI, without a login, with REST on this port; 0 picks a free port. The host is
     /// 127.0.0.1, or that of TOWPATH_REST_ADDRESS
     #[arg(long, value_name = "PORT")]
@@ -58,6 +69,14 @@ enum ReplicateError {
     Directory(PathBuf, #[source] std::io::Error),
     #[error(transparent)]
     Address(#[from] AddressError),
+    #[error(
+        "cannot listen on `--metrics-address {0}`; give a host and a free port, such as `127.0.0.1:9464`"
+    )]
+    MetricsAddress(String, #[source] std::io::Error),
+    #[error("the copy has stopped, because the disk of {} is full; free some space, and run this command again", .0.display())]
+    DiskFull(PathBuf),
+    #[error("the copy has stopped, because its state in {} cannot be written; check that disk, and run this command again", .0.display())]
+    Store(PathBuf, #[source] RunError),
     #[error("the worker's settings cannot be used")]
     Settings(#[from] SettingsError),
     #[error(transparent)]
@@ -70,7 +89,7 @@ enum ReplicateError {
 
 /// Runs until `stop` is cancelled or the command is done.
 pub(crate) async fn run(args: ReplicateArgs, printer: &mut Printer, stop: CancellationToken) -> ExitCode {
-    match LocalCopy::new(args.copy) {
+    match LocalCopy::new(args.copy, printer.log) {
         Ok(copy) => {
             let outcome = Box::pin(serve(&copy, &args.process, printer, stop)).await;
             outcome.unwrap_or_else(|error| crate::exit_code(Err(error), printer))
@@ -98,6 +117,13 @@ async fn serve(
         return Err(ReplicateError::NothingToRemove(data_dir));
     }
 
+    let mut monitoring = Monitoring::new(copy.name(), &data_dir);
+    if let Some(address) = &args.metrics_address {
+        let bound = monitoring.listen(address).await;
+        let bound = bound.map_err(|error| ReplicateError::MetricsAddress(address.clone(), error))?;
+        printer.message(Level::Info, &format!("Metrics  http://{bound}/metrics"));
+    }
+
     let unusable = |error| ReplicateError::Directory(data_dir.clone(), error);
     let opened = stop.run_until_cancelled(async {
         let prepared = no_kafka::retry_while_full(&data_dir, || directory::prepare(&data_dir));
@@ -107,38 +133,55 @@ async fn serve(
     let options = opened.await.ok_or(ReplicateError::Interrupted)??;
     let log = Arc::clone(&options.clients);
     let planes = Planes::start_with(options, |address, tls| Box::pin(copy.stop_stored(address, tls))).await?;
+    monitoring.attach(&log, planes.metrics_writer());
 
     let mut server = LocalServer {
         grpc_address: planes.grpc_address,
         tls: planes.tls.clone(),
         kcctl_hint: "kcctl needs the API: run this command with `--rest-port 8083` and without `--once`, and kcctl with \
                      `--cluster http://127.0.0.1:8083`".to_owned(),
-        remove_command: format!("towpath replicate {} --remove", copy.name()),
+        remove_command: args.remove_command(copy.name(), &data_dir),
+        monitor: monitoring.monitor(),
     };
-    if args.data_dir.is_some() {
-        server.remove_command += &format!(" --data-dir {}", shell_word(&data_dir.to_string_lossy()));
-    }
 
     if let Some(warning) = planes.exposure_warning() {
-        printer.error(&format!("warning: {warning}"));
+        printer.message(Level::Warn, &format!("warning: {warning}"));
     }
     if args.rest_port.is_none() && REST.configured().is_some() {
-        printer.error(&format!(
-            "note: `{}` applies only with `--rest-port`, because this command's API has no login",
-            REST.variable
-        ));
+        printer.message(
+            Level::Info,
+            &format!(
+                "note: `{}` applies only with `--rest-port`, because this command's API has no login",
+                REST.variable
+            ),
+        );
     }
     if args.serves_api() {
         let url = format!("http://{}", planes.rest_address);
-        printer.error(&format!(
-            "REST     {url}\ngRPC     {}\nWeb UI   {url}/ui",
-            planes.grpc_address
-        ));
+        printer.message(
+            Level::Info,
+            &format!(
+                "REST     {url}\ngRPC     {}\nWeb UI   {url}/ui",
+                planes.grpc_address
+            ),
+        );
         server.kcctl_hint = format!("while this command runs, use kcctl with `--cluster {url}`");
     }
 
-    let ending = copy.run(&server, stop.cancelled()).await;
+    let ended = tokio::select! {
+        biased;
+        failure = planes.store_failed() => Err(failure),
+        ending = copy.run(&server, stop.cancelled()) => Ok(ending),
+    };
+    server.monitor.mark_stopped();
+    let ending = match ended {
+        Ok(ending) => ending,
+        Err(failure) => return Err(abort(planes, failure, &monitoring, &data_dir).await),
+    };
+
     planes.stop().await?;
+    // The metrics keep the control plane's files open.
+    drop(monitoring);
     if ending.is_empty {
         directory::remove(&data_dir, log).map_err(unusable)?;
         if copy.is_removal() && ending.code == ExitCode::SUCCESS {
@@ -148,7 +191,31 @@ async fn serve(
     Ok(ending.code)
 }
 
+/// Ends a run whose control plane can no longer write, and returns the error to print.
+async fn abort(
+    planes: Planes,
+    failure: RunError,
+    monitoring: &Monitoring,
+    data_dir: &Path,
+) -> ReplicateError {
+    let is_disk_full = monitoring.is_disk_full();
+    let _abandoned = tokio::time::timeout(ABORT_TIMEOUT, planes.stop()).await;
+    if is_disk_full {
+        ReplicateError::DiskFull(data_dir.to_owned())
+    } else {
+        ReplicateError::Store(data_dir.to_owned(), failure)
+    }
+}
+
 impl ProcessArgs {
+    fn remove_command(&self, name: &str, data_dir: &Path) -> String {
+        let mut command = format!("towpath replicate {name} --remove");
+        if self.data_dir.is_some() {
+            command += &format!(" --data-dir {}", shell_word(&data_dir.to_string_lossy()));
+        }
+        command
+    }
+
     fn serves_api(&self) -> bool {
         self.rest_port.is_some() || self.grpc_port.is_some()
     }

@@ -27,7 +27,7 @@ use crate::config::{Config, ConfigError, check_election_timeout, checked_lease};
 use crate::embedding::Embedding;
 use crate::forward::Forward;
 use crate::guard::{Guard, Permit};
-use crate::metrics::{MeteredStore, Metrics};
+use crate::metrics::{MeteredStore, Metrics, MetricsWriter};
 use crate::scheduler::Scheduler;
 use crate::sessions::{NoProbe, TcpPorts, WorkerPorts};
 use crate::startup::StartError;
@@ -61,6 +61,7 @@ pub struct Running {
     guard: Arc<Guard>,
     drain_deadline: Duration,
     embedding: Arc<Embedding>,
+    metrics: Metrics,
     /// Cancelled to request a shutdown.
     shutdown: CancellationToken,
     /// Cancelled to stop the node's background tasks.
@@ -124,7 +125,7 @@ impl ControlPlane {
         };
         let guard = Arc::clone(&ports.guard);
         ports.serve(routes, &mut parts, &stop);
-        parts.spawn(metrics.export(stop.clone()));
+        parts.spawn(metrics.clone().export(stop.clone()));
         if let Some(joining) = opened.joining {
             parts.spawn(joining.run(stop.clone()));
         }
@@ -140,6 +141,7 @@ impl ControlPlane {
             guard,
             drain_deadline: config.drain_deadline,
             embedding,
+            metrics,
             shutdown,
             stop,
         })
@@ -180,6 +182,22 @@ impl Running {
     pub fn group_id_reader(&self) -> Arc<dyn Fn() -> Option<String> + Send + Sync> {
         let store = Arc::clone(&self.store);
         Arc::new(move || store.group_id())
+    }
+
+    /// Adds the metrics of this process's worker to `/metrics`, for as long as the caller keeps `worker`.
+    pub fn include_worker_metrics(&self, worker: &MetricsWriter) {
+        self.metrics.include_worker(worker);
+    }
+
+    /// Returns a function that writes what `/metrics` serves.
+    pub fn metrics_writer(&self) -> MetricsWriter {
+        let metrics = self.metrics.clone();
+        Arc::new(move |out| metrics.write_served(out))
+    }
+
+    /// Waits until the store has failed, as on a full disk. It does not recover.
+    pub async fn store_failed(&self) -> RunError {
+        store_failure(self.store.metrics()).await
     }
 
     /// Waits until a shutdown is requested or a component fails, then drains.

@@ -29,6 +29,9 @@ pub(crate) struct CopyReports {
     /// The last resync that each sink has finished. It is kept after the sink's report is gone, so that moving or
     /// stopping the task does not hide an unfinished resync. A std mutex: never held across an await.
     finished_resyncs: Mutex<BTreeMap<ConnectorName, u64>>,
+    /// The tables of each sink's last report that had any, so that a failed sink can still list them. A std mutex: never
+    /// held across an await.
+    last_tables: Mutex<BTreeMap<ConnectorName, Arc<[v1::ReportedTable]>>>,
 }
 
 #[derive(Debug)]
@@ -131,6 +134,10 @@ impl CopyReports {
                 };
 
                 self.note_resync(&sink, &report);
+                if !report.tables.is_empty() {
+                    self.last_tables()
+                        .insert(sink.clone(), Arc::clone(&report.tables));
+                }
                 reports.insert(sink, Arc::new(report));
             }
         });
@@ -152,6 +159,15 @@ impl CopyReports {
     pub(crate) fn clear(&self) {
         self.latest.send_replace(BySink::new());
         self.finished_resyncs().clear();
+        self.last_tables().clear();
+    }
+
+    /// Returns the names of the tables that the sink last reported to this leader, sorted.
+    pub(crate) fn last_table_names(&self, sink: &str) -> Vec<String> {
+        let tables = self.last_tables().get(sink).cloned().unwrap_or_default();
+        let mut names: Vec<_> = tables.iter().map(|table| table.name.clone()).collect();
+        names.sort();
+        names
     }
 
     /// Returns the last resync that the sink has finished, or `None` if the sink has not reported tables to this
@@ -162,6 +178,7 @@ impl CopyReports {
 
     pub(crate) fn forget(&self, sink: &str) {
         self.finished_resyncs().remove(sink);
+        self.last_tables().remove(sink);
     }
 
     fn note_resync(&self, sink: &ConnectorName, report: &SinkReport) {
@@ -176,6 +193,10 @@ impl CopyReports {
         if request < *finished || (report.has_all_tables() && report.loading().next().is_none()) {
             *finished = request;
         }
+    }
+
+    fn last_tables(&self) -> MutexGuard<'_, BTreeMap<ConnectorName, Arc<[v1::ReportedTable]>>> {
+        self.last_tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn finished_resyncs(&self) -> MutexGuard<'_, BTreeMap<ConnectorName, u64>> {

@@ -14,6 +14,7 @@ mod verdict;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use tokio::time::Instant;
 use towpath_state::{ClusterState, PlacementError, Unit, WithoutKafka};
@@ -105,6 +106,7 @@ impl<'a> Verdicts<'a> {
             tasks,
             placement_error: lacks_worker.then(obstacle).flatten(),
             without_kafka: &self.without_kafka,
+            uses_local_log: self.uses_local_log(),
             conflicts: conflicts
                 .filter_map(|conflict| conflict.reason(&may_view))
                 .collect(),
@@ -131,6 +133,10 @@ impl<'a> Verdicts<'a> {
     /// Returns the unit's findings, or `None` if its worker has not reported on its current assignment.
     pub(crate) fn findings(&self, id: &UnitId) -> Option<Arc<[v1::HealthReason]>> {
         self.observed(id, self.state.unit(id)?)?.findings
+    }
+
+    fn uses_local_log(&self) -> bool {
+        self.directory.lacks_kafka.load(Ordering::Relaxed)
     }
 
     fn observed(&self, id: &UnitId, unit: &Unit) -> Option<Observed> {

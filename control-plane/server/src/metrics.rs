@@ -6,12 +6,13 @@ mod store;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use axum::Router;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use tokio_util::sync::CancellationToken;
 use towpath_raft::{ClusterStore, Reads as _, StoreMetrics};
@@ -28,6 +29,10 @@ pub(crate) use store::MeteredStore;
 
 const STATE: &str = "state";
 
+/// A function that writes metrics, and may block.
+pub type MetricsWriter = Arc<WriteMetrics>;
+type WriteMetrics = dyn Fn(&mut dyn Samples) + Send + Sync;
+
 /// The sources of the node's metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
@@ -36,6 +41,8 @@ pub(crate) struct Metrics {
     counters: Arc<Counters>,
     rest: Arc<Requests>,
     grpc: Arc<Requests>,
+    /// The metrics of a worker in this process that has no port of its own.
+    worker: Arc<OnceLock<Weak<WriteMetrics>>>,
 }
 
 impl Metrics {
@@ -46,6 +53,7 @@ impl Metrics {
             directory,
             rest: Arc::default(),
             grpc: Arc::default(),
+            worker: Arc::default(),
         }
     }
 
@@ -65,8 +73,25 @@ impl Metrics {
 
     /// Also exports the metrics to an OpenTelemetry collector, if the environment configures one.
     pub(crate) async fn export(self, stop: CancellationToken) {
-        let collect = move |out: &mut dyn Samples| self.write(out);
+        // Omit the metrics of this process's worker, because the worker exports them itself.
+        let collect = move |out: &mut dyn Samples| {
+            self.write(out);
+            Process::now().write(out);
+        };
         towpath_telemetry::metrics::export(collect, stop.cancelled()).await;
+    }
+
+    pub(crate) fn include_worker(&self, worker: &MetricsWriter) {
+        self.worker.get_or_init(|| Arc::downgrade(worker));
+    }
+
+    /// Writes what `/metrics` serves. A worker's metrics include those of the process.
+    pub(crate) fn write_served(&self, out: &mut dyn Samples) {
+        self.write(out);
+        match self.worker.get().and_then(Weak::upgrade) {
+            Some(worker) => worker(out),
+            None => Process::now().write(out),
+        }
     }
 
     fn write(&self, out: &mut dyn Samples) {
@@ -102,7 +127,6 @@ impl Metrics {
         self.directory.tenants.write_metrics(&*self.store, out);
         self.counters.write(out);
         requests::write(out, &[("rest", &self.rest), ("grpc", &self.grpc)]);
-        Process::now().write(out);
     }
 
     /// Writes the worker counts. Only the leader knows which workers are connected.
@@ -130,13 +154,23 @@ impl Metrics {
     }
 }
 
-/// Serves `/metrics`. The response is not streamed, because a node has no per-task metrics and so the text is small.
 async fn show(State(metrics): State<Metrics>) -> Response {
-    let mut all = String::new();
-    let mut text = prometheus::Text::new(|piece: String| all.push_str(&piece));
-    metrics.write(&mut text);
-    text.finish();
-    ([(CONTENT_TYPE, prometheus::CONTENT_TYPE)], all).into_response()
+    render(move |out| metrics.write_served(out)).await
+}
+
+/// Returns the response of `/metrics`. It is not streamed, because the text of a node and a few tasks is small.
+pub(crate) async fn render(write: impl FnOnce(&mut dyn Samples) + Send + 'static) -> Response {
+    let rendered = tokio::task::spawn_blocking(move || {
+        let mut all = String::new();
+        let mut text = prometheus::Text::new(|piece: String| all.push_str(&piece));
+        write(&mut text);
+        text.finish();
+        all
+    });
+    match rendered.await {
+        Ok(all) => ([(CONTENT_TYPE, prometheus::CONTENT_TYPE)], all).into_response(),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
 }
 
 fn gauge(out: &mut dyn Samples, name: &str, help: &str, value: f64) {

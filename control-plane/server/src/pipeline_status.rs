@@ -13,8 +13,9 @@ use futures::future::{join, join_all};
 use tokio::time::{Instant, sleep};
 use towpath_raft::{ClusterStore, Reads as _};
 use towpath_state::{ClusterState, Connector};
-use towpath_telemetry::metrics::{Kind, Samples};
+use towpath_telemetry::metrics::{Kind, Samples, length};
 use towpath_types::{ConnectorName, TargetState, UnitId, UnitState, WorkerId};
+use towpath_wire::v1::reported_table::State;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::{features, v1};
@@ -282,16 +283,42 @@ pub(crate) async fn follow(store: &dyn ClusterStore, directory: &Directory) {
 }
 
 pub(crate) fn write_metrics(out: &mut dyn Samples, state: &ClusterState, directory: &Directory) {
+    let links = links(state, directory);
+    let labels = |link: &Link| {
+        vec![
+            ("pipeline", Cow::Owned(link.pipeline.clone())),
+            ("sink", Cow::Owned(link.sink_name.to_string())),
+        ]
+    };
+
     let help = "How far a pipeline's copy is behind its source; reported only by the leader";
     out.family("towpath_pipeline_lag_seconds", Kind::Gauge, help);
-    for link in links(state, directory) {
+    for link in &links {
         let lag = link.with_progress(directory, |progress| progress.least_lag());
         if let Some(lag) = link.reported_lag.or(lag) {
-            let labels = [
-                ("pipeline", Cow::Owned(link.pipeline)),
-                ("sink", Cow::Owned(link.sink_name.to_string())),
-            ];
-            out.sample(&labels, lag.as_secs_f64());
+            out.sample(&labels(link), lag.as_secs_f64());
+        }
+    }
+
+    let help = "The tables of an ordered copy by state; reported only by the leader";
+    out.family("towpath_pipeline_tables", Kind::Gauge, help);
+    for link in &links {
+        let Some(report) = directory.copies.get(state, link.sink_name.as_str()) else {
+            continue;
+        };
+        for (name, wanted) in [
+            ("loading", State::Loading),
+            ("live", State::Live),
+            ("parked", State::Parked),
+        ] {
+            let count = report
+                .tables
+                .iter()
+                .filter(|table| table.state() == wanted)
+                .count();
+            let mut labels = labels(link);
+            labels.push(("state", Cow::Borrowed(name)));
+            out.sample(&labels, length(count));
         }
     }
 }

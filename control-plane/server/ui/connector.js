@@ -25,7 +25,7 @@ import { badge, button, heading, linkTo, words } from "./widgets.js";
 const TABS = [
   { id: "tasks", show: tasksTab, needs: "connector.status" },
   { id: "errors", show: errorsTab, needs: "connector.status" },
-  { id: "dead_letters", show: lettersTab, needs: "records.read" },
+  { id: "dead_letters", show: lettersTab, needs: "records.read", needsKafka: true },
   { id: "records", show: recordsTab, needs: "records.read" },
   { id: "runs", show: runsTab, needs: "connector.runs" },
   { id: "events", show: eventsTab, needs: "connector.events" },
@@ -69,21 +69,22 @@ function buttons({ name, state, tasks }, may, backfills) {
   ];
 }
 
-export async function connectorView(root, { signal, name }, tabId = "tasks") {
+export async function connectorView(root, { signal, name, lacksKafka }, tabId = "tasks") {
   const { actions } = await get(`permissions?connector=${encodeURIComponent(name)}`);
   const may = (wanted) => actions.includes(wanted);
-  const tab = TABS.find(({ id }) => id === tabId);
+  const tabs = TABS.filter(({ needsKafka }) => !(needsKafka && lacksKafka));
+  const tab = tabs.find(({ id }) => id === tabId);
   if (!tab) throw new Error("There is no such page.");
   if (!may(tab.needs)) throw new Error(`Your roles do not allow ${tab.needs} for connector "${name}".`);
   const [status, controls, body] = [h("div.bar", { role: "status" }), h("div.bar"), h("div.stack")];
   const [reasons, backfills] = [h("div.notices"), new Backfills(name, may)];
   const link = ({ id }) => h("a", { href: linkTo(name, id), "aria-current": id === tabId && "page" }, words(id));
   const nav = h("nav.tabs", { "aria-label": "Connector" });
-  const showTabs = (isCdc) => render(nav, TABS.filter(({ needs, isForCdc }) => may(needs) && (isCdc || !isForCdc)).map(link));
+  const showTabs = (isCdc) => render(nav, tabs.filter(({ needs, isForCdc }) => may(needs) && (isCdc || !isForCdc)).map(link));
   showTabs(tab.isForCdc);
   // The poll below reports a connector that is gone or a control plane that is down.
   backfills.isNativeCdc().then((isCdc) => isCdc && showTabs(true), () => {});
-  const parents = h("p", h("a", { href: "#/" }, "‹ Cluster"));
+  const parents = h("p", h("a", { href: "#/" }, lacksKafka ? "‹ Pipelines" : "‹ Cluster"));
   readPipelines().then((pipelines) => {
     const pipeline = pipelines.find((one) => connectorsOf(one).includes(name));
     if (pipeline) parents.append(" · ", h("a", { href: pipelineLink(pipeline.name) }, `Pipeline ${pipeline.name}`));
@@ -95,7 +96,7 @@ export async function connectorView(root, { signal, name }, tabId = "tasks") {
     nav,
     body,
   );
-  const onLoad = await tab.show(body, { signal, name, may });
+  const onLoad = await tab.show(body, { signal, name, may, lacksKafka });
   poll(signal, async () => {
     const [load, health] = await Promise.all([
       get(path`connectors/${name}/load`).catch((error) => {

@@ -12,7 +12,8 @@ let shown;
 
 async function open(root, context) {
   const [, section, name, tab] = location.hash.split("/").map(decodeURIComponent);
-  showSections(section, context.may);
+  showSections(section, context.may, context.lacksKafka);
+  if (!section && context.lacksKafka) return (await import("./pipelines.js")).pipelinesView(root, context);
   if (!section) return clusterView(root, context);
   if (section === "pipelines" && name) return (await import("./pipeline.js")).pipelineView(root, context, name);
   if (section === "pipelines") return (await import("./pipelines.js")).pipelinesView(root, context);
@@ -39,7 +40,8 @@ async function navigate() {
   const root = h("div.stack");
   main.replaceChildren(root);
   try {
-    await open(root, { signal, may: (action) => session.actions.includes(action) });
+    const may = (action) => session.actions.includes(action);
+    await open(root, { signal, may, lacksKafka: session.lacks_kafka });
   } catch (error) {
     root.replaceChildren(
       heading("Cannot show this page"),

@@ -26,7 +26,7 @@ import { toSeconds } from "./load-history.js";
  * @property {{ next_run: string | null, last_run: string | null }} [schedule]
  */
 
-/** @typedef {{ signal: AbortSignal, may: (action: string) => boolean }} ViewContext */
+/** @typedef {{ signal: AbortSignal, may: (action: string) => boolean, lacksKafka?: boolean }} ViewContext */
 
 export const WORST_FIRST = [
   "FAILED",

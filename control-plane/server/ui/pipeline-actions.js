@@ -69,6 +69,17 @@ async function setState(pipeline, verb) {
 }
 
 /** @param {Pipeline} pipeline */
+const failingConnectors = ({ reasons }) =>
+  new Set(reasons.filter(({ severity }) => severity === "FAILING").map(({ connector }) => connector));
+
+/** @param {Pipeline} pipeline */
+async function restart(pipeline) {
+  for (const connector of failingConnectors(pipeline))
+    await send("POST", `${path`connectors/${connector}/restart`}?includeTasks=true`);
+  announce(`Asked ${pipeline.name} to restart.`);
+}
+
+/** @param {Pipeline} pipeline */
 async function pause(pipeline) {
   const warning =
     "Until you resume it, a PostgreSQL source retains WAL, and a MySQL source can purge binlogs that the copy needs. " +
@@ -244,6 +255,7 @@ export function actionButtons(pipeline, allowed, signal) {
     pipeline.state === "RUNNING"
       ? offer("Pause…", "connector.pause", pause)
       : offer("Resume", "connector.resume", () => setState(pipeline, "resume")),
+    failingConnectors(pipeline).size > 0 && offer("Restart", "connector.restart", restart),
     sinks.length > 0 && [
       offer("Verify…", "verification.start", () => verifyDialog(pipeline.source, sinks)),
       offer("Resync…", "connector.resync", resync),

@@ -297,13 +297,15 @@ class PipelineForm {
  * @param {HTMLElement} root
  * @param {ViewContext} context
  */
-export function newPipelineView(root, { signal, may }) {
+export function newPipelineView(root, { signal, may, lacksKafka }) {
   if (!may("pipeline.create")) throw new Error("Your roles do not allow pipeline.create.");
   root.append(
     h("p", h("a", { href: "#/pipelines" }, "‹ Pipelines")),
     heading("New pipeline"),
     new PipelineForm(signal).root,
   );
+  // Only the ordered format, which is the default, works without Kafka.
+  if (lacksKafka) root.querySelector("section:has([aria-label=Format])")?.remove();
   const hint = root.querySelector("#hint-Target-URL");
   get("connector-plugins")
     .then((/** @type {{ target_url?: string }[]} */ plugins) => {

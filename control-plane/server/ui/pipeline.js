@@ -13,6 +13,7 @@ import { actionButtons } from "./pipeline-actions.js";
 import { findingList } from "./pipeline-findings.js";
 import { NO_FILTER, tableStates } from "./pipeline-tables.js";
 import { duration, healthOf, stateBadge } from "./pipelines.js";
+import { size } from "./tasks.js";
 import { verificationSummary } from "./verify.js";
 import { badge, empty, heading, linkTo } from "./widgets.js";
 
@@ -66,19 +67,30 @@ async function recordSample({ sink, lag_ms }) {
 }
 
 /**
+ * Resolves to the WAL that a PostgreSQL source retains, if its task is measuring that.
  * @param {Pipeline} pipeline
+ * @returns {Promise<number | null | undefined>}
+ */
+async function readRetainedBytes({ source }) {
+  // The pipeline's own request reports an outage or a deleted source.
+  const load = await get(path`connectors/${source}/load`).catch(() => null);
+  return load?.tasks[0]?.load?.progress?.retained_bytes;
+}
+
+/**
+ * @param {Pipeline} pipeline
+ * @param {number | null | undefined} retainedBytes
  * @param {string[]} actions
  */
-const sourceCard = ({ source, source_url, ordered }, actions) =>
-  h(
-    "section.card",
-    { "data-key": source },
-    h("h2.bar", "Source", h("code", source_url)),
-    facts([
-      ["Connector", connectorLinks(source, actions)],
-      ["Format", ordered ? "Ordered" : "Topic per table"],
-    ]),
-  );
+function sourceCard({ source, source_url, ordered }, retainedBytes, actions) {
+  /** @type {[string, unknown][]} */
+  const entries = [
+    ["Connector", connectorLinks(source, actions)],
+    ["Format", ordered ? "Ordered" : "Topic per table"],
+  ];
+  if (retainedBytes != null) entries.push(["Retained WAL", size(retainedBytes)]);
+  return h("section.card", { "data-key": source }, h("h2.bar", "Source", h("code", source_url)), facts(entries));
+}
 
 /**
  * @param {Pipeline} pipeline
@@ -123,6 +135,8 @@ export function pipelineView(root, { signal }, name) {
   const filters = new Map();
   /** @type {{ key?: string, actions: string[] }} */
   let allowed = { actions: [] };
+  /** @type {number | null | undefined} */
+  let retainedBytes;
   /** @param {Pipeline} pipeline */
   const draw = (pipeline) => {
     const targets = pipeline.targets.map((target) => {
@@ -134,7 +148,7 @@ export function pipelineView(root, { signal }, name) {
       return targetCard(pipeline, target, tables, allowed.actions);
     });
     const health = findingList("Health", pipeline.reasons, connectorLink);
-    render(body, health, sourceCard(pipeline, allowed.actions), targets);
+    render(body, health, sourceCard(pipeline, retainedBytes, allowed.actions), targets);
   };
   poll(signal, async () => {
     /** @type {Pipeline | undefined} */
@@ -145,7 +159,7 @@ export function pipelineView(root, { signal }, name) {
       render(body, empty(error.message));
     });
     if (!pipeline) return;
-    await Promise.all(pipeline.targets.map(recordSample));
+    [retainedBytes] = await Promise.all([readRetainedBytes(pipeline), ...pipeline.targets.map(recordSample)]);
     const connectors = connectorsOf(pipeline);
     const key = JSON.stringify(connectors);
     if (allowed.key !== key) allowed = { key, actions: await commonActions(connectors) };

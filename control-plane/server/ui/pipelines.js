@@ -56,10 +56,11 @@ export const healthOf = ({ verdict, reasons }) => ({
 });
 
 /** @param {Pipeline} pipeline */
-export function stateBadge({ state, is_complete }) {
+export function stateBadge({ state, verdict, is_complete }) {
   if (state !== "RUNNING") return badge(state);
+  if (verdict === "FAILING") return h("span.badge.warn", { title: "A problem keeps changes from arriving." }, "Waiting");
   return is_complete
-    ? h("span.badge.good", { title: "Every table is loaded and live." }, "Complete")
+    ? h("span.badge.good", { title: "Every table is loaded and live." }, "Following changes")
     : h("span.badge.info", { title: "A table is loading or parked, or its state is unknown." }, "Incomplete");
 }
 

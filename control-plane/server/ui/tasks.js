@@ -48,7 +48,7 @@ function progressCard(tasks) {
   return rows.length > 0 && card("Progress", table("Progress", columns, rows, ({ task }) => task));
 }
 
-export function tasksTab(root, { name, may }) {
+export function tasksTab(root, { name, may, lacksKafka }) {
   const figure = (title, field, style = "") => ({
     title,
     style: `number ${style}`,
@@ -66,11 +66,11 @@ export function tasksTab(root, { name, may }) {
       cell: ({ state, is_skipping, load }) =>
         badge(is_skipping ? "SKIPPING" : state === "RUNNING" && load?.is_throttled ? "THROTTLED" : state),
     },
-    { title: "Worker", style: "extra", cell: ({ worker }) => worker },
+    !lacksKafka && { title: "Worker", style: "extra", cell: ({ worker }) => worker },
     figure("In/s", "in_per_second", "extra"),
     figure("Out/s", "out_per_second"),
     figure("Delivered", "records_out", "extra"),
-    figure("Lag", "lag"),
+    !lacksKafka && figure("Lag", "lag"),
     figure("Errors", "errors", "extra"),
     figure("Retries", "retries", "extra"),
     may("connector.restart") && {
@@ -79,6 +79,9 @@ export function tasksTab(root, { name, may }) {
       cell: ({ task }) => button("Restart", restart(task), { "aria-label": `Restart task ${task}` }),
     },
   ].filter(Boolean);
+  const tasksCard = ({ tasks }) =>
+    card("Tasks", tasks.length ? table("Tasks", columns, tasks, ({ task }) => task) : empty("No tasks."));
+  if (lacksKafka) return (load) => render(root, tasksCard(load), progressCard(load.tasks), limitsCard(load, may));
   return async (load) => {
     const [failures, used, placement] = await Promise.all([
       traces(load),
@@ -89,7 +92,7 @@ export function tasksTab(root, { name, may }) {
     render(
       root,
       charts(name, load.type !== "source"),
-      card("Tasks", load.tasks.length ? table("Tasks", columns, load.tasks, ({ task }) => task) : empty("No tasks.")),
+      tasksCard(load),
       progressCard(load.tasks),
       failures,
       h("div.side-by-side", limitsCard(load, may), autoscalingCard(load, placement)),

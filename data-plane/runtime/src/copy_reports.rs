@@ -2,7 +2,7 @@
 //! Even two tasks on one worker communicate through the leader, which decides who may receive a report.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use async_trait::async_trait;
@@ -31,6 +31,7 @@ pub(crate) struct Outbox {
     /// The report, and when it last changed.
     latest: Mutex<Option<(CopyReport, Instant)>>,
     rows: Mutex<Window>,
+    row_count: AtomicU64,
     has_news: Arc<Notify>,
 }
 
@@ -98,6 +99,7 @@ impl CopyExchange {
             epoch,
             latest: Mutex::default(),
             rows: Mutex::default(),
+            row_count: AtomicU64::default(),
             has_news: Arc::clone(&self.has_news),
         });
         let mut outboxes = lock(&self.outboxes);
@@ -115,6 +117,12 @@ impl CopyExchange {
     pub fn row_rate(&self, unit: &UnitId) -> Option<f64> {
         let outbox = lock(&self.outboxes).get(unit)?.upgrade()?;
         Some(lock(&outbox.rows).stats(Instant::now()).rate())
+    }
+
+    /// Returns the rows that the task has written since its start, if it is a running sink of an ordered copy.
+    pub fn row_count(&self, unit: &UnitId) -> Option<u64> {
+        let outbox = lock(&self.outboxes).get(unit)?.upgrade()?;
+        Some(outbox.row_count.load(Ordering::Relaxed))
     }
 
     fn inbox(&self, source: &str) -> Arc<Inbox> {
@@ -149,6 +157,7 @@ impl CopyReporter for Outbox {
 
     fn count_rows(&self, rows: u32) {
         lock(&self.rows).add(Instant::now(), f64::from(rows));
+        self.row_count.fetch_add(rows.into(), Ordering::Relaxed);
     }
 }
 

@@ -46,12 +46,14 @@ use towpath_kafka_api::{KafkaClients, NewTopic};
 use towpath_runtime::limits::{Limits, MemoryBudget, RateLimits};
 use towpath_runtime::pipeline::Plugins;
 use towpath_runtime::unit::Environment;
+use towpath_telemetry::metrics::Samples;
 use tracing::{info, warn};
 
 pub use environment::{Role, variables};
 pub use file_limit::raise as raise_file_limit;
 pub use log_lines::log_lines;
 pub use logging::log_filter;
+pub use metrics::write_disk_full;
 pub use program::run;
 pub use registry::plugins;
 pub use rest::ListenError;
@@ -62,7 +64,7 @@ pub use thread::task_runtime;
 
 use crate::answers::{Answering, Answers};
 use crate::kafka::KafkaWatch;
-use crate::metrics::{Membership, Metrics};
+use crate::metrics::{Membership, Metrics, Names};
 use crate::outbox::Outbox;
 use crate::ports::{HeldPorts, Ports};
 use crate::reconcile::{Departure, Reconciler, Wanted};
@@ -101,6 +103,7 @@ pub struct Worker {
 pub struct RunningWorker {
     pub admin_address: Option<SocketAddr>,
     environment: Box<Environment>,
+    metrics: Box<Metrics>,
     registered: watch::Receiver<bool>,
     stop_units: CancellationToken,
     stop_session: CancellationToken,
@@ -187,7 +190,7 @@ impl Worker {
         rest.spawn_on(memory, runtime);
         let admin_address = ports.admin_address();
         let held_ports = ports.hold();
-        ports.serve(metrics, control_plane, &mut rest, runtime, &stop_session);
+        ports.serve(metrics.clone(), control_plane, &mut rest, runtime, &stop_session);
 
         let kafka = self.kafka_watch(cluster_id, kafka_error_sender);
         rest.spawn(registry::follow(settings.clone(), stop_units.clone()));
@@ -200,6 +203,7 @@ impl Worker {
         Ok(RunningWorker {
             admin_address,
             environment: Box::new(environment),
+            metrics: Box::new(metrics),
             registered,
             stop_units,
             stop_session,
@@ -320,6 +324,12 @@ impl RunningWorker {
     /// The plugins, settings and shared state of this worker's tasks.
     pub fn environment(&self) -> &Environment {
         &self.environment
+    }
+
+    /// Returns a function that writes this worker's metrics, for a process that serves them itself. It may block.
+    pub fn metrics_writer(&self) -> impl Fn(&mut dyn Samples) + Send + Sync + use<> {
+        let metrics = self.metrics.clone();
+        move |out| metrics.write(Names::default(), out)
     }
 
     /// Waits until this worker is registered with the control plane.

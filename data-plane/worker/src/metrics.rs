@@ -2,6 +2,7 @@
 //! which do not.
 
 mod clients;
+mod copies;
 mod limits;
 mod mbeans;
 mod membership;
@@ -24,6 +25,7 @@ use towpath_runtime::diagnostics::Diagnostics;
 use towpath_runtime::limits::Limits;
 use towpath_telemetry::metrics::{Kind, Samples};
 
+pub use copies::write_disk_full;
 pub(crate) use membership::Membership;
 pub(crate) use names::Names;
 #[cfg(test)]
@@ -64,6 +66,10 @@ impl Metrics {
         tasks::write_connectors(out, names, &units);
         tasks::write_tasks(out, names, tasks::rows(&units));
         limits::write_limits(out, &self.limits, &units);
+        copies::write_rows(out, &self.diagnostics, &units);
+        if let Some(usage) = self.clients.local_usage() {
+            copies::write_local_log(out, usage);
+        }
 
         let worker = Worker {
             id: &self.worker_id,

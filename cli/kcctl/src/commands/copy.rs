@@ -1,6 +1,8 @@
 //! Shows the status of an ordered copy. kcctl infers no table's state: the sink reports it.
 
 mod follow;
+pub(crate) mod monitor;
+mod reasons;
 mod wait;
 
 use towpath_types::ConnectorConfig;
@@ -18,6 +20,7 @@ use crate::table::Pairs;
 use crate::untrusted_text::sanitize_line;
 
 pub(super) const LIVE: &str = "LIVE";
+pub(super) const UNKNOWN: &str = "UNKNOWN";
 const LOADING: &str = "LOADING";
 pub(super) const PARKED: &str = "PARKED";
 pub(super) const RECEIVING: &str = "RECEIVING";

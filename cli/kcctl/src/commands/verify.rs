@@ -234,9 +234,13 @@ async fn verify(
 
     let started = started?;
     let number = *own_number.insert(started.number);
-    session
-        .printer
-        .status(&format!("Started verification {number} of connector {name}"));
+    if session.printer.is_embedded {
+        session.printer.status("Comparing the copy with the source");
+    } else {
+        session
+            .printer
+            .status(&format!("Started verification {number} of connector {name}"));
+    }
     follow(session, &args.name, &started).await
 }
 
@@ -341,7 +345,7 @@ fn print(
         if let Some(started) = towpath_rest::iso(verification.started_ms).filter(|_| args.last) {
             printer.line(&format!("Verification {number} started at {started}"));
         }
-        printer.lines(&report::lines(&request, &result, printer.style()));
+        printer.lines(&report::lines(&request, &result, printer));
     }
 
     let (sentence, exit) = match Conclusion::new(&request, &result, args.pipeline.as_deref()) {

@@ -6,6 +6,9 @@ use towpath_rest::shell_word;
 
 use crate::args::durations;
 
+/// The hint of `towpath replicate --once`, whose server ends with the command, so that no kcctl command can help.
+pub(super) const LOCAL_HINT: &str = "fix the cause, and run this command again";
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CopyError {
     #[error("there is no pipeline or connector \"{0}\"")]
@@ -16,6 +19,9 @@ pub(crate) enum CopyError {
     NoSink(String),
     #[error("connector \"{connector}\" has failed: {trace}")]
     Failed { connector: String, trace: String },
+    /// Like `Failed`, for `towpath replicate`.
+    #[error("an error has stopped the copy: {0}")]
+    Stopped(String),
     #[error("the copy is not complete, and has made no progress for {}", durations::show(*.after))]
     Blocked {
         sink: String,
@@ -35,6 +41,7 @@ impl CopyError {
                 "fix the cause, and run `kcctl restart connector {} --tasks failed`",
                 shell_word(connector)
             ),
+            Self::Stopped(_) => LOCAL_HINT.to_owned(),
             Self::Blocked { sink, .. } => format!(
                 "the copy continues once the cause is gone; `kcctl describe connector {}` shows its tables",
                 shell_word(sink)

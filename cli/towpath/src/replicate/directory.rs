@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use towpath_kafka_api::KafkaClients;
+use towpath_kcctl::Level;
 
 use crate::printer::Printer;
 
@@ -23,14 +24,32 @@ pub(super) fn default(name: &str, printer: &mut Printer) -> Option<PathBuf> {
     // again, and abandon the existing pipeline's replication slot.
     match in_user_state(name).filter(|existing| existing.is_dir() && !in_data_dir.exists()) {
         Some(existing) => {
-            printer.error(&format!(
-                "note: `{DATA_DIR}` is not used, because the pipeline's files are already in {}",
-                existing.display()
-            ));
+            printer.message(
+                Level::Info,
+                &format!(
+                    "note: `{DATA_DIR}` is not used, because the pipeline's files are already in {}",
+                    existing.display()
+                ),
+            );
             Some(existing)
         }
         None => Some(in_data_dir),
     }
+}
+
+/// Returns the subdirectories of the places that [`default`] chooses from, sorted.
+pub(super) fn all_defaults() -> Vec<PathBuf> {
+    let in_data_dir = std::env::var_os(DATA_DIR).map(|path| Path::new(&path).join("pipelines"));
+    let parents = in_data_dir.into_iter().chain(in_user_state(""));
+    let entries = parents.filter_map(|parent| parent.read_dir().ok()).flatten();
+    let mut all: Vec<_> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
+    all.sort();
+    all
+}
+
+/// Returns the file that `--status` reads. It is in the log's folder, which a move to Kafka deletes.
+pub(super) fn status_file(dir: &Path) -> PathBuf {
+    dir.join("log/status.json")
 }
 
 fn in_user_state(name: &str) -> Option<PathBuf> {
@@ -70,7 +89,15 @@ pub(super) fn remove(dir: &Path, log: Arc<dyn KafkaClients>) -> io::Result<()> {
     // Close the log before removing it, because an open log would recreate its files.
     drop(log);
     remove_files(&dir.join("log"), |name| {
-        ["log.db", "log.db-wal", "log.db-shm", "reserve"].contains(&name)
+        [
+            "log.db",
+            "log.db-wal",
+            "log.db-shm",
+            "reserve",
+            "status.json",
+            "status.new",
+        ]
+        .contains(&name)
     })?;
     for folder in ["blobs", "log", ""] {
         let _has_other_files = fs::remove_dir(dir.join(folder));

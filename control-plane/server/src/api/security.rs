@@ -54,6 +54,9 @@ struct Permissions<'a> {
     user: Option<&'a str>,
     /// Named as in the audit log.
     actions: Vec<&'static str>,
+    /// Present if the server runs only ordered copies, on its local log.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    lacks_kafka: bool,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -87,6 +90,7 @@ async fn permissions(call: Call) -> Answer {
     Ok(reply::ok(&Permissions {
         user: permit.user_name(),
         actions: actions.into_iter().collect(),
+        lacks_kafka: call.app.lacks_kafka(),
     }))
 }
 

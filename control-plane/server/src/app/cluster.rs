@@ -46,6 +46,10 @@ impl App {
         }
     }
 
+    pub(crate) fn lacks_kafka(&self) -> bool {
+        self.node.directory.lacks_kafka.load(Ordering::Relaxed)
+    }
+
     /// Checks that this node takes part in replication. This check cannot be forwarded: a node that the leader cannot
     /// reach may still forward every request successfully, yet it does not count toward the majority.
     pub(crate) async fn check_replication(&self) -> Result<(), ApiError> {

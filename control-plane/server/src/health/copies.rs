@@ -151,7 +151,7 @@ impl Verdicts<'_> {
         // Name the rate limit as the cause, because under a low limit one record can take minutes.
         if let Some(limited) = [sink, source].into_iter().find(|name| is_limited(name)) {
             let message =
-                format!("the sink is waiting for its next record, and \"{limited}\" has a rate limit");
+                format!("the sink is waiting for its next change, and \"{limited}\" has a rate limit");
             return Some(reason(
                 NO_PROGRESS,
                 Severity::Notice,
@@ -164,10 +164,14 @@ impl Verdicts<'_> {
             "the sink has received nothing from source \"{source}\" for more than {} seconds",
             MAX_SILENCE.as_secs()
         );
-        let fix = format!(
-            "see {}, and check that both connectors use the same Kafka cluster",
-            describe(source)
-        );
+        let fix = if self.uses_local_log() {
+            "check the source database for overload, locks and long transactions".to_owned()
+        } else {
+            format!(
+                "see {}, and check that both connectors use the same Kafka cluster",
+                describe(source)
+            )
+        };
         Some(reason(NO_PROGRESS, Severity::Degraded, message, fix))
     }
 

@@ -199,6 +199,7 @@ impl Case {
         };
         let tasks = self.connector.tasks.iter().zip(TASK_0..);
         verdict(Evidence {
+            uses_local_log: false,
             name: &self.name,
             connector: &self.connector,
             instance: evidence(&self.connector.unit, INSTANCE),

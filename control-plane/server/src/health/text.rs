@@ -61,6 +61,12 @@ fn without_packages(line: &str) -> String {
     classes + rest
 }
 
+/// Removes the remaining exception classes from the result of [`causes`].
+pub(super) fn without_classes(causes: &str) -> String {
+    let texts: Vec<_> = causes.split(": ").filter(|part| !is_exception(part)).collect();
+    texts.join(": ")
+}
+
 fn is_exception(word: &str) -> bool {
     (word.ends_with("Exception") || word.ends_with("Error")) && !word.contains(' ')
 }

@@ -11,7 +11,7 @@ use towpath_types::{ConnectorName, TargetState, UnitState};
 use towpath_wire::v1::{ConnectorHealth, HealthReason, Severity, Verdict};
 
 use super::observations::Observed;
-use super::text::causes;
+use super::text::{causes, without_classes};
 
 pub(crate) const UNAVAILABLE: &str = "unavailable";
 pub(crate) const UNRESOLVED_REFERENCE: &str = "unresolved-reference";
@@ -46,6 +46,8 @@ pub(super) struct Evidence<'a> {
     /// Why no worker can take the units that have none. `None` during an ordinary start or move.
     pub(super) placement_error: Option<PlacementError>,
     pub(super) without_kafka: &'a WithoutKafka,
+    /// Whether the server runs only copies, on its local log. Its users know neither tasks nor Java's exceptions.
+    pub(super) uses_local_log: bool,
     pub(super) conflicts: Vec<HealthReason>,
     /// The reasons for known loss, verifications, a delayed backfill request and the other end of an ordered copy.
     pub(super) stored: Vec<HealthReason>,
@@ -185,7 +187,11 @@ impl Evidence<'_> {
             "fix the cause, then run `kcctl restart connector {} --tasks failed`",
             shell_word(self.name.as_str())
         );
-        let message = format!("the {subject} failed: {cause}");
+        let message = if self.uses_local_log {
+            format!("stopped by an error: {}", without_classes(&cause))
+        } else {
+            format!("the {subject} failed: {cause}")
+        };
         Some(HealthReason {
             since_ms,
             ..reason(FAILED, Severity::Failing, message, fix)

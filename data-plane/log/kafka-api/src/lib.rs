@@ -25,7 +25,7 @@ pub use headers::RawHeaders;
 pub use inputs::{AssignedTopic, LossCause, LostRecords, SinkPosition, Subscription};
 pub use reader::{GroupReader, Mark, OffsetRanges, ReadAs, TopicReader};
 pub use statistics::{
-    Batches, ClientStatistics, ConsumerStatistics, Count, NodeStatistics, PartitionStatistics,
+    Batches, ClientStatistics, ConsumerStatistics, Count, LogUsage, NodeStatistics, PartitionStatistics,
     ProducerStatistics, RoleStatistics, Summary, TopicStatistics, Traffic,
 };
 pub use transactions::{CompactedRecord, CompactedTopic, NewTopic, TransactionalProducer};
@@ -449,6 +449,11 @@ pub trait KafkaClients: Send + Sync {
 
     /// The size limit that all topics share, if there is one.
     fn capacity_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    /// Measures the log and its disk, if they are on this machine.
+    fn local_usage(&self) -> Option<LogUsage> {
         None
     }
 

@@ -158,6 +158,22 @@ impl ClientStatistics {
     }
 }
 
+/// The space that a local log uses, and the state of its disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogUsage {
+    /// The size of the log's files.
+    pub bytes: u64,
+    /// The current limit, which is below the configured one if the disk is short of space.
+    pub limit_bytes: u64,
+    pub disk_free_bytes: u64,
+    /// Whether the disk is down to the space that the log keeps in reserve. Writes may still succeed.
+    pub is_disk_full: bool,
+    /// Whether unread records fill half of the limit.
+    pub is_filling: bool,
+    /// Whether the last write failed.
+    pub is_stalled: bool,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
     ClientError, ClientOwner, ClientSettings, CompactedTopic, GroupConsumer, GroupReader, KafkaClients,
-    NewTopic, ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader, TransactionalProducer,
+    LogUsage, NewTopic, ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader, TransactionalProducer,
 };
 use tracing::warn;
 
@@ -192,5 +192,18 @@ impl KafkaClients for LocalLog {
 
     fn capacity_bytes(&self) -> Option<u64> {
         Some(self.shared.lock().limit_bytes)
+    }
+
+    fn local_usage(&self) -> Option<LogUsage> {
+        let state = self.shared.lock();
+        let mut groups = state.topics.values().flat_map(|topic| topic.groups.values());
+        Some(LogUsage {
+            bytes: state.space.log_bytes,
+            limit_bytes: state.limit_bytes,
+            disk_free_bytes: state.space.free_bytes,
+            is_disk_full: state.space.is_disk_full,
+            is_filling: groups.any(|group| group.is_at_risk),
+            is_stalled: state.stall.is_some(),
+        })
     }
 }

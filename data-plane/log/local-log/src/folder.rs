@@ -76,6 +76,11 @@ impl LockedDirectory {
         self.file_bytes(DATABASE) + self.file_bytes(WAL)
     }
 
+    /// Whether the disk has too little space to restore the reserve after its release.
+    pub(crate) fn needs_reserve(&self, disk: Disk) -> bool {
+        disk.free_bytes.saturating_add(self.file_bytes(RESERVE)) <= 2 * RESERVE_BYTES
+    }
+
     /// Releases or restores the reserve as the free space requires, and returns the space after that.
     pub(crate) fn adjust_reserve(&self, needed_bytes: u64) -> Disk {
         let disk = (self.measure)(&self.path);
@@ -92,6 +97,11 @@ impl LockedDirectory {
         }
         (self.measure)(&self.path)
     }
+}
+
+/// Whether a process has the log in `path` open. The check holds the log's lock for an instant.
+pub fn is_in_use(path: &Path) -> bool {
+    File::open(path).is_ok_and(|folder| matches!(folder.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
 /// Checks that the disk of `path` has space for the control plane to start.

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use self::folder::LockedDirectory;
-pub use self::folder::check_space;
+pub use self::folder::{check_space, is_in_use};
 use self::state::Shared;
 use self::storage::Storage;
 

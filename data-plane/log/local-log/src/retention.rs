@@ -32,9 +32,7 @@ pub(crate) struct Budget {
 
 impl Budget {
     pub(crate) fn new(max_bytes: u64, log_bytes: u64, disk: Disk) -> Self {
-        let headroom = HEADROOM_BYTES.min(disk.total_bytes / 8);
-        let room = disk.free_bytes.saturating_add(log_bytes).saturating_sub(headroom);
-        let limit_bytes = room.clamp(MIN_LIMIT_BYTES, max_bytes);
+        let limit_bytes = room(log_bytes, disk).clamp(MIN_LIMIT_BYTES, max_bytes);
         let step_bytes = (limit_bytes.max(log_bytes) / 16).min(disk.free_bytes / 8);
         Self {
             limit_bytes,
@@ -46,6 +44,12 @@ impl Budget {
     fn database_bytes(self) -> u64 {
         self.limit_bytes - 6 * self.step_bytes.min(self.limit_bytes / 16)
     }
+}
+
+/// Returns the size that the disk allows the log to have.
+pub(crate) fn room(log_bytes: u64, disk: Disk) -> u64 {
+    let headroom = HEADROOM_BYTES.min(disk.total_bytes / 8);
+    disk.free_bytes.saturating_add(log_bytes).saturating_sub(headroom)
 }
 
 /// The first and the last time at which a running sink still needed the oldest record while the log was full.

@@ -40,8 +40,17 @@ pub(crate) struct State {
     pub(crate) max_bytes: u64,
     /// The current limit, which is lower if the disk is short of space.
     pub(crate) limit_bytes: u64,
+    pub(crate) space: Space,
     pub(crate) is_closed: bool,
     has_work: bool,
+}
+
+/// The storage thread's latest measurement of the log and its disk.
+#[derive(Debug, Default)]
+pub(crate) struct Space {
+    pub(crate) log_bytes: u64,
+    pub(crate) free_bytes: u64,
+    pub(crate) is_disk_full: bool,
 }
 
 #[derive(Debug, Default)]

@@ -17,7 +17,7 @@ use crate::folder::{Disk, LockedDirectory, MIN_FREE_BYTES, START_FREE_BYTES, WAL
 use crate::frame;
 use crate::producer::queued_bytes;
 use crate::retention::{self, Backpressure, Budget, DEFAULT_LIMIT_BYTES, MIN_LIMIT_BYTES};
-use crate::state::{Group, Shared, Topics};
+use crate::state::{Group, Shared, Space, Topics};
 
 /// The pause between transactions, during which sinks read the last transaction's records and new records accumulate.
 const LINGER: Duration = Duration::from_millis(2);
@@ -75,9 +75,17 @@ impl Storage {
 
     fn update_budget(&self, disk: Disk) -> Budget {
         let log_bytes = self.folder.log_bytes();
+        let space = Space {
+            log_bytes,
+            free_bytes: disk.free_bytes,
+            is_disk_full: self.folder.needs_reserve(disk)
+                || retention::room(log_bytes, disk) < MIN_LIMIT_BYTES,
+        };
+
         let mut state = self.shared.lock();
         let budget = Budget::new(state.max_bytes, log_bytes, disk);
         state.limit_bytes = budget.limit_bytes;
+        state.space = space;
         budget
     }
 

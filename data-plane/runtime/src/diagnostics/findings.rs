@@ -54,7 +54,7 @@ impl UnitFinding {
     }
 
     pub(super) fn unavailable(message: String) -> Self {
-        let fix = "fix the cause; the worker retries automatically";
+        let fix = "fix the cause; Towpath retries automatically";
         Self::new(FindingKind::Unavailable.code(), Severity::Failing, message, fix)
     }
 
@@ -274,9 +274,8 @@ pub(super) fn slow_start(
     };
     is_starting.then(|| {
         let seconds = SLOW_START_AFTER.as_secs();
-        let message =
-            format!("the task is still starting after {seconds} seconds, so the copy gets no changes");
-        let fix = "check the database, and Kafka if used, for overload, locks and long transactions";
+        let message = format!("it is still starting after {seconds} seconds, so the copy gets no changes");
+        let fix = "check the servers that it uses for overload, locks and long transactions";
         UnitFinding::new(FindingKind::NoProgress.code(), Severity::Degraded, message, fix)
     })
 }

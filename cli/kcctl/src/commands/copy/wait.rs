@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use towpath_rest::health::Severity;
 use towpath_wire::v1::CopyStatus;
 
+use super::monitor::causes;
 use super::{LIVE, LOADING, PARKED, RECEIVING, problem, progress, table_copied_line, warn_of_changes};
 use crate::api::if_found;
 use crate::commands::diagnosis::without_class;
@@ -293,7 +294,11 @@ impl Waiting<'_> {
             .map(|task| &task.status)
             .chain([&status.connector]);
         if let Some(failed) = units.clone().find(|unit| unit.state == "FAILED") {
-            let trace = sanitize(without_class(failed.trace.as_deref().unwrap_or_default()));
+            let trace = failed.trace.as_deref().unwrap_or_default();
+            if self.session.printer.is_embedded {
+                return Err(CopyError::Stopped(sanitize(&causes(trace))).into());
+            }
+            let trace = sanitize(without_class(trace));
             let connector = connector.to_owned();
             return Err(CopyError::Failed { connector, trace }.into());
         }

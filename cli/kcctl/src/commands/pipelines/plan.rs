@@ -72,7 +72,7 @@ pub(crate) fn report(
         _ if script.is_empty() => {}
         // Print a valid plan's script as a status message, because standard output is reserved for the connectors.
         _ if plan.is_valid => printer.status(&sanitize_trace(script)),
-        Format::Table => printer.line(&sanitize_trace(script)),
+        Format::Table => printer.document(&sanitize_trace(script)),
         Format::Json | Format::Yaml => output::print(printer, format, &json!({"script": script})),
     }
     if plan.is_valid {

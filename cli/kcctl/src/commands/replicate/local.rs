@@ -1,19 +1,25 @@
 //! The client side of `towpath replicate`, whose server runs in the same process. It reads no kcctl context.
 
 mod repeat;
+pub(crate) mod status;
 
+use std::io::IsTerminal as _;
 use std::net::SocketAddr;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::builder::Resettable;
 use clap::{Arg, Args};
+use towpath_telemetry::LogFormat;
 use towpath_transport::Tls;
 use towpath_types::Chain;
 use towpath_wire::v1;
 
 use super::{PipelineArgs, add_passwords, check, create, files, request};
 use crate::api::if_found;
+use crate::command_log::CommandLog;
+use crate::commands::copy::monitor::{Monitor, Observer};
 use crate::commands::copy::{Goal, follow};
 use crate::commands::pipelines::{delete, plan};
 use crate::commands::verify;
@@ -45,6 +51,19 @@ pub struct LocalCopyArgs {
     /// With --remove, remove the files even if the source is unreachable
     #[arg(long, requires = "remove")]
     force: bool,
+    /// Show the copy's health, lag and tables without starting it, or without NAME, list the copies. Exits with 0 if
+    /// the copy is healthy, 1 if it is not, 3 if it is stopped and 4 if it does not exist. Needs no URLs
+    #[arg(long, conflicts_with_all = ["once", "remove", "dry_run"])]
+    status: bool,
+}
+
+impl LocalCopyArgs {
+    /// Returns the log that replaces the plain output, if JSON is requested or a continuous copy has no terminal.
+    pub fn command_log(&self, format: LogFormat) -> Option<CommandLog> {
+        let is_continuous = !(self.once || self.remove || self.status || self.pipeline.dry_run);
+        let is_unattended = is_continuous && !std::io::stderr().is_terminal();
+        (format == LogFormat::Json || is_unattended).then_some(CommandLog(format))
+    }
 }
 
 /// One run of `towpath replicate`.
@@ -62,6 +81,7 @@ pub struct LocalServer {
     /// The hint that is printed after advice that names a kcctl command.
     pub kcctl_hint: String,
     pub remove_command: String,
+    pub monitor: Arc<Monitor>,
 }
 
 /// How a run has ended. Its errors have been printed.
@@ -82,9 +102,8 @@ impl std::fmt::Debug for LocalCopy {
 impl LocalCopy {
     /// # Errors
     /// Prints what is wrong with the options, and returns the exit code.
-    pub fn new(args: LocalCopyArgs) -> Result<Self, ExitCode> {
-        let mut printer = Printer::new(false, crate::config::no_color());
-        printer.is_embedded = true;
+    pub fn new(args: LocalCopyArgs, log: Option<CommandLog>) -> Result<Self, ExitCode> {
+        let printer = Printer::embedded(log);
         match local_request(&printer, &args) {
             Ok(request) => Ok(Self {
                 printer,
@@ -245,10 +264,9 @@ impl LocalCopy {
             }
         }
 
+        let observer = Observer::start(session, &server.monitor, &pipeline, before.is_none()).await?;
         if !self.args.once {
-            return Err(follow(session, self.name(), before.is_none(), &server.kcctl_hint)
-                .await
-                .into());
+            return Err(follow(&self.printer, observer, &server.kcctl_hint).await.into());
         }
 
         let goal = Goal {
@@ -258,9 +276,18 @@ impl LocalCopy {
             is_continued: before.is_some(),
             ..Goal::default()
         };
+        tokio::select! {
+            biased;
+            result = self.verify_when_copied(session, goal) => result,
+            error = Box::pin(observer.run()) => Err(error.into()),
+        }
+    }
+
+    async fn verify_when_copied(&self, session: &Session<'_>, goal: Goal<'_>) -> Result<(), CommandError> {
+        let Goal { source, sinks, .. } = goal;
         Box::pin(goal.wait(session, &mut Outcomes::new(&self.printer, Format::Table))).await?;
-        for sink in &sinks {
-            Box::pin(verify::compare(session, &pipeline.source, sink)).await?;
+        for sink in sinks {
+            Box::pin(verify::compare(session, source, sink)).await?;
         }
         Ok(())
     }
@@ -303,8 +330,15 @@ fn always_ordered(mut arg: Arg) -> Arg {
         arg = arg.help(format!("{before}{}{rest}", initial.to_uppercase()));
     }
     match arg.get_id().as_str() {
-        "name" => arg.help("Name of the pipeline: letters, digits, `-` and `_`"),
-        "from" | "to" => arg.required(false).required_unless_present("remove"),
+        "name" => arg
+            .help("Name of the pipeline: letters, digits, `-` and `_`")
+            .required(false)
+            .required_unless_present("status")
+            .default_value("")
+            .hide_default_value(true),
+        "from" | "to" => arg
+            .required(false)
+            .required_unless_present_any(["remove", "status"]),
         "keep_dropped" | "casts" => arg.requires(Resettable::<clap::Id>::Reset),
         "ordered" | "tasks" => arg.hide(true),
         _ => arg,

@@ -3,6 +3,7 @@
 use towpath_wire::v1;
 
 use super::conclusion::count_differences;
+use crate::printer::Printer;
 use crate::style::Style;
 use crate::table::{self, Column};
 use crate::untrusted_text::{sanitize, sanitize_line};
@@ -12,10 +13,11 @@ const SHOWN_DIFFERENCES: usize = 50;
 
 type Count = fn(&v1::VerificationCounts) -> u64;
 
+const RECORDS: &str = "RECORDS";
 const TARGET_ROWS: &str = "TARGET ROWS";
 const COUNTS: [(&str, Count); 6] = [
     ("ROWS", |counts| counts.source_rows),
-    ("RECORDS", |counts| counts.topic_records),
+    (RECORDS, |counts| counts.topic_records),
     (TARGET_ROWS, |counts| counts.target_rows),
     ("MISSING", |counts| counts.missing),
     ("EXTRA", |counts| counts.extra),
@@ -32,13 +34,14 @@ const RARE_COUNTS: [(&str, Count); 4] = [
 pub(super) fn lines(
     request: &v1::StartVerificationRequest,
     result: &v1::VerificationResult,
-    style: Style,
+    printer: &Printer,
 ) -> Vec<String> {
+    let style = printer.style();
     let has_sink = !request.sink.is_empty();
     let is_complete = matches!(result.state.as_str(), "EQUAL" | "DIFFERENT" | "INCONCLUSIVE");
     let mut lines = Vec::new();
     if !result.tables.is_empty() {
-        lines.extend([counts_table(request, result, style), String::new()]);
+        lines.extend([counts_table(request, result, printer), String::new()]);
     }
 
     if !result.differences.is_empty() {
@@ -70,6 +73,17 @@ pub(super) fn lines(
         );
     }
 
+    let was_written = |table: &v1::TableVerification| {
+        let counts = table.counts.unwrap_or_default();
+        table.state == "EQUAL" && counts.source_rows != counts.target_rows
+    };
+    if printer.is_embedded && result.tables.iter().any(was_written) {
+        lines.push(
+            "An EQUAL table can have different counts, because rows changed while the source and the target were read"
+                .to_owned(),
+        );
+    }
+
     if is_complete && !result.has_details {
         lines.push("The tables and keys are unavailable: the worker no longer has them, or you lack the operator role".to_owned());
     }
@@ -84,9 +98,10 @@ pub(super) fn lines(
 fn counts_table(
     request: &v1::StartVerificationRequest,
     result: &v1::VerificationResult,
-    style: Style,
+    printer: &Printer,
 ) -> String {
     let mut shown = Vec::from(COUNTS);
+    shown.retain(|(heading, _)| *heading != RECORDS || !printer.is_embedded);
     shown.retain(|(heading, _)| *heading != TARGET_ROWS || !request.sink.is_empty());
     let total = result.counts.unwrap_or_default();
     shown.extend(RARE_COUNTS.into_iter().filter(|(_, count)| count(&total) > 0));
@@ -99,7 +114,7 @@ fn counts_table(
         cells
     };
     let rows: Vec<_> = result.tables.iter().map(row).collect();
-    table::render(&columns, &rows, style)
+    table::render(&columns, &rows, printer.style())
 }
 
 fn differences_table(

@@ -46,7 +46,13 @@ impl App {
                 self.pipeline_summary(state, &Verdicts::new(state, directory), &members)?;
             for target in &mut pipeline.targets {
                 let report = directory.copies.get(state, &target.sink);
+                let mut reasons = pipeline.reasons.iter();
+                let is_failing = reasons.any(|one| one.connector == target.sink && one.severity == "FAILING");
                 target.tables = report.as_deref().map(table_statuses).unwrap_or_default();
+                if is_failing && target.tables.is_empty() {
+                    let names = directory.copies.last_table_names(&target.sink);
+                    target.tables = names.into_iter().map(unknown_table).collect();
+                }
             }
             Some((pipeline, links))
         });
@@ -172,6 +178,16 @@ impl App {
             ""
         };
         format!("{scheme}://{place}")
+    }
+}
+
+/// Returns a table of a sink that has failed, and therefore no longer reports.
+fn unknown_table(name: String) -> v1::CopyTable {
+    v1::CopyTable {
+        name,
+        state: "UNKNOWN".to_owned(),
+        load: "NONE".to_owned(),
+        ..v1::CopyTable::default()
     }
 }
 

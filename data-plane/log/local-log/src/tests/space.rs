@@ -194,6 +194,26 @@ async fn log_yields_to_other_files_and_grows_again() {
 }
 
 #[tokio::test]
+async fn disk_counts_as_full_from_the_release_of_the_reserve_until_space_returns() {
+    let folder = tempdir().unwrap();
+    let path = folder.path();
+    let log = open_on_small_disk(path);
+    let usage = || log.local_usage().unwrap();
+    write(&log, TOPIC, 0..2, 1_000).await;
+    assert!(!usage().is_disk_full);
+
+    fill(path, small_disk(path).free_bytes);
+    wait_until("the full disk", || usage().is_disk_full).await;
+    write(&log, TOPIC, 2..4, 1_000).await;
+    assert!(usage().is_disk_full && !usage().is_stalled);
+
+    fill(path, 32 * MIB);
+    wait_until("the stall", || usage().is_stalled).await;
+    fill(path, 0);
+    wait_until("free space", || !usage().is_disk_full && !usage().is_stalled).await;
+}
+
+#[tokio::test]
 async fn gap_in_a_shrunken_log_restarts_the_source_once() {
     let folder = tempdir().unwrap();
     let log = open_on_small_disk(folder.path());

@@ -280,3 +280,55 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="CopyDiffers",alertstate="firing",severity="critical",cluster="c",connector="drifted"}'
             value: 1
+
+  - name: a stopped copy is not reported as a lost worker or node, and its alert ends with its start
+    interval: 1m
+    input_series:
+      - series: 'up{job="j",instance="copy"}'
+        values: '1x2 0x9 1x5'
+      - series: 'towpath_replicate_info{job="j",instance="copy",pipeline="shop"}'
+        values: '1x2 stale _x9 1x5'
+      - series: 'towpath_worker_registered{job="j",instance="copy"}'
+        values: '1x2 stale _x9 1x5'
+      - series: 'towpath_members{job="j",instance="copy"}'
+        values: '1x2 stale _x9 1x5'
+      - series: 'up{job="j",instance="worker"}'
+        values: '1x2 0x9 1x5'
+      - series: 'towpath_worker_registered{job="j",instance="worker"}'
+        values: '1x2 stale _x9 1x5'
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 11m
+        exp_samples:
+          - labels: 'ALERTS{alertname="CopyProcessDown",alertstate="firing",severity="critical",job="j",instance="copy",pipeline="shop"}'
+            value: 1
+          - labels: 'ALERTS{alertname="WorkerLost",alertstate="firing",severity="warning",job="j",instance="worker"}'
+            value: 1
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 14m
+
+  - name: a parked table, a full disk and a filling log, which last through a restart and then end
+    interval: 15s
+    input_series:
+      - series: 'towpath_pipeline_tables{pipeline="shop",sink="shop-sink",state="parked"}'
+        values: '0x3 1x11 stale _ 1x5 0x20'
+      - series: 'towpath_pipeline_tables{pipeline="shop",sink="shop-sink",state="live"}'
+        values: '5x44'
+      - series: 'towpath_disk_full{instance="copy"}'
+        values: '0x3 1x11 stale _ 1x5 0x20'
+      - series: 'towpath_local_log_filling{instance="copy"}'
+        values: '0x3 1x11 stale _ 1x5 0x20'
+      - series: 'towpath_local_log_filling{instance="brief"}'
+        values: '0x13 1 1 0x28'
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 4m15s
+        exp_samples:
+          - labels: 'ALERTS{alertname="TableParked",alertstate="firing",severity="critical",pipeline="shop",sink="shop-sink"}'
+            value: 1
+          - labels: 'ALERTS{alertname="DiskFull",alertstate="firing",severity="critical",instance="copy"}'
+            value: 1
+          - labels: 'ALERTS{alertname="LocalLogFilling",alertstate="firing",severity="warning",instance="copy"}'
+            value: 1
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 8m

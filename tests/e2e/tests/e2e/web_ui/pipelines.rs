@@ -61,7 +61,7 @@ async fn create(browser: &Browser, name: &str, source: &Postgres<'_>, copy: &Pos
     browser.press("Name", ENTER).await;
     browser.sees("form", "The checks passed for 2 tables").await;
     browser.click("Start pipeline").await;
-    browser.sees(".title", "Complete").await;
+    browser.sees(".title", "Following changes").await;
     browser.sees("th", &format!("sales.{MARKUP}")).await;
     assert_eq!(copy.sql("SELECT count(*) FROM orders").await.trim(), "1234");
 }
@@ -104,7 +104,7 @@ async fn pause_and_resume(browser: &Browser, name: &str) {
     browser.sees("h2", "Target").await;
     browser.press("Resume", ENTER).await;
     browser.until(all_are, &["RUNNING"]).await;
-    browser.sees(".title", "Complete").await;
+    browser.sees(".title", "Following changes").await;
 }
 
 async fn assert_sql_is_unaltered(browser: &Browser) {

@@ -69,6 +69,7 @@ fn assert_same(page: &str, documented: &BTreeSet<String>, in_code: &BTreeSet<Str
 fn every_metric_of_towpath_is_listed() {
     let mut in_code = BTreeSet::new();
     let sources = sources(&[
+        "cli/towpath/src",
         "control-plane/server/src",
         "data-plane/worker/src",
         "proto/shared/telemetry/src",

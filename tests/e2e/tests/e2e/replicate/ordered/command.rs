@@ -1,5 +1,7 @@
 //! `towpath replicate`, without Kafka.
 
+mod monitoring;
+
 use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
@@ -39,16 +41,21 @@ impl User {
     }
 
     fn start(&self, options: &str) -> Process {
+        self.spawn(Some(&self.name), options, "output")
+    }
+
+    fn spawn(&self, name: Option<&str>, options: &str, log: &str) -> Process {
         let mut command = program("towpath");
         command
-            .args(["replicate", &self.name])
+            .arg("replicate")
+            .args(name)
             .args(options.split(' '))
             .env("HOME", self.home.path())
             .env("KCCTL_CONTEXT", "missing")
             .env("PGSSLMODE", "prefer")
             .env_remove("PGPASSWORD")
             .env_remove("XDG_STATE_HOME");
-        Process::spawn(command, self.home.path().join("output")).unwrap()
+        Process::spawn(command, self.home.path().join(log)).unwrap()
     }
 
     /// Checks the exit code and a part of the output, and returns the output.

@@ -69,6 +69,8 @@ fn steps<const N: usize>(path: &str, heading: &str) -> [Step; N] {
 
 /// The words of a line of output, without those that have a count, an address or a hash.
 fn fixed_words(line: &str) -> Vec<&str> {
+    // The pages show a terminal. Without one, a continuous copy prefixes each line with its time and level.
+    let line = line.split_once("Z  INFO ").map_or(line, |(_, message)| message);
     // This line is logged when the health changes. The lag and the activity at that moment vary.
     let end = line
         .find([',', ';'])
