@@ -27,7 +27,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _};
 
 pub use command_log::{CommandLog, Level};
-pub use commands::copy::monitor::{FullDisk, Monitor};
+pub use commands::copy::monitor::Monitor;
+pub use commands::copy::snapshot::FullDisk;
 pub use commands::replicate::local::status::StoredCopy;
 pub use commands::replicate::local::{Ending, LocalCopy, LocalCopyArgs, LocalServer};
 use commands::{Cli, Command};

@@ -2,7 +2,9 @@
 
 mod follow;
 pub(crate) mod monitor;
-mod reasons;
+pub(crate) mod observer;
+pub(crate) mod reasons;
+pub(crate) mod snapshot;
 mod wait;
 
 use towpath_types::ConnectorConfig;

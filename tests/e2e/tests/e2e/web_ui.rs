@@ -6,6 +6,7 @@ mod operations;
 mod overview;
 mod pipelines;
 mod preview;
+mod without_kafka;
 
 use std::process::Command;
 

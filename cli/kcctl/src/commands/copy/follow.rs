@@ -7,7 +7,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use towpath_wire::v1::{CopyStatus, Pipeline, PipelineFinding};
 
-use super::monitor::{HEALTHY, NOTICE, Observer, Phase, Snapshot};
+use super::observer::Observer;
+use super::reasons::NOTICE;
+use super::snapshot::{HEALTHY, Phase, Snapshot};
 use super::{LIVE, RECEIVING, UNKNOWN, progress, seconds, table_copied_line, warn_of_changes};
 use crate::api::ApiError;
 use crate::printer::Printer;

@@ -8,7 +8,8 @@ use towpath_rest::iso;
 use towpath_telemetry::LogFormat;
 
 use super::LocalCopyArgs;
-use crate::commands::copy::monitor::{FullDisk, HEALTHY, NOTICE, Phase, Snapshot};
+use crate::commands::copy::reasons::NOTICE;
+use crate::commands::copy::snapshot::{FullDisk, HEALTHY, Phase, Snapshot};
 use crate::commands::copy::{LIVE, seconds, table_lines};
 use crate::commands::progress::size;
 use crate::commands::replicate::request;
