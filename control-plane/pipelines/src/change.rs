@@ -111,6 +111,7 @@ async fn plan(
     if let Some(edit) = edit {
         pipeline.select(&edit.selection);
     }
+    crate::searchable::follow_change(pipeline, checker.stored());
 
     if let Some(edit) = edit.filter(|edit| !edit.added.is_empty()) {
         checker.check_addition(pipeline, &baseline).await?;

@@ -103,7 +103,7 @@ fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
     keys.into_iter().filter(differs).map(quoted).collect()
 }
 
-/// What a repeated request changes in a stored connector: passwords, and added cast rules.
+/// What a repeated request changes in a stored connector: passwords, added cast rules, and the searchable tables.
 pub(crate) fn updates(wanted: &Connector, stored: &StoredConnector) -> ConnectorConfig {
     let settings = wanted
         .config
@@ -115,8 +115,13 @@ pub(crate) fn updates(wanted: &Connector, stored: &StoredConnector) -> Connector
         // up in the configuration.
         is_password(key) && old != *new && (is_reference(new) || !is_reference(old))
     });
+    let searchable = crate::searchable::KEYS.into_iter().filter_map(|key| {
+        let new = wanted.config.get(key)?;
+        (stored.config.get(key) != Some(new)).then_some((key, new))
+    });
     passwords
         .chain(extended_casts(wanted, stored).map(|casts| (CASTS, casts)))
+        .chain(searchable)
         .collect()
 }
 

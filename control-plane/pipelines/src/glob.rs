@@ -67,11 +67,15 @@ impl Glob {
 
     /// The schema, unless it has a wildcard.
     pub(crate) fn literal_schema(&self) -> Option<String> {
-        let character = |token: &Token| match token {
-            Token::Literal(character) => Some(*character),
-            Token::One | Token::Any => None,
-        };
-        self.schema.iter().map(character).collect()
+        without_wildcards(&self.schema)
+    }
+
+    /// The table, unless the glob has a wildcard.
+    pub(crate) fn literal_table(&self) -> Option<Table> {
+        Some(Table {
+            schema: self.literal_schema()?,
+            name: without_wildcards(&self.table)?,
+        })
     }
 
     /// Whether this glob certainly matches all that `other` does. Exact if `other` has no wildcard.
@@ -156,6 +160,14 @@ fn trim(list: &str) -> &str {
 
 fn literal(text: &str) -> Vec<Token> {
     text.chars().map(Token::Literal).collect()
+}
+
+fn without_wildcards(tokens: &[Token]) -> Option<String> {
+    let character = |token: &Token| match token {
+        Token::Literal(character) => Some(*character),
+        Token::One | Token::Any => None,
+    };
+    tokens.iter().map(character).collect()
 }
 
 fn is_plain(character: char) -> bool {

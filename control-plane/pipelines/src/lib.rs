@@ -17,6 +17,7 @@ mod parameters;
 mod pipeline;
 mod report;
 mod request;
+mod searchable;
 mod settings;
 mod shaping;
 mod switch;

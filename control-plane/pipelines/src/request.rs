@@ -234,6 +234,9 @@ impl<'a> Planner<'a> {
 
     fn name_sinks(&mut self, stored: &StoredConnectors) -> Result<(), ClusterError> {
         self.pipeline.name_sinks(stored);
+        for warning in crate::searchable::choose(&mut self.pipeline, stored) {
+            self.report.warning(warning);
+        }
         self.pipeline
             .sinks
             .iter()

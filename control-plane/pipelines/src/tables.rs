@@ -208,6 +208,14 @@ impl Selection {
     }
 
     /// Whether nothing is selected. An empty [`INCLUDE_LIST`] would select every table.
+    /// The tables that are included without a wildcard.
+    pub(crate) fn literal_tables(&self) -> Vec<Table> {
+        self.entries
+            .iter()
+            .filter_map(|entry| entry.glob.literal_table())
+            .collect()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }

@@ -90,7 +90,7 @@ fn origin(key: &str) -> Option<(Field, &'static str)> {
         TASKS => ("tasks", ""),
         copy::CASTS => ("casts", ""),
         copy::WHERE => ("conditions", ""),
-        copy::EMBED => ("embeds", ""),
+        copy::EMBED | copy::EMBED_ONLY => ("embeds", ""),
         _ => return None,
     };
     Some((Field(field), part))

@@ -7,6 +7,7 @@ pub use towpath_connect::copy::legacy_check::{
     TABLES as CHECK_TABLES, TARGETS as CHECK_TARGETS,
 };
 pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
+pub use towpath_connect::copy::{EMBED_ONLY, SEARCHABLE};
 use towpath_connector_kit::key::{int, long, optional};
 
 pub const JOB_MIN_ROWS: &str = "copy.job.min.rows";
@@ -41,7 +42,7 @@ pub fn writer_keys() -> Vec<ConfigKey> {
 }
 
 /// Quotes a setting's value for a command in a message.
-pub(crate) fn shell_word(text: &str) -> String {
+pub fn shell_word(text: &str) -> String {
     if text
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))

@@ -61,3 +61,44 @@ impl Table {
         }
     }
 }
+
+impl ForeignKey {
+    /// Creates a key from its columns' IDs, each with the name of the parent's column.
+    pub fn new(parent: Option<Name>, mut pairs: Vec<(u32, String)>) -> Self {
+        let mut key = Self {
+            parent,
+            ..Self::default()
+        };
+        if pairs.len() == 1 {
+            (key.column, key.parent_column) = pairs.remove(0);
+        }
+        (key.columns, key.parent_columns) = pairs.into_iter().unzip();
+        key
+    }
+
+    /// The inverse of [`Self::new`].
+    pub fn pairs(&self) -> impl Iterator<Item = (u32, &str)> {
+        let single = self
+            .columns
+            .is_empty()
+            .then_some((&self.column, &self.parent_column));
+        let pairs = single
+            .into_iter()
+            .chain(self.columns.iter().zip(&self.parent_columns));
+        pairs.map(|(column, parent_column)| (*column, parent_column.as_str()))
+    }
+}
+
+impl Join {
+    /// The join columns, each as the previous table's column and the joined table's.
+    pub fn column_pairs(&self) -> impl Iterator<Item = (u32, u32)> {
+        let others = self.pairs.iter().map(|pair| (pair.outer_column, pair.column));
+        std::iter::once((self.outer_column, self.column)).chain(others)
+    }
+
+    /// The columns by which the joined table's rows are looked up: the join columns, and then those with constants.
+    pub fn lookup_columns(&self) -> impl Iterator<Item = u32> {
+        let constants = self.constants.iter().map(|constant| constant.column);
+        self.column_pairs().map(|(_, own)| own).chain(constants)
+    }
+}

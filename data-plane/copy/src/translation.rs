@@ -16,7 +16,7 @@ use std::sync::Arc;
 use towpath_connect::{ConfigMap, Result};
 
 pub use self::check::{Checked, encode_definitions};
-pub use self::embedding::{EmbedRules, EmbedSyntaxError, Embeddings};
+pub use self::embedding::{EmbedRules, EmbedSyntaxError, Embeddings, TableList};
 pub(crate) use self::names::table_collision;
 pub use self::rules::{RuleError, Rules};
 pub use self::spelling::canonical;
@@ -48,6 +48,12 @@ pub trait Dialect: Debug + Send + Sync {
 
     /// The sink's `copy.embed` rules. `None` unless the target implements `Table.embeddings`.
     fn embed_rules(&self) -> Option<&EmbedRules> {
+        None
+    }
+
+    /// The sink's `copy.searchable.tables`. `None` unless it has `copy.embed.only`, for which the target must implement
+    /// `Table.is_hidden`.
+    fn searchable_tables(&self) -> Option<&TableList> {
         None
     }
 

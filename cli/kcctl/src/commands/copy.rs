@@ -140,6 +140,10 @@ fn progress(status: &CopyStatus) -> String {
 /// The line for a table that has become live. `place` names the target if there are several.
 fn table_copied_line(table: &CopyTable, place: &str) -> String {
     let name = sanitize_line(&table.name);
+    // A live table has a reason only if the sink omits it.
+    if let Some(reason) = problem(table) {
+        return format!("Skipped table {name}{place}: {reason}");
+    }
     match table.loaded_rows {
         // Omit a row count of 0, because a sink that has restarted no longer knows the count.
         0 => format!("Copied table {name}{place}"),

@@ -50,6 +50,10 @@ impl Checker<'_> {
         self.check_ordered_source(pipeline).await
     }
 
+    pub(crate) fn stored(&self) -> &crate::cluster::StoredConnectors {
+        self.stored
+    }
+
     /// The tables of the source that has been checked.
     pub(crate) fn tables(&self) -> &[Table] {
         &self.report.tables

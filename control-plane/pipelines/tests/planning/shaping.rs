@@ -12,7 +12,7 @@ const EMBED: &str = "orders.other: empty(a, b) ON id=id";
 
 /// Defines the keys, and rejects any rule with the word `typo`.
 fn validate(answer: &mut Answer) {
-    for key in ["copy.where", "copy.embed", "copy.casts"] {
+    for key in ["copy.where", "copy.embed", "copy.embed.only", "copy.casts"] {
         answer.recommend(key, &[]);
         if answer.config[key].to_string().contains("typo") {
             match key {
@@ -172,4 +172,50 @@ fn added_target_must_repeat_the_conditions_in_any_order() {
     );
     let repeated = request_with("target_urls", json!([INDEXES]));
     assert_eq!(actions(&cluster.create(repeated)), ["KEEP", "CREATE"]);
+}
+
+fn search_request(more: &Value) -> Value {
+    let mut request = json!({"ordered": true, "target_urls": [INDEXES], "embeds": [EMBED]});
+    let fields = request.as_object_mut().unwrap();
+    fields.extend(more.as_object().unwrap().clone());
+    request
+}
+
+#[test]
+fn new_search_sink_exposes_only_roots_and_named_tables_that_no_rule_joins() {
+    let request = search_request(&json!({"tables": ["orders", "empty", "my pages", "log*"]}));
+    let cluster = cluster().with_pipeline(request.clone());
+    let assert_searchable = |tables: &str| {
+        let expected = json!({"copy.embed.only": "true", "copy.searchable.tables": tables});
+        assert_has(&cluster.config(SINK), &expected);
+    };
+    assert_searchable("public.\"my pages\"");
+    assert_eq!(actions(&cluster.create(request)), ["KEEP"; 2]);
+
+    // The root keeps its index without its last rule, and the joined table is not exposed.
+    assert!(
+        cluster
+            .change(json!({"remove_embeds": ["orders.other"]}))
+            .is_valid
+    );
+    assert_searchable("public.\"my pages\",orders");
+}
+
+#[test]
+fn earlier_search_sink_keeps_its_indexes_until_the_advice_is_followed() {
+    let tables = json!({"tables": ["*"]});
+    let cluster = cluster().with_pipeline(json!({"ordered": true, "target_urls": [INDEXES]}));
+    assert_valid(&cluster.change(json!({"embeds": [EMBED]})), &[]);
+
+    let repeated = cluster.create(search_request(&tables));
+    assert_valid(&repeated, &["`--sink-config copy.embed.only=true`"]);
+    assert_eq!(actions(&repeated), ["KEEP"; 2]);
+
+    let advised = json!({"tables": ["*"], "sink_config": {"copy.embed.only": "true"}});
+    assert_eq!(
+        actions(&cluster.create(search_request(&advised))),
+        ["KEEP", "UPDATE"]
+    );
+    assert_valid(&cluster.create(search_request(&tables)), &[]);
+    assert_eq!(cluster.config(SINK)["copy.embed.only"], "true");
 }

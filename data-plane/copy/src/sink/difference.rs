@@ -14,7 +14,7 @@ pub struct Difference<'a> {
     pub changes_indexes: bool,
     /// Whether the user-defined types differ.
     pub changes_types: bool,
-    /// Whether the embedded fields or the join columns differ.
+    /// Whether the embedded fields, the join columns or `is_hidden` differ.
     pub changes_joins: bool,
 }
 
@@ -25,7 +25,10 @@ impl<'a> Difference<'a> {
             dropped_columns: old.columns.iter().filter(is_dropped).collect(),
             changes_indexes: old.indexes != new.indexes || old.references != new.references,
             changes_types: old.types != new.types,
-            changes_joins: old.embeddings != new.embeddings || old.join_columns != new.join_columns,
+            changes_joins: old.embeddings != new.embeddings
+                || old.join_columns != new.join_columns
+                || old.composite_joins != new.composite_joins
+                || old.is_hidden != new.is_hidden,
             ..Self::default()
         };
         // Ignore `fill`, the value that existing rows get: it matters only when a column is added.

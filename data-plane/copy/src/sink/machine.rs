@@ -48,6 +48,8 @@ mod names;
 mod report;
 mod runs;
 mod scans;
+mod selection;
+mod stale_deletes;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -88,6 +90,8 @@ const UNFINISHED_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Machine {
     settings: Settings,
     atomicity: Atomicity,
+    /// See [`Target::takes_stale_deletes`].
+    takes_stale_deletes: bool,
     /// The target's current marks. If the open transaction does not commit, the marked tables must be reloaded.
     marks: Vec<Mark>,
     /// The time that the caller last passed in.
@@ -144,6 +148,7 @@ impl Machine {
             input: Input::new(ledger.committed(), settings.skipped_offsets.clone()),
             settings,
             atomicity: target.atomicity(),
+            takes_stale_deletes: target.takes_stale_deletes(),
             marks,
             now,
             active_at: now,

@@ -79,7 +79,7 @@ pub struct CopyState {
     pub foldings: Vec<Folding>,
 }
 
-/// The in-memory form of a [`TableState`]. At least one of `wanted`, `visible` and `staging` is set.
+/// The in-memory form of a [`TableState`]. At least one of its four definitions is set.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TableCopy {
     pub wanted: Option<Arc<Table>>,
@@ -91,6 +91,8 @@ pub struct TableCopy {
     /// Which of the two tables are held. In memory, `progress` shows a held table's real state; the stored form shows
     /// it as needing a reload.
     pub hold: Hold,
+    /// The source's definition of a table that `copy.embed.only` omits. It is kept for a later change of the rules.
+    pub omitted: Option<Arc<Table>>,
 }
 
 impl Stored {
@@ -141,7 +143,7 @@ impl Status {
 impl TableCopy {
     /// The name that the table should have in the target. A table that is no longer copied keeps its last name.
     pub fn name(&self) -> &Name {
-        let definition = [&self.wanted, &self.visible, &self.staging]
+        let definition = [&self.wanted, &self.visible, &self.staging, &self.omitted]
             .into_iter()
             .flatten()
             .next();
@@ -367,6 +369,7 @@ impl TableCopy {
 
     /// Stops copying the table. `departure` says what becomes of it in the target.
     pub(super) fn depart(&mut self, departure: Departure, cohort: u64) {
+        self.omitted = None;
         if self.wanted.take().is_some() || self.progress.departure() != departure {
             self.freeze(NOT_COPIED, cohort);
             self.discard_load();
@@ -415,6 +418,7 @@ impl TableCopy {
             hold: (hold != Hold::default()).then_some(hold),
             translation: self.translation.as_deref().cloned(),
             changed: self.changed.clone(),
+            omitted: self.omitted.as_deref().cloned(),
         };
 
         StoredTable {
@@ -441,6 +445,7 @@ impl TableCopy {
             translation: state.translation.map(Arc::new),
             changed: state.changed,
             hold: state.hold.unwrap_or_default(),
+            omitted: state.omitted.map(Arc::new),
         };
 
         if let Some(journal) = table.journal(Role::Visible) {

@@ -152,7 +152,10 @@ impl Tables {
         let mut table = self.get(number).cloned().unwrap_or_default();
         table.progress.number = number;
         change(&mut table);
-        let exists = table.wanted.is_some() || table.visible.is_some() || table.staging.is_some();
+        let exists = table.wanted.is_some()
+            || table.visible.is_some()
+            || table.staging.is_some()
+            || table.omitted.is_some();
         let table = exists.then_some(table);
         if table.as_ref() != self.get(number) {
             let before = self.replace(number, table);

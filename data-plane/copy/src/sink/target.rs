@@ -86,6 +86,12 @@ pub trait Target: Send + Sized {
         Atomicity::Full
     }
 
+    /// Whether a visible table that awaits a reload still gets deletes, in tolerant [`RowSet`]s. Such a table then
+    /// shows parts of transactions, so this suits only a target that never promises whole ones, and that has no jobs.
+    fn takes_stale_deletes(&self) -> bool {
+        false
+    }
+
     /// How many table and index locks one transaction may take. The limit must leave enough locks for other sessions.
     /// Called after each `open`.
     fn max_locks(&self) -> usize {

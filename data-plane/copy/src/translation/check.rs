@@ -52,7 +52,11 @@ pub fn encode_definitions<'a>(engine: &str, tables: impl IntoIterator<Item = &'a
             let name = std::mem::take(&mut column.name);
             let next = shared.len();
             column.fill = None;
-            let keys = table.foreign_keys.iter().filter(|key| key.column == id);
+            // Store a composite key only once, with its first copied column.
+            let keys = table.foreign_keys.iter().filter(|key| {
+                let mut columns = key.pairs().map(|(column, _)| column);
+                columns.find(|column| table.column(*column).is_some()) == Some(id)
+            });
             let keys = ColumnKeys {
                 foreign_keys: keys.cloned().collect(),
             };

@@ -2,7 +2,9 @@
 //! *root* is a table whose documents embed rows. Because rules become part of definitions, a changed rule is a schema
 //! change of its root, and a rule that cannot be resolved withholds its root. The target performs the joins.
 
+mod joins;
 mod rules;
+mod selection;
 #[cfg(test)]
 mod tests;
 
@@ -10,17 +12,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message as _;
 
-pub use self::rules::{EmbedRules, EmbedSyntaxError};
-use self::rules::{On, Rule};
+use self::rules::Rule;
+pub use self::rules::{EmbedRules, EmbedSyntaxError, TableList};
+use self::selection::Selection;
 use super::Translator;
 use crate::keys::EMBED;
-use crate::messages::{Column, Embedding, Join, Name, Problem, Table, Type, TypeKind};
+use crate::messages::{Column, Embedding, Join, JoinColumns, Name, Problem, Table};
 
 /// What the rules add to the tables' definitions, by table ID.
 #[derive(Debug, Default)]
 pub struct Embeddings {
     fields: BTreeMap<u64, Vec<Embedding>>,
-    join_columns: BTreeMap<u64, BTreeSet<u32>>,
+    /// The sets of columns by which each joined table's rows are looked up.
+    lookups: BTreeMap<u64, BTreeSet<Vec<u32>>>,
+    /// The columns that the joins read from each joined table.
+    read_columns: BTreeMap<u64, BTreeSet<u32>>,
+    /// `None` without `copy.embed.only`, when all tables are searchable.
+    selection: Option<Selection>,
     /// Why each unusable rule cannot be resolved, with the tables that it withholds.
     pub problems: Vec<(Vec<u64>, Problem)>,
     pub warnings: Vec<String>,
@@ -46,7 +54,9 @@ impl Translator {
 
     /// Resolves the dialect's rules. `sources` must have all copied tables.
     pub fn embeddings<'a>(&self, engine: &str, sources: impl Iterator<Item = &'a Table>) -> Embeddings {
-        let Some(rules) = self.dialect.embed_rules().filter(|rules| !rules.is_empty()) else {
+        let listed = self.dialect.searchable_tables();
+        let rules = self.dialect.embed_rules();
+        let Some(rules) = rules.filter(|rules| !rules.is_empty() || listed.is_some()) else {
             return Embeddings::default();
         };
 
@@ -69,7 +79,11 @@ impl Translator {
                 resolver.resolved.problems.push((roots, problem));
             }
         }
-        resolver.resolved
+
+        let mut resolved = resolver.resolved;
+        resolved.selection =
+            listed.map(|listed| Selection::new(rules, listed, &sources, &resolved.read_columns));
+        resolved
     }
 }
 
@@ -77,8 +91,9 @@ impl Embeddings {
     /// Whether [`Self::apply`] could change a translated definition, to which earlier rules may have been applied.
     pub(crate) fn may_change(&self, table: &Table) -> bool {
         table.is_joined()
+            || self.selection.is_some()
             || self.fields.contains_key(&table.id)
-            || self.join_columns.contains_key(&table.id)
+            || self.lookups.contains_key(&table.id)
             || self.problem(table.id).is_some()
     }
 
@@ -87,16 +102,26 @@ impl Embeddings {
         table.embeddings = self.fields.get(&table.id).cloned().unwrap_or_default();
         // Sort by field, so that reordering the rules does not rebuild the root.
         table.embeddings.sort_by(|one, other| one.field.cmp(&other.field));
-        table.join_columns = self
-            .join_columns
-            .get(&table.id)
-            .into_iter()
-            .flatten()
-            .copied()
-            .collect();
+
+        table.join_columns.clear();
+        table.composite_joins.clear();
+        for columns in self.lookups.get(&table.id).into_iter().flatten().cloned() {
+            match columns[..] {
+                [column] => table.join_columns.push(column),
+                _ => table.composite_joins.push(JoinColumns { columns }),
+            }
+        }
+
         if table.withheld.is_none() {
             table.withheld = self.problem(table.id).cloned();
         }
+    }
+
+    fn note_reads(&mut self, table: u64, join: &Join, columns: Vec<u32>) {
+        let mut lookup: Vec<_> = join.lookup_columns().collect();
+        lookup.sort_unstable();
+        self.lookups.entry(table).or_default().insert(lookup);
+        self.read_columns.entry(table).or_default().extend(columns);
     }
 
     fn problem(&self, id: u64) -> Option<&Problem> {
@@ -108,7 +133,7 @@ impl Embeddings {
 impl Table {
     /// Whether the table embeds rows, or is embedded.
     pub fn is_joined(&self) -> bool {
-        !self.embeddings.is_empty() || !self.join_columns.is_empty()
+        !self.embeddings.is_empty() || !self.join_columns.is_empty() || !self.composite_joins.is_empty()
     }
 
     /// The target's names of the tables that this table's documents read.
@@ -135,11 +160,8 @@ impl<'a> Resolver<'a> {
             let sibling = Name::new(chain[0].name().schema, &clause.table.name);
             let is_sibling = clause.table.schema.is_empty() && !self.candidates(&sibling).is_empty();
             let joined = self.find(if is_sibling { &sibling } else { &clause.table })?;
-            let on = clause
-                .on
-                .clone()
-                .map_or_else(|| infer_on(&chain[at], &joined), Ok)?;
-            joins.push(self.join(rule, &chain[at], &joined, &on)?);
+            let warnings = &mut self.resolved.warnings;
+            joins.push(joins::resolve(rule, clause, &chain[at], &joined, warnings)?);
             chain.push(joined);
         }
 
@@ -157,14 +179,12 @@ impl<'a> Resolver<'a> {
 
         let mut passed_on = columns.clone();
         for (join, Pair { target, .. }) in joins.iter_mut().zip(&chain[1..]).rev() {
-            passed_on.push(join.column);
+            passed_on.extend(join.lookup_columns());
             join.table = Some(projection(target, &passed_on));
-            self.resolved
-                .join_columns
-                .entry(target.id)
-                .or_default()
-                .insert(join.column);
-            passed_on = vec![join.outer_column];
+            self.resolved.note_reads(target.id, join, passed_on);
+
+            passed_on = join.column_pairs().map(|(outer, _)| outer).collect();
+            passed_on.extend(join.outer_constants.iter().map(|constant| constant.column));
         }
 
         let fields = self.resolved.fields.entry(chain[0].source.id).or_default();
@@ -177,9 +197,7 @@ impl<'a> Resolver<'a> {
     }
 
     fn candidates(&self, wanted: &Name) -> Vec<&'a Table> {
-        let is_match = |name: &Name| {
-            name.name == wanted.name && (wanted.schema.is_empty() || name.schema == wanted.schema)
-        };
+        let is_match = |name: &Name| is_named(name, wanted);
         let tables = self.sources.iter().copied();
         tables
             .filter(|table| table.name.as_ref().is_some_and(is_match))
@@ -220,49 +238,6 @@ impl<'a> Resolver<'a> {
             format!("choose another field name in `{EMBED}`"),
         ))
     }
-
-    fn join(
-        &mut self,
-        rule: &Rule,
-        previous: &Pair<'_>,
-        joined: &Pair<'_>,
-        on: &On,
-    ) -> Result<Join, Problem> {
-        let explain_order = |mut problem: Problem| {
-            problem.fix += "; `ON` names the previous table's column first";
-            problem
-        };
-        let outer = previous.column(&on.outer).map_err(explain_order)?;
-        let own = joined.column(&on.own).map_err(explain_order)?;
-
-        let both = format!(
-            "\"{}.{}\" and \"{}.{}\"",
-            previous.name(),
-            on.outer,
-            joined.name(),
-            on.own
-        );
-        if join_kind(outer).is_none() || join_kind(outer) != join_kind(own) {
-            return Err(Problem::new(
-                format!("the types of columns {both} cannot be compared exactly"),
-                "join columns of the same type, other than floats, JSON and arrays, or cast both to text",
-            ));
-        }
-
-        let sources = [previous.source.column(outer.id), joined.source.column(own.id)];
-        if sources.into_iter().flatten().any(ignores_case) {
-            self.resolved.warnings.push(format!(
-                "{rule} compares columns {both} exactly, but the source ignores their letter case; rows whose values \
-                 are spelled differently are not embedded"
-            ));
-        }
-
-        Ok(Join {
-            table: None,
-            outer_column: outer.id,
-            column: own.id,
-        })
-    }
 }
 
 impl Pair<'_> {
@@ -281,55 +256,11 @@ impl Pair<'_> {
                 )
             })
     }
-
-    /// Returns this table's column and the parent's column for each foreign key to `parent`.
-    fn foreign_keys_to(&self, parent: &Pair<'_>) -> Vec<(String, String)> {
-        let keys = self
-            .source
-            .foreign_keys
-            .iter()
-            .filter(|key| key.parent == parent.source.name);
-        keys.filter_map(|key| {
-            Some((
-                self.source.column(key.column)?.name.clone(),
-                key.parent_column.clone(),
-            ))
-        })
-        .collect()
-    }
 }
 
-/// Derives an omitted `ON` from the only foreign key between two tables, in either direction.
-fn infer_on(previous: &Pair<'_>, joined: &Pair<'_>) -> Result<On, Problem> {
-    let to_parent = previous
-        .foreign_keys_to(joined)
-        .into_iter()
-        .map(|(outer, own)| On { outer, own });
-    let to_children = joined
-        .foreign_keys_to(previous)
-        .into_iter()
-        .map(|(own, outer)| On { outer, own });
-    let choices: BTreeSet<_> = to_parent.chain(to_children).collect();
-
-    let tables = format!("tables \"{}\" and \"{}\"", previous.name(), joined.name());
-    if choices.len() > 1 {
-        let clauses: Vec<_> = choices
-            .iter()
-            .map(|on| format!("`ON {}={}`", on.outer, on.own))
-            .collect();
-        return Err(Problem::new(
-            format!("the join of {tables} is ambiguous"),
-            format!("add {} to the rule in `{EMBED}`", clauses.join(" or ")),
-        ));
-    }
-    choices.into_iter().next().ok_or_else(|| {
-        Problem::new(
-            format!("no single-column foreign key links {tables}"),
-            format!(
-                "add `ON OUTER=OWN` to the rule in `{EMBED}`, with one column of each table in that order"
-            ),
-        )
-    })
+/// Whether a table has the name in a setting, whose schema may be empty.
+fn is_named(table: &Name, wanted: &Name) -> bool {
+    table.name == wanted.name && (wanted.schema.is_empty() || table.schema == wanted.schema)
 }
 
 /// Returns a table's definition with only the columns that a join reads, so that other schema changes of a joined table
@@ -352,28 +283,4 @@ fn projection(table: &Table, used: &[u32]) -> Table {
         columns: columns.collect(),
         ..Table::default()
     }
-}
-
-/// Returns the type kind by which a column is joined, or `None` if it cannot be joined. Two columns can be joined if
-/// they have the same kind, because equal values then have the same canonical text.
-fn join_kind(column: &Column) -> Option<TypeKind> {
-    let scalar = column.r#type.as_ref().filter(|data_type| !data_type.is_array);
-    match scalar.map(Type::kind)? {
-        TypeKind::Float32 | TypeKind::Float64 | TypeKind::Json => None,
-        TypeKind::Int16 | TypeKind::Int32 | TypeKind::Int64 => Some(TypeKind::Decimal),
-        TypeKind::Uuid => Some(TypeKind::Text),
-        kind => Some(kind),
-    }
-}
-
-fn ignores_case(column: &Column) -> bool {
-    let type_name = column
-        .r#type
-        .as_ref()
-        .and_then(|data_type| data_type.name.as_ref());
-    type_name.is_some_and(|name| name.name == "citext")
-        || column
-            .collation
-            .as_ref()
-            .is_some_and(|collation| collation.name.ends_with("_ci"))
 }

@@ -13,6 +13,10 @@ pub const CASTS: &str = "copy.casts";
 pub const WHERE: &str = "copy.where";
 /// The rows that a search sink embeds in its documents, each as `TABLE.FIELD: JOINS`, separated by semicolons.
 pub const EMBED: &str = "copy.embed";
+/// Whether a search sink makes searchable only the tables of [`EMBED`]'s fields, and those of [`SEARCHABLE`].
+pub const EMBED_ONLY: &str = "copy.embed.only";
+/// The other tables that are searchable with [`EMBED_ONLY`], separated by commas.
+pub const SEARCHABLE: &str = "copy.searchable.tables";
 /// The source schema whose tables a sink puts into its target's default schema.
 pub const DEFAULT_SCHEMA: &str = "copy.default.schema";
 /// The default-format sink whose tables or indexes a sink replaces with their first loads.

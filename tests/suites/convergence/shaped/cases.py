@@ -16,11 +16,14 @@ from ..model import Model
 from ..ordered import scans
 from ..ordered.cases import Step, spread
 from ..ordered.pairs import INTERRUPTIONS
+from .joins import with_comparisons
 from .rules import RuleGenerator, Rules
 from .schema import Schema
 from .writes import Writes
 
 SOURCE_CYCLE = (POSTGRES, MYSQL, POSTGRES, MYSQL, MARIADB)
+# From this seed on, joins also compare other columns and constants, and most cases have `copy.embed.only`.
+FIRST_COMPOSITE_SEED = 10_000_000
 PATCH = Change("patch the rules", [], 0)
 # Makes the tables large enough for several scans.
 SCANNED_SCALE = 8
@@ -32,6 +35,8 @@ class ShapedCase(Case):
     rules: Rules
     patched_rules: Rules
     settings: tuple[str, ...]
+    # Whether only the tables that have had an embedded field are searchable.
+    is_selective: bool
 
     def script(self) -> str:
         lines = [super().script(), f"-- the options: {shlex.join([*self.rules.options(), *self.settings])}"]
@@ -65,6 +70,10 @@ def generate(seed: int, targets: Sequence[str] = (), no_kafka: bool = False) -> 
         # On Kafka, a kill interrupts the concurrent cases too.
         rounds = Rounds(model, schema, writes, kill_share=0.5 if no_kafka else 0.08)
         steps = rounds.generate(rules, patched)
+    is_selective = seed >= FIRST_COMPOSITE_SEED and seed % 3 != 0
+    if seed >= FIRST_COMPOSITE_SEED:
+        rules = with_comparisons(seed, rules)
+        patched = with_comparisons(seed, patched)
     if SEARCH not in map(family, (first, *further)):
         rules = Rules(rules.conditions, [])
         patched = Rules(patched.conditions, [])
@@ -80,6 +89,7 @@ def generate(seed: int, targets: Sequence[str] = (), no_kafka: bool = False) -> 
         rules=rules,
         patched_rules=patched,
         settings=scans.OPTIONS * is_scanned,
+        is_selective=is_selective,
     )
 
 

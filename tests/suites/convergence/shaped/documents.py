@@ -24,10 +24,11 @@ SHOWN_CHARACTERS = 600
 class Documents:
     """Reads the source when it is first needed, so the source must not change while this is in use."""
 
-    def __init__(self, source: SqlClient, schema: Schema, rules: Rules) -> None:
+    def __init__(self, source: SqlClient, schema: Schema, rules: Rules, searchable: set[str]) -> None:
         self._source = source
         self._schema = schema
         self._rules = rules
+        self._searchable = searchable
         self._is_postgres = source.engine == POSTGRES
 
     def compare(self, target: Target) -> list[str]:
@@ -35,11 +36,13 @@ class Documents:
             copies = target.read()
         except ReadError as error:
             return [f"{target.engine}: {error}"]
-        names = {table: target.copy_name(None, table) for table in (*self._schema.keys, marker.NAME)}
+        is_search = isinstance(target, SearchTarget)
+        keys = {table: key for table, key in self._schema.keys.items() if table in self._searchable or not is_search}
+        names = {table: target.copy_name(None, table) for table in (*keys, marker.NAME)}
         found = compare_definitions("table", *(dict.fromkeys(t, "present") for t in (names.values(), copies)))
-        for table, key in () if found else self._schema.keys.items():
+        for table, key in () if found else keys.items():
             rows = copies[names[table]].rows
-            if isinstance(target, SearchTarget):
+            if is_search:
                 differences = compare_documents(key, self._tables[table], rows)
             else:
                 columns = {
@@ -79,9 +82,18 @@ class Documents:
         alias = "t0"
         rows = ""
         for number, join in enumerate(embedding.joins, 1):
-            values = f"SELECT {alias}.{join.left} FROM {rows}" if rows else f"{alias}.{join.left}"
+            outer = alias
             alias = f"t{number}"
-            rows = f"{self._rows(join.table, alias)} AND {alias}.{join.right} IN ({values})"
+            pairs = [(join.left, join.right), *((column, column) for column in join.shared)]
+            link = " AND ".join(
+                [
+                    *(f"{outer}.{left} = {alias}.{right}" for left, right in pairs),
+                    *(f"{outer}.{column} = {value}" for column, value in join.outer_constants),
+                    *(f"{alias}.{column} = {value}" for column, value in join.constants),
+                ]
+            )
+            link = f"EXISTS (SELECT 1 FROM {rows} AND {link})" if rows else link
+            rows = f"{self._rows(join.table, alias)} AND {link}"
         item = self._object(alias, embedding.columns)
         if all(self._schema.keys[join.table] == (join.right,) for join in embedding.joins):
             return f"(SELECT {item} FROM {rows})"

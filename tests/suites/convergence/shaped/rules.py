@@ -23,6 +23,20 @@ class Join:
     left: str
     right: str
     omits_on: bool
+    # Further columns that both tables must agree in.
+    shared: tuple[str, ...] = ()
+    # The columns and constants that this table's rows, and the previous table's, must have.
+    constants: tuple[tuple[str, str], ...] = ()
+    outer_constants: tuple[tuple[str, str], ...] = ()
+
+    def on(self, previous: str) -> str:
+        comparisons = [
+            *[f"{self.left}={self.right}"] * (not self.omits_on),
+            *(f"{column}={column}" for column in self.shared),
+            *(f"{self.table}.{column}={value}" for column, value in self.constants),
+            *(f"{previous}.{column}={value}" for column, value in self.outer_constants),
+        ]
+        return f" ON {' AND '.join(comparisons)}" if comparisons else ""
 
 
 @dataclass(frozen=True)
@@ -35,11 +49,9 @@ class Embedding:
 
     def __str__(self) -> str:
         tables = [join.table for join in self.joins]
+        clauses = [join.on(previous) for join, previous in zip(self.joins, [self.root, *tables], strict=False)]
         tables[-1] += f"({', '.join(self.columns)})"
-        steps = (
-            table if join.omits_on else f"{table} ON {join.left}={join.right}"
-            for table, join in zip(tables, self.joins, strict=True)
-        )
+        steps = (table + clause for table, clause in zip(tables, clauses, strict=True))
         return f"{self.root}.{self.field}: {', '.join(steps)}"
 
 

@@ -3,6 +3,7 @@
 from contextlib import ExitStack
 from urllib.parse import quote
 
+from tests.harness import marker
 from tests.harness.json_http import request
 from tests.harness.ordered.targets import SearchTarget, Target
 from tests.harness.verification import DIFFERENT, verify_healthy
@@ -25,10 +26,16 @@ class ShapedTrial(OrderedTrial):
 
     def options(self) -> list[str]:
         further = (f"--to={target.url}" for target in self._targets[1:])
-        return ["--ordered", *further, *self._rules.options(), *self.case.settings]
+        # A table that is selected by its name stays searchable.
+        selection = [f"--tables=*,{marker.NAME}"]
+        if self._rules.embeddings and not self.case.is_selective:
+            selection = ["--tables=*", "--sink-config=copy.embed.only=false"]
+        return ["--ordered", *further, *selection, *self._rules.options(), *self.case.settings]
 
     def _original(self) -> Documents:
-        return Documents(self.source, self.case.schema, self._rules)
+        roots = {each.root for each in (*self.case.rules.embeddings, *self._rules.embeddings)}
+        searchable = roots if self.case.is_selective else set(self.case.schema.keys)
+        return Documents(self.source, self.case.schema, self._rules, searchable)
 
     def take(self, step: Change | Action) -> None:
         if step is PATCH:

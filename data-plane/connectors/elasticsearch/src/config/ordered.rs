@@ -3,8 +3,8 @@
 use towpath_connect::config_def::{ConfigValue, Default, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigMap, ConfigWarning};
 use towpath_connector_kit::key::{DefineAll, flag, optional, text};
-use towpath_copy::keys::{CHECK_TABLES, EMBED, ORDERED};
-use towpath_copy::translation::EmbedRules;
+use towpath_copy::keys::{CHECK_TABLES, EMBED, EMBED_ONLY, ORDERED, SEARCHABLE};
+use towpath_copy::translation::{EmbedRules, TableList};
 use towpath_search_client::flavour::Flavour;
 use towpath_search_target::PREFIX;
 
@@ -55,6 +55,15 @@ pub(crate) fn define(def: ConfigDef, flavour: Flavour) -> ConfigDef {
             "With `copy.ordered`, the rows of other tables that documents embed, as rules separated by semicolons, \
              such as `articles.author: authors(name) ON author_id=id`.",
         ),
+        flag(EMBED_ONLY, false).doc(
+            "With `copy.ordered`, whether only the tables that `copy.embed` adds fields to, and those in \
+             `copy.searchable.tables`, are searchable. Joined tables then get hidden indexes with only the columns that \
+             the rules need. Other tables get no index, and lose any that they had.",
+        ),
+        optional(SEARCHABLE).valid(Validator::Custom(check_tables)).doc(
+            "With `copy.embed.only`, the other tables that are searchable with all their columns, separated by commas, \
+             such as `pages,shop.products`.",
+        ),
         optional(CHECK_TABLES).low().internal().doc("For validation: the key of warnings about names that are taken."),
     ]);
     let def = towpath_copy::sink::Settings::keys()
@@ -82,6 +91,13 @@ fn check_embed(_key: &str, value: &ConfigValue) -> Result<(), String> {
     rules.map(drop).map_err(|error| error.to_string())
 }
 
+fn check_tables(_key: &str, value: &ConfigValue) -> Result<(), String> {
+    let tables = value.to_text().unwrap_or_default().parse::<TableList>();
+    tables
+        .map(drop)
+        .map_err(|error| format!("{error}; list tables without wildcards, such as `pages,shop.products`"))
+}
+
 fn unused_keys(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWarning> {
     let definition = config::definition(flavour);
     let warnings = definition.keys().iter().filter_map(|key| {
@@ -101,6 +117,11 @@ fn unused_keys(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWarning> {
             None
         } else if !config.is_ordered_copy() {
             (name.starts_with("copy.") && name != EMBED).then(|| unused("without"))
+        } else if name == SEARCHABLE && !towpath_search_target::is_embed_only(config) {
+            let message = format!(
+                "without `{EMBED_ONLY}`, all tables are searchable; set that key, or remove this one"
+            );
+            Some(ConfigWarning::new(name, message))
         } else if is_in(&REFUSED) {
             let message = format!(
                 "with `{ORDERED}`, the source's tables decide the indexes and documents; remove this key"

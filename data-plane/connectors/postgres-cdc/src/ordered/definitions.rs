@@ -105,7 +105,7 @@ impl Definitions {
             definition.add_indexes(indexes, &mut wanted);
             definition.add_generators(members, &mut wanted);
             let mut keys = foreign_keys.remove(&oid).unwrap_or_default();
-            keys.retain(|key| definition.table.column(key.column).is_some());
+            keys.retain(|key| key.pairs().any(|(id, _)| definition.table.column(id).is_some()));
             definition.table.foreign_keys = keys;
             definition.shrink_to_fit();
             tables.insert(oid, definition);

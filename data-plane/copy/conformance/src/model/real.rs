@@ -113,6 +113,10 @@ impl<T: Target + 'static> Target for RealConnection<T> {
         self.target.lock().unwrap().dialect()
     }
 
+    fn takes_stale_deletes(&self) -> bool {
+        self.target.lock().unwrap().takes_stale_deletes()
+    }
+
     fn atomicity(&self) -> Atomicity {
         self.target.lock().unwrap().atomicity()
     }

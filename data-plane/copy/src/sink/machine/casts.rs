@@ -141,7 +141,11 @@ impl TableCopy {
             .translation
             .as_ref()
             .and_then(|translation| translation.source.as_ref());
-        translated.or(self.wanted.as_deref()).or(self.visible.as_deref())
+        let untranslated = [&self.wanted, &self.visible, &self.omitted]
+            .into_iter()
+            .flatten()
+            .next();
+        translated.or(untranslated.map(Arc::as_ref))
     }
 
     pub fn source_name(&self) -> &Name {

@@ -9,7 +9,7 @@ use super::grouping::MAX_TABLES;
 use super::ledger::Ledger;
 use super::names::Names;
 use super::transaction::OpenTransaction;
-use super::{embedding, holds};
+use super::{embedding, holds, selection};
 use crate::keys::CASTS;
 use crate::messages::{Catalog, Departure, Prune, Table, Translation};
 use crate::sink::cascades::TableSet;
@@ -64,15 +64,20 @@ impl Definitions {
 
         let embeddings = embedding::current(&self.translator, ledger);
         let outdated = ledger.tables().iter().filter_map(|table| {
-            let wanted = table.wanted.as_deref()?;
             let source = table.source()?;
+            if table.omitted.is_some() {
+                return (!embeddings.omits(source)).then(|| source.clone());
+            }
+            let wanted = table.wanted.as_deref()?;
             let (definition, translation) = self.translate(source, &embeddings, ledger);
-            (definition != *wanted || translation != table.translation).then(|| source.clone())
+            let is_current = definition == *wanted && translation == table.translation;
+            (!is_current || embeddings.omits(source)).then(|| source.clone())
         });
         let tables: Vec<_> = outdated.collect();
 
-        self.is_translated = tables.is_empty();
-        (!tables.is_empty()).then(|| Catalog {
+        self.is_translated =
+            tables.is_empty() && selection::exposed_leftovers(&embeddings, ledger).is_empty();
+        (!self.is_translated).then(|| Catalog {
             position: ledger.stream().catalog_position,
             tables,
             ..Catalog::default()
@@ -104,6 +109,10 @@ impl Definitions {
 
         let embeddings = embedding::resolve(&mut catalog.tables, &self.translator, ledger);
         for source in catalog.tables {
+            if embeddings.omits(&source) {
+                selection::omit(source, ledger);
+                continue;
+            }
             embedding::adopt_foreign_keys(&source, ledger);
             let (definition, translation) = self.translate(&source, &embeddings, ledger);
 
@@ -121,12 +130,16 @@ impl Definitions {
                     table.freeze(OLDER_DEFINITION, cohort);
                     table.discard_load();
                 }
+                selection::redefine(table, &definition, cohort);
                 table.set_translation(translation, cohort);
                 define(table, definition, cohort);
             });
         }
 
         self.names.inherit_all(ledger);
+        for number in selection::exposed_leftovers(&embeddings, ledger) {
+            ledger.update(number, selection::remove_copy);
+        }
         holds::reload_redefined(&bases, cohort, ledger);
 
         // Steps that cannot run now are left to maintenance.
@@ -162,8 +175,11 @@ impl Definitions {
         embeddings: &Embeddings,
         ledger: &Ledger,
     ) -> (Table, Option<Arc<Translation>>) {
-        let (mut table, translation) = self.translator.translate(&ledger.stream().engine, source);
+        let (mut table, mut translation) = self.translator.translate(&ledger.stream().engine, source);
         embeddings.apply(&mut table);
+        if let Some(translation) = &mut translation {
+            embeddings.hide(&mut table, translation);
+        }
 
         let known = ledger.tables().with_id(source.id);
         if let Some(visible) = known.and_then(|known| known.visible.as_ref())
@@ -251,10 +267,8 @@ fn apply_departures(catalog: &Catalog, cohort: u64, ledger: &mut Ledger) {
         ledger.stream_mut().has_catalog = true;
         let listed: HashSet<_> = catalog.tables.iter().map(|table| table.id).collect();
         let is_unlisted = |table: &TableCopy| {
-            table
-                .wanted
-                .as_ref()
-                .is_some_and(|wanted| !listed.contains(&wanted.id))
+            let definition = table.wanted.as_ref().or(table.omitted.as_ref());
+            definition.is_some_and(|definition| !listed.contains(&definition.id))
         };
         for number in ledger.tables().numbers(is_unlisted) {
             ledger.update(number, |table| table.depart(Departure::Unspecified, cohort));

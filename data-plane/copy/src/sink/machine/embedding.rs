@@ -110,11 +110,12 @@ pub(super) fn findings(translator: &Translator, ledger: &Ledger) -> Vec<Finding>
     findings.collect()
 }
 
-/// The target's and the source's definition of each copied table.
+/// The target's and the source's definition of each copied table. For an omitted table, both are the source's.
 fn copied(tables: &Tables) -> impl Iterator<Item = (&Table, &Table)> {
-    tables
-        .iter()
-        .filter_map(|table| table.wanted.as_deref().zip(table.source()))
+    tables.iter().filter_map(|table| {
+        let wanted = table.wanted.as_deref().or(table.omitted.as_deref());
+        wanted.zip(table.source())
+    })
 }
 
 /// Whether the table's documents embed rows.

@@ -99,7 +99,12 @@ impl Machine {
                 _ if ledger.stream().refused_origin.is_some() => {}
                 Kind::Catalog(catalog) => self.receive_catalog(catalog)?,
                 Kind::Transaction(replayed) if replayed.position <= ledger.stream().position => {}
-                Kind::Transaction(transaction) => open.push_changes(&transaction, &mut routes, ledger)?,
+                Kind::Transaction(transaction) => {
+                    if self.takes_stale_deletes {
+                        open.push_stale_deletes(&transaction, &batch.layouts, ledger);
+                    }
+                    open.push_changes(&transaction, &mut routes, ledger)?;
+                }
                 Kind::Prune(prune) => catalog::prune(&prune, ledger, open),
                 Kind::LoadBegin(begin) => self.loads.begin(begin, ledger, self.now)?,
                 Kind::LoadRows(rows) => {

@@ -11,7 +11,7 @@ use towpath_connect::{ConnectorError, Result};
 use super::embedding::must_reload_root;
 use super::ledger::Ledger;
 use super::names::temporary_name;
-use super::{Machine, runs};
+use super::{Machine, runs, stale_deletes};
 use crate::messages::{Catalog, Hold, LoadMode, Problem, StagingPhase, Table};
 use crate::sink::state::TableCopy;
 use crate::sink::tables::Tables;
@@ -104,6 +104,7 @@ impl Machine {
         let planned = self.maintenance.planned().to_vec();
         let journal = self.catch_up.journal();
         let is_in_stream = planned.is_empty() && journal.is_none();
+        let is_stale_delete = fault.role == Role::Visible && self.open.has_sent_stale_deletes(fault.number);
 
         for number in self.ledger.tables().changed() {
             self.maintenance.wake(number);
@@ -119,6 +120,8 @@ impl Machine {
         if let Some(journal) = journal {
             self.catch_up.delay(journal, cost, self.now);
             self.park_or_reload(fault);
+        } else if is_stale_delete {
+            stale_deletes::give_up(fault, &mut self.ledger);
         } else if is_in_stream {
             self.recover_in_stream(fault, cost)?;
         } else {
@@ -229,9 +232,13 @@ impl Machine {
     }
 
     fn park_or_reload(&mut self, fault: &TableFault) {
-        if self
-            .catch_up
-            .park(fault, &mut self.ledger, &mut self.open, self.now)
+        // Freeze a rejected table instead of holding it, if it then takes deletes. A journal would delay them.
+        let needs_deletes =
+            self.takes_stale_deletes && fault.kind == FaultKind::Rejected && fault.role == Role::Visible;
+        if !needs_deletes
+            && self
+                .catch_up
+                .park(fault, &mut self.ledger, &mut self.open, self.now)
         {
             return;
         }

@@ -87,7 +87,7 @@ impl Loads {
         let Some(staging) = waiting.and_then(|table| table.place(Role::Staging)) else {
             return Ok(());
         };
-        if staging.definition.layout() != layout {
+        if table.and_then(TableCopy::load_layout).as_ref() != Some(&layout) {
             return Err(staging.fault(
                 FaultKind::Diverged,
                 Problem::new("a load does not fit its definition", ""),

@@ -87,7 +87,8 @@ impl Names {
             .get(number)
             .filter(|table| table.progress.departure() == Departure::Dropped);
         if let Some(place) = table.and_then(|table| table.place(Role::Visible)) {
-            let removal = if self.keeps_dropped {
+            // Never set a hidden table aside, because that would make it searchable.
+            let removal = if self.keeps_dropped && !place.definition.is_hidden {
                 Action::SetAside(place)
             } else {
                 Action::Drop(place)

@@ -312,6 +312,10 @@ fn subject(mut names: Vec<&Name>) -> String {
 }
 
 fn table_report(table: &TableCopy) -> Option<TableReport> {
+    if let Some(source) = &table.omitted {
+        return Some(super::selection::omitted_report(source));
+    }
+
     let progress = &table.progress;
     let resumable = table.hold.load.as_ref();
     let load = match (progress.phase(), resumable.map(ResumableLoad::state)) {

@@ -123,7 +123,7 @@ pub(super) fn begin(id: u64, scan: &Scan, ledger: &mut Ledger, open: &mut OpenTr
         return Some(Answer::Refused(number));
     }
 
-    if !table.is_outdated(Role::Staging) && table.staging.as_ref().map(|it| it.layout()) == scan.layout {
+    if !table.is_outdated(Role::Staging) && table.load_layout() == scan.layout {
         let drained = ledger.stream().journals[&table.hold.staging].position;
         ledger.update_load(number, |load| load.begin(scan.position, drained));
     }

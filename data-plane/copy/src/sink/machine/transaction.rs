@@ -9,6 +9,7 @@ use foldhash::HashSet;
 
 pub(super) use self::changes::Routes;
 use super::ledger::Ledger;
+use super::stale_deletes::StaleDeletes;
 use crate::messages::LoadRows;
 use crate::sink::cascades::Cascades;
 use crate::sink::journal::Appender;
@@ -46,6 +47,7 @@ pub(super) struct OpenTransaction {
 
     actions: Vec<Action>,
     merger: Merger,
+    stale_deletes: StaleDeletes,
     cascades: Cascades,
     appender: Appender,
     unwritten_bytes: usize,
@@ -208,7 +210,8 @@ impl OpenTransaction {
 
     /// Turns the merged changes and the pending cascades into queued work. Later changes are not merged with them.
     pub(super) fn flush(&mut self, ledger: &mut Ledger) {
-        let sets = self.merger.take();
+        let mut sets = self.merger.take();
+        sets.extend(self.stale_deletes.take());
         if !sets.is_empty() {
             ledger.count_inserts(&sets);
             self.actions.push(Action::Write(sets));

@@ -1,4 +1,4 @@
-//! Parses `copy.embed`. The names in the rules are resolved later, against the source's tables.
+//! Parses `copy.embed` and `copy.searchable.tables`. Their names are resolved later, against the source's tables.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,15 +8,22 @@ use crate::tokens::{SyntaxError, Tokens};
 
 /// The most joins in one rule. Each join costs one search for each page of documents.
 const MAX_JOINS: usize = 3;
+/// The most comparisons in one `ON`. It is PostgreSQL's limit for the columns of a key.
+const MAX_COMPARISONS: usize = 32;
 
 /// The parsed value of `copy.embed`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EmbedRules(pub(super) Vec<Rule>);
 
+/// The parsed value of `copy.searchable.tables`. The schema of an unqualified name is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TableList(pub(super) Vec<Name>);
+
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{0}; a rule is `TABLE.FIELD: TABLE(COLUMN, ...) [ON OUTER=OWN]`, with up to {MAX_JOINS} joined tables of which \
-     only the last lists columns, such as `articles.tags: article_tags ON id=article_id, tags(name) ON tag_id=id`"
+    "{0}; a rule is `TABLE.FIELD: TABLE(COLUMN, ...) [ON OUTER=OWN AND COLUMN=CONSTANT ...]`, with up to \
+     {MAX_JOINS} joined tables of which only the last lists columns, such as \
+     `articles.tags: article_tags ON id=article_id, tags(name) ON tag_id=id`"
 )]
 pub struct EmbedSyntaxError(SyntaxError);
 
@@ -33,7 +40,9 @@ pub(super) struct Rule {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct JoinClause {
     pub(super) table: Name,
-    pub(super) on: Option<On>,
+    /// The columns that `ON` compares with each other. If there are none, a foreign key supplies them.
+    pub(super) on: Vec<On>,
+    pub(super) tests: Vec<Test>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +51,22 @@ pub(super) struct On {
     pub(super) outer: String,
     /// A column of the joined table.
     pub(super) own: String,
+}
+
+/// A comparison of a column with a constant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Test {
+    /// The name of the previous or of the joined table, if the rule gives it.
+    pub(super) table: Option<String>,
+    pub(super) column: String,
+    pub(super) value: Literal,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Literal {
+    Text(String),
+    Integer(i128),
+    Boolean(bool),
 }
 
 impl EmbedRules {
@@ -55,6 +80,22 @@ impl FromStr for EmbedRules {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         rules(text).map(Self).map_err(EmbedSyntaxError)
+    }
+}
+
+impl FromStr for TableList {
+    type Err = SyntaxError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let mut tokens = Tokens::new(text)?;
+        let mut names = Vec::new();
+        while !tokens.is_at_end() {
+            names.push(table_name(&mut tokens)?);
+            if !tokens.is_at_end() {
+                tokens.expect_symbol(",")?;
+            }
+        }
+        Ok(Self(names))
     }
 }
 
@@ -91,8 +132,7 @@ fn rule(tokens: &mut Tokens<'_>) -> Result<Rule, SyntaxError> {
     loop {
         let table = table_name(tokens)?;
         let columns = column_list(tokens)?;
-        let on = on(tokens)?;
-        joins.push(JoinClause { table, on });
+        joins.push(join_clause(table, tokens)?);
         if !columns.is_empty() {
             return Ok(Rule {
                 root,
@@ -127,12 +167,44 @@ fn column_list(tokens: &mut Tokens<'_>) -> Result<Vec<String>, SyntaxError> {
     Ok(columns)
 }
 
-fn on(tokens: &mut Tokens<'_>) -> Result<Option<On>, SyntaxError> {
-    if !tokens.take_keyword("ON") {
-        return Ok(None);
+fn join_clause(table: Name, tokens: &mut Tokens<'_>) -> Result<JoinClause, SyntaxError> {
+    let mut clause = JoinClause {
+        table,
+        on: Vec::new(),
+        tests: Vec::new(),
+    };
+
+    let mut keyword = "ON";
+    while clause.on.len() + clause.tests.len() < MAX_COMPARISONS && tokens.take_keyword(keyword) {
+        keyword = "AND";
+        let mut table = None;
+        let mut column = tokens.name("a column name")?;
+        if tokens.take_symbol(".") {
+            table = Some(column);
+            column = tokens.name("a column name")?;
+        }
+        tokens.expect_symbol("=")?;
+
+        if let Some(value) = literal(tokens)? {
+            clause.tests.push(Test { table, column, value });
+        } else if table.is_none() {
+            let own = tokens.name("a column of the joined table, or a constant")?;
+            clause.on.push(On { outer: column, own });
+        } else {
+            return Err(tokens.expected("a constant, because a comparison of two columns names no table"));
+        }
     }
-    let outer = tokens.name("a column of the previous table")?;
-    tokens.expect_symbol("=")?;
-    let own = tokens.name("a column of the joined table")?;
-    Ok(Some(On { outer, own }))
+    Ok(clause)
+}
+
+fn literal(tokens: &mut Tokens<'_>) -> Result<Option<Literal>, SyntaxError> {
+    if let Some(text) = tokens.take_string()? {
+        return Ok(Some(Literal::Text(text)));
+    }
+    if let Some(number) = tokens.take_integer() {
+        return Ok(Some(Literal::Integer(number)));
+    }
+    let mut booleans = [("TRUE", true), ("FALSE", false)].into_iter();
+    let found = booleans.find(|(keyword, _)| tokens.take_keyword(keyword));
+    Ok(found.map(|(_, value)| Literal::Boolean(value)))
 }

@@ -6,17 +6,17 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use super::rules::JoinClause;
+use super::rules::{JoinClause, Literal, On, Test};
 use super::*;
-use crate::messages::ForeignKey;
+use crate::messages::{ForeignKey, Reaction, Reference, Type, TypeKind};
 use crate::translation::{Dialect, Limits, Verbatim, encode_definitions};
 
-const PIECES: [&str; 16] = [
-    "a", "B", "é", "1", "_", "on", " ", ".", ",", ":", ";", "(", ")", "=", "\"", "`",
+const PIECES: [&str; 20] = [
+    "a", "B", "é", "1", "_", "on", " ", ".", ",", ":", ";", "(", ")", "=", "\"", "`", "'", "and", "true", "-",
 ];
 
 #[derive(Debug)]
-struct Documents(EmbedRules);
+struct Documents(EmbedRules, Option<TableList>);
 
 impl Dialect for Documents {
     fn is_native(&self, _: &str) -> bool {
@@ -29,6 +29,10 @@ impl Dialect for Documents {
 
     fn embed_rules(&self) -> Option<&EmbedRules> {
         Some(&self.0)
+    }
+
+    fn searchable_tables(&self) -> Option<&TableList> {
+        self.1.as_ref()
     }
 
     fn table_name(&self, schema: Option<&str>, name: &str) -> Result<Name, String> {
@@ -56,7 +60,8 @@ impl Generator {
         let name: String = PIECES.choose_multiple(&mut self.random, count).copied().collect();
         self.text += after;
         self.text += ["", " ", "\n"].choose(&mut self.random).unwrap();
-        if name.chars().all(char::is_alphanumeric) {
+        let is_literal = ["1", "true"].contains(&name.as_str());
+        if name.chars().all(char::is_alphanumeric) && !is_literal {
             self.text += &name;
         } else {
             self.text += &format!("\"{}\"", name.replace('"', "\"\""));
@@ -71,6 +76,40 @@ impl Generator {
         } else {
             Name::new("", first)
         }
+    }
+
+    fn literal(&mut self) -> Literal {
+        let (text, literal) = match self.random.random_range(0..3) {
+            0 => {
+                let count = self.random.random_range(0..4);
+                let text: String = PIECES.choose_multiple(&mut self.random, count).copied().collect();
+                (format!("'{}'", text.replace('\'', "''")), Literal::Text(text))
+            }
+            1 => {
+                let number: i64 = self.random.random();
+                (number.to_string(), Literal::Integer(number.into()))
+            }
+            _ => {
+                let value: bool = self.random.random();
+                (value.to_string(), Literal::Boolean(value))
+            }
+        };
+        self.text += &format!("={text}");
+        literal
+    }
+
+    fn comparison(&mut self, after: &str, clause: &mut JoinClause) {
+        if self.random.random() {
+            let outer = self.name(after);
+            let own = self.name("=");
+            return clause.on.push(On { outer, own });
+        }
+        let Name { schema, name } = self.table(after);
+        clause.tests.push(Test {
+            table: (!schema.is_empty()).then_some(schema),
+            column: name,
+            value: self.literal(),
+        });
     }
 
     fn rule(&mut self, after: &str) -> Rule {
@@ -88,11 +127,15 @@ impl Generator {
                 rule.columns = separators.iter().map(|after| self.name(after)).collect();
                 self.text += ")";
             }
-            let on = self.random.random_bool(0.5).then(|| On {
-                outer: self.name(" oN "),
-                own: self.name("="),
-            });
-            rule.joins.push(JoinClause { table, on });
+            let mut clause = JoinClause {
+                table,
+                on: Vec::new(),
+                tests: Vec::new(),
+            };
+            for keyword in &[" oN ", " AND ", " and "][..self.random.random_range(0..=3)] {
+                self.comparison(keyword, &mut clause);
+            }
+            rule.joins.push(clause);
         }
         rule
     }
@@ -129,8 +172,19 @@ fn table(schema: &str, name: &str, columns: &str) -> Table {
                 column: id,
                 parent: Some(Name::new(schema, parent)),
                 parent_column: "id".to_owned(),
+                ..ForeignKey::default()
             }));
     }
+    table
+}
+
+/// A table whose second and third columns refer to the `site` and `id` of a parent.
+fn with_composite_key(name: &str, columns: &str, parent: &str) -> Table {
+    let mut table = table("blog", name, columns);
+    let pairs = vec![(2, "site".to_owned()), (3, "id".to_owned())];
+    table
+        .foreign_keys
+        .push(ForeignKey::new(Some(Name::new("blog", parent)), pairs));
     table
 }
 
@@ -142,12 +196,20 @@ fn resolve(rules: &str) -> Embeddings {
         table("blog", "links", "id post>posts tag>tags"),
         table("blog", "tags", "id name"),
         table("shop", "tags", "id"),
+        Table {
+            key: vec![1, 2],
+            ..table("blog", "owners", "site id name")
+        },
+        with_composite_key("pages", "id site owner", "owners"),
+        table("blog", "teams", "id site"),
+        with_composite_key("members", "id site team", "teams"),
     ];
     let definitions = encode_definitions("mysql", &tables);
     let config = [(crate::keys::CHECK_DEFINITIONS, definitions.as_str())]
         .into_iter()
         .collect();
-    let translator = Translator::from_config(Arc::new(Documents(rules.parse().unwrap())), &config).unwrap();
+    let translator =
+        Translator::from_config(Arc::new(Documents(rules.parse().unwrap(), None)), &config).unwrap();
     translator.embeddings("mysql", translator.check(&config).definitions.iter())
 }
 
@@ -186,7 +248,10 @@ fn unsupported_syntax_is_refused_with_the_supported_form() {
         "b(c), d(e)",
         "b, c, d, e(f)",
         "b(c) ON a.x=b.y",
-        "b(c) ON x=y AND v=w",
+        "b(c) ON x=y OR v=w",
+        "b(c) ON x=y AND",
+        "b(c) ON 'x'=y",
+        "b(c) ON x=1.5",
         &long,
     ] {
         let error = format!("a.f: {joins}").parse::<EmbedRules>().unwrap_err();
@@ -209,7 +274,20 @@ fn an_unusable_rule_names_its_cause() {
         ("tags.f: links(id)", "write `SCHEMA.tags`"),
         ("posts.f: users(name)", "add `ON author=id` or `ON editor=id`"),
         ("posts.f: posts(name)", "add `ON id=parent` or `ON parent=id`"),
-        ("posts.f: tags(name)", "no single-column foreign key"),
+        ("posts.f: tags(name)", "no foreign key links"),
+        (
+            "pages.f: owners(name) ON owner=id",
+            "write `ON site=site AND owner=id`",
+        ),
+        (
+            "owners.f: pages(id) ON id=owner",
+            "write `ON site=site AND id=owner`",
+        ),
+        ("posts.f: links(id) ON id=1", "write `links.id` or `posts.id`"),
+        ("posts.f: links(id) ON tags.id=1", "names table \"tags\""),
+        ("posts.f: links(id) ON tag='1'", "does not have the type"),
+        ("posts.f: links(id) ON name=1", "does not have the type"),
+        ("posts.f: links(id) ON post=1", "\"blog.links.post\" twice"),
         (
             "posts.f: users(name) ON id=author",
             "previous table's column first",
@@ -234,4 +312,79 @@ fn an_unusable_rule_names_its_cause() {
 fn a_case_insensitive_join_gets_a_warning() {
     assert_eq!(resolve("posts.f: users(id) ON name=name").warnings.len(), 1);
     assert_eq!(resolve("posts.f: users(name) ON author=id").warnings.len(), 0);
+}
+
+#[test]
+fn a_composite_foreign_key_is_used_whole_unless_a_part_is_redundant() {
+    let inferred = resolve("pages.f: owners(name)");
+    assert_eq!(inferred.problems, []);
+    assert_eq!(
+        inferred.fields,
+        resolve("pages.f: owners(name) ON owner=id AND site=site").fields
+    );
+
+    for rule in [
+        "pages.f: owners(name) ON owner=id AND owners.site=1",
+        "members.f: teams(site) ON team=id",
+        "teams.f: members(id) ON id=team",
+    ] {
+        assert_eq!(resolve(rule).problems, [], "{rule}");
+    }
+}
+
+#[test]
+fn a_doubled_backslash_gets_a_warning() {
+    let warnings = resolve(r"links.f: users(id) ON id=id AND name='App\\Post'").warnings;
+    assert!(warnings[0].contains("write it once"), "{warnings:?}");
+}
+
+#[test]
+fn tables_without_a_field_keep_only_what_joins_and_cascades_read() {
+    let mut tables = [
+        table("blog", "posts", "id author blog name"),
+        table("blog", "users", "id name hash"),
+        table("blog", "blogs", "id tenant secret"),
+        table("blog", "tenants", "id secret"),
+        table("blog", "resets", "id user"),
+        table("blog", "pages", "id name"),
+    ];
+    for (id, table) in (0..).zip(&mut tables) {
+        table.id = id;
+    }
+    for (child, column, parent) in [(0, 3, 2), (2, 2, 3), (4, 2, 1)] {
+        tables[child].references.push(Reference {
+            columns: vec![column],
+            parent: Some(parent),
+            parent_columns: vec![1],
+            on_delete: Reaction::Cascade.into(),
+            ..Reference::default()
+        });
+    }
+    let rules = "posts.f: users(name) ON author=id".parse().unwrap();
+    let dialect = Documents(rules, Some("blog.pages, gone".parse().unwrap()));
+    let translator = Translator::new(Arc::new(dialect), "".parse().unwrap(), None);
+
+    let embeddings = translator.embeddings("mysql", tables.iter());
+    let describe = |source: &Table| {
+        let (mut table, translation) = translator.translate("mysql", source);
+        embeddings.hide(&mut table, &mut translation.unwrap());
+        let columns = Vec::from_iter(table.columns.iter().map(|column| column.name.as_str()));
+        (!embeddings.omits(source)).then(|| (table.is_hidden, columns.join(" ")))
+    };
+
+    let kept = |is_hidden, columns: &str| Some((is_hidden, columns.to_owned()));
+    let expected = [
+        kept(false, "id author blog name"),
+        kept(true, "id name"),
+        kept(true, "id tenant"),
+        None,
+        None,
+        kept(false, "id name"),
+    ];
+    assert_eq!(tables.each_ref().map(describe), expected);
+    let warnings = embeddings.selection_warnings(&tables).concat();
+    assert!(
+        warnings.contains("\"gone\"") && warnings.contains("\"blog.resets\""),
+        "{warnings}"
+    );
 }

@@ -111,6 +111,11 @@ fn plan_switch(cluster: &Cluster, state: &State, Switch { old, new }: &Switch, i
         }
     }
 
+    if new.is_private {
+        indexes.insert(new.name.clone(), serde_json::Map::new());
+        return;
+    }
+
     // Use a template's alias definition only if the template has changed, so that manual edits survive a reload.
     for (alias, definition) in &new.template_aliases {
         if old

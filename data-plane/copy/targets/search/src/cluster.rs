@@ -7,7 +7,7 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Map, Value as Json, json};
 use towpath_connect::{ConfigDef, ConfigMap, ConnectorError, Result};
-use towpath_copy::keys::{EMBED, REPLACES};
+use towpath_copy::keys::{EMBED, REPLACES, SEARCHABLE, SOURCE};
 use towpath_copy::messages::Name;
 use towpath_search_client::admin::{Admin, encoded};
 use towpath_search_client::client::Client;
@@ -17,9 +17,9 @@ use towpath_search_client::index::copied_table;
 use towpath_search_client::reason::EngineError;
 use towpath_search_client::requests::{acknowledged, parsed, path};
 
-use crate::PREFIX;
 use crate::errors::{RetryWindow, SERVERLESS};
 use crate::names::Names;
+use crate::{PREFIX, is_embed_only, vectors};
 
 const SETTINGS: &str = "/_settings/index.uuid,index.history.uuid,index.blocks.*,index.verified_before_close,\
      index.default_pipeline,index.final_pipeline?expand_wildcards=all";
@@ -36,6 +36,8 @@ pub(crate) struct Cluster {
     pub(crate) batching: Batching,
     /// The topic-per-table sink named in `copy.replaces`. This copy replaces that sink's indexes with its own.
     pub(crate) replaced_sink: Option<String>,
+    /// The source connector, for advice in messages.
+    pub(crate) source: String,
     retry_backoff: Duration,
 }
 
@@ -49,7 +51,15 @@ impl Cluster {
         let rules = config.get(EMBED).unwrap_or_default().parse();
         names.embed_rules =
             rules.map_err(|error| ConnectorError::config(format!("cannot parse `{EMBED}`: {error}")))?;
+        if is_embed_only(config) {
+            let tables = config.get(SEARCHABLE).unwrap_or_default().parse();
+            let tables = tables
+                .map_err(|error| ConnectorError::config(format!("cannot parse `{SEARCHABLE}`: {error}")))?;
+            names.searchable = Some(tables);
+        }
+
         Ok(Arc::new(Self {
+            source: config.get(SOURCE).unwrap_or_default().trim().to_owned(),
             admin: Admin::new(Arc::new(Client::new(&connection)?), &connection),
             names: Arc::new(names),
             batching: read_batching(&values),
@@ -163,12 +173,36 @@ impl Cluster {
         Ok(content)
     }
 
+    /// Returns what templates would give a new index, or JSON null if the user may not simulate them.
+    pub(crate) async fn simulate(&self, alias: &str, index: &str) -> Result<Json> {
+        let own = self.alias_template(alias, index).await?;
+        if !own.is_empty() {
+            return Ok(own.into());
+        }
+        let path = format!("/_index_template/_simulate_index/{}", encoded(index));
+        let answer = self.try_request(&Method::POST, &path).await?;
+        Ok(if answer.is_null() {
+            answer
+        } else {
+            object(&answer["template"]).into()
+        })
+    }
+
     /// Creates a table's index with the template that matches `alias`. Returns the index's definition, and the
     /// template's aliases that must still be added.
     pub(crate) async fn create_for_alias(&self, alias: &str, index: &str) -> Result<(Json, Object)> {
         let mut template = self.alias_template(alias, index).await?;
         let aliases = object(&template.remove("aliases").unwrap_or_default());
-        Ok((self.create(index, &template.into(), alias).await?, aliases))
+        let mut body = Json::from(template);
+        let mut definition = self.create(index, &body, alias).await?;
+
+        // Recreate an index that would not store its vectors, because that setting cannot be changed later.
+        if let Some(key) = vectors::omitting_setting(self, index, &definition["mappings"]).await? {
+            self.delete(index).await?;
+            vectors::disable(&mut body["settings"], key);
+            definition = self.create(index, &body, alias).await?;
+        }
+        Ok((definition, aliases))
     }
 
     /// Creates an index unless it exists. Returns its definition, which includes what templates have added.

@@ -130,12 +130,18 @@ impl Shape {
         };
 
         shape.key = shape.positions(&table.key).collect();
-        let joins = table.join_columns.iter().filter(|column| table.key != [**column]);
+        let composite = table.composite_joins.iter().map(|join| join.columns.clone());
+        let joins = table
+            .join_columns
+            .iter()
+            .map(|column| vec![*column])
+            .chain(composite);
+        let joins = joins.filter(|columns| !is_key(table, columns));
         shape.digested = table
             .references
             .iter()
             .cloned()
-            .chain(joins.copied().map(join_reference))
+            .chain(joins.map(join_reference))
             .filter(|reference| !shape.is_searchable(reference))
             .collect();
         shape
@@ -469,10 +475,15 @@ impl Field {
     }
 }
 
-/// Describes a join column as a foreign key without actions, so that it is looked up in the same way.
-pub(crate) fn join_reference(column: u32) -> Reference {
+/// Whether these distinct columns are the table's key, in any order.
+pub(crate) fn is_key(table: &Table, columns: &[u32]) -> bool {
+    table.key.len() == columns.len() && table.key.iter().all(|id| columns.contains(id))
+}
+
+/// Describes a join's columns as a foreign key without actions, so that they are looked up in the same way.
+pub(crate) fn join_reference(columns: Vec<u32>) -> Reference {
     Reference {
-        columns: vec![column],
+        columns,
         ..Reference::default()
     }
 }

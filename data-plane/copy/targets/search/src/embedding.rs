@@ -6,13 +6,17 @@
 //! the key or join value of a written row, but not that row's new version. This needs no old row values, and a replay
 //! finds only the documents that are still outdated. If an embedded table has a new index, the sink checks all
 //! documents instead.
+//!
+//! A replay need not repeat a rebuild, because the row may have changed back, so nothing would supersede a request that
+//! arrives late. The sink therefore stores the documents' IDs before it writes them, and rewrites any *unconfirmed*
+//! ones at the next commit.
 
 pub(crate) mod audit;
 mod changes;
 mod joins;
 pub(crate) mod layout;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
@@ -32,6 +36,9 @@ use crate::names::alias_of;
 use crate::state::State;
 use crate::writer::Writer;
 
+/// The sink waits for all responses once this many documents are unconfirmed, which bounds the size of its state.
+const MAX_UNCONFIRMED: usize = 4000;
+
 /// The visible and staging indexes of all roots.
 #[derive(Clone, Default)]
 pub(crate) struct Roots(BTreeMap<Mark, Root>);
@@ -42,6 +49,25 @@ struct Root {
     /// Whether the root's documents may be written. False for a parked or frozen table, whose faults must not stop the
     /// tables that it embeds.
     is_writable: bool,
+}
+
+/// The documents that a rebuild writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Writes {
+    Outdated,
+    /// All matches, which must be unconfirmed already.
+    All,
+}
+
+/// Rebuilds the documents of one index.
+struct Rebuild<'a> {
+    cluster: &'a Cluster,
+    state: &'a mut State,
+    writer: &'a mut Writer,
+    shape: &'a Arc<Shape>,
+    writes: Writes,
+    /// How many documents the queries so far have matched.
+    checked: usize,
 }
 
 impl Roots {
@@ -146,6 +172,13 @@ async fn update_root(
     Root { shape, is_writable }: &Root,
     changes: &Changes,
 ) -> Result<()> {
+    if let Some(ids) = state.unconfirmed(&shape.index).filter(|_| *is_writable) {
+        let query = json!({ "ids": { "values": ids } });
+        Rebuild::new(cluster, state, writer, shape, Writes::All)
+            .run(query)
+            .await?;
+    }
+
     let place = &shape.place;
     let mut joined = joined_indexes(state, &place.definition);
     let was_current = indexes::index_of(state, place)?.joined_indexes == joined;
@@ -158,13 +191,14 @@ async fn update_root(
                 format!("finding the outdated documents of \"{alias}\"")
             });
 
-            let mut checked = 0;
+            let mut rebuild = Rebuild::new(cluster, state, writer, shape, Writes::Outdated);
             for rows in rows.chunks(ROWS_PER_QUERY) {
-                checked = rebuild(cluster, state, writer, shape, outdated_query(rows), checked).await?;
+                rebuild.run(outdated_query(rows)).await?;
             }
         }
         None if *is_writable && place.role == Role::Visible => {
-            rebuild(cluster, state, writer, shape, json!({ "match_all": {} }), 0).await?;
+            let mut rebuild = Rebuild::new(cluster, state, writer, shape, Writes::Outdated);
+            rebuild.run(json!({ "match_all": {} })).await?;
         }
         // Record that the documents may be outdated. The commit that publishes or resumes the root then checks all of
         // them.
@@ -178,53 +212,86 @@ async fn update_root(
     Ok(())
 }
 
-/// Writes those of the matching documents that are outdated. Adds the number of matches to `checked`.
-async fn rebuild(
-    cluster: &Cluster,
-    state: &mut State,
-    writer: &mut Writer,
-    shape: &Arc<Shape>,
-    query: Json,
-    checked: usize,
-) -> Result<usize> {
-    let mut scroll = Scroll::new(cluster.admin.clone(), &shape.index).matching(query);
-    let outcome = rebuild_pages(cluster, state, writer, shape, &mut scroll, checked).await;
-    scroll.close().await;
-    outcome
-}
-
-async fn rebuild_pages(
-    cluster: &Cluster,
-    state: &mut State,
-    writer: &mut Writer,
-    shape: &Arc<Shape>,
-    scroll: &mut Scroll,
-    mut checked: usize,
-) -> Result<usize> {
-    let mut hits = scroll.next_page().await?;
-    let total = checked + scroll.total();
-    if !hits.is_empty() {
-        indexes::require_readable(cluster, state, &shape.place).await?;
-    }
-
-    while !hits.is_empty() {
-        writer.report_progress(&shape.place, checked, total);
-        checked += hits.len();
-        let rows = read_rows(shape, &hits)?;
-        let mut joiner = Joiner::new(&cluster.admin, shape, &rows);
-        for (hit, row) in hits.into_iter().zip(&rows) {
-            let embedded = joiner.next(state).await?;
-            if !embedded
-                .differences(&shape.embedded, hit.source.as_deref())
-                .is_empty()
-            {
-                writer.put_joined(state, shape, hit.id, row, &embedded).await?;
-            }
+impl<'a> Rebuild<'a> {
+    fn new(
+        cluster: &'a Cluster,
+        state: &'a mut State,
+        writer: &'a mut Writer,
+        shape: &'a Arc<Shape>,
+        writes: Writes,
+    ) -> Self {
+        Self {
+            cluster,
+            state,
+            writer,
+            shape,
+            writes,
+            checked: 0,
         }
-        hits = scroll.next_page().await?;
     }
-    writer.flush(state).await?;
-    Ok(total)
+
+    async fn run(&mut self, query: Json) -> Result<()> {
+        let mut scroll = Scroll::new(self.cluster.admin.clone(), &self.shape.index).matching(query);
+        let outcome = self.write_pages(&mut scroll).await;
+        scroll.close().await;
+        outcome
+    }
+
+    async fn write_pages(&mut self, scroll: &mut Scroll) -> Result<()> {
+        let place = &self.shape.place;
+        let mut hits = scroll.next_page().await?;
+        let total = self.checked + scroll.total();
+        if !hits.is_empty() {
+            indexes::require_readable(self.cluster, self.state, place).await?;
+        }
+
+        while !hits.is_empty() {
+            self.writer.report_progress(place, self.checked, total);
+            self.checked += hits.len();
+            self.write_page(&hits).await?;
+
+            let unconfirmed = self.state.unconfirmed(&self.shape.index).map_or(0, BTreeSet::len);
+            if self.writes == Writes::Outdated && unconfirmed >= MAX_UNCONFIRMED {
+                self.confirm().await?;
+            }
+            hits = scroll.next_page().await?;
+        }
+        self.confirm().await
+    }
+
+    async fn write_page(&mut self, hits: &[Hit]) -> Result<()> {
+        let shape = self.shape;
+        let rows = read_rows(shape, hits)?;
+        let mut joiner = Joiner::new(&self.cluster.admin, shape, &rows);
+        let mut is_announced = self.writes == Writes::All;
+
+        for (at, (hit, row)) in hits.iter().zip(&rows).enumerate() {
+            let embedded = joiner.next(self.state).await?;
+            if self.writes == Writes::Outdated
+                && embedded
+                    .differences(&shape.embedded, hit.source.as_deref())
+                    .is_empty()
+            {
+                continue;
+            }
+
+            if !is_announced {
+                let ids = hits[at..].iter().map(|hit| hit.id.clone());
+                self.state.announce(&shape.index, ids).await?;
+                is_announced = true;
+            }
+            self.writer
+                .put_joined(self.state, shape, hit.id.clone(), row, &embedded)
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn confirm(&mut self) -> Result<()> {
+        self.writer.flush(self.state).await?;
+        self.state.confirm(&self.shape.index);
+        Ok(())
+    }
 }
 
 fn read_rows(shape: &Shape, hits: &[Hit]) -> Result<Vec<Vec<u8>>, ConnectorError> {

@@ -9,6 +9,7 @@ use towpath_copy::messages::Problem;
 use towpath_copy::sink::{FaultKind, Place, TableFault, TargetError};
 use towpath_search_client::reason::{CREATION_BLOCK, TOO_MANY_SHARDS};
 use towpath_search_client::retry::{Retries, RetryCause};
+use tracing::warn;
 
 /// How long a write is retried before the transaction fails. It is below 10 s, after which the health check would
 /// report a hanging task instead of the actual error.
@@ -57,10 +58,15 @@ impl RetryWindow {
     /// Waits before the next attempt. Returns `error` if it is permanent or the deadline has passed.
     pub(crate) async fn wait(&mut self, error: ConnectorError) -> Result<(), ConnectorError> {
         let now = Instant::now();
+        let is_first = self.deadline.is_none();
         let deadline = *self.deadline.get_or_insert(now + RETRY_DEADLINE);
         if !is_transient(&error) || now >= deadline {
             return Err(error);
         }
+        if is_first {
+            warn!(error = %Chain(&error), "retrying a request to the search engine; all tables wait");
+        }
+
         let wait = self.retries.next_wait(RetryCause::Busy).unwrap_or_default();
         tokio::time::sleep_until(deadline.min(now + wait)).await;
         Ok(())

@@ -21,7 +21,7 @@ use crate::errors::{ForTable, Result, changed_by_pipeline, diverged, index_lost,
 use crate::names::{alias_of, stem};
 use crate::state::{Index, State};
 use crate::writer::Writer;
-use crate::{PREFIX, embedding};
+use crate::{PREFIX, embedding, vectors};
 
 /// A schema change reloads an index that has more documents than this, because a rewrite would block all other tables.
 const MAX_REWRITTEN_DOCUMENTS: usize = 200_000;
@@ -50,6 +50,9 @@ pub(crate) async fn require_readable(cluster: &Cluster, state: &State, place: &P
     let settings = require_intact(cluster, state, place).await?;
     if has_ingest_pipeline(&settings) && !index_of(state, place)?.has_checksums {
         return Err(changed_by_pipeline(place));
+    }
+    if vectors::are_omitted(cluster, index_of(state, place)?).await? {
+        return Err(diverged(place, vectors::NOT_STORED).into());
     }
     Ok(())
 }
@@ -125,13 +128,16 @@ pub(crate) async fn create(cluster: &Cluster, state: &mut State, place: &Place) 
     let settings = &definition["settings"]["index"];
     let is_reload =
         state.index(visible(place).mark()).is_some() || !cluster.replaceable(alias).await?.is_empty();
-    let is_hidden = is_reload && settings["hidden"] != "true";
+    let is_private = place.definition.is_hidden;
+    let is_hidden = is_reload && !is_private && settings["hidden"] != "true";
     let pipelines = inherited_pipelines(cluster, state, place, settings).await?;
     let index = Index {
         name: name.clone(),
         alias: alias.to_owned(),
         identity: state.identify(&definition),
         is_hidden,
+        is_private,
+        stores_vectors: true,
         template_fields: template_fields(mappings, &place.definition),
         template_aliases,
         replaces: None,
@@ -162,7 +168,7 @@ pub(crate) async fn create(cluster: &Cluster, state: &mut State, place: &Place) 
         .map(|field| 1 + field.columns.len());
     let mut changes = raised_field_limit(place.definition.columns.len() + embedded.sum::<usize>(), settings);
     changes.extend(pipelines);
-    if is_hidden {
+    if is_hidden || is_private {
         changes.insert("index.hidden".to_owned(), true.into());
     }
     if !changes.is_empty() {
@@ -311,8 +317,9 @@ async fn make_visible(
     index: Index,
     alias: &str,
 ) -> Result<()> {
-    // Tables that swap names use a temporary name starting with `_`. It never becomes an alias, so skip the check.
-    let holders = if alias.starts_with('_') {
+    // Skip the check for names that never become an alias: that of a private index, and the temporary name, starting
+    // with `_`, of tables that swap names.
+    let holders = if index.is_private || alias.starts_with('_') {
         Object::new()
     } else {
         cluster.settings(alias).await?
@@ -387,7 +394,7 @@ fn template_fields(mappings: &Json, table: &Table) -> BTreeMap<String, String> {
 }
 
 /// Hashes the parts of a new index's definition that decide which documents it accepts.
-fn template_digest(definition: &Json) -> String {
+pub(crate) fn template_digest(definition: &Json) -> String {
     let keys = ["analysis", "mapping"].into_iter().chain(PIPELINE_KEYS);
     let settings: Vec<_> = keys.map(|key| &definition["settings"]["index"][key]).collect();
     format!(

@@ -6,11 +6,11 @@ use towpath_connect::{ConnectorError, Finding, FindingKind, Severity};
 use towpath_copy::sink::{FaultKind, Inspection, Place, Role};
 use towpath_search_client::requests::{self, from_all_shards, path};
 
-use crate::aliases;
 use crate::cluster::Cluster;
 use crate::errors::{Result, diverged, index_lost, is_transient};
 use crate::state::State;
 use crate::writer::Writer;
+use crate::{aliases, vectors};
 
 pub(crate) async fn inspect(
     cluster: &Cluster,
@@ -59,10 +59,13 @@ async fn check(
         let holders = aliases
             .iter()
             .filter(|(_, names)| names.contains_key(&index.alias));
-        if place.role == Role::Visible && holders.map(|(name, _)| name).ne([&index.name]) {
+        if place.role == Role::Visible && !index.is_private && holders.map(|(name, _)| name).ne([&index.name])
+        {
             inspection
                 .faults
                 .push(diverged(place, "its alias was removed or changed in the target"));
+        } else if vectors::are_omitted(cluster, index).await? {
+            inspection.faults.push(diverged(place, vectors::NOT_STORED));
         } else if let Some(id) = writer.sentinel(&index.name) {
             wanted.push(json!({ "_index": index.name, "_id": id, "_source": false }));
             probed.push((place, &index.name));

@@ -18,7 +18,9 @@ mod inspection;
 mod journal;
 mod names;
 mod state;
+mod templates;
 mod validation;
+mod vectors;
 mod verify;
 mod writer;
 
@@ -30,6 +32,7 @@ use async_trait::async_trait;
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::target::TargetDeclaration;
 use towpath_connect::{ConfigMap, ConfigWarning, ConnectorError, TopicPartition};
+use towpath_copy::keys::EMBED_ONLY;
 use towpath_copy::messages::Problem;
 use towpath_copy::sink::{
     Action, Atomicity, FaultKind, Found, Inspection, Lookup, Mark, Page, Pages, Place, ProgressReporter,
@@ -43,10 +46,18 @@ use self::embedding::Roots;
 use self::errors::{ForTable, Result, diverged};
 use self::journal::JournalWriter;
 use self::state::State;
+use self::templates::TemplateWatch;
 use self::writer::Writer;
 
 /// The configuration key for the start of all index and alias names.
 pub const PREFIX: &str = "copy.index.prefix";
+
+/// Whether a sink's configuration has `copy.embed.only=true`.
+pub fn is_embed_only(config: &ConfigMap) -> bool {
+    config
+        .get(EMBED_ONLY)
+        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
 
 /// Applies an ordered copy to the indexes of one search engine.
 pub struct SearchTarget {
@@ -62,6 +73,7 @@ struct Session {
     /// The tables that embed rows, as of the last commit.
     roots: Roots,
     journal: JournalWriter,
+    templates: TemplateWatch,
 }
 
 #[async_trait]
@@ -81,6 +93,10 @@ impl Target for SearchTarget {
         Atomicity::None
     }
 
+    fn takes_stale_deletes(&self) -> bool {
+        true
+    }
+
     fn marks(&self) -> Vec<Mark> {
         self.session
             .iter()
@@ -96,6 +112,7 @@ impl Target for SearchTarget {
             writer: Writer::new(&self.cluster),
             roots: Roots::default(),
             journal: JournalWriter::default(),
+            templates: TemplateWatch::default(),
         };
         aliases::switch_aliases(&self.cluster, &mut session.state).await?;
         session.state.apply_trims().await?;
@@ -147,8 +164,18 @@ impl Target for SearchTarget {
     }
 
     async fn inspect(&mut self, tables: &[Place]) -> Result<Inspection> {
-        let session = self.session()?;
-        inspection::inspect(&session.cluster, &session.state, &mut session.writer, tables).await
+        let Session {
+            cluster,
+            state,
+            writer,
+            templates,
+            ..
+        } = self.session()?;
+        let mut inspection = inspection::inspect(cluster, state, writer, tables).await?;
+        inspection
+            .findings
+            .extend(templates.inspect(cluster, state, tables).await);
+        Ok(inspection)
     }
 
     async fn close(&mut self) {
@@ -200,6 +227,7 @@ impl Session {
             writer,
             roots,
             journal,
+            ..
         } = self;
 
         match action {

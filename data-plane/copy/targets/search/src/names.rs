@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 use towpath_copy::messages::{Name, Problem, Table, TypeKind};
-use towpath_copy::translation::{Dialect, EmbedRules, Limits};
+use towpath_copy::translation::{Dialect, EmbedRules, Limits, TableList};
 use towpath_search_client::names::{RESERVED_NAMES, valid_index_name};
 
 use crate::documents::{DIGESTS, UNSIGNED_LONG, kind_of};
@@ -20,6 +20,8 @@ pub(crate) struct Names {
     /// A hash that identifies the sink. It is the suffix of every table's index name.
     tag: String,
     pub(crate) embed_rules: EmbedRules,
+    /// `None` without `copy.embed.only`.
+    pub(crate) searchable: Option<TableList>,
 }
 
 impl Names {
@@ -34,6 +36,7 @@ impl Names {
             state,
             tag,
             embed_rules: EmbedRules::default(),
+            searchable: None,
         }
     }
 
@@ -100,6 +103,10 @@ impl Dialect for Names {
 
     fn embed_rules(&self) -> Option<&EmbedRules> {
         Some(&self.embed_rules)
+    }
+
+    fn searchable_tables(&self) -> Option<&TableList> {
+        self.searchable.as_ref()
     }
 
     fn table_name(&self, schema: Option<&str>, name: &str) -> Result<Name, String> {

@@ -47,6 +47,12 @@ pub(crate) struct Index {
     pub(crate) identity: String,
     /// Whether the index is hidden from wildcard searches until it gets its alias.
     pub(crate) is_hidden: bool,
+    /// Whether the index belongs to a hidden table. It never gets an alias, and stays hidden from wildcard searches.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_private: bool,
+    /// Whether `_source` is known to have all vectors. Earlier releases did not ensure that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stores_vectors: bool,
     /// The types of the fields that templates have mapped.
     pub(crate) template_fields: BTreeMap<String, String>,
     /// The aliases that index templates define. They are added only when the index becomes visible.
@@ -102,6 +108,9 @@ struct Head {
     kept: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     trims: Vec<Trim>,
+    /// See [`State::unconfirmed`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    unconfirmed: BTreeMap<String, BTreeSet<String>>,
 }
 
 #[derive(Deserialize)]
@@ -302,6 +311,27 @@ impl State {
         self.save().await
     }
 
+    /// The IDs of an index's documents whose embedded rows a request may still overwrite. The sink has sent or was about
+    /// to send that request, but has not seen its response.
+    pub(crate) fn unconfirmed(&self, index: &str) -> Option<&BTreeSet<String>> {
+        self.head.unconfirmed.get(index)
+    }
+
+    /// Stores these IDs as unconfirmed, before their documents are written.
+    pub(crate) async fn announce(&mut self, index: &str, ids: impl Iterator<Item = String>) -> Result<()> {
+        self.head
+            .unconfirmed
+            .entry(index.to_owned())
+            .or_default()
+            .extend(ids);
+        self.save().await
+    }
+
+    /// Notes that all writes to the index have been acknowledged. The next save stores that.
+    pub(crate) fn confirm(&mut self, index: &str) {
+        self.head.unconfirmed.remove(index);
+    }
+
     pub(crate) fn switches(&self) -> &[Switch] {
         &self.head.switches
     }
@@ -346,6 +376,10 @@ impl State {
             *self.entry(*number) = Entry::default();
         }
         self.apply_transaction();
+
+        let mut unconfirmed = take(&mut self.head.unconfirmed);
+        unconfirmed.retain(|index, _| self.owner(index).is_some());
+        self.head.unconfirmed = unconfirmed;
 
         let mut replaced = Vec::new();
         if self.head.recent.len() > MAX_RECENT_TABLES {

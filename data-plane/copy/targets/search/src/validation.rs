@@ -1,6 +1,7 @@
 //! Read-only checks that the search engine can hold a copy of the source's tables.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::mem::take;
 use std::time::Duration;
 
 use reqwest::Method;
@@ -8,10 +9,10 @@ use serde_json::{Value as Json, json};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConfigWarning, Result};
 use towpath_copy::adoption;
-use towpath_copy::keys::{CHECK_TABLES, EMBED, ORDERED, REPLACES};
+use towpath_copy::keys::{CHECK_TABLES, EMBED, EMBED_ONLY, ORDERED, REPLACES};
 use towpath_copy::messages::{Name, Problem};
 use towpath_copy::sink::Settings;
-use towpath_copy::translation::Checked;
+use towpath_copy::translation::{Checked, Embeddings};
 use towpath_search_client::admin::encoded;
 use towpath_search_client::client::{Body, HttpResponse};
 use towpath_search_client::scroll::{SCROLL_FIX, SCROLL_PATH};
@@ -69,12 +70,19 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
     let translator = settings.translator(cluster.names.clone());
     let mut checked = translator.check(config);
     warnings.append(&mut checked.warnings);
-    warnings.extend(caveats::warnings(&checked.definitions));
     if checked.tables.is_empty() {
         return Ok(());
     }
 
     let embeddings = translator.embeddings(&checked.engine, checked.definitions.iter());
+    for message in embeddings.selection_warnings(&checked.definitions) {
+        warnings.push(ConfigWarning::new(EMBED_ONLY, message));
+    }
+    let hidden_count = keep_searchable(&embeddings, &mut checked);
+    warnings.extend(caveats::warnings(
+        &checked.definitions,
+        !cluster.names.embed_rules.is_empty(),
+    ));
     for (_, Problem { reason, fix }) in embeddings.problems {
         warnings.push(ConfigWarning::new(ORDERED, format!("{reason}; {fix}")));
     }
@@ -99,9 +107,27 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
     }
 
     let new_indexes = check_indexes(&cluster, &settings, &checked, &adopted, warnings).await?;
+    let new_hidden = if settings.is_existing { 0 } else { hidden_count };
     let url = config.get("connection.url").unwrap_or_default();
-    warnings.extend(check_shards(&cluster, url, new_indexes).await?);
+    warnings.extend(check_shards(&cluster, url, new_indexes + new_hidden).await?);
     Ok(())
+}
+
+/// Removes the tables that get no alias from `checked`. Returns how many of them get a hidden index.
+fn keep_searchable(embeddings: &Embeddings, checked: &mut Checked) -> u64 {
+    let mut hidden_count = 0;
+    checked.definitions.retain(|source| {
+        let is_searchable = embeddings.is_searchable(source);
+        hidden_count += u64::from(!is_searchable && !embeddings.omits(source));
+        is_searchable
+    });
+
+    let ids: HashSet<_> = checked.definitions.iter().map(|source| source.id).collect();
+    let tables = take(&mut checked.sources)
+        .into_iter()
+        .zip(take(&mut checked.tables));
+    (checked.sources, checked.tables) = tables.filter(|(_, table)| ids.contains(&table.id)).unzip();
+    hidden_count
 }
 
 /// Tests OpenSearch's cluster permissions for bulk and scroll requests, using an index and a scroll that do not exist.

@@ -1,4 +1,4 @@
-//! Reads the copy for `kcctl verify`. It reads tables through their aliases, to verify what applications see.
+//! Reads the copy for `kcctl verify`. It reads searchable tables through their aliases, to verify what applications see.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_copy::cells::{Cell, Cells};
 use towpath_copy::messages::Table;
-use towpath_copy::sink::TableCopy;
+use towpath_copy::sink::{Mark, Role, TableCopy};
 use towpath_copy::translation::Translator;
 use towpath_copy::verify::{
     ColumnMismatch, OutdatedDocument, RowConsumer, SinkState, SnapshotReader, TargetReader, TargetTable,
@@ -28,6 +28,8 @@ struct Reader {
     audit: Option<Audit>,
     /// The tables that embed rows or are embedded, by their source IDs, as of the last `begin`.
     joined: BTreeMap<u64, TableCopy>,
+    /// The name of each hidden table's index, by the table's name, as of the last `begin`.
+    private_indexes: BTreeMap<String, String>,
 }
 
 struct Scan {
@@ -46,10 +48,18 @@ pub(crate) fn open(config: &ConfigMap) -> Result<Box<dyn TargetReader>> {
         scan: None,
         audit: None,
         joined: BTreeMap::new(),
+        private_indexes: BTreeMap::new(),
     }))
 }
 
 impl Reader {
+    /// The alias or index from which a table is read.
+    fn location<'a>(&'a self, table: &'a Table) -> &'a str {
+        let alias = alias_of(table);
+        let private = self.private_indexes.get(alias).filter(|_| table.is_hidden);
+        private.map_or(alias, String::as_str)
+    }
+
     /// The target's definition of a table that embeds rows or is embedded.
     fn definition(&self, table: u64) -> Option<&Table> {
         self.joined.get(&table)?.wanted.as_deref()
@@ -60,7 +70,7 @@ impl Reader {
 impl SnapshotReader for Reader {
     async fn open(&mut self, table: &Table) -> Result<()> {
         self.close().await;
-        let scroll = Scroll::new(self.cluster.admin.clone(), alias_of(table));
+        let scroll = Scroll::new(self.cluster.admin.clone(), self.location(table));
         self.scan = Some(Scan {
             scroll,
             fields: Fields::new(table),
@@ -126,8 +136,21 @@ impl TargetReader for Reader {
             return Ok(None);
         }
         let stored = state.to_stored().await?;
-        let tables = stored.decode()?.tables.into_iter();
-        let joined = tables.filter(|table| table.wanted.as_deref().is_some_and(Table::is_joined));
+        let tables = stored.decode()?.tables;
+        let indexes = tables.iter().filter_map(|table| {
+            state.index(Mark {
+                number: table.progress.number,
+                role: Role::Visible,
+            })
+        });
+        self.private_indexes = indexes
+            .filter(|index| index.is_private)
+            .map(|index| (index.alias.clone(), index.name.clone()))
+            .collect();
+
+        let joined = tables
+            .into_iter()
+            .filter(|table| table.wanted.as_deref().is_some_and(Table::is_joined));
         self.joined = joined
             .filter_map(|table| Some((table.progress.id?, table)))
             .collect();
@@ -169,7 +192,7 @@ impl TargetReader for Reader {
     async fn inspect(&mut self, tables: &[&Table]) -> Result<BTreeMap<u64, TargetTable>> {
         let mut found = BTreeMap::<u64, TargetTable>::new();
         for table in tables {
-            for index in self.cluster.list(alias_of(table), "").await?.values() {
+            for index in self.cluster.list(self.location(table), "").await?.values() {
                 let TargetTable { storage, mismatches } = found.entry(table.id).or_default();
                 storage.push_str(&identity(index));
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use towpath_copy::messages::{Column, Conversion, Table, Translation, Type, TypeKind};
-use towpath_copy::translation::{Converted, Translator, canonical};
+use towpath_copy::translation::{Converted, Embeddings, Translator, canonical};
 use towpath_copy::verify::{SinkState, SourceTable};
 use twox_hash::XxHash3_64;
 
@@ -20,6 +20,8 @@ pub(super) struct Pair {
     pub(super) source: Table,
     pub(super) target: Table,
     pub(super) translation: Translation,
+    /// Whether `copy.embed.only` omits the table from the target.
+    pub(super) is_omitted: bool,
     respells_native: bool,
 }
 
@@ -31,14 +33,23 @@ pub(super) struct Spelling {
 }
 
 impl Pair {
-    pub(super) fn new(translator: &Translator, engine: &str, source: &Table) -> Self {
-        let (target, translation) = translator.translate(engine, source);
+    pub(super) fn new(
+        translator: &Translator,
+        embeddings: &Embeddings,
+        engine: &str,
+        source: &Table,
+    ) -> Self {
+        let (mut target, translation) = translator.translate(engine, source);
+        let mut translation = translation.unwrap_or_default();
+        embeddings.hide(&mut target, &mut translation);
+
         let mut source = source.clone();
         source.columns.retain(|column| target.column(column.id).is_some());
         Self {
+            is_omitted: embeddings.omits(&source),
             source,
             target,
-            translation: translation.unwrap_or_default(),
+            translation,
             respells_native: translator.limits().respells_native,
         }
     }

@@ -56,11 +56,17 @@ impl<'a> Round<'a> {
             follow_names(context, subjects, &copied);
         }
 
-        let leftovers = start.tables.values().map(|table| &table.definition);
-        let leftovers = leftovers.filter(|table| !copied.contains_key(&table.id));
+        let known = || start.tables.values().map(|table| &table.definition);
+        let embeddings = translator.embeddings(&start.engine, known());
+        let leftovers = known().filter(|table| !copied.contains_key(&table.id));
         let all = leftovers.chain(copied.values().map(|table| &table.definition));
         let pairs = all
-            .map(|table| (table.id, Pair::new(&translator, &start.engine, table)))
+            .map(|table| {
+                (
+                    table.id,
+                    Pair::new(&translator, &embeddings, &start.engine, table),
+                )
+            })
             .collect();
 
         let round = Round {
@@ -81,11 +87,8 @@ impl<'a> Round<'a> {
         let context = self.context;
         let start = self.start;
         let copied = self.copied;
-        let mut cascades = Cascades::new(
-            context,
-            self.pairs.values().map(|pair| &pair.source),
-            &start.foldings,
-        )?;
+        let stored = self.pairs.values().filter(|pair| !pair.is_omitted);
+        let mut cascades = Cascades::new(context, stored.map(|pair| &pair.source), &start.foldings)?;
         context.progress.begin("reading the source's tables");
         let snapshot = comparison.source.begin()?;
         let scanned = self.scan_source(comparison, &mut cascades)?;
@@ -396,6 +399,9 @@ fn admit<'a>(
         let problem = start.tables.get(&id).and_then(|known| known.problem.as_ref());
         let problem = problem.or(pair.and_then(|pair| pair.target.withheld.as_ref()));
         match (problem.filter(|_| is_copied), pair) {
+            (_, Some(pair)) if pair.is_omitted && !start.tables.contains_key(&id) => {
+                skip_because(context, subject, "`copy.embed.only` gives it no index");
+            }
             (Some(problem), _) => subject.give_up(context, &describe_parked(problem)),
             (None, Some(pair)) => {
                 context
@@ -439,10 +445,12 @@ fn follow_names(context: &Context<'_>, subjects: &mut Subjects, copied: &BTreeMa
 }
 
 fn skip(context: &Context<'_>, subject: &mut Subject) {
+    skip_because(context, subject, "the pipeline no longer copies it");
+}
+
+fn skip_because(context: &Context<'_>, subject: &mut Subject, reason: &str) {
     subject.is_done = true;
-    context
-        .progress
-        .note(subject.index, "the pipeline no longer copies it");
+    context.progress.note(subject.index, reason);
     context
         .progress
         .update(subject.index, |table| table.is_skipped = true);

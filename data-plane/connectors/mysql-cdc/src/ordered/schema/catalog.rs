@@ -233,23 +233,24 @@ fn problem(tables: &Tables, entry: &Entry, subject: &str) -> Option<Problem> {
     Some(Problem::new(format!("{subject} {reason}"), fix))
 }
 
-/// The single-column foreign keys between copied tables.
+/// The foreign keys between copied tables that have a copied column.
 fn foreign_keys(tables: &Tables, entry: &Entry, copied: &Table) -> Vec<ForeignKey> {
     let keys = entry.shape.foreign_keys.iter().filter_map(|key| {
-        let ([column], [parent_column]) = (&key.columns[..], &key.parent_columns[..]) else {
-            return None;
-        };
         let parent = tables
             .entries()
             .get(&key.parent)
             .filter(|parent| parent.id != 0)?;
-        Some(ForeignKey {
-            column: copied.column(entry.shape.column(column)?.id)?.id,
-            parent: Some(Name::new(&parent.name.namespace, &parent.name.name)),
-            parent_column: parent.shape.column(parent_column)?.name.clone(),
-        })
+        let pairs = key.columns.iter().zip(&key.parent_columns).map(|(own, other)| {
+            Some((
+                entry.shape.column(own)?.id,
+                parent.shape.column(other)?.name.clone(),
+            ))
+        });
+        let name = Name::new(&parent.name.namespace, &parent.name.name);
+        Some(ForeignKey::new(Some(name), pairs.collect::<Option<_>>()?))
     });
-    keys.collect()
+    keys.filter(|key| key.pairs().any(|(id, _)| copied.column(id).is_some()))
+        .collect()
 }
 
 /// Builds a table's definition, or returns `old` if that is still valid.

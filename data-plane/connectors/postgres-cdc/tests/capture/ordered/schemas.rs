@@ -298,7 +298,7 @@ async fn masks_apply_to_loads_changes_and_fills_and_a_masked_key_makes_the_table
 }
 
 #[tokio::test]
-async fn new_single_column_foreign_key_is_sent_without_a_reload() {
+async fn new_foreign_key_is_sent_without_a_reload() {
     let mut database = Database::create(
         "CREATE TABLE p (id int PRIMARY KEY, n int, UNIQUE (id, n)); \
          CREATE TABLE t (id int PRIMARY KEY, p int, FOREIGN KEY (id, p) REFERENCES p (id, n))",
@@ -310,12 +310,11 @@ async fn new_single_column_foreign_key_is_sent_without_a_reload() {
         .sql("ALTER TABLE t ADD FOREIGN KEY (p) REFERENCES p")
         .await;
     follower.catch_up(&mut database).await;
-    let expected = towpath_copy::messages::ForeignKey {
-        column: 2,
-        parent: Some(Name::new("public", "p")),
-        parent_column: "id".to_owned(),
-    };
-    assert_eq!(follower.replica("t").table.foreign_keys, [expected]);
+    let expected = [&[(1, "id"), (2, "n")][..], &[(2, "id")]].map(|pairs| {
+        let pairs = pairs.iter().map(|(id, name)| (*id, (*name).to_owned()));
+        towpath_copy::messages::ForeignKey::new(Some(Name::new("public", "p")), pairs.collect())
+    });
+    assert_eq!(follower.replica("t").table.foreign_keys, expected);
     assert_eq!(follower.replica("t").loads, 1);
 }
 

@@ -7,6 +7,7 @@ use crate::messages::{Change, Layout, LoadRows, Operation, Transaction};
 use crate::sink::cascades::TableSet;
 use crate::sink::machine::casts::Cast;
 use crate::sink::machine::ledger::Ledger;
+use crate::sink::machine::selection;
 use crate::sink::merge::{Merger, Route};
 use crate::sink::target::{Action, Place, Role, TableFault};
 
@@ -94,6 +95,26 @@ impl OpenTransaction {
         Ok(())
     }
 
+    /// Queues a transaction's deletes for the frozen tables.
+    pub(in crate::sink::machine) fn push_stale_deletes(
+        &mut self,
+        transaction: &Transaction,
+        layouts: &[Layout],
+        ledger: &Ledger,
+    ) {
+        for change in &transaction.changes {
+            let layout = &layouts[change.layout as usize];
+            if self.stale_deletes.push(change, layout, ledger.tables()) {
+                self.unwritten_bytes += memory_bytes(change);
+            }
+        }
+    }
+
+    /// Whether the transaction has sent deletes to this frozen table.
+    pub(in crate::sink::machine) fn has_sent_stale_deletes(&self, number: u64) -> bool {
+        self.stale_deletes.has_sent(number)
+    }
+
     /// Queues the deletion of a dropped partition's rows.
     pub(in crate::sink::machine) fn push_prune(
         &mut self,
@@ -138,6 +159,7 @@ impl OpenTransaction {
         mut rows: LoadRows,
         ledger: &mut Ledger,
     ) -> Result<LoadRows, TableFault> {
+        selection::narrow_rows(staging, &mut rows, ledger.tables());
         if let Some(cast) = Cast::new(staging, &staging.definition.layout(), ledger.tables())? {
             rows.rows = cast.convert_and_count(&rows.rows, ledger, &mut self.cascades)?;
         }

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use serde_json::{Value as Json, json};
-use towpath_copy::cells::{self, Cell};
+use towpath_copy::cells::Cells;
 use towpath_copy::keys::EMBED;
 use towpath_copy::sink::{Lookup, Place, TargetError};
 use towpath_search_client::admin::Admin;
@@ -15,7 +16,7 @@ use towpath_search_client::scroll::Scroll;
 use super::layout::{Embedded, EmbeddedField, MAX_JOINED_ROWS, Matches, Step};
 use crate::bulk::MAX_REQUEST_BYTES;
 use crate::changes::MAX_TERMS;
-use crate::documents::{Shape, join_reference, kind_of};
+use crate::documents::{Field, Shape, join_reference, kind_of};
 use crate::errors::{Result, rejected};
 use crate::names::alias_of;
 use crate::state::State;
@@ -118,21 +119,31 @@ impl<'a> Joiner<'a> {
         for values in values.chunks(MAX_TERMS) {
             let mut scroll =
                 Scroll::new(self.admin.clone(), &index.name).matching(query(&shape, step, values));
-            let outcome = self.collect(&mut scroll, step, &mut matches).await;
+            let outcome = self.collect(&mut scroll, step, values, &mut matches).await;
             scroll.close().await;
             outcome?;
         }
         Ok(matches)
     }
 
-    async fn collect(&mut self, scroll: &mut Scroll, step: &Step, matches: &mut Matches) -> Result<()> {
+    /// Adds the rows that have one of the sorted `values`. The query can also match other combinations of their parts.
+    async fn collect(
+        &mut self,
+        scroll: &mut Scroll,
+        step: &Step,
+        values: &[Vec<u8>],
+        matches: &mut Matches,
+    ) -> Result<()> {
         while self.free_bytes > 0
             && let hits @ [_, ..] = &scroll.next_page().await?[..]
         {
             for hit in hits {
                 let cells = step.fields.read(hit.source.as_deref())?;
-                self.free_bytes = self.free_bytes.saturating_sub(cells.len() + ROW_OVERHEAD_BYTES);
-                if let Some(value) = step.own_value(&cells) {
+                if let Some(value) = step
+                    .own_value(&cells)
+                    .filter(|value| values.binary_search(value).is_ok())
+                {
+                    self.free_bytes = self.free_bytes.saturating_sub(cells.len() + ROW_OVERHEAD_BYTES);
                     matches
                         .entry(value)
                         .or_default()
@@ -175,28 +186,34 @@ fn outer_values(step: &Step, roots: &[Vec<u8>], previous: Option<&Matches>) -> V
 /// Returns a query that matches at least the rows with these join values.
 fn query(shape: &Shape, step: &Step, values: &[Vec<u8>]) -> Json {
     if step.is_by_key() {
-        let ids = values
-            .iter()
-            .map(|value| shape.id([Cell::Value(value)].into_iter()));
+        let ids = values.iter().map(|value| shape.id(step.key(value)));
         return json!({ "ids": { "values": Vec::from_iter(ids) } });
     }
-    // Omit numbers that the field's type cannot hold, because the search engine would reject the query.
-    let field = step.join_field();
-    let fits = |value: &&Vec<u8>| match kind_of(field.kind) {
-        Kind::Integer => String::from_utf8_lossy(value).parse::<i64>().is_ok(),
-        Kind::Decimal => String::from_utf8_lossy(value).parse().is_ok_and(f64::is_finite),
-        _ => true,
+
+    let is_searchable = |value: &&Vec<u8>| {
+        let mut parts = step.lookup_fields().zip(Cells::new(value));
+        parts.all(|(field, cell)| fits(field, cell.value().unwrap_or_default()))
     };
     let tuples: Vec<_> = values
         .iter()
-        .filter(fits)
-        .map(|value| cells::encode([Cell::Value(value)]))
+        .filter(is_searchable)
+        .cloned()
+        .map(Bytes::from)
         .collect();
     shape.query(&Lookup {
         place: shape.place.clone(),
-        reference: join_reference(field.column),
+        reference: join_reference(step.lookup_columns()),
         values: tuples.clone(),
         buckets: tuples,
         columns: Vec::new(),
     })
+}
+
+/// Whether the field's type can hold the value. The search engine rejects a query for any other number.
+fn fits(field: &Field, value: &[u8]) -> bool {
+    match kind_of(field.kind) {
+        Kind::Integer => String::from_utf8_lossy(value).parse::<i64>().is_ok(),
+        Kind::Decimal => String::from_utf8_lossy(value).parse().is_ok_and(f64::is_finite),
+        _ => true,
+    }
 }

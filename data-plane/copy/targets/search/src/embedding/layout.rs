@@ -8,13 +8,13 @@ use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use towpath_copy::cells::{Cell, Cells};
-use towpath_copy::messages::{Embedding, Table};
+use towpath_copy::messages::{Constant, Embedding, Table};
 use towpath_json::Text;
 use towpath_search_client::kind::Kind;
 use towpath_search_client::names::usable_id;
 
 use crate::cluster::Object;
-use crate::documents::{DIGESTS, Field, Fields, kind_of, stored_digests};
+use crate::documents::{DIGESTS, Field, Fields, is_key, kind_of, stored_digests};
 use crate::state::Index;
 
 /// The maximum number of rows that one join may yield for a document. It is the default of
@@ -23,7 +23,8 @@ pub(super) const MAX_JOINED_ROWS: usize = 10_000;
 /// The length of an embedded row's digest. The other entries of [`DIGESTS`] are longer, which tells them apart.
 const DIGEST_CHARS: usize = 16;
 
-/// The rows that one [`Step`] has found, by the canonical value of its join column.
+/// The rows that one [`Step`] has found, by their join value. A *join value* has one encoded cell of canonical
+/// text for each of the step's lookup columns.
 pub(super) type Matches = HashMap<Vec<u8>, Vec<JoinedRow>>;
 
 /// One embedded field of a root.
@@ -42,12 +43,22 @@ pub(super) struct Step {
     pub(super) salt: u64,
     pub(super) table: Arc<Table>,
     pub(super) fields: Fields,
-    /// The position of the join column in the previous table's rows.
-    outer: usize,
-    /// The position of the join column in this step's rows.
-    own: usize,
+    /// The positions of the lookup columns in this step's rows: the join columns, and then those with constants.
+    own: Vec<usize>,
+    /// The positions of the join columns in the previous table's rows.
+    outer: Vec<usize>,
+    /// The values of the remaining lookup columns.
+    constants: Vec<Constant>,
+    /// What a row of the previous table must have to be joined.
+    outer_tests: Vec<OuterTest>,
     /// The positions by which rows are sorted: the key's, or all in a keyless table.
     order: Vec<usize>,
+}
+
+struct OuterTest {
+    position: usize,
+    field: Field,
+    constant: Constant,
 }
 
 pub(super) struct JoinedRow {
@@ -86,13 +97,27 @@ impl EmbeddedField {
                 order.extend(0..table.columns.len());
             }
 
+            let outer_tests = join.outer_constants.iter().map(|constant| {
+                let position = position(previous, constant.column);
+                OuterTest {
+                    position,
+                    field: Fields::new(previous).0.swap_remove(position),
+                    constant: constant.clone(),
+                }
+            });
+
             salt = salt.wrapping_add(1);
             steps.push(Arc::new(Step {
                 salt,
                 table: Arc::new(table.clone()),
                 fields,
-                outer: position(previous, join.outer_column),
-                own: position(table, join.column),
+                own: join.lookup_columns().map(|id| position(table, id)).collect(),
+                outer: join
+                    .column_pairs()
+                    .map(|(id, _)| position(previous, id))
+                    .collect(),
+                constants: join.constants.clone(),
+                outer_tests: outer_tests.collect(),
                 order,
             }));
             previous = table;
@@ -150,7 +175,7 @@ impl EmbeddedField {
 
     fn to_json(&self, rows: &[&[u8]]) -> Vec<u8> {
         let mut out = Text::default();
-        if !self.steps.iter().all(|step| step.is_by_key()) {
+        if !self.steps.iter().all(|step| step.is_unique()) {
             out.push_byte(b'[');
             for (count, row) in rows.iter().enumerate() {
                 if count > 0 {
@@ -180,26 +205,57 @@ impl EmbeddedField {
 }
 
 impl Step {
-    pub(super) fn join_field(&self) -> &Field {
-        &self.fields.0[self.own]
+    pub(super) fn lookup_fields(&self) -> impl Iterator<Item = &Field> {
+        self.own.iter().map(|at| &self.fields.0[*at])
+    }
+
+    pub(super) fn lookup_columns(&self) -> Vec<u32> {
+        self.lookup_fields().map(|field| field.column).collect()
     }
 
     pub(super) fn is_by_key(&self) -> bool {
-        self.table.key == [self.join_field().column]
+        is_key(&self.table, &self.lookup_columns())
     }
 
-    /// The value that a row of the previous table looks up.
+    /// Whether a join value matches at most one row.
+    fn is_unique(&self) -> bool {
+        let is_compared = |id: &u32| self.lookup_fields().any(|field| field.column == *id);
+        !self.table.key.is_empty() && self.table.key.iter().all(is_compared)
+    }
+
+    /// The join value that a row of the previous table looks up, if any.
     pub(super) fn outer_value(&self, row: &[u8]) -> Option<Vec<u8>> {
-        Some(
-            self.join_field()
-                .canonical(value_at(row, self.outer)?)
-                .into_owned(),
-        )
+        for test in &self.outer_tests {
+            if *test.field.canonical(value_at(row, test.position)?) != *test.constant.value {
+                return None;
+            }
+        }
+
+        let columns = self.outer.iter().map(|at| value_at(row, *at));
+        let constants = self.constants.iter().map(|constant| Some(&*constant.value));
+        self.join_value(columns.chain(constants))
     }
 
-    /// The value by which one of this step's rows is found.
+    /// The join value by which one of this step's rows is found, if any.
     pub(super) fn own_value(&self, row: &[u8]) -> Option<Vec<u8>> {
-        Some(self.join_field().canonical(value_at(row, self.own)?).into_owned())
+        self.join_value(self.own.iter().map(|at| value_at(row, *at)))
+    }
+
+    /// Returns the key of the row with a join value, in a join by key.
+    pub(super) fn key<'a>(&self, value: &'a [u8]) -> impl Iterator<Item = Cell<'a>> {
+        self.table.key.iter().filter_map(move |id| {
+            let part = self.lookup_fields().position(|field| field.column == *id)?;
+            Cells::new(value).nth(part)
+        })
+    }
+
+    /// Returns `None` if a part is null, which matches nothing.
+    fn join_value<'a>(&self, parts: impl Iterator<Item = Option<&'a [u8]>>) -> Option<Vec<u8>> {
+        let mut value = Vec::new();
+        for (field, part) in self.lookup_fields().zip(parts) {
+            Cell::Value(&field.canonical(part?)).write(&mut value);
+        }
+        Some(value)
     }
 
     /// Reduces a row with `fields` to this step's columns. They correspond by name, as when a document is read.
@@ -225,14 +281,17 @@ impl Step {
         digest(self.salt, id.as_bytes())
     }
 
-    /// Returns the digest of a join value. In a join by key, it equals the key digest, so documents store only one of
-    /// the two.
+    /// Returns the digest of a join value. In a join by a key of one column, it equals the key digest, so documents
+    /// store only one of the two.
     pub(super) fn join_digest(&self, value: &[u8]) -> u64 {
+        let ([at], Some(value)) = (&self.own[..], value_at(value, 0)) else {
+            return digest(!self.salt, value);
+        };
         if !self.is_by_key() {
             return digest(!self.salt, value);
         }
         let text = String::from_utf8_lossy(value);
-        self.key_digest(&usable_id(self.join_field().text(&text).into_owned()))
+        self.key_digest(&usable_id(self.fields.0[*at].text(&text).into_owned()))
     }
 
     /// Hashes the values as documents spell them, which is the same for a streamed row and one that was read back.

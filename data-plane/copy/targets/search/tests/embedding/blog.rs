@@ -23,6 +23,8 @@ pub(crate) struct Blog {
     pub(crate) config: ConfigMap,
     pub(crate) prefix: String,
     pub(crate) activities: Arc<Mutex<Vec<String>>>,
+    /// The findings of the last inspection.
+    pub(crate) notices: String,
     url: String,
     http: reqwest::Client,
     /// A table's ID is its position.
@@ -51,6 +53,7 @@ impl Blog {
             config: ConfigMap::from_iter(config),
             prefix,
             activities: Arc::default(),
+            notices: String::new(),
             url: url.to_owned(),
             http: reqwest::Client::new(),
             tables: (0..).zip(tables).map(|(id, text)| table(id, text)).collect(),
@@ -75,7 +78,8 @@ impl Blog {
         blog
     }
 
-    /// Commits changes such as `tags +1,a`, `tags -1,a`, `tags 1,a>2,b` and `tags truncate`. An empty value is null.
+    /// Commits changes such as `tags +1,a`, `tags -1,a`, `tags 1,a>2,b` and `tags truncate`. An empty value is null,
+    /// and `;` stands for a comma.
     pub(crate) fn commit(&mut self, changes: &[impl AsRef<str>]) {
         let changes = changes.iter().map(|text| self.change(text.as_ref())).collect();
         let transaction = Transaction {
@@ -110,6 +114,7 @@ impl Blog {
             column: 2,
             parent: Some(Name::new("blog", parent)),
             parent_column: "id".to_owned(),
+            ..ForeignKey::default()
         });
         let tables = self.tables.clone();
         self.send(vec![Kind::Catalog(Catalog {
@@ -119,9 +124,55 @@ impl Blog {
         self.settle().await;
     }
 
+    /// Stops copying a table, as after `--remove-tables`.
+    pub(crate) async fn release(&mut self, name: &str) {
+        let released = vec![self.tables[self.find(name)].id];
+        self.send(vec![Kind::Catalog(Catalog {
+            position: self.position,
+            released,
+            ..Catalog::default()
+        })]);
+        self.settle().await;
+    }
+
+    /// Sets the content of the index template for "articles", or with null, deletes the template.
+    pub(crate) async fn template(&self, content: Json) {
+        let path = format!("/_index_template/{}", self.prefix);
+        let patterns = [format!("{}articles*", self.prefix)];
+        let body = json!({ "index_patterns": patterns, "priority": 500, "template": content });
+        if content.is_null() {
+            self.request("DELETE", &path, None).await;
+        } else {
+            self.request("PUT", &path, Some(body)).await;
+        }
+    }
+
+    /// Returns the sorted documents that a wildcard search finds, as text.
+    pub(crate) async fn documents(&self, wildcards: &str) -> Vec<String> {
+        self.request("POST", "*/_refresh?expand_wildcards=all", None)
+            .await;
+        let path = format!("*/_search?size=100&_source_excludes=_towpath&expand_wildcards={wildcards}");
+        let found = self.request("GET", &path, None).await;
+        let hits = found["hits"]["hits"].as_array().unwrap().iter();
+        let rows = hits.filter(|hit| !hit["_index"].as_str().unwrap().ends_with("towpath-sink"));
+        let values = rows.map(|hit| {
+            let values = hit["_source"].as_object().unwrap().values();
+            let mut values = Vec::from_iter(values.map(|value| value.to_string().replace('"', "")));
+            values.sort();
+            values.join(" ")
+        });
+        let mut documents = Vec::from_iter(values);
+        documents.sort();
+        documents
+    }
+
     /// Restarts the sink with these rules.
     pub(crate) async fn embed(&mut self, rules: &str) {
-        self.config.insert("copy.embed", rules);
+        self.restart_with("copy.embed", rules).await;
+    }
+
+    pub(crate) async fn restart_with(&mut self, key: &str, value: &str) {
+        self.config.insert(key, value);
         self.sink = None;
         self.settle().await;
     }
@@ -324,7 +375,9 @@ impl Blog {
                     .read_pages(target.read_journal(&pages).await.unwrap())
                     .unwrap(),
                 Step::Inspect(tables) => {
-                    machine.inspected(&target.inspect(&tables).await.unwrap().faults, self.now);
+                    let inspection = target.inspect(&tables).await.unwrap();
+                    machine.inspected(&inspection.faults, self.now);
+                    self.notices = inspection.findings.iter().map(ToString::to_string).collect();
                 }
                 Step::Seek(offset) => self.delivered = offset,
                 other => panic!("{other:?}"),
@@ -344,6 +397,8 @@ fn table(id: u64, text: &str) -> Table {
     for (id, name) in (1..).zip(columns.split(' ')) {
         let kind = if name.ends_with("id") {
             TypeKind::Int64
+        } else if name == "vector" {
+            TypeKind::Json
         } else {
             TypeKind::Text
         };
@@ -362,8 +417,10 @@ fn table(id: u64, text: &str) -> Table {
 }
 
 fn encode(row: &str) -> Bytes {
+    let values = Vec::from_iter(row.split(',').map(|value| value.replace(';', ",")));
     cells::encode(
-        row.split(',')
+        values
+            .iter()
             .map(|value| Cell::from((!value.is_empty()).then_some(value.as_bytes()))),
     )
 }

@@ -2,6 +2,8 @@
 #![cfg(test)]
 
 mod blog;
+mod exposure;
+mod safety;
 
 use serde_json::{Value as Json, json};
 use towpath_copy::sink::TargetPlugin;
@@ -123,6 +125,64 @@ async fn joins_can_share_a_table_and_return_to_the_root() {
         blog.assert_field("editor", json!([null, { "name": "An" }])).await;
         blog.assert_field("more", arrays(&["b", ""])).await;
         assert_eq!(blog.hits("users", "/_source/works").await, arrays(&["b", ""]));
+        blog.remove().await;
+    }
+}
+
+#[tokio::test]
+async fn joins_compare_several_columns_and_constants() {
+    for url in [opensearch().await, elasticsearch().await] {
+        let tables = [
+            "articles *site_id *id author_id kind",
+            "authors *id *site_id name",
+            "links *id type owner_id tag_id",
+            "tags *id name",
+            "notes *id site_id article_id name",
+        ];
+        let mut blog = Blog::new(&url, "composite", &tables);
+        blog.commit(&[
+            "articles +1,1,7,post",
+            "articles +2,2,7,page",
+            "authors +7,1,a",
+            "authors +7,2,z",
+        ]);
+        blog.commit(&[
+            "tags +1,p",
+            "tags +2,v",
+            "links +1,Post,1,1",
+            "links +2,Video,1,2",
+        ]);
+        blog.commit(&["notes +1,1,1,m", "notes +2,1,2,x", "notes +3,2,2,n"]);
+        blog.config.insert("copy.embed.only", "true");
+        blog.embed(
+            "articles.author: authors(name) ON site_id=site_id AND author_id=id; \
+             articles.poster: authors(name) ON author_id=id AND authors.site_id=2 AND kind='post'; \
+             articles.tags: links ON id=owner_id AND type='Post', tags(name) ON tag_id=id; \
+             articles.notes: notes(name) ON id=article_id AND site_id=site_id",
+        )
+        .await;
+        blog.assert_field("author/name", json!(["a", "z"])).await;
+        blog.assert_field("poster", json!([{ "name": "z" }, null])).await;
+        blog.assert_field("tags", arrays(&["p", ""])).await;
+        blog.assert_field("notes", arrays(&["m", "n"])).await;
+
+        // Rows enter and leave the joins through each compared column.
+        blog.apply(&[
+            "links 1,Post,1,1>1,Video,1,1",
+            "links 2,Video,1,2>2,Post,1,2",
+            "authors -7,1,a",
+        ])
+        .await;
+        blog.apply(&[
+            "notes 2,1,2,x>2,2,2,x",
+            "notes 1,1,1,m>1,,1,m",
+            "authors 7,2,z>7,2,y",
+        ])
+        .await;
+        blog.assert_field("author", json!([null, { "name": "y" }])).await;
+        blog.assert_field("poster", json!([{ "name": "y" }, null])).await;
+        blog.assert_field("tags", arrays(&["v", ""])).await;
+        blog.assert_field("notes", arrays(&["", "xn"])).await;
         blog.remove().await;
     }
 }
@@ -260,7 +320,7 @@ async fn too_many_rows_park_the_root_until_some_are_deleted() {
         "many",
         &[ARTICLES, "comments *id article_id"],
     );
-    blog.commit(&["articles +7,"]);
+    blog.commit(&["articles +7,", "articles +8,"]);
     blog.commit(&Vec::from_iter(
         (1..=10_000).map(|id| format!("comments +{id},7")),
     ));
@@ -272,6 +332,9 @@ async fn too_many_rows_park_the_root_until_some_are_deleted() {
         findings.contains("the row with id = \"7\" would embed more than 10000 rows"),
         "{findings}"
     );
+
+    blog.apply(&["articles -8,"]).await;
+    blog.assert_field("id", json!([7])).await;
 
     blog.commit(&["comments -1,7"]);
     blog.recover().await;

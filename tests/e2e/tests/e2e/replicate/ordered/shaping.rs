@@ -115,6 +115,40 @@ async fn patched_embed_rebuilds_the_documents_and_moves_with_their_schema() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_search_exposes_only_what_its_rules_name() {
+    let servers = [Service::Kafka, Service::Postgres, Service::OpenSearch];
+    let services = Services::require(&servers).await.unwrap();
+    let tables = format!("{BLOG}; CREATE TABLE resets (id int PRIMARY KEY); INSERT INTO resets VALUES (1)");
+    let pipeline = Pipeline::prepare(&services, Vec::new(), &tables).await;
+    let name = &pipeline.name;
+    let embed = "--embed=articles.author: authors(name) ON author_id=id";
+    let (code, _, stderr) = pipeline
+        .replicate(&[
+            ONE_WORKER,
+            "--tables=*",
+            embed,
+            "--to",
+            &search_url(&services, name),
+        ])
+        .await;
+    assert_eq!(code, Some(0), "{stderr}");
+
+    let first = async |table: &str| first_document(&services, &format!("{name}-{table}")).await;
+    assert_eq!(first("articles").await["author"], json!({"name": "Ann"}));
+    assert_eq!(
+        [first("authors").await, first("resets").await],
+        [Value::Null, Value::Null]
+    );
+    pipeline.verify().await;
+    pipeline.kcctl(&["resync", name, "--wait"]).await;
+
+    pipeline.patch("--remove-embed=articles.author").await;
+    assert_eq!(first("articles").await["status"], "published");
+    assert_eq!(first("authors").await, Value::Null);
+    pipeline.kcctl(&["delete", "pipeline", name, "--yes"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn databases_with_the_same_table_and_type_names_share_a_target() {
     let services = Services::require(&[Service::Kafka, Service::Postgres])
         .await
