@@ -37,7 +37,11 @@ class Documents:
         except ReadError as error:
             return [f"{target.engine}: {error}"]
         is_search = isinstance(target, SearchTarget)
-        keys = {table: key for table, key in self._schema.keys.items() if table in self._searchable or not is_search}
+        keys = {
+            table: key
+            for table, key in self._schema.keys.items()
+            if table in self._searchable or not is_search
+        }
         names = {table: target.copy_name(None, table) for table in (*keys, marker.NAME)}
         found = compare_definitions("table", *(dict.fromkeys(t, "present") for t in (names.values(), copies)))
         for table, key in () if found else keys.items():

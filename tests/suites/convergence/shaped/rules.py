@@ -49,7 +49,9 @@ class Embedding:
 
     def __str__(self) -> str:
         tables = [join.table for join in self.joins]
-        clauses = [join.on(previous) for join, previous in zip(self.joins, [self.root, *tables], strict=False)]
+        clauses = [
+            join.on(previous) for join, previous in zip(self.joins, [self.root, *tables], strict=False)
+        ]
         tables[-1] += f"({', '.join(self.columns)})"
         steps = (table + clause for table, clause in zip(tables, clauses, strict=True))
         return f"{self.root}.{self.field}: {', '.join(steps)}"
