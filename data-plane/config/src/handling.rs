@@ -15,6 +15,9 @@ pub struct Handling {
     pub exchanges_reports: bool,
     /// The source creates one topic, which only its sinks read. A local log can replace that topic.
     pub has_private_topic: bool,
+    /// A failure of any kind is followed by a restart. Its cause, such as a rejected login, is usually fixed in a
+    /// database and not in the configuration, and a stopped source makes its database retain WAL.
+    pub restarts_after_any_failure: bool,
 }
 
 impl Handling {
@@ -23,6 +26,7 @@ impl Handling {
         has_encoded_batches: true,
         exchanges_reports: true,
         has_private_topic: true,
+        restarts_after_any_failure: true,
     };
 
     /// Returns the handling that a connector's configuration asks for.

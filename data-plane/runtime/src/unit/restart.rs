@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use towpath_backoff::Backoff;
+use towpath_config::handling::Handling;
 use towpath_config::validation::RESTART_POLICY;
 use towpath_connect::ConfigMap;
 
@@ -11,6 +12,8 @@ use crate::errors::FailureKind;
 /// The initial delay, long enough for an alert to notice the FAILED state.
 const FIRST_WAIT: Duration = Duration::from_secs(10);
 const MAX_WAIT: Duration = Duration::from_secs(600);
+/// The longest delay with [`Handling::restarts_after_any_failure`], so that a copy resumes soon after a long outage.
+const MAX_COPY_WAIT: Duration = Duration::from_secs(30);
 /// The limit on consecutive restarts. Failures caused by an unavailable service do not count.
 const MAX_RESTARTS: u32 = 10;
 /// After running for this long, a connector or task has recovered, and its backoff and failure count are reset.
@@ -20,6 +23,7 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub(super) struct Restarts {
     is_enabled: bool,
+    after_any_failure: bool,
     backoff: Backoff,
     /// The number of consecutive failures of kind [`FailureKind::Unknown`].
     unknown_failures: u32,
@@ -28,9 +32,16 @@ pub(super) struct Restarts {
 impl Restarts {
     pub(super) fn from_config(config: &ConfigMap) -> Self {
         let policy = config.get(RESTART_POLICY).map(str::trim);
+        let after_any_failure = Handling::from_config(config).restarts_after_any_failure;
+        let max_wait = if after_any_failure {
+            MAX_COPY_WAIT
+        } else {
+            MAX_WAIT
+        };
         Self {
             is_enabled: policy != Some("none"),
-            backoff: Backoff::new(FIRST_WAIT, MAX_WAIT),
+            after_any_failure,
+            backoff: Backoff::new(FIRST_WAIT, max_wait),
             unknown_failures: 0,
         }
     }
@@ -49,7 +60,7 @@ impl Restarts {
             }
             FailureKind::ServiceUnavailable => true,
         };
-        (self.is_enabled && should_restart).then(|| self.backoff.next_wait())
+        (self.is_enabled && (should_restart || self.after_any_failure)).then(|| self.backoff.next_wait())
     }
 }
 
@@ -92,6 +103,25 @@ mod tests {
             restarts(Some("none")).next_wait(FailureKind::ServiceUnavailable, Duration::ZERO),
             None
         );
+    }
+
+    #[test]
+    fn ordered_copy_restarts_soon_after_any_failure_unless_the_policy_is_none() {
+        let copy = |policy| {
+            let settings = [("copy.ordered", "true"), (RESTART_POLICY, policy)];
+            Restarts::from_config(&ConfigMap::from_iter(settings))
+        };
+        for kind in [
+            FailureKind::Permanent,
+            FailureKind::Unknown,
+            FailureKind::ServiceUnavailable,
+        ] {
+            let mut restarts = copy("on-failure");
+            for _ in 0..100 {
+                assert!(restarts.next_wait(kind, Duration::ZERO).unwrap() <= Duration::from_secs(30));
+            }
+            assert_eq!(copy("none").next_wait(kind, Duration::ZERO), None);
+        }
     }
 
     #[test]
