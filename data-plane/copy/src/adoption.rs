@@ -10,13 +10,14 @@ use towpath_connect::{ConfigMap, ConfigWarning};
 
 use crate::keys::{CHECK_FINGERPRINT, CHECK_TABLES};
 use crate::messages::{Name, Table};
-use crate::sink::Stored;
+use crate::sink::{Stored, TableCopy};
 
 /// How long to wait for a commit that reveals another running sink. Even an idle sink commits every second.
 const OBSERVATION_TIME: Duration = Duration::from_secs(3);
 const MAX_LISTED_TABLES: usize = 10;
 
 /// Identifies a source server. Includes the address, because clones (and MariaDB servers by default) share one `identity`.
+/// Targets store the result, and `towpath-pipelines` computes it too, so the formula cannot change.
 pub fn fingerprint(identity: &dyn Display, address: &dyn Display) -> u32 {
     crc32fast::hash(format!("{identity}@{address}").as_bytes()).max(1)
 }
@@ -43,8 +44,10 @@ pub async fn find_own<E>(
     };
 
     let mut copies = BTreeSet::new();
-    // Skip tables without an ID, which are left over from an earlier source.
-    for table in state.tables.iter().filter(|table| table.progress.id.is_some()) {
+    // Skip the tables that are left over from an earlier source.
+    let is_from_source =
+        |table: &&TableCopy| table.progress.id.is_some() || table.progress.is_from_same_source;
+    for table in state.tables.iter().filter(is_from_source) {
         let source = table
             .translation
             .as_ref()

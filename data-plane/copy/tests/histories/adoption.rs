@@ -78,6 +78,28 @@ async fn only_an_unused_copy_of_the_same_table_and_source_is_adopted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn table_that_an_adopting_pipeline_omitted_is_still_adopted() {
+    let mut state = stored(None);
+    let mut table = TableState::decode(state.tables.remove(0)).unwrap();
+    table.progress.as_mut().unwrap().is_from_same_source = true;
+    state.tables.push(table.encode_to_vec().into());
+
+    let tables = [(Name::new("shop", "orders"), orders("public"))];
+    for (identity, count) in [(1, 1), (2, 0)] {
+        let later = async { Ok::<_, ()>(state.clone()) };
+        let own = find_own(
+            fingerprint(&identity, &"db"),
+            &tables,
+            &state,
+            later,
+            &mut Vec::new(),
+        )
+        .await;
+        assert_eq!(own.unwrap().len(), count);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn warning_names_the_copies_that_are_not_adopted() {
     let mut state = stored(Some(1));
     let dropped = TableState {

@@ -5,6 +5,7 @@ use crate::messages::{Commit, Departure, ResumableLoad, Start, StreamState};
 use crate::sink::state::TableCopy;
 
 const OTHER_ORIGIN: &str = "the source is now another database";
+const EARLIER_COPY: &str = "it was copied by an earlier pipeline, or before an offset reset";
 const OTHER_HISTORY: &str = "the source may lack transactions that the copy has";
 const OTHER_LOG: &str = "the source could not continue where it had stopped reading its log";
 const RECORDS_MISSING: &str = "the topic no longer has changes that the copy lacks";
@@ -23,7 +24,10 @@ pub(super) fn start(start: Start, ledger: &mut Ledger) {
     let is_refused = (is_other_origin || stream.is_forked)
         && !is_confirmed
         && ledger.tables().iter().any(|table| table.visible.is_some());
-    let loss = if is_other_origin {
+    let is_adoption = stream.origin.is_empty() && start.fingerprint == stream.fingerprint;
+    let loss = if is_other_origin && stream.origin.is_empty() {
+        Some(EARLIER_COPY)
+    } else if is_other_origin {
         Some(OTHER_ORIGIN)
     } else if stream.is_forked || (stream.is_unconfirmed && is_confirmed) {
         Some(OTHER_HISTORY)
@@ -52,6 +56,9 @@ pub(super) fn start(start: Start, ledger: &mut Ledger) {
     }
 
     if let Some(reason) = loss {
+        if is_other_origin {
+            mark_same_source(is_adoption, ledger);
+        }
         freeze_all(reason, is_other_origin, ledger);
         let stream = ledger.stream_mut();
         stream.position = start.position;
@@ -94,6 +101,18 @@ pub(super) fn refuse_fork(stream: &mut StreamState) {
     stream.is_forked = true;
     stream.has_catalog = false;
     stream.refused_origin = Some(stream.origin.clone());
+}
+
+/// Records which tables are from the new run's source, before they lose their IDs. A table that this pipeline omits can
+/// then still be adopted by a later one.
+fn mark_same_source(is_adoption: bool, ledger: &mut Ledger) {
+    for number in ledger.tables().numbers(|_| true) {
+        ledger.update(number, |table| {
+            let progress = &mut table.progress;
+            progress.is_from_same_source =
+                is_adoption && (progress.id.is_some() || progress.is_from_same_source);
+        });
+    }
 }
 
 /// Freezes all tables as one cohort. `is_other_origin` means that the source database has changed, so the stored table
