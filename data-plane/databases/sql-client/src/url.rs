@@ -6,6 +6,7 @@ use std::fmt;
 use percent_encoding::percent_decode_str;
 use towpath_connect::Password;
 use towpath_connect::hosts::{self, ForbiddenHost};
+use towpath_database::socket;
 
 use crate::database::Database;
 
@@ -52,6 +53,13 @@ pub enum UrlError {
 pub struct Host {
     pub name: String,
     pub port: u16,
+}
+
+impl Host {
+    /// Whether `name` is the path of a Unix socket, or for PostgreSQL, of the socket's directory.
+    pub fn is_socket(&self) -> bool {
+        socket::is_path(&self.name)
+    }
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -107,7 +115,7 @@ impl fmt::Display for JdbcUrl {
         write!(f, "{scheme}://")?;
         for (index, host) in self.hosts.iter().enumerate() {
             let separator = if index > 0 { "," } else { "" };
-            write!(f, "{separator}{}:{}", host.name, host.port)?;
+            write!(f, "{separator}{}:{}", host.name.replace('/', "%2F"), host.port)?;
         }
         write!(f, "/{name}")
     }
@@ -198,12 +206,13 @@ fn parse_host(host: &str, default_port: u16) -> Result<Host, UrlError> {
         Some(text) => text.parse().ok().filter(|port| *port > 0).ok_or_else(bad_port)?,
         None => default_port,
     };
-    let name = if name.is_empty() { "localhost" } else { name };
-    hosts::check(Some(name), Some(port)).map_err(UrlError::Forbidden)?;
-    Ok(Host {
-        name: name.to_owned(),
-        port,
-    })
+    let name = match strip_prefix_ignoring_case(name, "%2F") {
+        Some(path) => format!("/{}", decode(path)?),
+        None if name.is_empty() => "localhost".to_owned(),
+        None => name.to_owned(),
+    };
+    hosts::check(Some(&name), Some(port)).map_err(UrlError::Forbidden)?;
+    Ok(Host { name, port })
 }
 
 fn parse_sqlite(rest: &str) -> Result<JdbcUrl, UrlError> {

@@ -125,6 +125,9 @@ impl Watchdog {
 /// Returns the host's current addresses, or none if the lookup fails. A probe must use these addresses, because after a
 /// failover the host name can resolve to another server.
 pub(crate) async fn addresses(host: &Host) -> Vec<IpAddr> {
+    if host.is_socket() {
+        return Vec::new();
+    }
     let found = tokio::net::lookup_host((host.name.as_str(), host.port)).await;
     found.into_iter().flatten().map(|address| address.ip()).collect()
 }

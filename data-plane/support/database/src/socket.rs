@@ -1,18 +1,19 @@
-//! The TCP connection, its TLS layer and its read buffer, for the clients that implement a wire protocol themselves.
+//! The socket, its TLS layer and its read buffer, for the clients that implement a wire protocol themselves.
 
 use std::future::poll_fn;
-use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::BytesMut;
 use openssl::ssl::SslConnector;
 use openssl::x509::X509VerifyResult;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, BufReader};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_openssl::SslStream;
 
 use crate::postgres::options::TCP_KEEPALIVE;
@@ -41,7 +42,35 @@ pub enum HandshakeError {
     Lost(String),
 }
 
-pub async fn connect(address: SocketAddr, has_keepalive: bool) -> io::Result<TcpStream> {
+/// Where a server listens.
+#[derive(Clone, Debug)]
+pub enum Address {
+    Tcp(SocketAddr),
+    Unix(PathBuf),
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address) => write!(f, "{address}"),
+            Self::Unix(path) => write!(f, "{}", path.display()),
+        }
+    }
+}
+
+/// Whether a configured host is the path of a Unix socket, or for PostgreSQL, of the socket's directory.
+pub fn is_path(host: &str) -> bool {
+    host.starts_with('/')
+}
+
+pub async fn connect(address: &Address, has_keepalive: bool) -> io::Result<Box<dyn Stream>> {
+    match address {
+        Address::Tcp(address) => Ok(Box::new(connect_tcp(*address, has_keepalive).await?)),
+        Address::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
+    }
+}
+
+async fn connect_tcp(address: SocketAddr, has_keepalive: bool) -> io::Result<TcpStream> {
     let socket = TcpStream::connect(address).await?;
     socket.set_nodelay(true)?;
     if has_keepalive {
@@ -61,11 +90,11 @@ pub async fn connect(address: SocketAddr, has_keepalive: bool) -> io::Result<Tcp
 
 /// Starts TLS on a socket whose server expects it.
 pub async fn handshake(
-    socket: TcpStream,
+    socket: Box<dyn Stream>,
     connector: &SslConnector,
     mode: TlsMode,
     host_name: &str,
-) -> Result<SslStream<BufReader<TcpStream>>, HandshakeError> {
+) -> Result<SslStream<BufReader<Box<dyn Stream>>>, HandshakeError> {
     let session = connector.configure().and_then(|configuration| {
         configuration
             .verify_hostname(mode == TlsMode::VerifyHost)

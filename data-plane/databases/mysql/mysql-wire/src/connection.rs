@@ -350,7 +350,7 @@ impl Connection {
         };
 
         let settings = &self.settings;
-        let address = self.session.address;
+        let address = &self.session.address;
         let id = self.session.id;
         let request = async {
             let credentials = Box::pin(settings.for_login()).await?;

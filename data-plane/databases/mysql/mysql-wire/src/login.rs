@@ -1,7 +1,5 @@
 //! Opens a connection: the server's greeting, TLS, and the authentication plugins.
 
-use std::net::SocketAddr;
-
 use bytes::{Bytes, BytesMut};
 use mysql_common::constants::CapabilityFlags;
 use mysql_common::io::ParseBuf;
@@ -9,11 +7,10 @@ use mysql_common::packets::{AuthPlugin, HandshakePacket, HandshakeResponse, SslR
 use mysql_common::proto::MySerialize;
 use mysql_common::scramble::create_response_for_ed25519;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use towpath_database::iam::retry_rejected;
 use towpath_database::lookup::is_unknown_host;
-use towpath_database::socket::{self, HandshakeError};
+use towpath_database::socket::{self, Address, HandshakeError, Stream};
 use towpath_database::tls::{self, TlsMode};
 
 use crate::cursor::{Cursor, DecodeError, text};
@@ -39,7 +36,7 @@ const CAPABILITIES: CapabilityFlags = CapabilityFlags::CLIENT_PROTOCOL_41
 /// An authenticated connection.
 pub(crate) struct Session {
     pub(crate) transport: Transport,
-    pub(crate) address: SocketAddr,
+    pub(crate) address: Address,
     /// The server's number for this session.
     pub(crate) id: u32,
 }
@@ -51,24 +48,29 @@ pub(crate) async fn open(settings: &Settings) -> Result<Session, Error> {
     .await
 }
 
-/// Tries the addresses of the host in order.
-async fn open_once(settings: &Settings) -> Result<Session, Error> {
+async fn resolve(settings: &Settings) -> Result<Vec<Address>, Error> {
+    if socket::is_path(&settings.host) {
+        return Ok(vec![Address::Unix(settings.host.clone().into())]);
+    }
+
     let lookup = tokio::net::lookup_host((settings.host.as_str(), settings.port));
     let found = timeout(settings.connect_timeout, lookup).await;
-    let addresses: Vec<SocketAddr> = match found.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-        Ok(addresses) => addresses.collect(),
+    match found.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        Ok(addresses) => Ok(addresses.map(Address::Tcp).collect()),
         Err(error) if is_unknown_host(&error) => {
-            return Err(
-                Error::transient(format!("{error}; check `database.hostname`")).with_key("database.hostname")
-            );
+            Err(Error::transient(format!("{error}; check `database.hostname`")).with_key("database.hostname"))
         }
-        Err(error) => return Err(unreachable_server(&error)),
-    };
+        Err(error) => Err(unreachable_server(&error)),
+    }
+}
 
+/// Tries the addresses of the host in order.
+async fn open_once(settings: &Settings) -> Result<Session, Error> {
+    let addresses = resolve(settings).await?;
     let settings = &Box::pin(settings.for_login()).await?;
     let mut failure = Error::transient("the host name has no address");
     for address in addresses {
-        let attempt = Box::pin(open_address(settings, address));
+        let attempt = Box::pin(open_address(settings, &address));
         failure = match timeout(settings.connect_timeout, attempt).await {
             Ok(Err(error)) if error.is_transient() && error.code().is_none() => error,
             Ok(result) => return result.map_err(|error| error::during_login(error, settings.iam.as_ref())),
@@ -94,8 +96,11 @@ fn not_mysql() -> Error {
     )
 }
 
-pub(crate) async fn open_address(settings: &Settings, address: SocketAddr) -> Result<Session, Error> {
-    let mut mode = settings.tls.mode;
+pub(crate) async fn open_address(settings: &Settings, address: &Address) -> Result<Session, Error> {
+    let mut mode = match (settings.tls.mode, address) {
+        (TlsMode::Prefer, Address::Unix(_)) => TlsMode::Off,
+        (mode, _) => mode,
+    };
     loop {
         let socket = socket::connect(address, settings.properties.flag("tcpKeepAlive") != Some(false)).await;
         let mut socket = socket.map_err(|error| unreachable_server(&error))?;
@@ -105,8 +110,8 @@ pub(crate) async fn open_address(settings: &Settings, address: SocketAddr) -> Re
         let mut capabilities = greeting.capabilities() & CAPABILITIES;
         let has_tls = greeting.capabilities().contains(CapabilityFlags::CLIENT_SSL);
         let mut transport = match mode {
-            TlsMode::Off => Transport::new(Box::new(socket)),
-            TlsMode::Prefer if !has_tls => Transport::new(Box::new(socket)),
+            TlsMode::Off => Transport::new(socket),
+            TlsMode::Prefer if !has_tls => Transport::new(socket),
             _ if !has_tls => {
                 return Err(Error::setting(
                     SSL_MODE,
@@ -139,13 +144,13 @@ pub(crate) async fn open_address(settings: &Settings, address: SocketAddr) -> Re
         authenticate(&mut transport, settings, &greeting, capabilities).await?;
         return Ok(Session {
             transport,
-            address,
+            address: address.clone(),
             id: greeting.connection_id(),
         });
     }
 }
 
-async fn read_greeting(socket: &mut TcpStream) -> Result<Bytes, Error> {
+async fn read_greeting(socket: &mut Box<dyn Stream>) -> Result<Bytes, Error> {
     let mut inbox = Inbox::default();
     loop {
         inbox.fill(socket).await?;
@@ -163,7 +168,7 @@ async fn read_greeting(socket: &mut TcpStream) -> Result<Bytes, Error> {
     }
 }
 
-async fn request_tls(socket: &mut TcpStream, capabilities: CapabilityFlags) -> Result<(), Error> {
+async fn request_tls(socket: &mut Box<dyn Stream>, capabilities: CapabilityFlags) -> Result<(), Error> {
     let mut request = Vec::new();
     let mut outbox = BytesMut::new();
     SslRequest::new(capabilities, MAX_PACKET_BYTES, UTF8MB4_GENERAL_CI).serialize(&mut request);
@@ -180,9 +185,10 @@ async fn authenticate(
     greeting: &HandshakePacket<'_>,
     capabilities: CapabilityFlags,
 ) -> Result<(), Error> {
+    let is_encrypted = capabilities.contains(CapabilityFlags::CLIENT_SSL);
     let mut exchange = Exchange {
         settings,
-        is_encrypted: capabilities.contains(CapabilityFlags::CLIENT_SSL),
+        is_encrypted,
         // Start with one of these two plugins. If the user needs another, the server asks for it once it knows the
         // user.
         plugin: match greeting.auth_plugin() {
@@ -206,7 +212,7 @@ async fn authenticate(
         MAX_PACKET_BYTES,
     )
     .serialize(&mut response);
-    transport.queue(1 + u8::from(exchange.is_encrypted), &response);
+    transport.queue(1 + u8::from(is_encrypted), &response);
     transport.flush().await?;
 
     loop {
@@ -312,7 +318,9 @@ impl Exchange<'_> {
     /// Without either, returns the plugin's request for the server's key.
     async fn send_password(&mut self, key_request: u8) -> Result<Vec<u8>, Error> {
         const KEY: &str = "database.serverRSAPublicKeyFile";
-        if self.is_encrypted {
+        // On a Unix socket, only `caching_sha2_password` expects the password as it is.
+        let is_local = socket::is_path(&self.settings.host) && self.plugin == AuthPlugin::CachingSha2Password;
+        if self.is_encrypted || is_local {
             return Ok(self.terminated_password());
         }
 

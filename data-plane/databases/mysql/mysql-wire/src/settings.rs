@@ -10,6 +10,7 @@ use towpath_database::debezium::{iam_login, key_of, properties, query_timeout, r
 use towpath_database::iam::{IamLogin, TokenError};
 use towpath_database::mysql::options;
 use towpath_database::properties::Properties;
+use towpath_database::socket;
 use towpath_database::tls::{self, TlsMode, TlsSettings};
 
 use crate::error::SSL_MODE;
@@ -132,7 +133,7 @@ impl Settings {
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { host, port, .. } = self;
-        if host.contains(':') {
+        if host.contains(':') && !socket::is_path(host) {
             write!(f, "[{host}]:{port}")
         } else {
             write!(f, "{host}:{port}")
@@ -146,10 +147,12 @@ fn address(properties: &Properties) -> Result<(String, u16), SettingError> {
     let port = port.ok().filter(|port| *port != 0);
     let port = port.ok_or_else(|| SettingError::new("database.port", "must be between 1 and 65535"))?;
     let host = required(properties, "hostname")?.trim_matches(['[', ']']);
-    if host.is_empty() || host.contains(['/', '@', ' ', ',', '\0']) || host.matches(':').count() == 1 {
+    let is_invalid =
+        host.is_empty() || host.contains(['/', '@', ' ', ',', '\0']) || host.matches(':').count() == 1;
+    if is_invalid && !socket::is_path(host) {
         return Err(SettingError::new(
             KEY,
-            "must be one host name or IP address, without a port",
+            "must be one host name or IP address, without a port, or the path of a Unix socket",
         ));
     }
     hosts::check(Some(host), Some(port)).map_err(|error| SettingError::new(KEY, error))?;

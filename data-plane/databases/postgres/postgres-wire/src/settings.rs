@@ -11,6 +11,7 @@ use towpath_database::debezium::{iam_login, key_of, properties, query_timeout, r
 use towpath_database::iam::{self, IamLogin};
 use towpath_database::postgres::options::{self as pgjdbc, ChannelBinding, ServerKind};
 use towpath_database::properties::{Properties, PropertyError};
+use towpath_database::socket;
 use towpath_database::tls::{TlsMode, TlsSettings};
 
 const DEFAULT_PORT: u16 = 5432;
@@ -135,7 +136,7 @@ impl fmt::Display for Settings {
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, port } = self;
-        if name.contains(':') {
+        if name.contains(':') && !socket::is_path(name) {
             write!(f, "[{name}]:{port}")
         } else {
             write!(f, "{name}:{port}")
@@ -159,16 +160,18 @@ fn parse_hosts(properties: &Properties) -> Result<Vec<Host>, SettingError> {
     let mut parsed = Vec::new();
     while let Some(entry) = entries.next() {
         let (name, port) = match entry.rsplit_once(':') {
+            _ if socket::is_path(entry) => (entry, Some(last_port)),
             Some((name, port)) if name.ends_with(']') || !name.contains(':') => (name, parse_port(port)),
             _ if entries.peek().is_none() => (entry, Some(last_port)),
             _ => (entry, Some(DEFAULT_PORT)),
         };
 
         let name = name.trim_matches(['[', ']']);
-        let Some(port) = port.filter(|_| !name.is_empty() && !name.contains(['/', '@', ' ', '\0'])) else {
+        let is_name = !name.is_empty() && !name.contains(['/', '@', ' ', '\0']);
+        let Some(port) = port.filter(|_| is_name || socket::is_path(name)) else {
             return Err(SettingError::new(
                 KEY,
-                "must be a host name, an IP address, or a list such as `a:5432,b`",
+                "must be a host name, an IP address, the directory of a Unix socket, or a list such as `a:5432,b`",
             ));
         };
         hosts::check(Some(name), Some(port)).map_err(|error| SettingError::new(KEY, error))?;

@@ -1,7 +1,7 @@
-//! The TCP connection and its TLS layer.
+//! The socket and its TLS layer.
 
 use std::io;
-use std::net::SocketAddr;
+use std::path::Path;
 
 use bytes::BytesMut;
 use openssl::hash::MessageDigest;
@@ -9,9 +9,8 @@ use openssl::nid::Nid;
 use openssl::ssl::{SslConnector, SslRef};
 use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use towpath_database::lookup::is_unknown_host;
-use towpath_database::socket::{self, HandshakeError, Stream};
+use towpath_database::socket::{self, Address, HandshakeError, Stream};
 use towpath_database::tls::TlsMode;
 
 use crate::error::{self, Error};
@@ -21,7 +20,7 @@ use crate::settings::{Host, Settings};
 /// Everything that is needed to reach one server. A cancel request takes the same route as its session.
 #[derive(Clone)]
 pub(crate) struct Route {
-    pub(crate) address: SocketAddr,
+    pub(crate) address: Address,
     pub(crate) host_name: String,
     /// `None` for an unencrypted connection.
     pub(crate) tls: Option<SslConnector>,
@@ -41,11 +40,16 @@ pub(crate) struct Transport {
 }
 
 /// Resolves a host name, within the connect timeout.
-pub(crate) async fn resolve(host: &Host, settings: &Settings) -> Result<Vec<SocketAddr>, Error> {
+pub(crate) async fn resolve(host: &Host, settings: &Settings) -> Result<Vec<Address>, Error> {
+    if socket::is_path(&host.name) {
+        let file = format!(".s.PGSQL.{}", host.port);
+        return Ok(vec![Address::Unix(Path::new(&host.name).join(file))]);
+    }
+
     let lookup = tokio::net::lookup_host((host.name.as_str(), host.port));
     let result = tokio::time::timeout(settings.connect_timeout, lookup).await;
     match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-        Ok(addresses) => Ok(addresses.collect()),
+        Ok(addresses) => Ok(addresses.map(Address::Tcp).collect()),
         Err(error) if is_unknown_host(&error) => {
             Err(Error::transient(format!("{error}; check `database.hostname`")).with_key("database.hostname"))
         }
@@ -68,10 +72,10 @@ pub(crate) fn not_postgres() -> Error {
 
 impl Transport {
     pub(crate) async fn open(route: &Route) -> Result<Self, Error> {
-        let socket = socket::connect(route.address, route.has_keepalive).await;
+        let socket = socket::connect(&route.address, route.has_keepalive).await;
         let mut socket = socket.map_err(|error| unreachable_server(&error))?;
         let Some(connector) = &route.tls else {
-            return Ok(Self::new(Box::new(socket)));
+            return Ok(Self::new(socket));
         };
         match request_tls(&mut socket)
             .await
@@ -86,7 +90,7 @@ impl Transport {
                     ..Self::new(Box::new(stream))
                 })
             }
-            b'N' if route.tls_mode == TlsMode::Prefer => Ok(Self::new(Box::new(socket))),
+            b'N' if route.tls_mode == TlsMode::Prefer => Ok(Self::new(socket)),
             b'N' => Err(Error::setting(
                 "database.sslmode",
                 "the server does not support TLS; set `ssl = on` on the server, or change `database.sslmode`",
@@ -139,7 +143,7 @@ pub(crate) async fn flush(
 
 /// Asks the server for TLS, and returns its answer. Exactly one byte is read, so no unencrypted data can be mistaken
 /// for encrypted data.
-async fn request_tls(socket: &mut TcpStream) -> io::Result<u8> {
+async fn request_tls(socket: &mut Box<dyn Stream>) -> io::Result<u8> {
     let mut request = BytesMut::new();
     frontend::ssl_request(&mut request);
     socket.write_all(&request).await?;

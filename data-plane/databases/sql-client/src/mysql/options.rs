@@ -74,6 +74,13 @@ pub(crate) async fn opts(connection: &Connection, host: &Host) -> Result<Opts, D
     let tls = encryption::settings(connection)?;
     let ssl = match tls.mode {
         TlsMode::Off => None,
+        TlsMode::Prefer if host.is_socket() => None,
+        _ if host.is_socket() => {
+            return Err(DbError::Setting(
+                "TLS cannot be used on a Unix socket; remove the TLS settings, or connect to a host and port"
+                    .to_owned(),
+            ));
+        }
         _ => Some(encryption::opts(&tls).await?),
     };
     let password = connection
@@ -84,6 +91,7 @@ pub(crate) async fn opts(connection: &Connection, host: &Host) -> Result<Opts, D
     let builder = OptsBuilder::default()
         .ip_or_hostname(host.name.as_str())
         .tcp_port(host.port)
+        .socket(host.is_socket().then_some(host.name.as_str()))
         .user(connection.user.as_deref())
         .pass(password)
         .db_name(connection.url.name.as_deref())
@@ -94,7 +102,7 @@ pub(crate) async fn opts(connection: &Connection, host: &Host) -> Result<Opts, D
                 .rev()
                 .collect::<Vec<_>>(),
         )
-        // Stay on TCP, because over a Unix socket the server would authenticate a different account.
+        // Do not switch from TCP, because over a Unix socket the server would authenticate a different account.
         .prefer_socket(false)
         .tcp_keepalive(Some(TCP_KEEPALIVE))
         .stmt_cache_size(PREPARED_STATEMENTS)

@@ -53,6 +53,8 @@ pub(super) async fn open(
         for host in &hosts {
             let mut config = common.clone();
             config.host(host.name.as_str()).port(host.port);
+            // PostgreSQL has no TLS on a Unix socket.
+            let tls = tls.clone().filter(|_| !host.is_socket());
             match connect(config.clone().target_session_attrs(kind), tls.clone(), driver).await {
                 Ok(client) => {
                     let server = Server {

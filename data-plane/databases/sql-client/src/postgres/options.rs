@@ -112,11 +112,18 @@ mod tests {
                 TlsMode::Require,
             ),
             ("sslmode=disable", TlsMode::Off),
+            ("sslrootcert=system", TlsMode::VerifyHost),
             ("sslmode=require&ssl=true", TlsMode::Require),
             ("sslmode=verify-ca&sslrootcert=/ca.pem", TlsMode::VerifyAuthority),
         ] {
             assert_eq!(tls(&connection(query)).unwrap().mode, expected, "{query}");
         }
+    }
+
+    #[test]
+    fn system_roots_are_not_read_from_a_file() {
+        let settings = tls(&connection("sslmode=verify-full&sslrootcert=system")).unwrap();
+        assert_eq!((settings.mode, settings.authority), (TlsMode::VerifyHost, None));
     }
 
     #[test]

@@ -95,9 +95,11 @@ pub enum ChannelBinding {
 }
 
 pub fn tls(properties: &Properties) -> Result<TlsSettings, PropertyError> {
+    // As in libpq, `system` selects the default root certificates, and makes `verify-full` the default mode.
+    let uses_system_roots = properties.get("sslrootcert") == Some("system");
     let mode = match properties.get("sslmode") {
         Some(word) => mode_of(word)?,
-        None if properties.flag("ssl") == Some(true) => TlsMode::VerifyHost,
+        None if uses_system_roots || properties.flag("ssl") == Some(true) => TlsMode::VerifyHost,
         None => TlsMode::Prefer,
     };
     let trusts_all = properties
@@ -110,7 +112,7 @@ pub fn tls(properties: &Properties) -> Result<TlsSettings, PropertyError> {
         } else {
             mode
         },
-        authority: tls::store(properties, &AUTHORITIES),
+        authority: tls::store(properties, &AUTHORITIES).filter(|_| !uses_system_roots),
         certificate: tls::store(properties, &[("sslcert", "")]),
         key: tls::store(properties, &KEYS),
     })
