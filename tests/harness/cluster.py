@@ -126,6 +126,10 @@ class Cluster:
         with self._lock:
             return self._kills
 
+    def owns_pipeline(self) -> bool:
+        """Whether the process takes its pipeline from its command line, so that its API cannot delete it."""
+        return False
+
     def kill_worker(self, name: str | None) -> None:
         """Sends SIGKILL to this worker, or else to the oldest one, and starts another."""
         with self._lock:

@@ -52,6 +52,9 @@ class LocalProcess(Cluster):
         self.kill()
         self.start()
 
+    def owns_pipeline(self) -> bool:
+        return self.arguments[:1] == ["replicate"]
+
     def output(self) -> str:
         """Returns the output since the last start."""
         return (self._logs / f"worker-{self.kills}.log").read_text(errors="replace")

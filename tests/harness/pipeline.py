@@ -132,5 +132,7 @@ class Pipeline:
         existing = self.cluster.request("GET", "/connectors")
         sides = tuple(side for side in (SOURCE, *self.sinks) if f"{self.name}-{side}" in existing)
         self.stop(*sides)
+        if self.cluster.owns_pipeline():
+            return
         for side in sides:
             self.request("DELETE", side)

@@ -12,7 +12,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
-use towpath_types::ConnectorConfig;
 use towpath_types::database_url::{DatabaseUrl, split_port};
 
 use crate::printer::Printer;
@@ -54,19 +53,6 @@ pub(crate) fn complete(printer: &Printer, url: &str) -> Option<Completed> {
     })
 }
 
-/// Adds the password of an earlier run to a database's URL that has none.
-pub(crate) fn restore(url: &mut String, stored: &ConnectorConfig) {
-    let password = stored
-        .get("database.password")
-        .or(stored.get("connection.password"));
-    // Skip a password that is a config provider reference, because it cannot be percent-encoded.
-    if let Some(password) = password.filter(|password| !password.contains("${"))
-        && Login::without_password(url).is_some()
-    {
-        *url = with_password(url, password.as_bytes());
-    }
-}
-
 /// Returns the password for a stored source, taken from `given`, which may be empty, or from the environment.
 pub(crate) fn for_removal(printer: &Printer, given: &str, stored_url: &str, user: &str) -> Option<String> {
     let stored = format!("{stored_url}?user={}", percent_encode(user.as_bytes(), ENCODED));
@@ -89,7 +75,7 @@ pub(crate) fn ignored_variables(url: &str, environment: Environment<'_>) -> Vec<
         return Vec::new();
     };
 
-    let has_port = split_port(hosts, 0).1 != 0;
+    let has_port = split_port(hosts, 0).1 != 0 || query.contains("port=");
     let is_postgres = scheme.trim_start_matches("jdbc:").starts_with("postgres");
     let parts = [
         ("PGPORT", has_port, "`HOST:"),
@@ -201,7 +187,8 @@ impl Login {
 
         let default_port = if is_postgres { 5432 } else { 3306 };
         let (host, port) = split_port(url.hosts, default_port);
-        let port = port.to_string();
+        let host = parameter("host").or(parameter("socket")).unwrap_or(host);
+        let port = parameter("port").map_or_else(|| port.to_string(), str::to_owned);
         let user = parameter("user").unwrap_or(user);
         let key = [host.trim_matches(['[', ']']), &port, url.path, user];
         let password = parameter("password").or((!password.is_empty()).then_some(password));

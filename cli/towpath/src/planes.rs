@@ -152,6 +152,11 @@ impl Planes {
         })
     }
 
+    /// Makes the API refuse changes of settings, unless they come from `towpath replicate` itself.
+    pub(crate) fn reserve_settings(&self) {
+        self.control_plane.embedding().reserve_settings(Vec::new());
+    }
+
     pub(crate) fn environment(&self) -> &Environment {
         self.worker.environment()
     }

@@ -2,6 +2,7 @@
 //! drives them through the API.
 
 mod directory;
+mod lost;
 mod monitoring;
 mod status;
 
@@ -13,10 +14,11 @@ use std::time::Duration;
 use clap::Args;
 use tokio_util::sync::CancellationToken;
 use towpath_config::worker_config::WorkerKind;
+use towpath_kafka_api::KafkaClients;
 use towpath_kcctl::{Level, LocalCopy, LocalCopyArgs, LocalServer, shell_word};
 use towpath_server::{Group, RunError, Storage};
 use towpath_transport::Protection;
-use towpath_types::NodeId;
+use towpath_types::{Chain, NodeId};
 use towpath_worker::{SettingsError, WorkerSettings};
 
 use self::monitoring::Monitoring;
@@ -63,8 +65,14 @@ enum ReplicateError {
     NoHome,
     #[error("interrupted before the start; an existing pipeline keeps its replication slot")]
     Interrupted,
-    #[error("nothing was removed: `{}` does not exist; check NAME and `--data-dir`", .0.display())]
-    NothingToRemove(PathBuf),
+    #[error(transparent)]
+    Removal(#[from] lost::RemovalError),
+    #[error(
+        "the pipeline's files in {} are damaged, or from a newer version; unless that version can run, repeat this \
+         command with `--remove --force`, and then without, which adopts the copy and reloads its tables",
+        .0.display()
+    )]
+    Damaged(PathBuf),
     #[error("the data directory `{}` cannot be used", .0.display())]
     Directory(PathBuf, #[source] std::io::Error),
     #[error(transparent)]
@@ -114,7 +122,8 @@ async fn serve(
         (None, None) => directory::default(copy.name(), printer).ok_or(ReplicateError::NoHome)?,
     };
     if copy.is_removal() && !data_dir.exists() {
-        return Err(ReplicateError::NothingToRemove(data_dir));
+        Box::pin(lost::remove_leftovers(copy, printer)).await?;
+        return Ok(ExitCode::SUCCESS);
     }
 
     let mut monitoring = Monitoring::new(copy.name(), &data_dir);
@@ -132,7 +141,13 @@ async fn serve(
     });
     let options = opened.await.ok_or(ReplicateError::Interrupted)??;
     let log = Arc::clone(&options.clients);
-    let planes = Planes::start_with(options, |address, tls| Box::pin(copy.stop_stored(address, tls))).await?;
+    let planes = match Planes::start_with(options, |address, tls| Box::pin(copy.stop_stored(address, tls)))
+        .await
+    {
+        Err(error) if lost::is_damage(&error) => return remove_damaged(copy, &data_dir, log, printer).await,
+        started => started?,
+    };
+    planes.reserve_settings();
     monitoring.attach(&log, planes.metrics_writer());
 
     let mut server = LocalServer {
@@ -184,9 +199,12 @@ async fn serve(
     drop(monitoring);
     if ending.is_empty {
         directory::remove(&data_dir, log).map_err(unusable)?;
-        if copy.is_removal() && ending.code == ExitCode::SUCCESS {
+        if copy.is_removal() && ending.code == ExitCode::SUCCESS && ending.was_stored {
             printer.line(&format!("Removed the pipeline's files in {}", data_dir.display()));
         }
+    }
+    if copy.is_removal() && ending.code == ExitCode::SUCCESS && !ending.was_stored {
+        Box::pin(lost::remove_leftovers(copy, printer)).await?;
     }
     Ok(ending.code)
 }
@@ -241,6 +259,29 @@ impl ProcessArgs {
             reports_start: false,
         })
     }
+}
+
+/// With `--remove`, drops the slot and deletes the damaged files. Otherwise fails with that advice.
+async fn remove_damaged(
+    copy: &LocalCopy,
+    data_dir: &Path,
+    log: Arc<dyn KafkaClients>,
+    printer: &mut Printer,
+) -> Result<ExitCode, ReplicateError> {
+    if !copy.is_removal() {
+        return Err(ReplicateError::Damaged(data_dir.to_owned()));
+    }
+
+    match Box::pin(lost::remove_leftovers(copy, printer)).await {
+        Err(error) if copy.is_forced() => {
+            printer.message(Level::Warn, &format!("warning: in the source, {}", Chain(&error)))
+        }
+        outcome => outcome?,
+    }
+    directory::remove(data_dir, log)
+        .map_err(|error| ReplicateError::Directory(data_dir.to_owned(), error))?;
+    printer.line(&format!("Removed the pipeline's files in {}", data_dir.display()));
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Returns the listen address of an API. The address variables apply only if a port flag is given. The container image

@@ -66,6 +66,9 @@ pub trait Cluster: Sync {
     /// If the caller may not edit this connector. No other method checks a role.
     fn require_editor(&self, connector: &str) -> Result<(), ClusterError>;
 
+    /// Whether the caller is `towpath replicate`, which is the only owner of its pipeline's settings.
+    fn is_command_line(&self) -> bool;
+
     /// Why these connectors together would exceed a tenant's quota, if they would. Validation counts only one connector
     /// at a time.
     fn exceeded_quota(&self, connectors: &[(&str, &ConnectorConfig)]) -> Option<String>;

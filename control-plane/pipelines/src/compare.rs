@@ -15,7 +15,7 @@ use crate::shaping::{RuleKind, TABLE_RULE_KEYS};
 use crate::targets::sinks_of;
 
 /// The key in which `kcctl apply` notes where a connector came from.
-const SOURCE_KEY: &str = "kcctl.source";
+pub(crate) const SOURCE_KEY: &str = "kcctl.source";
 /// Starts a reference to a Kubernetes Secret in Strimzi.
 const SECRET_REFERENCE: &str = "${strimzisecrets:";
 
@@ -103,7 +103,8 @@ fn differing_keys(wanted: &Connector, stored: &StoredConnector) -> Vec<String> {
     keys.into_iter().filter(differs).map(quoted).collect()
 }
 
-/// What a repeated request changes in a stored connector: passwords, added cast rules, and the searchable tables.
+/// What a repeated request changes in a stored connector: passwords, added cast rules, the searchable tables, and the
+/// connector's changeable keys.
 pub(crate) fn updates(wanted: &Connector, stored: &StoredConnector) -> ConnectorConfig {
     let settings = wanted
         .config
@@ -119,10 +120,15 @@ pub(crate) fn updates(wanted: &Connector, stored: &StoredConnector) -> Connector
         let new = wanted.config.get(key)?;
         (stored.config.get(key) != Some(new)).then_some((key, new))
     });
-    passwords
+    let mut updates: ConnectorConfig = passwords
         .chain(extended_casts(wanted, stored).map(|casts| (CASTS, casts)))
         .chain(searchable)
-        .collect()
+        .collect();
+
+    let changeable = wanted.changeable.iter().map(|key| (key, wanted.config.get(key)));
+    let changed = changeable.filter(|(key, new)| *new != stored.config.get(key));
+    updates.extend(changed.map(|(key, new)| (key.clone(), new.map(str::to_owned))));
+    updates
 }
 
 /// Returns the sink's cast rules only if they add to the stored ones, so that a rule that the user forgot to repeat

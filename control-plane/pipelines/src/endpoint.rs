@@ -1,5 +1,7 @@
 //! Validates and decodes the URLs of `--from` and `--to`.
 
+mod socket;
+
 use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 
@@ -10,6 +12,7 @@ use towpath_types::debezium::native_connector;
 use towpath_types::references::{self, split_once};
 use towpath_types::target::{TargetDeclaration, is_search_sink};
 
+pub use self::socket::encoded_host;
 use crate::cluster::DeclaredTarget;
 use crate::error::UrlError;
 use crate::parameters;
@@ -34,7 +37,8 @@ pub(crate) struct Endpoint {
     pub(crate) declared: Option<DeclaredTarget>,
     /// In lower case.
     pub(crate) scheme: String,
-    /// In lower case. An IPv6 address has its brackets. Empty for a file.
+    /// A name in lower case, an IP address, or the path of a Unix socket. An IPv6 address has its brackets. Empty for a
+    /// file.
     pub(crate) host: String,
     pub(crate) port: u16,
     /// The database, the prefix of the index names, or the absolute path of a file.
@@ -122,8 +126,13 @@ impl Endpoint {
         }
 
         let (user, password) = split_once(url.login, ':').unwrap_or((url.login, ""));
+        let has_sockets = engine == Engine::Postgres || engine.is_mysql();
         let (host, port, path) = if let Some(default_port) = declaration.port_of(url.scheme) {
-            let (host, port) = parse_address(url.hosts)?;
+            let (host, port) = if has_sockets {
+                socket::parse_database_address(url.hosts)?
+            } else {
+                parse_address(url.hosts)?
+            };
             (host, port.unwrap_or(default_port), parse_path(url.path, engine)?)
         } else {
             (String::new(), 0, parse_file(&url, &declaration)?)
@@ -148,6 +157,9 @@ impl Endpoint {
             }
         }
         endpoint.read_query(url.query)?;
+        if has_sockets {
+            endpoint.apply_address_parameters()?;
+        }
 
         if engine == Engine::Declared {
             return Ok(endpoint);
@@ -208,7 +220,10 @@ pub(crate) fn database_on_source(source: &ConnectorConfig, sink: &ConnectorConfi
     let port = source
         .get("database.port")
         .and_then(|port| port.trim().parse().ok());
-    let source = Server::new(source.get("database.hostname")?, port.unwrap_or(default_port));
+    let source = Server::new(
+        &encoded_host(source.get("database.hostname")?),
+        port.unwrap_or(default_port),
+    );
     let is_shared = !url.path.is_empty() && url.servers(default_port).any(|server| server == source);
     decode(url.path).ok().filter(|_| is_shared)
 }
@@ -229,12 +244,17 @@ fn parse_address(address: &str) -> Result<(String, Option<u16>), UrlError> {
             (host.to_ascii_lowercase(), port)
         }
     };
+    Ok((host, parse_port(port)?))
+}
+
+/// Parses `:PORT`, or an empty text.
+fn parse_port(port: &str) -> Result<Option<u16>, UrlError> {
     if port.is_empty() {
-        return Ok((host, None));
+        return Ok(None);
     }
     let number = port.strip_prefix(':').and_then(|digits| digits.parse().ok());
     let number = number.filter(|number| *number > 0).ok_or(UrlError::Port)?;
-    Ok((host, Some(number)))
+    Ok(Some(number))
 }
 
 fn parse_path(path: &str, engine: Engine) -> Result<String, UrlError> {

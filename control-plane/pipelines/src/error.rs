@@ -95,8 +95,17 @@ pub(crate) enum UrlError {
         "it has `@` after the host; in a password or parameter, write `/` as `%2F`, `?` as `%3F` and `@` as `%40`"
     )]
     Delimiter,
-    #[error("it needs one host: a name, an IPv4 address, or an IPv6 address in brackets")]
+    #[error(
+        "it needs one host: a name, an IPv4 address, or an IPv6 address in brackets; for a Unix socket, add \
+         `?host=DIRECTORY` for PostgreSQL, or `?socket=FILE` for MySQL and MariaDB"
+    )]
     Host,
+    #[error(
+        "it has both a host and the parameter `host` or `socket`; remove one, as in `USER@/shop?host=/run/postgresql`"
+    )]
+    TwoHosts,
+    #[error("its socket must be an absolute path, without `,`, brackets or a config provider reference")]
+    Socket,
     #[error("its port is not a number from 1 to 65535")]
     Port,
     #[error("it has no user; write `USER@HOST` or `USER:PASSWORD@HOST`, or add the parameter `user`")]

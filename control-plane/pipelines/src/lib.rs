@@ -7,11 +7,13 @@ mod adapt;
 mod change;
 mod check;
 mod cluster;
+mod command_line;
 mod compare;
 mod create;
 mod endpoint;
 mod error;
 mod glob;
+mod leftovers;
 mod legacy_text;
 mod parameters;
 mod pipeline;
@@ -31,6 +33,8 @@ pub use change::change;
 pub use cluster::{
     Cluster, ClusterError, DeclaredTarget, PartitionEnd, Step, StoredConnector, StoredConnectors,
 };
+pub use endpoint::encoded_host;
+pub use leftovers::{LeftoverSearch, SourceUrlError, is_generated_name};
 pub use pipeline::{only_schema, slot_prefix};
 pub use request::{check, create};
 pub use wording::with_globs;

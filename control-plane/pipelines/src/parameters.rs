@@ -4,19 +4,21 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use towpath_types::secrets::is_password_key;
 use towpath_types::target;
 
-use crate::endpoint::{Endpoint, Engine};
+use crate::endpoint::{Endpoint, Engine, encoded_host};
 use crate::error::UrlError;
 
 pub(crate) const USER: &str = "user";
 pub(crate) const PASSWORD: &str = "password";
+pub(crate) const HOST: &str = "host";
+pub(crate) const PORT: &str = "port";
 const TLS_MODE: &str = "sslMode";
 const AUTHORITY: &str = "sslrootcert";
 const AUTH: &str = "wrapperPlugins";
 pub(crate) const SEARCH_REGION: &str = "aws.region";
 const API_KEY: &str = "api.key.value";
 
-/// The characters to percent-encode in the database of a JDBC URL.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+/// The characters to percent-encode in the socket and the database of a JDBC URL.
+pub(crate) const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// A parameter as the engine's own clients spell it, and the JDBC driver's property with that meaning.
 type Parameter = (&'static str, &'static str);
@@ -34,6 +36,8 @@ const POSTGRES: &[Parameter] = &[
     ("application_name", "ApplicationName"),
     ("connect_timeout", "connectTimeout"),
     ("options", "options"),
+    (HOST, HOST),
+    (PORT, PORT),
 ];
 const MYSQL: &[Parameter] = &[
     (USER, USER),
@@ -44,6 +48,7 @@ const MYSQL: &[Parameter] = &[
     ("ssl-key", "sslkey"),
     ("get-server-public-key", "allowPublicKeyRetrieval"),
     ("sessionVariables", "sessionVariables"),
+    ("socket", HOST),
 ];
 const SEARCH: &[Parameter] = &[(USER, USER), (PASSWORD, PASSWORD), ("ssl-ca", AUTHORITY)];
 const RDS_LOGIN: &[Parameter] = &[
@@ -172,7 +177,11 @@ impl Endpoint {
             Engine::Declared => return Ok(self.declared_settings()),
         };
         let database = utf8_percent_encode(&self.path, ENCODED);
-        let url = format!("jdbc:{scheme}://{}:{}/{database}", self.host, self.port);
+        let url = format!(
+            "jdbc:{scheme}://{}:{}/{database}",
+            encoded_host(&self.host),
+            self.port
+        );
         let mut settings = vec![("connection.url".to_owned(), url)];
         settings.extend(self.prefixed("connection."));
         settings.extend(

@@ -54,6 +54,8 @@ pub(crate) struct Connector {
     pub(crate) optional: Vec<ClientSetting>,
     /// The keys of `--source-config` or `--sink-config`.
     pub(crate) custom: BTreeSet<String>,
+    /// The keys in which the request may change the stored connector. See [`crate::command_line`].
+    pub(crate) changeable: BTreeSet<String>,
 }
 
 impl Pipeline {
@@ -140,6 +142,7 @@ impl Pipeline {
                 custom: custom.map(str::to_owned).collect(),
                 config,
                 optional: Vec::new(),
+                changeable: BTreeSet::new(),
             })
         };
 
@@ -284,6 +287,7 @@ impl Connector {
             config: ConnectorConfig::from_iter([("connector.class", class)]),
             optional: Vec::new(),
             custom: BTreeSet::new(),
+            changeable: BTreeSet::new(),
         }
     }
 

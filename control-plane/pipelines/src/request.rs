@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, ClusterError, StoredConnectors};
 use crate::pipeline::Pipeline;
 use crate::report::{Action, Code, Finding, Report};
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Selection};
-use crate::{compare, members, switch, targets};
+use crate::{command_line, compare, members, switch, targets};
 
 struct Planner<'a> {
     cluster: &'a dyn Cluster,
@@ -93,7 +93,7 @@ impl<'a> Planner<'a> {
 
         let stored = switched.as_ref().unwrap_or(self.stored);
         let first_sink = self.pipeline.sink().name.clone();
-        self.name_sinks(stored)?;
+        self.name_sinks(stored).await?;
         if switched.is_some() {
             self.require_same_copy(stored, &first_sink);
         }
@@ -169,7 +169,10 @@ impl<'a> Planner<'a> {
             return Ok(());
         }
 
-        self.name_sinks(stored)?;
+        self.name_sinks(stored).await?;
+        if !self.report.is_valid() {
+            return Ok(());
+        }
         warn_of_idle(cluster, stored, &self.pipeline, &mut self.report).await?;
         self.warn_of_other_tables(stored);
 
@@ -232,8 +235,10 @@ impl<'a> Planner<'a> {
         )));
     }
 
-    fn name_sinks(&mut self, stored: &StoredConnectors) -> Result<(), ClusterError> {
+    /// Matches the request's connectors with the stored ones.
+    async fn name_sinks(&mut self, stored: &StoredConnectors) -> Result<(), ClusterError> {
         self.pipeline.name_sinks(stored);
+        command_line::accept_changes(self.cluster, stored, &mut self.pipeline, &mut self.report).await?;
         for warning in crate::searchable::choose(&mut self.pipeline, stored) {
             self.report.warning(warning);
         }

@@ -6,6 +6,7 @@ mod backfill;
 mod caller;
 mod certificates;
 mod cluster;
+mod command_line;
 mod conflicts;
 mod connectors;
 mod copies;

@@ -48,8 +48,6 @@ def run(programs: Path, folder: Path, kills: int) -> str:
     folder.mkdir()
     with LocalProcess(programs, folder) as process, ExitStack() as cleanup:
         copy = Copy(Servers([POSTGRES]), process, folder, cleanup, Ends())
-        # The command exits once its source is deleted, so the cleanup cannot delete the sink after that.
-        cleanup.callback(copy.pipeline.sinks.clear)
         process.arguments = [
             *("replicate", copy.pipeline.name, f"--from={copy.source_url}", f"--to={copy.target_url}"),
             f"--rest-port={process.rest_port}",

@@ -74,7 +74,10 @@ pub(crate) enum ReplicateError {
     InterruptedRequest,
     #[error("interrupted before the command had finished")]
     Unfinished,
-    #[error("nothing was removed: the data directory has no such pipeline; check NAME and `--data-dir`")]
+    #[error(
+        "nothing was removed: the data directory has no such pipeline; check NAME and `--data-dir`, or if its files \
+         are lost, add `--from` to drop its replication slot"
+    )]
     NotInDirectory,
     #[error("{unit} has failed")]
     Failed { unit: String, trace: String },

@@ -4,6 +4,7 @@
 
 mod changes;
 mod checks;
+mod command_line;
 mod creation;
 mod declared;
 mod memory;
@@ -11,4 +12,5 @@ mod ordered;
 mod properties;
 mod requests;
 mod shaping;
+mod sockets;
 mod switch;

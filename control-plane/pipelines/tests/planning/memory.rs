@@ -37,6 +37,7 @@ pub(crate) struct Memory {
     pub(crate) targets: Vec<DeclaredTarget>,
     /// Whether the workers answer without the results of `PrepareSource` and `CheckTarget`.
     pub(crate) has_old_workers: bool,
+    pub(crate) is_command_line: bool,
     tables: Vec<String>,
     rules: Vec<(&'static str, Rule)>,
     stored: Mutex<StoredConnectors>,
@@ -254,6 +255,10 @@ impl Cluster for Memory {
         } else {
             Ok(())
         }
+    }
+
+    fn is_command_line(&self) -> bool {
+        self.is_command_line
     }
 
     fn exceeded_quota(&self, connectors: &[(&str, &ConnectorConfig)]) -> Option<String> {

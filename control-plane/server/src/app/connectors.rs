@@ -9,6 +9,7 @@ use towpath_state::{ApplyError, Command, ConfigRevision, Connector, Detail, Expe
 use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
 use towpath_wire::v1;
 
+use super::command_line::SettingsChange;
 use super::copy_leftovers::retained_copy;
 use super::events::{difference, signed, wire_caller};
 use super::slots::retained_slot;
@@ -32,6 +33,7 @@ pub(crate) struct NewConnector {
 
 impl App {
     pub(crate) async fn create(&self, new: NewConnector) -> Result<ConnectorView, ApiError> {
+        self.require_settings_owner(SettingsChange::Create)?;
         let config = with_name(new.config, &new.name)?;
         let valid = self.check(&new.name, config).await?;
         let (view, _) = self.put(valid, Expect::MustNotExist, new.initial_state).await?;
@@ -101,6 +103,7 @@ impl App {
         name: &str,
         config: ConnectorConfig,
     ) -> Result<(ConnectorView, bool), ApiError> {
+        self.require_settings_owner(SettingsChange::Configure)?;
         let config = with_name(config, name)?;
         let valid = self.check(name, config).await?;
         let before = self
@@ -119,6 +122,7 @@ impl App {
         name: &str,
         patch: &ConnectorConfig,
     ) -> Result<ConnectorView, ApiError> {
+        self.require_settings_owner(SettingsChange::Configure)?;
         for _ in 0..MAX_PATCH_ATTEMPTS {
             let before = self.get(name).await?;
             let config = patched(&before.config, patch);
@@ -135,6 +139,7 @@ impl App {
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), ApiError> {
+        self.require_settings_owner(SettingsChange::DeleteConnector(name))?;
         let targets = self.connected_targets();
         let (slot, copy) = self
             .read(|state| (retained_slot(state, name), retained_copy(state, name, &targets)))

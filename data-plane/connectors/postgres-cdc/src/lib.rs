@@ -2,6 +2,8 @@
 //! logical replication slot with the `pgoutput` plugin. Its configuration, records and offsets are Debezium's,
 //! unless it is the source of an ordered copy.
 
+pub mod leftovers;
+
 mod auto_backfill;
 mod captured;
 mod claims;

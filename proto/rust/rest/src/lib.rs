@@ -15,6 +15,9 @@ pub mod runs;
 
 use chrono::{DateTime, SecondsFormat};
 
+/// The user name with which `towpath replicate` identifies its own requests to its API.
+pub const COMMAND_LINE_USER: &str = "towpath-replicate";
+
 /// Formats a time as `2026-01-31T12:00:00.000Z`. Returns `None` if it is out of range.
 pub fn iso(time_ms: i64) -> Option<String> {
     let time = DateTime::from_timestamp_millis(time_ms)?;

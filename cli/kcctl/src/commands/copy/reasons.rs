@@ -31,7 +31,11 @@ pub(super) fn restate(pipeline: &mut Pipeline, is_loading: bool) {
     for reason in &mut reasons {
         reason.message = with_flags(&format!("{}{}", subject(pipeline, reason), reason.message));
         reason.fix = match reason.code.as_str() {
-            FAILED => "fix the cause, then stop this command and run it again".to_owned(),
+            FAILED => {
+                "the copy continues automatically once the cause is gone; to change an option, such as a \
+                       password, stop this command and run it again"
+                    .to_owned()
+            }
             _ => with_flags(&reason.fix),
         };
     }

@@ -93,7 +93,9 @@ pub(crate) fn report(
     };
     Err(match errors[..] {
         [error] if error.code == "invalid-request" => refused(message(error), true),
-        [error] if ["differs", "other-format", "used-topics"].contains(&error.code.as_str()) => {
+        [error]
+            if ["differs", "other-format", "other-source", "used-topics"].contains(&error.code.as_str()) =>
+        {
             refused(message(error), false)
         }
         _ => ReplicateError::Checks {

@@ -1,5 +1,6 @@
 //! The client side of `towpath replicate`, whose server runs in the same process. It reads no kcctl context.
 
+mod failures;
 mod repeat;
 pub(crate) mod status;
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use clap::builder::Resettable;
 use clap::{Arg, Args};
+use towpath_rest::COMMAND_LINE_USER;
 use towpath_telemetry::LogFormat;
 use towpath_transport::Tls;
 use towpath_types::Chain;
@@ -46,7 +48,8 @@ pub struct LocalCopyArgs {
     /// pipeline that existed before is kept
     #[arg(long, conflicts_with_all = ["remove", "dry_run"])]
     once: bool,
-    /// Remove the replication slot, the publication and the pipeline's files. The copied tables stay. Needs no URLs
+    /// Remove the replication slot, the publication and the pipeline's files. The copied tables stay. Needs no URLs,
+    /// or only --from if the files are lost
     #[arg(long, conflicts_with = "dry_run")]
     remove: bool,
     /// With --remove, remove the files even if the source is unreachable
@@ -91,6 +94,8 @@ pub struct Ending {
     pub code: ExitCode,
     /// Whether the server has no connector, so that its files can be removed.
     pub is_empty: bool,
+    /// Whether the pipeline existed when the run began.
+    pub was_stored: bool,
 }
 
 impl std::fmt::Debug for LocalCopy {
@@ -128,6 +133,23 @@ impl LocalCopy {
         self.args.remove
     }
 
+    pub fn is_forced(&self) -> bool {
+        self.args.force
+    }
+
+    /// Returns the URLs with which `--remove` looks for a pipeline that has lost its files. `None` without `--from`.
+    pub fn removal_request(&self) -> Option<v1::CreatePipelineRequest> {
+        if !self.args.remove || self.request.source_url.is_empty() {
+            return None;
+        }
+        let mut request = self.request.clone();
+        add_passwords(&self.printer, &mut request, |field| field == "source_url");
+        for url in &mut request.target_urls {
+            *url = resolve_variables(url).unwrap_or_default();
+        }
+        Some(request)
+    }
+
     /// Stops the stored pipeline, so that it cannot write with its old options. Call this before the worker starts.
     ///
     /// # Errors
@@ -138,7 +160,7 @@ impl LocalCopy {
     }
 
     async fn connect(&self, address: SocketAddr, tls: Option<Tls>) -> Result<Session<'_>, CommandError> {
-        let mut target = Target::parse(&format!("grpc://{address}"))?;
+        let mut target = Target::parse(&format!("grpc://{COMMAND_LINE_USER}@{address}"))?;
         target.tls = tls;
         Session::open(&self.printer, target, TIMEOUT).await
     }
@@ -159,7 +181,7 @@ impl LocalCopy {
                  `--from` with the new one",
                 server.remove_command
             ));
-            Ending { code: ExitCode::FAILURE, is_empty: false }
+            Ending { code: ExitCode::FAILURE, is_empty: false, was_stored: true }
         })
     }
 
@@ -174,6 +196,7 @@ impl LocalCopy {
         let ended = tokio::select! {
             biased;
             result = Box::pin(self.copy(session, server, before.as_ref())) => Some(result),
+            error = Box::pin(failures::await_final(session)) => Some(Err(error.into())),
             () = stop => None,
         };
         let is_interrupted = ended.is_none();
@@ -206,6 +229,7 @@ impl LocalCopy {
         Ok(Ending {
             code: ExitCode::from(exit as u8),
             is_empty: is_settled && session.cluster.stored(false).await?.is_empty(),
+            was_stored: before.is_some(),
         })
     }
 
@@ -217,6 +241,10 @@ impl LocalCopy {
     ) -> Result<(), CommandError> {
         let mut plan = match before {
             Some(pipeline) if self.args.remove => {
+                if !self.request.target_urls.is_empty() {
+                    self.printer
+                        .warning("`--remove` ignores `--to`, and removes the whole pipeline");
+                }
                 Box::pin(repeat::update_password(
                     session,
                     &self.request.source_url,
@@ -225,6 +253,8 @@ impl LocalCopy {
                 .await?;
                 return Ok(());
             }
+            // The caller then looks for the pipeline's slot in the source.
+            None if self.args.remove && !self.request.source_url.is_empty() => return Ok(()),
             None if self.args.remove => return Err(ReplicateError::NotInDirectory.into()),
             Some(pipeline) => Box::pin(repeat::update(session, &self.request, pipeline)).await?,
             None if self.is_dry_run() => check(session, &self.request).await?,
@@ -358,9 +388,6 @@ fn local_request(
             printer.warning(&format!("`--remove` ignores `--from`: {error}"));
             String::new()
         });
-        if !request.target_urls.is_empty() {
-            printer.warning("`--remove` ignores `--to`, and removes the whole pipeline");
-        }
     } else {
         let targets = request.target_urls.iter_mut().map(|url| ("--to", url));
         for (flag, url) in targets.chain([("--from", &mut request.source_url)]) {

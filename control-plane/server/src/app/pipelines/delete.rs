@@ -26,6 +26,7 @@ use towpath_wire::{features, v1};
 use self::ownership::{Ownership, Usage};
 use self::resource::{Kind, Resource, State, describe_failure};
 use crate::app::asking::error_from_answer;
+use crate::app::command_line::SettingsChange;
 use crate::app::copy_leftovers::sink_removal;
 use crate::app::slots::retained_slot;
 use crate::app::{App, OffsetRequest, REQUEST_DEADLINE};
@@ -60,6 +61,7 @@ impl App {
         &self,
         request: &v1::DeletePipelineRequest,
     ) -> Result<v1::DeletePipelineResponse, ApiError> {
+        self.require_settings_owner(SettingsChange::DeletePipeline(&request.name))?;
         let deadline = Instant::now() + REQUEST_DEADLINE - RESERVED_TIME;
         let members = self.pipeline_members(&request.name, Role::Editor).await?;
         let config = self.read(|state| stored(state, &members.source).map(Connector::config_for_workers));

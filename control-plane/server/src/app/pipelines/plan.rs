@@ -14,6 +14,7 @@ use towpath_types::copy::check::CopyCheck;
 use towpath_types::{Chain, ConnectorConfig, TargetState};
 use towpath_wire::v1;
 
+use crate::app::command_line::SettingsChange;
 use crate::app::{App, Expansion, NewConnector, OffsetRequest, REQUEST_DEADLINE};
 use crate::error::ApiError;
 use crate::guard::Role;
@@ -45,14 +46,18 @@ impl App {
         &self,
         request: &v1::CreatePipelineRequest,
     ) -> Result<v1::PipelinePlan, ApiError> {
+        self.require_settings_owner(SettingsChange::Create)?;
         let stored = self.visible_connectors().await?;
-        Ok(towpath_pipelines::create(&AppCluster::new(self), &stored, request).await?)
+        let plan = towpath_pipelines::create(&AppCluster::new(self), &stored, request).await?;
+        self.note_command_line(&plan);
+        Ok(plan)
     }
 
     pub(crate) async fn change_pipeline(
         &self,
         request: &v1::ChangePipelineRequest,
     ) -> Result<v1::PipelinePlan, ApiError> {
+        self.require_settings_owner(SettingsChange::ChangePipeline)?;
         let members = self.pipeline_members(&request.name, Role::Editor).await?;
         let stored = self.visible_connectors().await?;
         Ok(towpath_pipelines::change(&AppCluster::new(self), &stored, &members, request).await?)
@@ -120,6 +125,10 @@ impl<'a> AppCluster<'a> {
 impl Cluster for AppCluster<'_> {
     fn require_editor(&self, connector: &str) -> Result<(), ClusterError> {
         Ok(self.app.permit.require_role(Role::Editor, connector)?)
+    }
+
+    fn is_command_line(&self) -> bool {
+        self.app.is_command_line()
     }
 
     fn exceeded_quota(&self, connectors: &[(&str, &ConnectorConfig)]) -> Option<String> {

@@ -14,19 +14,22 @@ use crate::untrusted_text::sanitize_line;
 /// The source's keys for `--tables` and `--exclude-tables`.
 const FILTERS: [&str; 2] = ["table.include.list", "table.exclude.list"];
 
-/// Stops the pipeline's running connectors. Paused connectors copy nothing, and stay paused. Fails if a connector of
-/// another pipeline is running, because nothing would resume it.
+/// Stops the pipeline's running connectors. Paused connectors copy nothing, and stay paused. Another pipeline
+/// runs too, unless it is the only one: then NAME or the directory is wrong.
 pub(super) async fn stop(session: &Session<'_>, pipeline: &str) -> Result<(), CommandError> {
     let source = format!("{pipeline}-source");
     let mut running = session.cluster.stored(true).await?;
+    let has_pipeline = running.contains_key(&source);
     running.retain(|_, connector| connector.state == Some(TargetState::Running));
     for (name, connector) in &running {
-        if connector.config.get(copy::SOURCE).unwrap_or(name) != source {
+        if connector.config.get(copy::SOURCE).unwrap_or(name) == source {
+            session.cluster.change(name, Change::Stop).await?;
+        } else if has_pipeline {
+            let text = format!("connector \"{name}\" of another pipeline in this data directory runs too");
+            session.printer.warning(&sanitize_line(&text));
+        } else {
             return Err(ReplicateError::OtherPipeline(sanitize_line(name)).into());
         }
-    }
-    for name in running.keys() {
-        session.cluster.change(name, Change::Stop).await?;
     }
     Ok(())
 }
@@ -34,24 +37,11 @@ pub(super) async fn stop(session: &Session<'_>, pipeline: &str) -> Result<(), Co
 /// Applies the request and resumes the stopped connectors, unless the plan is invalid.
 pub(super) async fn update(
     session: &Session<'_>,
-    given: &CreatePipelineRequest,
+    request: &CreatePipelineRequest,
     pipeline: &Pipeline,
 ) -> Result<PipelinePlan, CommandError> {
     let mut stored = session.cluster.stored(true).await?;
-    let mut plan = create(session, given).await?;
-
-    // Restore each URL's stored password from the connector that the plan names for it. This is safe because a
-    // different host or user is refused before any login.
-    let request = &mut given.clone();
-    let urls = std::iter::once(&mut request.source_url).chain(&mut request.target_urls);
-    for (url, planned) in urls.zip(&plan.connectors) {
-        if let Some(connector) = stored.get(&planned.name) {
-            passwords::restore(url, &connector.config);
-        }
-    }
-    if *request != *given {
-        plan = create(session, request).await?;
-    }
+    let mut plan = create(session, request).await?;
 
     // The connectors are stopped, so these rules take effect only if the rest of the request is accepted too.
     if let Some(change) = rule_change(request, &plan, pipeline, |name| Some(&stored.get(name)?.config)) {

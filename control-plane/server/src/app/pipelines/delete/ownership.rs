@@ -15,7 +15,6 @@ use crate::app::copy_leftovers::quoted;
 
 const HISTORY_TOPIC: &str = "schema.history.internal.kafka.topic";
 const HISTORY_BROKERS: &str = "schema.history.internal.kafka.bootstrap.servers";
-const HASH_DIGITS: usize = 8;
 const NOT_GENERATED: &str = "its name was not generated for the pipeline";
 
 /// What a stored connector uses.
@@ -105,7 +104,7 @@ impl Ownership {
 
         // Compare claims, because they have config provider references resolved. A generated name contains a hash, so
         // it can be compared directly, without the host.
-        let is_generated = self.is_generated_name(name);
+        let is_generated = towpath_pipelines::is_generated_name(&self.pipeline, name);
         let is_own = |claim: &ResourceClaim| {
             claim.key == key && self.source.claims.iter().any(|own| own.digest == claim.digest)
         };
@@ -115,13 +114,6 @@ impl Ownership {
         let shared = self.others.iter().find(uses).map(Usage::reason);
         Resource::new(kind, name, &removal)
             .kept_if(shared.or_else(|| (!is_generated).then(|| NOT_GENERATED.to_owned())))
-    }
-
-    fn is_generated_name(&self, name: &str) -> bool {
-        let prefix = towpath_pipelines::slot_prefix(&self.pipeline);
-        name.strip_prefix(&prefix).is_some_and(|hash| {
-            hash.len() == HASH_DIGITS && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
-        })
     }
 
     /// Whether the topic has a name that the pipeline generates. Any other topic may be shared, because a transform can

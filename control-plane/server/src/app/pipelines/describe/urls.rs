@@ -1,5 +1,6 @@
 //! Rebuilds the URLs of a pipeline's ends from its configurations, without credentials or parameters.
 
+use towpath_pipelines::encoded_host;
 use towpath_pipelines::members::Members;
 use towpath_state::ClusterState;
 use towpath_types::ConnectorConfig;
@@ -37,6 +38,7 @@ pub(super) fn source(config: &ConnectorConfig, schema: Option<&str>) -> Url {
         database,
     ];
     let [host, port, database] = parts.map(|part| part.unwrap_or_default().trim());
+    let host = encoded_host(host);
     (
         scheme.to_owned(),
         without_secrets(&format!("{host}:{port}/{database}")).to_owned(),

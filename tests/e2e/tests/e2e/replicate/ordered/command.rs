@@ -1,6 +1,7 @@
 //! `towpath replicate`, without Kafka.
 
 mod monitoring;
+mod unattended;
 
 use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt as _;

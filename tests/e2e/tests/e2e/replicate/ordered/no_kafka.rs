@@ -24,7 +24,7 @@ fn spawn(folder: &Path, name: &str, arguments: &str) -> Process {
 }
 
 /// Returns a ready server, its REST URL and its gRPC address.
-async fn start(folder: &Path, arguments: &str) -> (Process, String, String) {
+pub(super) async fn start(folder: &Path, arguments: &str) -> (Process, String, String) {
     let mut server = spawn(folder, "towpath", &format!("server {NODE} {arguments}"));
     let line = server
         .wait_for_line("control plane is listening", TIMEOUT)

@@ -1,0 +1,116 @@
+//! What a repeated `towpath replicate` changes.
+
+use serde_json::{Value, json};
+use towpath_wire::v1;
+
+use crate::memory::{Memory, SINK, SOURCE, assert_has, assert_refused, assert_valid};
+
+const LIMIT: &str = "byte.rate.limit";
+
+/// A pipeline whose source has read the database `7/1`, which is at the hosts `db`, `tunnel` and `clone`.
+fn pipeline(mut fields: Value) -> Memory {
+    fields["ordered"] = json!(true);
+    let mut cluster = Memory::new().with_pipeline(fields).on(SOURCE, |answer| {
+        let host = answer.config["database.hostname"].as_str().unwrap().to_owned();
+        let identity = if host == "other" { "8/1" } else { "7/1" };
+        let fingerprint = crc32fast::hash(format!("{identity}@{host}:5432/shop").as_bytes());
+        let preparation = json!({"script": "", "target": {}, "fingerprint": fingerprint});
+        answer.recommend("copy.ordered", &[&preparation.to_string()]);
+        if host != "clone" {
+            answer.recommend("slot.name", &["towpath_shop"]);
+        }
+    });
+    let offset = v1::Offset {
+        partition_json: "{}".to_owned(),
+        offset_json: Some(json!({"origin": "7/1"}).to_string()),
+    };
+    cluster.offsets.insert(SOURCE, vec![offset]);
+    cluster.is_command_line = true;
+    cluster
+}
+
+#[test]
+fn omitted_setting_is_kept_without_contacting_a_database() {
+    let cluster = pipeline(json!({"source_config": {LIMIT: "5"}, "sink_config": {LIMIT: "6"}}));
+    let plan = cluster.create(json!({"ordered": true, "source_url": "postgresql://cdc@db/shop"}));
+    assert_valid(
+        &plan,
+        &[
+            "`--source-config byte.rate.limit=`",
+            "`--sink-config byte.rate.limit=`",
+        ],
+    );
+    assert!(cluster.take_steps().is_empty() && cluster.validated(SOURCE).is_null());
+}
+
+#[test]
+fn setting_is_changed_and_removed_only_by_the_command() {
+    let mut cluster = pipeline(json!({}));
+    for (given, stored) in [
+        ("5", json!("5")),
+        ("6", json!("6")),
+        ("", json!(null)),
+        ("", json!(null)),
+    ] {
+        assert_valid(
+            &cluster.create(json!({"ordered": true, "source_config": {LIMIT: given}})),
+            &[],
+        );
+        assert_eq!(cluster.config(SOURCE)[LIMIT], stored);
+    }
+
+    let slot = json!({"ordered": true, "source_config": {"slot.name": "other"}});
+    assert_refused(&cluster.create(slot), &["differs in `slot.name`"]);
+    cluster.is_command_line = false;
+    assert_refused(
+        &cluster.create(json!({"ordered": true, "source_config": {LIMIT: "5"}})),
+        &["differs"],
+    );
+}
+
+#[test]
+fn source_moves_only_to_the_same_database_and_without_its_stored_password() {
+    let cluster = pipeline(json!({}));
+    let before = cluster.config(SOURCE);
+    let at = |host: &str| json!({"ordered": true, "source_url": format!("postgresql://cdc@{host}/shop")});
+    for host in ["other", "clone"] {
+        assert_refused(
+            &cluster.create(at(host)),
+            &["other-source", "is another database"],
+        );
+        assert_eq!(cluster.config(SOURCE), before);
+        assert!(cluster.validated(SOURCE)["database.password"].is_null());
+    }
+
+    assert_valid(&cluster.create(at("tunnel")), &[]);
+    let moved =
+        json!({"database.hostname": "tunnel", "database.password": null, "slot.name": before["slot.name"]});
+    assert_has(&cluster.config(SOURCE), &moved);
+
+    let mut failover = at("other");
+    failover["source_config"] = json!({"database.hostname": "other"});
+    assert_valid(&cluster.create(failover), &[]);
+    assert_valid(&cluster.create(at("other")), &[]);
+}
+
+#[test]
+fn new_target_address_moves_the_sink_only_if_it_has_the_sinks_copy() {
+    let cluster = pipeline(json!({})).on(SINK, |answer| {
+        if answer.config["connection.url"] == "jdbc:postgresql://tunnel:5432/copy" {
+            answer.warn("copy.check.fingerprint", "adoptable");
+        }
+    });
+    let to = |host: &str| json!({"ordered": true, "target_urls": [format!("postgresql://app@{host}/copy")]});
+
+    assert_valid(&cluster.create(to("tunnel")), &[]);
+    assert_eq!(cluster.take_steps(), ["Patch shop-sink"]);
+    assert_valid(&cluster.create(to("second")), &[]);
+    assert_eq!(
+        cluster.config(SINK)["connection.url"],
+        "jdbc:postgresql://tunnel:5432/copy"
+    );
+    assert_eq!(
+        cluster.config("shop-sink-2")["connection.url"],
+        "jdbc:postgresql://second:5432/copy"
+    );
+}
