@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use towpath_types::copy::{EMBED, WHERE};
+use towpath_types::copy::{EMBED, LOCKSTEP, WHERE, is_enabled};
 use towpath_types::{
     BEHAVIOR_VERSION, ConnectorConfig, ConnectorKind, Epoch, Implementation, PluginKind, ProcessId,
     RateLimit, Revision, SessionId, TargetState, UnitState, UnknownWord, WorkerId,
@@ -270,7 +270,10 @@ impl Worker {
     pub fn can_copy(&self, class: &str, config: &ConnectorConfig) -> bool {
         let is_shaped = shaping_key(config).is_some();
         self.plugins.iter().any(|plugin| {
-            plugin.has_ordered_copies && (plugin.has_shaping || !is_shaped) && plugin.is_called(class)
+            plugin.has_ordered_copies
+                && (plugin.has_shaping || !is_shaped)
+                && (plugin.has_lockstep || !is_lockstep(config))
+                && plugin.is_called(class)
         })
     }
 
@@ -298,6 +301,14 @@ pub struct Plugin {
     /// Whether the plugin supports a source's `copy.where` or a sink's `copy.embed`. Older nodes do not keep this either.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_shaping: bool,
+    /// Whether the plugin supports a sink's `copy.lockstep`. Older nodes do not keep this either.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_lockstep: bool,
+}
+
+/// Whether the configuration needs [`Plugin::has_lockstep`].
+pub(crate) fn is_lockstep(config: &ConnectorConfig) -> bool {
+    is_enabled(config.get(LOCKSTEP))
 }
 
 /// The configured key that needs [`Plugin::has_shaping`], if any.

@@ -9,7 +9,9 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-pub use towpath_types::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
+pub use towpath_types::copy::{
+    CASTS, DEFAULT_SCHEMA, EMBED, LOCKSTEP, ORDERED, REPLACES, SOURCE, WHERE, topic,
+};
 #[doc(hidden)]
 pub use towpath_types::copy::{EMBED_ONLY, SEARCHABLE, check, legacy_check};
 /// Topic names in the default (Debezium) format. A sink with [`REPLACES`] uses them to recognize the tables of the sink
@@ -56,6 +58,9 @@ pub struct TableReport {
     pub reason: String,
     /// What the user should do, if anything.
     pub fix: String,
+    /// When readers stopped seeing the table's changes, in microseconds since 1970 by the source's clock. 0 if the table
+    /// takes changes or is not visible, or if the time is unknown.
+    pub behind_since: i64,
     /// Whether the sink needs a load.
     pub load: LoadState,
     /// The encoded details of a wanted load. They can contain keys of rows, so only the source may see them.

@@ -7,7 +7,7 @@ pub use towpath_connect::copy::legacy_check::{
     TABLES as CHECK_TABLES, TARGETS as CHECK_TARGETS,
 };
 pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
-pub use towpath_connect::copy::{EMBED_ONLY, SEARCHABLE};
+pub use towpath_connect::copy::{EMBED_ONLY, LOCKSTEP, SEARCHABLE};
 use towpath_connector_kit::key::{int, long, optional};
 
 pub const JOB_MIN_ROWS: &str = "copy.job.min.rows";

@@ -25,6 +25,7 @@ from . import (
     synapse,
     unleash,
     wagtail,
+    whole,
     wordpress,
     wordpress_search,
 )
@@ -50,6 +51,7 @@ SCENARIOS = {
     "synapse": Scenario(synapse.run, "synapse", ends=Ends(postgres_options="TEMPLATE template0 LOCALE 'C'")),
     "pgbench": Scenario(pgbench.run, ends=Ends(targets=(POSTGRES, CLICKHOUSE))),
     "faults": Scenario(faults.run, brokers=faults.BROKERS),
+    "whole": Scenario(whole.run, is_observed=False),
     "wordpress": Scenario(wordpress.run, "wordpress", ends=Ends(MYSQL, (POSTGRES, MYSQL, "elasticsearch"))),
     "wordpress-search": Scenario(
         wordpress_search.run, "wordpress", ends=Ends(MYSQL, ("elasticsearch",)), is_observed=False
@@ -72,7 +74,7 @@ def scenario_name(text: str) -> str:
     return text
 
 
-def run_scenario(name: str, programs: Path, folder: Path, settings: tuple[str, ...]) -> str:
+def run_scenario(name: str, arguments: argparse.Namespace, folder: Path) -> str:
     scenario = SCENARIOS[name]
     folder.mkdir()
     subprocess.run([SERVICES, "fetch", scenario.package], check=True)
@@ -80,9 +82,10 @@ def run_scenario(name: str, programs: Path, folder: Path, settings: tuple[str, .
     sources = Sources([scenario.ends.source], servers)
     is_single = len(scenario.brokers) == 1
     kafka = servers.addresses["KAFKA_BOOTSTRAP"] if is_single else faults.bootstrap(servers)
-    with Cluster(programs, kafka, folder) as cluster, ExitStack() as cleanup:
+    with Cluster(arguments.programs, kafka, folder) as cluster, ExitStack() as cleanup:
         copy = Copy(servers, cluster, folder, cleanup, scenario.ends, sources)
-        copy.settings = settings
+        copy.settings = SCANS * arguments.scans
+        copy.scale = arguments.scale
         if scenario.is_observed:
             observe(copy, sources, scenario.run)
         else:
@@ -100,7 +103,7 @@ def run(arguments: argparse.Namespace, folder: Path) -> None:
             if name == "kills":
                 outcome = kills.run(arguments.programs, folder / name, arguments.kills)
             else:
-                outcome = run_scenario(name, arguments.programs, folder / name, SCANS * arguments.scans)
+                outcome = run_scenario(name, arguments, folder / name)
         except Exception:  # noqa: BLE001 (the other scenarios continue, and the run fails)
             traceback.print_exc()
             failed.append(name)
@@ -114,6 +117,7 @@ def run(arguments: argparse.Namespace, folder: Path) -> None:
 parser = argparse.ArgumentParser(description="Makes ordered copies of real applications' databases.")
 parser.add_argument("names", nargs="*", type=scenario_name, metavar="NAME", help=f"{', '.join(NAMES)} (all)")
 parser.add_argument("--kills", type=int, default=50, help="the number of kills in the scenario `kills` (50)")
+parser.add_argument("--scale", type=int, default=20, help="pgbench's scale in the scenario `whole` (20)")
 parser.add_argument(
     "--scans", action="store_true", help="load small tables like large ones, except in `kills`"
 )

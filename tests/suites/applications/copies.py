@@ -51,6 +51,8 @@ class Copy:
         self.target_database = f"{name}_copy"
         self._casts = ends.casts
         self.settings: tuple[str, ...] = ()
+        # The size of a generated database, in pgbench's units of 100,000 rows.
+        self.scale = 1
 
         def create(host: Servers, engine: str, database: str) -> str:
             options = f"OWNER {OWNER} {ends.postgres_options}" if engine == POSTGRES else ""

@@ -20,7 +20,6 @@ from . import pgbench
 from .copies import OWNER, Copy, say
 
 BROKERS = ("kafka-1", "kafka-2", "kafka-3")
-RESYNC = "resync"
 # There are ten faults.
 READS_PER_FAULT = 10_000
 # After each fault, the reader must see this many new states, so a stalled copy cannot pass.
@@ -45,15 +44,12 @@ class Reads:
     count: int = 0
     states: set[int | None] = field(default_factory=set)
     inconsistent: list[tuple[int | None, ...]] = field(default_factory=list)
-    # A large table is not live during its reload, and lags while that is merged.
-    is_reloading: bool = False
 
     def take(self, connection: psycopg.Connection) -> None:
-        compared = slice(2 if self.is_reloading else None)
         (sums,) = connection.execute(SMALL_SUMS if self.count % FULL_READ_INTERVAL else ALL_SUMS)
         self.count += 1
         self.states.add(sums[0])
-        if None in sums or len(set(sums[compared])) > 1:
+        if None in sums or len(set(sums)) > 1:
             self.inconsistent.append(sums)
 
     def take_until(self, stopping: threading.Event, url: str) -> None:
@@ -102,7 +98,7 @@ def kill_workers(copy: Copy) -> None:
 
 def read_through(copy: Copy, name: str, fault: Callable[[], None]) -> int:
     """Reads from before the fault until the copy has caught up and advanced. Returns the number of reads."""
-    reads, stopping = Reads(is_reloading=name == RESYNC), threading.Event()
+    reads, stopping = Reads(), threading.Event()
     with ThreadPoolExecutor(1) as pool:
         reader = pool.submit(reads.take_until, stopping, copy.target_url)
         try:
@@ -110,7 +106,6 @@ def read_through(copy: Copy, name: str, fault: Callable[[], None]) -> int:
             started = time.monotonic()
             fault()
             await_current(copy)
-            reads.is_reloading = False
             seconds, goal = time.monotonic() - started, len(reads.states) + STATES_AFTER_FAULT
             eventually("the copy to advance", lambda: reader.done() or len(reads.states) >= goal)
             eventually("enough reads", lambda: reader.done() or reads.count >= READS_PER_FAULT)
@@ -140,7 +135,7 @@ def run(copy: Copy) -> None:
         ("restore the target", partial(restore_target, copy)),
         *((f"restart {name}", partial(restart_broker, copy, name)) for name in BROKERS),
         ("kill both workers", partial(kill_workers, copy)),
-        (RESYNC, partial(resync, copy)),
+        ("resync", partial(resync, copy)),
         *kills,
     ]
     with pgbench.workload(copy):

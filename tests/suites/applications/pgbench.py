@@ -24,9 +24,9 @@ def await_transactions(copy: Copy, count: int) -> None:
 
 
 @contextmanager
-def workload(copy: Copy) -> Iterator[None]:
+def workload(copy: Copy, scale: int = 1) -> Iterator[None]:
     """Creates the tables, and runs pgbench until the block ends."""
-    run_program("pgbench", "--initialize", "--quiet", copy.source_url)
+    run_program("pgbench", "--initialize", "--quiet", f"--scale={scale}", copy.source_url)
     options = ("--no-vacuum", f"--client={CLIENTS}", f"--rate={TRANSACTIONS_PER_SECOND}", "--time=3600")
     with (copy.folder / "pgbench.log").open("wb") as log:
         process = subprocess.Popen(["pgbench", *options, copy.source_url], stdout=log, stderr=log)

@@ -93,6 +93,7 @@ pub(super) fn table_lines(tables: &[CopyTable], style: Style) -> Vec<String> {
             Some(state),
             rows(table),
             table.remaining_ms.map(remaining),
+            table.behind_since_ms.and_then(behind_since),
             problem(table),
             changes(table),
         ];
@@ -106,6 +107,12 @@ pub(super) fn table_lines(tables: &[CopyTable], style: Style) -> Vec<String> {
 
 pub(super) fn seconds(millis: u64) -> String {
     format!("{}.{} s", millis / 1000, millis % 1000 / 100)
+}
+
+fn behind_since(millis: i64) -> Option<String> {
+    let time = chrono::DateTime::from_timestamp_millis(millis)?;
+    let time = time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true);
+    Some(format!("behind since {time}"))
 }
 
 fn remaining(millis: u64) -> String {

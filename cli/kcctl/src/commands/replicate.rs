@@ -56,6 +56,9 @@ struct PipelineArgs {
     /// With --ordered, rename the copies of dropped tables instead of dropping them
     #[arg(long, requires = "ordered")]
     keep_dropped: bool,
+    /// With --ordered, make all tables wait while one cannot take changes, so that no join shows part of a transaction
+    #[arg(long, requires = "ordered")]
+    lockstep: bool,
     /// With --ordered, a rule for a type, column or table, as in 'tinyint(1)=boolean' or 'pages.body=text'. RULE is a type
     /// (text, binary, boolean, keep), what to do with values that the target cannot hold (null, park), rename:NAME for a
     /// column, or rename-table:NAME. Can be repeated; to add a rule to a pipeline, also repeat its existing ones
@@ -221,6 +224,11 @@ fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateEr
         return Err(ReplicateError::Name(MAX_NAME_LENGTH));
     }
 
+    let mut sink_config = parse_settings(&args.sink_config, "--sink-config")?;
+    if args.lockstep {
+        sink_config.insert(towpath_types::copy::LOCKSTEP.to_owned(), "true".to_owned());
+    }
+
     Ok(v1::CreatePipelineRequest {
         name,
         source_url: args.from.clone().unwrap_or_default(),
@@ -232,7 +240,7 @@ fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateEr
         casts: args.casts.clone(),
         tasks: Some(args.tasks),
         source_config: parse_settings(&args.source_config, "--source-config")?,
-        sink_config: parse_settings(&args.sink_config, "--sink-config")?,
+        sink_config,
         allow_existing: args.dry_run,
         return_findings: true,
         conditions: args.conditions.clone(),

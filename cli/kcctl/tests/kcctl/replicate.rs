@@ -177,7 +177,7 @@ fn replicate_sends_its_options_and_waits_for_a_restarting_worker() {
         cluster.answer(CREATE, 200, &plan(actions));
     }
     let options = "--ordered --keep-dropped --cast=t.a=text --tables=a,b --exclude-tables=c --source-config=k=1 \
-        --source-config=k=x=2 --sink-config=empty=";
+        --source-config=k=x=2 --sink-config=empty= --lockstep";
     cluster.replicate(options).succeeds(
         "Created connector shop-source\nCreated connector shop-sink\n\
          To check the copy, run `kcctl verify shop-source --sink shop-sink`\n",
@@ -185,7 +185,8 @@ fn replicate_sends_its_options_and_waits_for_a_restarting_worker() {
     let expected = json!({
         "source_url": FROM, "target_urls": [TO], "tables": ["a,b"], "exclude_tables": ["c"], "ordered": true,
         "keep_dropped": true, "casts": ["t.a=text"], "tasks": 1, "source_config": {"k": "x=2"},
-        "sink_config": {"empty": ""}, "allow_existing": false, "return_findings": true,
+        "sink_config": {"empty": "", "copy.lockstep": "true"},
+        "allow_existing": false, "return_findings": true,
     });
     assert_eq!(cluster.bodies(CREATE)[1], expected);
     cluster

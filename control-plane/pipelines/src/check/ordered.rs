@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use towpath_types::copy::check::{CopyCheck, SourcePreparation, TargetCheck};
-use towpath_types::copy::{EMBED, EMBED_ONLY, ORDERED, REPLACES, WHERE};
+use towpath_types::copy::{EMBED, EMBED_ONLY, LOCKSTEP, ORDERED, REPLACES, WHERE};
 use towpath_types::debezium::topics::CHECK_OVERRIDES;
 use towpath_types::{ConnectorConfig, references};
 
@@ -179,6 +179,6 @@ impl Checker<'_> {
 
 /// The key that a worker must define, so that it ignores none of an ordered connector's settings.
 pub(super) fn newest_key(config: &ConnectorConfig) -> &'static str {
-    let mut keys = [WHERE, EMBED_ONLY, EMBED, REPLACES].into_iter();
+    let mut keys = [LOCKSTEP, WHERE, EMBED_ONLY, EMBED, REPLACES].into_iter();
     keys.find(|key| config.contains_key(key)).unwrap_or(ORDERED)
 }

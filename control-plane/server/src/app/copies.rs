@@ -192,6 +192,7 @@ fn table_status(report: &SinkReport, table: &v1::ReportedTable) -> v1::CopyTable
         estimated_rows: Some(table.estimated_rows).filter(|rows| *rows > 0),
         reason: filled(&table.reason),
         fix: filled(&table.fix),
+        behind_since_ms: (table.behind_since != 0).then_some(table.behind_since / 1000),
         changed_values: table.changed.clone(),
         remaining_ms: load.and_then(|load| load.remaining_ms(table.loaded_rows, table.estimated_rows)),
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::value::RawValue;
 use towpath_state::{HeldUnit, Plugin, Registration, Replaces, Reporter};
-use towpath_types::copy::{EMBED, ORDERED, WHERE};
+use towpath_types::copy::{EMBED, LOCKSTEP, ORDERED, WHERE};
 use towpath_types::missing_class::LoadFailures;
 use towpath_types::target::TargetDeclaration;
 use towpath_types::{Epoch, Implementation, PluginKind, ProcessId, SessionId, UnitId, WorkerId};
@@ -216,6 +216,7 @@ fn replicated(plugin: &OfferedPlugin) -> Plugin {
         implementation: plugin.implementation,
         has_ordered_copies: plugin.implementation == Some(Implementation::Native) && has_key(ORDERED),
         has_shaping: has_key(WHERE) || has_key(EMBED),
+        has_lockstep: has_key(LOCKSTEP),
     }
 }
 

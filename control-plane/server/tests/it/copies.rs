@@ -370,6 +370,22 @@ async fn row_condition_is_not_run_by_a_worker_that_would_ignore_it() {
 }
 
 #[tokio::test]
+async fn lockstep_is_not_run_by_a_worker_that_would_ignore_it() {
+    let cluster = Cluster::in_memory().await;
+    let worker = ScriptedWorker::start(cluster.grpc, able_worker("old:8083")).await;
+    let mut config = sink("in");
+    config["copy.lockstep"] = json!("true");
+    assert_eq!(put(&cluster, "out", &config).await.status, 201);
+    cluster
+        .wait_for("/connectors/out/health", |health| {
+            health.text.contains("with `copy.lockstep`: upgrade one")
+        })
+        .await;
+    assert!(worker.running().is_empty());
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn pipeline_status_does_not_trust_an_outdated_report() {
     let cluster = Cluster::in_memory().await;
     let mut options = able_worker("new:8083");

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use towpath_types::copy::ORDERED;
+use towpath_types::copy::{LOCKSTEP, ORDERED};
 use towpath_types::{ConnectorConfig, Implementation, Selector, WorkerId};
 
-use crate::model::shaping_key;
+use crate::model::{is_lockstep, shaping_key};
 use crate::{ClusterState, Connector, Worker};
 
 /// Connected workers that get no units because they cannot use Kafka, each with the reason.
@@ -174,7 +174,10 @@ fn obstacle(
         .filter(|worker| needs.plugin_is_on(worker))
         .collect();
     if able.is_empty() && needs.is_ordered_copy {
-        let key = shaping_key(needs.config).unwrap_or(ORDERED);
+        let key = is_lockstep(needs.config)
+            .then_some(LOCKSTEP)
+            .or(shaping_key(needs.config))
+            .unwrap_or(ORDERED);
         return Some(PlacementError::NoOrderedCopies { class, key, draining });
     }
     if able.is_empty() && needs.runs_in_java {

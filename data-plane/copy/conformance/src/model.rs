@@ -296,6 +296,11 @@ impl<T: Backend> Pipeline<T> {
             .filter(|[_, after]| after.position >= exact_from)
         {
             checks::check_commit(&self.database, &before, &after, server.atomicity);
+            if self.settings.is_lockstep && server.atomicity != Atomicity::None {
+                checks::check_lockstep(&before, &after);
+            } else if !server.has_refused {
+                checks::check_no_new_hold(&before, &after);
+            }
             if self.has_one_cohort && after.reloads > before.reloads {
                 assert!(
                     !checks::has_frozen_table(&after),

@@ -117,10 +117,15 @@ impl<T: Backend> History<T> {
         let references = create_tables(&mut database, &mut dice);
         database.scans = dice.one_in(2).then(|| any_scans(&database, &mut dice));
         server.jobs = (!dice.one_in(4)).then(|| Pace::new(seed));
+        // Derive these choices from the seed, so that they change none of the history's other choices.
+        if let Some(pace) = &mut server.jobs {
+            pace.declines = seed % 7 == 3;
+        }
 
         let settings = Settings {
             job_min_rows: Some(dice.pick(&[0, 1, 3])),
             keeps_dropped: dice.one_in(4),
+            is_lockstep: seed % 5 == 2,
             ..Settings::default()
         };
         let mut pipeline = Pipeline::on(
@@ -182,6 +187,7 @@ impl<T: Backend> History<T> {
         let server = Arc::clone(&self.pipeline.server);
         let settings = Settings {
             job_min_rows: self.pipeline.settings.job_min_rows,
+            is_lockstep: self.pipeline.settings.is_lockstep,
             ..Settings::default()
         };
         self.pipeline = Pipeline::on(server, database, settings, 1 << 20);

@@ -1,6 +1,7 @@
 //! Edge values of every type, which the model's one-byte cells cannot express. The actions go straight to the target.
 
 mod holds;
+mod online;
 
 use std::sync::Arc;
 
@@ -94,6 +95,7 @@ pub(crate) async fn check<T: TargetPlugin>(config: &ConfigMap) {
     let scanned = Sample::new(&translator, 3, "scanned", vec![1]);
     session.check_scans(&scanned).await;
     session.check_stale_job(&scanned, config).await;
+    session.check_online_publication(&scanned).await;
     session.reader.close().await;
     session.target.close().await;
 }
@@ -132,6 +134,7 @@ impl<T: TargetPlugin> Session<T> {
         self.load(sample, &rows, Some(Arc::clone(&sample.place.definition)))
             .await;
         self.compare(sample, &rows, "a reload").await;
+        self.check_online_comparison(sample, &rows).await;
     }
 
     async fn load(&mut self, sample: &Sample, rows: &[TextRow], visible: Option<Arc<Table>>) {

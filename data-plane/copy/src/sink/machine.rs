@@ -13,7 +13,7 @@
 //! | [`Loads`] | each table's recent loads | the ledger, the transaction |
 //! | [`JobSlot`] | the job that runs concurrently with the stream | the ledger |
 //! | [`CatchUp`] | the held tables' turns and retries, and the drain in progress | the ledger, the transaction, the job |
-//! | [`Maintenance`] | when to create, publish, drop and inspect tables | the ledger, the transaction, the job |
+//! | [`Maintenance`] | when to create, index, publish, drop and inspect tables | the ledger, the transaction, the job |
 //! | [`Input`], [`Grouping`], [`Reporting`] | the records, the limits of a transaction, the last report | |
 //!
 //! A part that changes with the transaction has a `commit` and a way to undo it. Only [`Machine::commit`] and
@@ -28,9 +28,11 @@
 //! The last step changes only the ledger (the journal's start and position; its tables' holds, problems and loads) and the
 //! open transaction. It never touches the input or the stream's position.
 
+mod alterations;
 mod casts;
 mod catalog;
 mod catch_up;
+mod collisions;
 mod drains;
 mod embedding;
 mod entries;
@@ -43,6 +45,7 @@ mod input;
 mod jobs;
 mod ledger;
 mod loads;
+mod lockstep;
 mod maintenance;
 mod names;
 mod report;
@@ -134,6 +137,9 @@ impl Machine {
             state.stream.offset = 0;
         }
         let mut ledger = Ledger::new(state, stored, first_token);
+        if settings.is_lockstep && target.atomicity() != Atomicity::None {
+            ledger.enable_lockstep();
+        }
 
         let grouping = Grouping::new(target.max_locks(), target.commit_interval(), now);
         let maintenance =
@@ -215,6 +221,9 @@ impl Machine {
             }
 
             if !self.open.has_records() {
+                if self.enforce_lockstep() {
+                    continue;
+                }
                 if let Some(step) = self.maintenance_step() {
                     return Ok(Some(step));
                 }
@@ -346,6 +355,7 @@ impl Machine {
 
         let mut findings = self.reporting.findings(&self.ledger, &self.settings, self.now);
         findings.extend(self.definitions.findings(&self.ledger));
+        findings.extend(lockstep::finding(&self.settings, &self.ledger));
         findings
     }
 
@@ -370,10 +380,26 @@ impl Machine {
         u32::try_from(take(&mut self.committed_rows)).unwrap_or(u32::MAX)
     }
 
+    /// Starts a transaction that holds all tables, if `copy.lockstep` requires that. Returns whether it did.
+    fn enforce_lockstep(&mut self) -> bool {
+        if !self.ledger.is_lockstep() {
+            return false;
+        }
+
+        lockstep::hold_all(&mut self.ledger, &mut self.open);
+        self.hasten_table_changes();
+        self.ledger.tables().has_changes()
+    }
+
     /// Returns the next step that no record triggers, other than those of held tables.
     fn maintenance_step(&mut self) -> Option<Step> {
         if let Some(actions) = self.jobs.start(&self.ledger, self.now) {
-            return Some(Step::StartJob(actions));
+            let step = if self.jobs.is_online() {
+                Step::StartOnlineJob
+            } else {
+                Step::StartJob
+            };
+            return Some(step(actions));
         }
         if let Some(catalog) = self.definitions.check_translations(&self.ledger) {
             self.apply_catalog(catalog);
@@ -465,6 +491,7 @@ impl Machine {
         self.jobs.commit();
         self.catch_up.commit();
         self.maintenance.commit();
+        self.ledger.collisions_mut().expire(self.now);
 
         for (number, before) in self.ledger.commit() {
             let after = self.ledger.tables().get(number);

@@ -28,6 +28,8 @@ pub(super) struct Route {
     index: usize,
     /// Where each target column gets its value. `None` if the layout already has the target's columns.
     projection: Option<Vec<CellOrigin>>,
+    /// Whether each change becomes a set of its own, so that the target applies them in the source's order.
+    pub(super) keeps_order: bool,
 }
 
 #[derive(Debug)]
@@ -94,7 +96,11 @@ impl Merger {
             position.map_or_else(|| CellOrigin::Fill(column.fill.clone()), CellOrigin::Layout)
         });
         let projection = ids().ne(&layout.columns).then(|| origins.collect());
-        Ok(Route { index, projection })
+        Ok(Route {
+            index,
+            projection,
+            keeps_order: false,
+        })
     }
 
     pub(super) fn push(&mut self, route: &Route, change: &Change) -> Result<(), TableFault> {
@@ -111,6 +117,9 @@ impl Merger {
             }
             Operation::Unspecified | Operation::Cascade => Err(OTHER_GENERATION),
         };
+        if route.keeps_order {
+            table.seal();
+        }
         outcome.map_err(|reason| diverged(&table.place, reason))
     }
 

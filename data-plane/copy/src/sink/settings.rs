@@ -7,7 +7,7 @@ use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConfigWarning, ConnectorE
 
 use crate::keys::{
     CASTS, CHECK_DEFINITIONS, CHECK_EXISTING, CHECK_FINGERPRINT, CHECK_TARGETS, DEFAULT_SCHEMA, JOB_MIN_ROWS,
-    KEEP_DROPPED, REPLACES, SKIP_OFFSETS, SOURCE,
+    KEEP_DROPPED, LOCKSTEP, REPLACES, SKIP_OFFSETS, SOURCE,
 };
 use crate::translation::{Dialect, Rules, Translator};
 
@@ -16,6 +16,8 @@ pub struct Settings {
     /// The name of the source connector.
     pub source: String,
     pub keeps_dropped: bool,
+    /// Whether all tables wait while one cannot take changes.
+    pub is_lockstep: bool,
     pub skipped_offsets: Vec<i64>,
     pub casts: Rules,
     pub default_schema: Option<String>,
@@ -37,6 +39,10 @@ impl Settings {
             ),
             ConfigKey::boolean(KEEP_DROPPED).default("false").low().doc(
                 "With `copy.ordered`, whether a table that the source drops is renamed aside instead of dropped.",
+            ),
+            ConfigKey::boolean(LOCKSTEP).default("false").doc(
+                "With `copy.ordered`, whether all tables wait while one cannot take changes, so that no join shows part \
+                 of a transaction. It needs a target with transactions.",
             ),
             ConfigKey::list(SKIP_OFFSETS).default("").valid(Validator::Custom(check_offsets)).low().doc(
                 "With `copy.ordered`, the offsets of damaged records to skip. If changes may be missing as a result, \
@@ -89,6 +95,7 @@ impl Settings {
             default_schema: parsed.optional_string(DEFAULT_SCHEMA).map(str::to_owned),
             source: parsed.optional_string(SOURCE).unwrap_or_default().to_owned(),
             keeps_dropped: parsed.boolean(KEEP_DROPPED),
+            is_lockstep: parsed.boolean(LOCKSTEP),
             skipped_offsets: parsed
                 .list(SKIP_OFFSETS)
                 .iter()

@@ -17,7 +17,7 @@ use crate::messages::{
 const FORMAT: u32 = 1;
 pub(super) const NOT_COPIED: &str = "the source had stopped sending changes";
 const CATCHING_UP: &str =
-    "its changes are waiting for an index build, a merge or a related table, or are being applied";
+    "its changes are waiting for an index build, a merge or another table, or are being applied";
 const JOURNAL_LOST: &str =
     "an older worker or an offset reset has discarded the changes that were waiting for it";
 
@@ -333,20 +333,14 @@ impl TableCopy {
             && definitions.is_some_and(|(old, new)| Difference::between(old, new) == only_indexes)
     }
 
-    /// If the visible table needs only new columns and different indexes, returns the intermediate definition that has
-    /// the new columns and the old indexes.
-    pub(super) fn with_new_columns(&self) -> Option<Arc<Table>> {
-        let old = self.following(Role::Visible)?;
-        let new = self.next_definition(Role::Visible)?;
-        let difference = Difference::between(old, &new);
-        let only_adds = difference.dropped_columns.is_empty() && difference.changed_columns.is_empty();
-        (only_adds && difference.changes_indexes && !difference.added_columns.is_empty()).then(|| {
-            Arc::new(Table {
-                indexes: old.indexes.clone(),
-                references: old.references.clone(),
-                ..Table::clone(&new)
-            })
-        })
+    /// Whether the visible table takes changes now, and its index changes have been deferred.
+    pub(super) fn awaits_indexes(&self) -> bool {
+        self.hold.visible == 0 && self.lacks_only_indexes(Role::Visible)
+    }
+
+    /// Whether readers see a copied table as of an earlier commit than the stream's.
+    pub(super) fn is_behind(&self) -> bool {
+        self.wanted.is_some() && self.visible.is_some() && (self.progress.is_frozen || self.hold.visible != 0)
     }
 
     pub(super) fn index_action(&self) -> Option<Action> {

@@ -16,6 +16,8 @@ pub enum Step {
     Read(Pages),
     /// Call [`Jobs::start`](super::Jobs::start).
     StartJob(Vec<Action>),
+    /// Call [`Jobs::start_online`](super::Jobs::start_online).
+    StartOnlineJob(Vec<Action>),
     /// Call [`Jobs::finish`](super::Jobs::finish), and pass the outcome to [`Machine::executed`].
     FinishJob(Vec<Action>),
     /// Have the target inspect these tables, and pass the faults to [`Machine::inspected`].

@@ -152,15 +152,29 @@ pub trait Target: Send + Sized {
 
 /// Runs the slow actions of one transaction on a second connection, while other transactions commit.
 ///
-/// There is at most one job at a time. Its actions are either all `Index`, all `Publish`, or one `Alter` that changes
-/// only indexes. While the job runs, the sink neither writes nor inspects its tables. Before [`Jobs::finish`], a job
-/// may commit indexes, and other work that readers cannot see and that is safe to repeat. [`Target::open`] must end any
+/// There is at most one job at a time, and the sink does not inspect its tables. Before [`Jobs::finish`], a job may
+/// commit indexes, and other work that readers cannot see and that is safe to repeat. [`Target::open`] must end any
 /// job, including one of an earlier task.
 #[async_trait]
 pub trait Jobs: Send {
-    /// Starts a job without waiting for it. `actions` starts with a `Begin` whose tokens must be ignored.
-    /// Called between transactions.
+    /// Starts a job on tables that the sink does not write until the job ends. Called between transactions; does not
+    /// wait for the job. `actions` starts with a `Begin` whose tokens must be ignored. The rest is one of these:
+    ///
+    /// - all `Index`, or all `Publish`;
+    /// - one `Alter` that changes only indexes;
+    /// - `NoWait` and any `Alter`, which retries a parked table. The job should only wait for the tables' locks.
     fn start(&mut self, actions: &[Action]);
+
+    /// Like [`Jobs::start`], for an *online* job: the sink keeps writing its table, so it must block no write. After the
+    /// `Begin`, `actions` has one of these:
+    ///
+    /// - an `Alter` that changes only the indexes of one visible table;
+    /// - a `Publish` that changes no definition. The staging table and the visible table take the same changes, so rows
+    ///   that are equal in one snapshot stay equal, and `finish` needs to copy only the others.
+    ///
+    /// To decline, fail `finish` with [`FaultKind::Rejected`]. The sink then stops writing the table, and repeats the
+    /// actions.
+    fn start_online(&mut self, actions: &[Action]);
 
     /// Whether the job has done its slow work, or has failed.
     fn is_ready(&mut self) -> bool;
@@ -393,6 +407,9 @@ pub enum FaultKind {
     Replay,
     /// The table is not as the sink left it, or cannot be changed in place. The sink loads it again.
     Diverged,
+    /// A write to a visible table violates a unique index. The sink repeats the changes one by one, in the source's order,
+    /// and treats a second violation as `Diverged`.
+    Collision,
     /// The target rejects the action, and an operator must fix the cause. The sink parks the table.
     Rejected,
 }

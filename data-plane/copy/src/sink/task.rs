@@ -285,6 +285,7 @@ impl<T: Target> Started<T> {
                 }
                 Step::Read(pages) => machine.read_pages(self.target.read_journal(&pages).await?)?,
                 Step::StartJob(actions) => jobs(&mut self.target).start(&actions),
+                Step::StartOnlineJob(actions) => jobs(&mut self.target).start_online(&actions),
                 Step::FinishJob(actions) => {
                     let outcome = jobs(&mut self.target).finish(&actions).await;
                     machine.executed(table_outcome(outcome)?, self.target.marks(), Instant::now())?;

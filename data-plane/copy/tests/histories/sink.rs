@@ -4,6 +4,7 @@ mod cascades;
 mod holds;
 mod intervals;
 mod stored;
+mod whole;
 
 use std::mem::discriminant;
 

@@ -159,6 +159,7 @@ fn encode_tables(tables: &[TableReport]) -> v1::ReportedTables {
         }),
         reason: bounded(&table.reason),
         fix: bounded(&table.fix),
+        behind_since: table.behind_since,
         load: i32::from(match table.load {
             LoadState::None => Load::Unspecified,
             LoadState::Wanted => Load::Wanted,
@@ -211,6 +212,7 @@ fn decode_table(table: v1::ReportedTable) -> TableReport {
         name: table.name,
         reason: table.reason,
         fix: table.fix,
+        behind_since: table.behind_since,
         loaded_rows: table.loaded_rows,
         estimated_rows: table.estimated_rows,
         load_request: table.load_request,

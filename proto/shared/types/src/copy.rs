@@ -17,6 +17,8 @@ pub const EMBED: &str = "copy.embed";
 pub const EMBED_ONLY: &str = "copy.embed.only";
 /// The other tables that are searchable with [`EMBED_ONLY`], separated by commas.
 pub const SEARCHABLE: &str = "copy.searchable.tables";
+/// Makes all of a sink's tables wait while one cannot take changes.
+pub const LOCKSTEP: &str = "copy.lockstep";
 /// The source schema whose tables a sink puts into its target's default schema.
 pub const DEFAULT_SCHEMA: &str = "copy.default.schema";
 /// The default-format sink whose tables or indexes a sink replaces with their first loads.

@@ -161,6 +161,7 @@ impl Cluster {
                 implementation: None,
                 has_ordered_copies: false,
                 has_shaping: false,
+                has_lockstep: false,
             }],
             held: Vec::new(),
         }))

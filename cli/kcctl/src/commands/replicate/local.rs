@@ -370,7 +370,7 @@ fn always_ordered(mut arg: Arg) -> Arg {
         "from" | "to" => arg
             .required(false)
             .required_unless_present_any(["remove", "status"]),
-        "keep_dropped" | "casts" => arg.requires(Resettable::<clap::Id>::Reset),
+        "keep_dropped" | "lockstep" | "casts" => arg.requires(Resettable::<clap::Id>::Reset),
         "ordered" | "tasks" => arg.hide(true),
         _ => arg,
     }

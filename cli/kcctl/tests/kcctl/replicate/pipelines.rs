@@ -45,6 +45,7 @@ fn get_pipelines_marks_an_unknown_lag_and_an_incomplete_copy() {
 fn describe_pipeline_puts_problems_before_thousands_of_live_tables() {
     let mut tables = Vec::from_iter((0..2000).map(|number| table(&format!("t{number:04}"), "LIVE", 1)));
     tables[1999] = table("t1999", "PARKED", 0);
+    tables[1999].behind_since_ms = Some(86_400_500);
     tables[1000] = v1::CopyTable {
         load: "RECEIVING".into(),
         estimated_rows: Some(900),
@@ -81,7 +82,7 @@ Target:
   Behind:        unknown
   Verification:  1970-01-01T00:00:00.000Z  Equal: 0 row(s) were compared (only public.t0000)
   Tables:        1 parked, 1 loading, 1998 live
-    public.t1999:  PARKED  a view uses it; drop the view
+    public.t1999:  PARKED  behind since 1970-01-02T00:00:00Z  a view uses it; drop the view
     public.t1000:  LOADING  300/~900 rows  about 3 min left
     public.t0000:  LIVE
 ";

@@ -345,8 +345,26 @@ impl Stream {
     }
 
     async fn idle(&mut self) {
+        self.finish_retry().await;
         skip_time().await;
         self.deliver().await;
+        self.finish_retry().await;
+    }
+
+    /// Waits for the job that retries a parked table's alteration. Skipping time would make the job time out.
+    async fn finish_retry(&mut self) {
+        let end = Instant::now() + DEADLINE;
+        let is_altering = |report: &CopyReport| {
+            report
+                .activity
+                .as_ref()
+                .is_some_and(|text| text.starts_with("altering"))
+        };
+        while is_altering(&self.report.0.lock().unwrap()) {
+            assert!(Instant::now() < end);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            self.deliver().await;
+        }
     }
 
     fn report(&self, table: &Table) -> TableReport {

@@ -1,5 +1,7 @@
 //! Assertions about the target, checked after each commit and at the end of a history.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use prost::Message;
 use towpath_copy::messages::{Hold, StreamState, TableProgress};
@@ -115,6 +117,59 @@ pub fn check_commit(database: &Database, before: &Contents, after: &Contents, at
             assert!(
                 copy == earlier || (is_altered && rows(copy) == rows(earlier)),
                 "a stale table changed from {earlier:?} to {copy:?}"
+            );
+        }
+    }
+}
+
+/// The position of each copied table that readers see, by `Place::number`. `None` for a frozen table.
+fn positions(contents: &Contents) -> BTreeMap<u64, Option<u64>> {
+    let tables = contents
+        .states
+        .iter()
+        .map(|(number, table)| (*number, summary(table)));
+    let visible = tables.filter(|(_, table)| table.wanted.is_some() && table.visible.is_some());
+    visible
+        .map(|(number, table)| (number, table.position(contents)))
+        .collect()
+}
+
+/// Checks that no resync or index build stops a table's changes, which would show readers part of a transaction. Call it
+/// only if the target has refused nothing.
+pub fn check_no_new_hold(before: &Contents, after: &Contents) {
+    // The merge of a frozen table also holds the tables that exchange cascades with it.
+    if has_frozen_table(before) {
+        return;
+    }
+
+    for (number, table) in after.states.iter() {
+        let is_held = |table: &StoredTable| summary(table).hold.is_some_and(|hold| hold.visible != 0);
+        assert!(
+            !is_held(table) || before.states.get(number).is_some_and(is_held),
+            "table {number} was held although it could take changes, so readers see part of a transaction"
+        );
+    }
+}
+
+/// Checks that with `copy.lockstep`, readers see all tables at one position.
+pub fn check_lockstep(before: &Contents, after: &Contents) {
+    let earlier = positions(before);
+    let positions = positions(after);
+    let distinct: BTreeSet<_> = positions.values().flatten().collect();
+    assert!(
+        distinct.len() <= 1,
+        "the tables are at different positions: {positions:?}"
+    );
+
+    // A frozen table's position is unknown, so check that the others have not moved since it was frozen.
+    let stays_frozen =
+        |(number, position): (&u64, &Option<u64>)| position.is_none() && earlier.get(number) == Some(&None);
+    if positions.iter().any(stays_frozen) {
+        for (number, position) in positions.iter().filter(|(_, position)| position.is_some()) {
+            assert_eq!(
+                earlier.get(number),
+                Some(position),
+                "table {number} advanced while another was frozen"
             );
         }
     }

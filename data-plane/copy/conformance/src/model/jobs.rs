@@ -1,7 +1,7 @@
 //! Decides when a job is ready, and panics if the sink breaks the contract of `Jobs`. Real targets use it too.
 
 use towpath_copy::messages::Table;
-use towpath_copy::sink::{Action, Alteration, Mark, Place};
+use towpath_copy::sink::{Action, Alteration, Difference, Mark, Place, Role};
 
 use super::Dice;
 use super::target::places_of;
@@ -11,6 +11,8 @@ pub struct Pace {
     dice: Dice,
     /// Whether jobs make no progress.
     pub is_stalled: bool,
+    /// Whether the model target declines all online jobs.
+    pub declines: bool,
     /// Counts the starts and the polls that have advanced a job.
     pub steps: usize,
 }
@@ -20,6 +22,7 @@ pub struct Pace {
 pub(super) struct JobSlot {
     /// The job's actions without the `Begin`. Empty if no job is running.
     actions: Vec<Action>,
+    is_online: bool,
     remaining_polls: usize,
 }
 
@@ -28,6 +31,7 @@ impl Pace {
         Self {
             dice: Dice(seed),
             is_stalled: false,
+            declines: false,
             steps: 0,
         }
     }
@@ -42,6 +46,7 @@ impl JobSlot {
         let is_allowed = match actions {
             [] => false,
             [Action::Alter(alterations)] => alterations.iter().all(changes_only_indexes),
+            [Action::NoWait, Action::Alter(_)] => true,
             [Action::Index { .. }, ..] => actions
                 .iter()
                 .all(|action| matches!(action, Action::Index { .. })),
@@ -49,8 +54,35 @@ impl JobSlot {
         };
         assert!(is_allowed, "these actions cannot be a job: {actions:?}");
         self.actions = actions.to_vec();
+        self.is_online = false;
         self.remaining_polls = pace.dice.pick(&[1, 2, 4, 8, 16]);
         pace.steps += 1;
+    }
+
+    pub(super) fn start_online(&mut self, actions: &[Action], pace: &mut Pace) {
+        self.start(actions, pace);
+        self.is_online = true;
+
+        let is_allowed = match &self.actions[..] {
+            [Action::Alter(alterations)] => {
+                matches!(&alterations[..], [one] if one.place.role == Role::Visible)
+            }
+            [Action::Publish(publication)] => publication.visible.as_ref().is_some_and(|visible| {
+                let staging = &publication.staging.definition;
+                visible.key == staging.key && Difference::between(visible, staging).is_empty()
+            }),
+            _ => false,
+        };
+        assert!(is_allowed, "these actions cannot be an online job: {actions:?}");
+    }
+
+    pub(super) fn is_online(&self) -> bool {
+        self.is_online
+    }
+
+    /// Whether the job is altering a table that readers use.
+    pub(super) fn alters_online(&self) -> bool {
+        self.is_online && matches!(self.actions[..], [Action::Alter(_)])
     }
 
     /// Advances the job, and returns whether it is ready.
@@ -76,12 +108,32 @@ impl JobSlot {
         self.actions.clear();
     }
 
+    /// The tables that the sink must not use. An online job has none.
     pub(super) fn tables(&self) -> Vec<Mark> {
         self.actions
             .iter()
+            .filter(|_| !self.is_online)
             .flat_map(places_of)
             .map(|place| place.mark())
             .collect()
+    }
+
+    /// Panics if `action` conflicts with the job. The tables of an online job may only take changes.
+    pub(super) fn check_allowed(&self, action: &Action) {
+        let places = places_of(action);
+        self.check_unused(&places);
+
+        let used: Vec<_> = self
+            .actions
+            .iter()
+            .flat_map(places_of)
+            .map(|place| place.mark())
+            .collect();
+        assert!(
+            matches!(action, Action::Write(_) | Action::Prune(..))
+                || places.iter().all(|place| !used.contains(&place.mark())),
+            "{action:?} was performed during its table's job"
+        );
     }
 
     /// Panics if the job uses one of `places`.

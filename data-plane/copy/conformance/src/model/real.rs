@@ -133,8 +133,7 @@ impl<T: Target + 'static> Target for RealConnection<T> {
         let server = Arc::clone(&self.server);
         let server = &mut *server.lock().unwrap();
         server.real().switch_to(self.session)?;
-        self.job
-            .check_unused(&actions.iter().flat_map(places_of).collect::<Vec<_>>());
+        actions.iter().for_each(|action| self.job.check_allowed(action));
         let Some((count, error)) = next_fault(server, actions) else {
             return self.perform(server, actions);
         };
@@ -205,16 +204,13 @@ impl<T: Target + 'static> Target for RealConnection<T> {
 #[async_trait]
 impl<T: Target + 'static> Jobs for RealConnection<T> {
     fn start(&mut self, actions: &[Action]) {
-        let server = &mut *self.server.lock().unwrap();
-        self.job.start(actions, server.pace());
-        // If the session has ended, `finish` reports the error.
-        if server.real().switch_to(self.session).is_ok() {
-            server
-                .real()
-                .start_job(self.session, self.job.tables(), self.disconnect());
-            let target = &mut *self.target.lock().unwrap();
-            wait(&self.runtime, async { target.jobs().unwrap().start(actions) });
-        }
+        self.job.start(actions, self.server.lock().unwrap().pace());
+        self.start_real_job(|jobs| jobs.start(actions));
+    }
+
+    fn start_online(&mut self, actions: &[Action]) {
+        self.job.start_online(actions, self.server.lock().unwrap().pace());
+        self.start_real_job(|jobs| jobs.start_online(actions));
     }
 
     /// Decides from the seed, not from the server's speed, whether the job is ready. `finish` then waits for the real
@@ -254,6 +250,18 @@ impl<T: Target + 'static> Jobs for RealConnection<T> {
 }
 
 impl<T: Target + 'static> RealConnection<T> {
+    fn start_real_job(&self, start: impl FnOnce(&mut dyn Jobs) + Send) {
+        let server = &mut *self.server.lock().unwrap();
+        // If the session has ended, `finish` reports the error.
+        if server.real().switch_to(self.session).is_ok() {
+            server
+                .real()
+                .start_job(self.session, self.job.tables(), self.disconnect());
+            let target = &mut *self.target.lock().unwrap();
+            wait(&self.runtime, async { start(target.jobs().unwrap()) });
+        }
+    }
+
     fn cancel_job(&self, server: &mut Server) {
         if server.real().end_job(self.session) {
             wait(
@@ -295,6 +303,13 @@ impl<T: Target + 'static> RealConnection<T> {
                 "a stale writer was not fenced: it committed after another had replaced the token"
             );
             assert_eq!(self.marks(), [], "a commit did not clear the marks");
+            if self.job.alters_online() {
+                // Let the build end before the tables are read, because MariaDB's catalog can omit a table during DDL.
+                wait(
+                    &self.runtime,
+                    until_ready(self.target.lock().unwrap().jobs().unwrap()),
+                );
+            }
             server.record_commit();
             self.token = server.contents.token;
         } else if self.token == server.contents.token {
@@ -306,6 +321,7 @@ impl<T: Target + 'static> RealConnection<T> {
     /// Panics if the history did not cause `error`. Otherwise the sink could recover by reloading, and hide wrong rows.
     fn check_error(&self, server: &mut Server, error: &TargetError) {
         let is_stale = self.token != server.contents.token;
+        server.has_refused |= matches!(error, TargetError::Table(fault) if fault.kind == FaultKind::Locked);
         let is_explained = match error {
             TargetError::Table(fault) => matches!(fault.kind, FaultKind::Replay | FaultKind::Locked),
             TargetError::Fenced | TargetError::Target(_) => self.session != server.real().last_session,

@@ -191,7 +191,7 @@ impl Source {
                 position,
                 predicate: value.to_string(),
             }),
-            None => self.writer.commit(position, 1),
+            None => self.writer.commit(position, position.cast_signed()),
         }
         self.events_read += 1;
     }

@@ -62,6 +62,8 @@ pub struct Server {
     /// The next outage, and how many commits succeed first. For [`Outage::BeforeAction`], the count is of actions.
     pub outage: Option<(Outage, usize)>,
     pub failures: Vec<Failure>,
+    /// Whether the target has reported a table's fault or declined a job. Until then, no table has a reason to be held.
+    pub(crate) has_refused: bool,
     /// A log of the actions in each `execute` call. `None` turns logging off.
     pub calls: Option<Vec<Vec<Action>>>,
 }
@@ -97,7 +99,7 @@ impl Connection {
     /// Fails if an outage or a fault is due at `action`.
     fn admit(&self, server: &mut Server, action: &Action) -> Result<(), TargetError> {
         let places = places_of(action);
-        self.job.check_unused(&places);
+        self.job.check_allowed(action);
         if server.next_outage(&[Outage::BeforeAction]).is_some() {
             return Err(connection_lost());
         }
@@ -105,6 +107,7 @@ impl Connection {
             server.lock_waits += usize::from(fault.kind == FaultKind::Locked && self.waits_for_locks);
         })?;
         let rejection = server.rejected_value.and_then(|value| rejection(action, value));
+        server.has_refused |= rejection.is_some();
         rejection.map_or(Ok(()), |fault| Err(fault.into()))
     }
 }
@@ -227,7 +230,9 @@ impl Target for Connection {
                 action => {
                     let (base, contents) = open.as_mut().unwrap();
                     self.admit(server, action)?;
-                    contents.perform(action)?;
+                    contents
+                        .perform(action)
+                        .inspect_err(|_| server.has_refused = true)?;
                     if server.atomicity == Atomicity::None
                         || (server.atomicity == Atomicity::Rows && is_ddl(action))
                     {
@@ -284,6 +289,13 @@ impl Jobs for Connection {
         self.opens_before_job = server.opens;
     }
 
+    fn start_online(&mut self, actions: &[Action]) {
+        assert!(self.transaction.is_none(), "a job starts in a transaction");
+        let mut server = self.server.lock().unwrap();
+        self.job.start_online(actions, server.pace());
+        self.opens_before_job = server.opens;
+    }
+
     fn is_ready(&mut self) -> bool {
         self.job.poll(self.server.lock().unwrap().pace())
     }
@@ -292,6 +304,9 @@ impl Jobs for Connection {
         self.job.finish(actions);
         if self.server.lock().unwrap().opens != self.opens_before_job {
             return Err(connection_lost());
+        }
+        if self.job.is_online() {
+            self.server.lock().unwrap().decline_if_armed(&actions[1])?;
         }
         self.execute(actions).await
     }
@@ -319,6 +334,14 @@ impl Server {
             ..contents.clone()
         });
         Arc::clone(&self.contents)
+    }
+
+    fn decline_if_armed(&mut self, action: &Action) -> Result<(), TableFault> {
+        if !self.pace().declines {
+            return Ok(());
+        }
+        self.has_refused = true;
+        Err(places_of(action)[0].fault(FaultKind::Rejected, Problem::new("it must be held", "")))
     }
 
     pub(super) fn next_outage(&mut self, kinds: &[Outage]) -> Option<Outage> {
@@ -349,6 +372,7 @@ impl Server {
                 .find(|(place, name)| place.role == failure.role && **name == failure.name)
             {
                 failure.count -= 1;
+                self.has_refused = true;
                 return Err(place.fault(failure.kind, Problem::new("it is blocked", "unblock it")));
             }
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use foldhash::HashSet;
 use towpath_connect::{Finding, FindingKind, Severity};
 
+use super::alterations::alter;
 use super::grouping::MAX_TABLES;
 use super::ledger::Ledger;
 use super::names::Names;
@@ -13,9 +14,8 @@ use super::{embedding, holds, selection};
 use crate::keys::CASTS;
 use crate::messages::{Catalog, Departure, Prune, Table, Translation};
 use crate::sink::cascades::TableSet;
-use crate::sink::difference::Difference;
 use crate::sink::state::{NOT_COPIED, TableCopy, name_of};
-use crate::sink::target::{Action, Alteration, Role};
+use crate::sink::target::{Action, Role};
 use crate::translation::{Embeddings, Translator};
 
 const OTHER_GENERATION: &str = "its settings in the source have changed, or rows may have changed in a way that the log does not explain";
@@ -145,7 +145,6 @@ impl Definitions {
         // Steps that cannot run now are left to maintenance.
         let changed: Vec<_> = ledger.tables().changed().collect();
         let parked = self.drop_and_rename(&changed, ledger, open);
-        hold_for_new_indexes(&changed, ledger, open);
         alter_unheld(&changed, ledger, open);
         parked
     }
@@ -276,36 +275,16 @@ fn apply_departures(catalog: &Catalog, cohort: u64, ledger: &mut Ledger) {
     }
 }
 
-/// Holds the large tables whose indexes change, so that a job can build them.
-fn hold_for_new_indexes(changed: &[u64], ledger: &mut Ledger, open: &mut OpenTransaction) {
-    // Do not hold tables in the middle of a source transaction. Readers would see only a part of it for as long as the
-    // job takes.
-    if open.may_have_written_any() {
-        return;
-    }
-
-    let is_due = |table: &TableCopy| {
-        table.hold.visible == 0
-            && (table.lacks_only_indexes(Role::Visible) || table.with_new_columns().is_some())
-    };
-    for &number in changed {
-        if ledger.needs_job(&[number]) && ledger.tables().get(number).is_some_and(is_due) {
-            holds::hold(&[number], ledger, open);
-        }
-    }
-}
-
 /// Alters the tables that take changes now. Held tables are altered when they catch up.
 fn alter_unheld(changed: &[u64], ledger: &mut Ledger, open: &mut OpenTransaction) {
     let mut alterations = Vec::new();
     for &number in changed {
-        ledger.update(number, |table| {
-            for role in [Role::Visible, Role::Staging] {
-                if table.journal(role).is_none() {
-                    alterations.extend(alter(table, role));
-                }
+        for role in [Role::Visible, Role::Staging] {
+            let table = ledger.tables().get(number);
+            if table.is_some_and(|table| table.journal(role).is_none()) {
+                alterations.extend(alter(number, role, ledger));
             }
-        });
+        }
     }
 
     if !alterations.is_empty() {
@@ -341,18 +320,4 @@ fn why_stale(old: &Table, new: &Table) -> Option<&'static str> {
     } else {
         (old.generation != new.generation).then_some(OTHER_GENERATION)
     }
-}
-
-/// Updates the visible or staging definition to `wanted`, if that table follows the stream.
-/// Returns the alteration to run, if any.
-pub(super) fn alter(table: &mut TableCopy, role: Role) -> Option<Alteration> {
-    let definition = table.next_definition(role)?;
-    let place = table.place(role)?;
-    match role {
-        Role::Visible => table.visible = Some(Arc::clone(&definition)),
-        Role::Staging => table.staging = table.wanted.clone(),
-    }
-
-    let differs = !Difference::between(&place.definition, &definition).is_empty();
-    differs.then_some(Alteration { place, definition })
 }

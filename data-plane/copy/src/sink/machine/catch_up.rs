@@ -2,22 +2,20 @@
 //! [drain](super::drains). [`holds`] decides which tables share a journal.
 
 use std::mem::replace;
-use std::sync::Arc;
 use std::time::Duration;
 
 use foldhash::HashMap;
 use tokio::time::Instant;
 
-use super::catalog::alter;
 use super::drains::{Drain, DrainError};
 use super::jobs::JobSlot;
 use super::ledger::Ledger;
 use super::transaction::OpenTransaction;
-use super::{holds, scans};
+use super::{alterations, holds, lockstep, maintenance, scans};
 use crate::messages::{ResumableLoad, ScanState};
 use crate::sink::schedule::step_delay;
 use crate::sink::tables::Tables;
-use crate::sink::target::{Action, Alteration, FaultKind, Page, Pages, Role, TableFault};
+use crate::sink::target::{Action, FaultKind, Page, Pages, Role, TableFault};
 
 /// How much of a journal one transaction drains, in addition to twice what has arrived since the last one.
 const SLICE_BYTES: u64 = 256 << 10;
@@ -261,14 +259,19 @@ impl CatchUp {
     fn next_step(&self, journal: u64, ledger: &Ledger, jobs: &JobSlot) -> Option<CatchUpStep> {
         let members = || ledger.tables().held_in(journal);
         if self.awaits_records
-            || members()
-                .any(|(table, role)| table.following(role).is_none() || jobs.has_table(table.progress.number))
+            || members().any(|(table, role)| {
+                table.following(role).is_none() || jobs.holds_table(table.progress.number)
+            })
         {
             return None;
         }
 
-        if members().any(|(table, role)| table.is_outdated(role)) {
+        if members().any(|(table, role)| alterations::is_due(table, role, ledger)) {
             return (!jobs.is_busy() || !is_index_job(journal, ledger)).then_some(CatchUpStep::Alter);
+        }
+
+        if lockstep::is_shared(journal, ledger) {
+            return lockstep::publishable(ledger).map(|_| CatchUpStep::Drain);
         }
 
         let (first, role) = members().next()?;
@@ -283,8 +286,17 @@ impl CatchUp {
         Some(CatchUpStep::Drain)
     }
 
-    fn start_drain(&mut self, journal: u64, bytes: u64, ledger: &mut Ledger, open: &mut OpenTransaction) {
-        avoid_lock_waits(journal, ledger.tables(), open);
+    fn start_drain(&mut self, journal: u64, mut bytes: u64, ledger: &mut Ledger, open: &mut OpenTransaction) {
+        avoid_lock_waits(journal, ledger, open);
+
+        if lockstep::is_shared(journal, ledger) {
+            // The loads are at the journal's end, so all tables must get there in this transaction. Publish first,
+            // because some targets allow no DDL after uncommitted rows.
+            for number in lockstep::publishable(ledger).unwrap_or_default() {
+                open.push_ahead(maintenance::publish(number, ledger));
+                bytes = MAX_JOURNAL_BYTES;
+            }
+        }
 
         let drain = Drain::start(journal, bytes, ledger, open);
         if drain.is_at_end() {
@@ -341,48 +353,51 @@ fn is_index_job(journal: u64, ledger: &Ledger) -> bool {
     let tables = ledger.tables();
     let mut outdated = tables
         .held_in(journal)
-        .filter(|(table, role)| table.is_outdated(*role));
+        .filter(|(table, role)| alterations::is_due(table, *role, ledger));
     ledger.needs_job(&held_numbers(journal, tables))
         && outdated.all(|(table, role)| table.lacks_only_indexes(role))
 }
 
+/// Whether the journal's next step retries a parked table, while other tables take changes.
+fn is_retry(journal: u64, ledger: &Ledger) -> bool {
+    !lockstep::is_shared(journal, ledger)
+        && ledger
+            .tables()
+            .held_in(journal)
+            .any(|(table, _)| table.has_failed())
+}
+
 /// Disables lock waits for the retry of a parked table, so that it does not delay the other tables.
-fn avoid_lock_waits(journal: u64, tables: &Tables, open: &mut OpenTransaction) {
-    if tables.held_in(journal).any(|(table, _)| table.has_failed()) {
+fn avoid_lock_waits(journal: u64, ledger: &Ledger, open: &mut OpenTransaction) {
+    if is_retry(journal, ledger) {
         open.push_ahead([Action::NoWait]);
     }
 }
 
 fn alter_held(journal: u64, ledger: &mut Ledger, open: &mut OpenTransaction, jobs: &mut JobSlot) {
-    avoid_lock_waits(journal, ledger.tables(), open);
     let numbers = held_numbers(journal, ledger.tables());
-    let is_large = ledger.needs_job(&numbers);
+    let needs_ddl = ledger
+        .tables()
+        .held_in(journal)
+        .any(|(table, role)| alterations::needs_ddl(table, role, ledger));
 
     let step = |ledger: &mut Ledger| {
-        let mut alterations = Vec::new();
-        for place in ledger.tables().held_places(journal) {
-            ledger.update(place.number, |table| {
-                let unindexed = table
-                    .with_new_columns()
-                    .filter(|_| is_large && place.role == Role::Visible);
-                if let Some(definition) = unindexed {
-                    table.visible = Some(Arc::clone(&definition));
-                    alterations.push(Alteration { place, definition });
-                } else {
-                    alterations.extend(alter(table, place.role));
-                }
-            });
-        }
-
-        if alterations.is_empty() {
-            return Vec::new();
-        }
-        vec![Action::Alter(alterations)]
+        let places = ledger.tables().held_places(journal).into_iter();
+        let altered: Vec<_> = places
+            .filter_map(|place| alterations::alter(place.number, place.role, ledger))
+            .collect();
+        Vec::from_iter((!altered.is_empty()).then_some(Action::Alter(altered)))
     };
 
     if is_index_job(journal, ledger) {
         jobs.plan(Some(journal), &numbers, ledger, step);
+    } else if needs_ddl && is_retry(journal, ledger) && ledger.has_jobs() && !jobs.is_busy() {
+        // Let a job wait for the locks. A brief wait outlasts neither overlapping queries nor an autovacuum.
+        jobs.plan(Some(journal), &numbers, ledger, |ledger| {
+            [vec![Action::NoWait], step(ledger)].concat()
+        });
     } else {
+        avoid_lock_waits(journal, ledger, open);
         open.push_ahead(step(ledger));
     }
 }

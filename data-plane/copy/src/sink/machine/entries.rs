@@ -8,7 +8,7 @@ use super::faults::Interruption;
 use super::grouping::is_groupable;
 use super::loads::{self, Failure};
 use super::transaction::Routes;
-use super::{Machine, catalog, runs};
+use super::{Machine, catalog, lockstep, runs};
 use crate::messages::entry::Kind;
 use crate::messages::{Batch, Catalog};
 use crate::record::{DecodeError, Read};
@@ -143,9 +143,18 @@ impl Machine {
 
         self.apply_catalog(catalog);
 
-        let mut frozen = self.ledger.tables().newly_frozen();
-        if frozen.any(|table| self.open.may_have_written(table.progress.number)) {
+        let stops_written_table = self.ledger.is_lockstep() && self.open.may_have_written_any();
+        if self
+            .ledger
+            .tables()
+            .newly_frozen()
+            .any(|table| stops_written_table || self.open.may_have_written(table.progress.number))
+        {
             return Err(Interruption::FrozenInTransaction);
+        }
+
+        if !self.open.may_have_written_any() {
+            lockstep::hold_all(&mut self.ledger, &mut self.open);
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::jobs::JobSlot;
 use super::ledger::Ledger;
+use super::lockstep;
 use super::scans::can_scan;
 use super::transaction::OpenTransaction;
 use crate::messages::{LoadMode, StagingPhase};
@@ -31,7 +32,7 @@ pub(super) fn request_load(
         .filter_map(|id| tables.with_id(id))
         .cloned()
         .collect();
-    if members.iter().any(|member| is_busy(member, tables, jobs)) {
+    if members.iter().any(|member| is_busy(member, ledger, jobs)) {
         return None;
     }
 
@@ -52,6 +53,10 @@ pub(super) fn request_load(
             open.push_ahead(table.place(Role::Staging).map(Action::Drop));
             table.staging = table.wanted.clone();
             table.progress.set_phase(StagingPhase::Empty);
+            if table.visible.is_some() {
+                // Keep the visible table's size, which decides whether a job builds its indexes.
+                table.progress.added_rows = table.progress.added_rows.max(table.progress.loaded_rows);
+            }
             table.progress.loaded_rows = 0;
             open.push_ahead(table.place(Role::Staging).map(Action::Create));
         });
@@ -91,9 +96,11 @@ fn relatives(id: u64, is_exposed: bool, tables: &Tables) -> Vec<(u64, bool)> {
 }
 
 /// Whether the staging table is receiving a load, is catching up, or is about to be published.
-fn is_busy(table: &TableCopy, tables: &Tables, jobs: &JobSlot) -> bool {
+fn is_busy(table: &TableCopy, ledger: &Ledger, jobs: &JobSlot) -> bool {
+    let tables = ledger.tables();
     let is_unhindered = table.progress.step_problem.is_none()
+        && !lockstep::is_waiting(ledger)
         && cohort_of(table).is_none_or(|cohort| tables.finished_cohort(cohort).next().is_some());
-    let is_held = table.hold.staging != 0 || jobs.has_table(table.progress.number);
+    let is_held = table.hold.staging != 0 || jobs.holds_table(table.progress.number);
     table.is_receiving() || is_held || (table.is_publishable() && is_unhindered)
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 use towpath_connect::{ConnectorError, Result};
+use tracing::info;
 
 use super::embedding::must_reload_root;
 use super::ledger::Ledger;
@@ -63,7 +64,7 @@ impl Retries {
             FaultKind::Locked if is_in_stream || (!is_held && !tables.was_parked(fault.number)) => {
                 LOCK_RETRIES
             }
-            FaultKind::Locked | FaultKind::Diverged | FaultKind::Rejected => 0,
+            FaultKind::Locked | FaultKind::Diverged | FaultKind::Collision | FaultKind::Rejected => 0,
         };
 
         let key = (fault.number, fault.kind);
@@ -105,6 +106,8 @@ impl Machine {
         let journal = self.catch_up.journal();
         let is_in_stream = planned.is_empty() && journal.is_none();
         let is_stale_delete = fault.role == Role::Visible && self.open.has_sent_stale_deletes(fault.number);
+        let is_declined =
+            self.jobs.finishes_online() && matches!(fault.kind, FaultKind::Rejected | FaultKind::Diverged);
 
         for number in self.ledger.tables().changed() {
             self.maintenance.wake(number);
@@ -113,9 +116,22 @@ impl Machine {
         if is_in_stream {
             self.rewind();
         }
+        if is_declined {
+            self.note_declined(fault);
+            return Ok(());
+        }
         if self.retries.try_again(fault, is_in_stream, self.ledger.tables()) {
             return Ok(());
         }
+
+        let mut fault = fault.clone();
+        if fault.kind == FaultKind::Collision {
+            if self.ledger.collisions_mut().record(fault.number, self.now) {
+                return Ok(());
+            }
+            fault.kind = FaultKind::Diverged;
+        }
+        let fault = &fault;
 
         if let Some(journal) = journal {
             self.catch_up.delay(journal, cost, self.now);
@@ -187,6 +203,15 @@ impl Machine {
         backoff.is_some()
     }
 
+    fn note_declined(&mut self, fault: &TableFault) {
+        if let Some(table) = self.ledger.tables().get(fault.number) {
+            let table = table.source_name();
+            let reason = &fault.problem.reason;
+            info!(%table, reason, "table pauses for an index build or merge");
+        }
+        self.maintenance.note_declined(fault.number);
+    }
+
     fn freeze_before_transaction(&mut self) {
         let frozen = self.ledger.tables().newly_frozen();
         let frozen: Vec<_> = frozen.map(|table| table.progress.clone()).collect();
@@ -216,8 +241,11 @@ impl Machine {
     fn recover_in_maintenance(&mut self, fault: &TableFault, planned: &[u64], cost: Duration) {
         let table = self.ledger.tables().get(fault.number);
         let is_loaded = table.is_some_and(|table| table.progress.phase() == StagingPhase::Following);
+        let is_indexing = table.is_some_and(|table| table.lacks_only_indexes(Role::Visible));
 
-        if fault.role == Role::Staging && is_loaded && fault.kind != FaultKind::Locked {
+        if (fault.role == Role::Staging && is_loaded && fault.kind != FaultKind::Locked)
+            || (fault.role == Role::Visible && is_indexing && fault.kind == FaultKind::Diverged)
+        {
             self.isolate(fault);
         } else if must_reload_root(fault, self.ledger.tables()) {
             let role = if is_loaded { Role::Staging } else { Role::Visible };

@@ -3,7 +3,7 @@
 //!
 //! A hold is stored in the [`Ledger`]. [`catch_up`](super::catch_up) ends it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::ledger::Ledger;
@@ -30,15 +30,25 @@ pub(super) struct Basis {
 /// Tables that are already held stay in their journals.
 pub(super) fn hold(numbers: &[u64], ledger: &mut Ledger, open: &mut OpenTransaction) -> u64 {
     let tables = ledger.tables();
-    let ids = numbers
-        .iter()
-        .filter_map(|number| tables.get(*number)?.progress.id);
-    let places = ids
-        .flat_map(|id| reachable(id, |id| neighbors(id, tables)))
-        .flat_map(|id| tables.places(TableSet::Following, id));
+    let ids = with_relatives(numbers, tables).into_iter();
+    let places = ids.flat_map(|id| tables.places(TableSet::Following, id));
     let members: Vec<_> = places.map(|place| place.mark()).collect();
 
     start_journal(&members, ledger, open)
+}
+
+/// The source IDs of these tables, and of all tables that exchange cascades with them.
+pub(super) fn with_relatives(numbers: &[u64], tables: &Tables) -> BTreeSet<u64> {
+    let mut ids = BTreeSet::new();
+    for id in numbers
+        .iter()
+        .filter_map(|number| tables.get(*number)?.progress.id)
+    {
+        if !ids.contains(&id) {
+            ids.extend(reachable(id, |id| neighbors(id, tables)));
+        }
+    }
+    ids
 }
 
 /// Holds exactly these tables in a new journal, and returns its number.

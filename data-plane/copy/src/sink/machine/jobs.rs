@@ -1,4 +1,5 @@
-//! Defers slow steps of held tables to a job, which the target runs concurrently with the stream.
+//! Defers slow steps to a job, which the target runs concurrently with the stream. The table of an *online* job keeps
+//! taking changes. The tables of any other job are held.
 //!
 //! A job is not stored. Its tables keep their old states until it commits, so after a crash the step is planned again.
 
@@ -8,6 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::ledger::Ledger;
+use super::{alterations, maintenance};
 use crate::sink::state::TableCopy;
 use crate::sink::tables::Tables;
 use crate::sink::target::{Action, Role};
@@ -29,6 +31,8 @@ pub(super) struct JobSlot {
     current: Option<Job>,
     /// The duration of the job that the open transaction completes, or zero.
     finished_after: Duration,
+    /// Whether the open transaction completes an online job.
+    finishes_online: bool,
 }
 
 /// A job whose results are in the ledger, but not yet committed.
@@ -36,7 +40,7 @@ pub(super) struct JobSlot {
 pub(super) struct FinishedJob {
     pub(super) actions: Vec<Action>,
     pub(super) tables: Vec<u64>,
-    /// The journal whose step the job is. `None` for a publication.
+    /// The journal whose step the job is. `None` for a maintenance step.
     pub(super) journal: Option<u64>,
 }
 
@@ -47,6 +51,7 @@ struct Job {
     results: BTreeMap<u64, TableCopy>,
     /// See [`FinishedJob::journal`].
     journal: Option<u64>,
+    is_online: bool,
     stage: Stage,
 }
 
@@ -59,7 +64,7 @@ enum Stage {
 
 impl JobSlot {
     pub(super) fn is_busy(&self) -> bool {
-        self.current.is_some()
+        self.current.is_some() || self.planned.is_some()
     }
 
     /// Whether the current job works on this table.
@@ -67,6 +72,19 @@ impl JobSlot {
         self.current
             .as_ref()
             .is_some_and(|job| job.results.contains_key(&number))
+    }
+
+    /// Whether the current job works on this table, and needs it to take no changes.
+    pub(super) fn holds_table(&self, number: u64) -> bool {
+        self.has_table(number) && !self.is_online()
+    }
+
+    pub(super) fn is_online(&self) -> bool {
+        self.current.as_ref().is_some_and(|job| job.is_online)
+    }
+
+    pub(super) fn finishes_online(&self) -> bool {
+        self.finishes_online
     }
 
     /// The current job's actions. Empty if there is no job.
@@ -83,7 +101,7 @@ impl JobSlot {
     }
 
     /// Makes a job of the actions that `step` returns, and postpones its changes to the ledger until the job finishes.
-    /// `step` must change only the tables in `numbers`. `journal` is `None` for a publication.
+    /// `step` must change only the tables in `numbers`. `journal` is `None` for a maintenance step.
     pub(super) fn plan(
         &mut self,
         journal: Option<u64>,
@@ -97,11 +115,25 @@ impl JobSlot {
             actions,
             results: states(numbers, ledger.tables()),
             journal,
+            is_online: false,
             stage: Stage::Unstarted,
         });
 
         for (number, state) in before {
             ledger.update(number, |table| *table = state);
+        }
+    }
+
+    /// Like [`JobSlot::plan`], for a maintenance step of tables that are not held.
+    pub(super) fn plan_online(
+        &mut self,
+        numbers: &[u64],
+        ledger: &mut Ledger,
+        step: impl FnOnce(&mut Ledger) -> Vec<Action>,
+    ) {
+        self.plan(None, numbers, ledger, step);
+        if let Some(job) = &mut self.planned {
+            job.is_online = true;
         }
     }
 
@@ -140,18 +172,22 @@ impl JobSlot {
         };
         let job = self.current.take()?;
         self.finished_after = now - started_at;
+        self.finishes_online = job.is_online;
 
         let tables = job.results.keys().copied().collect();
         for (number, state) in job.results {
-            ledger.update(number, |table| {
-                if job.journal.is_some() {
+            // Repeat a maintenance step on the current state, whose counts may have changed during the job.
+            if job.journal.is_some() {
+                ledger.update(number, |table| {
                     table.visible = state.visible;
                     table.staging = state.staging;
                     table.hold.is_unindexed = state.hold.is_unindexed;
-                } else {
-                    *table = state;
-                }
-            });
+                });
+            } else if publishes(&job.actions) {
+                maintenance::publish(number, ledger);
+            } else {
+                alterations::complete_indexes(number, ledger);
+            }
         }
 
         Some(FinishedJob {
@@ -165,11 +201,13 @@ impl JobSlot {
         if let Some(job) = self.planned.take() {
             self.current = Some(job);
         }
+        self.finishes_online = false;
         self.finished_after = Duration::ZERO;
     }
 
     pub(super) fn roll_back(&mut self) {
         self.planned = None;
+        self.finishes_online = false;
         self.finished_after = Duration::ZERO;
     }
 }
@@ -188,11 +226,23 @@ impl Job {
     fn tolerates(&self, before: &TableCopy, after: &TableCopy) -> bool {
         let keeps =
             |role| before.place(role) == after.place(role) && before.journal(role) == after.journal(role);
-        self.journal.is_some()
-            && before.wanted == after.wanted
-            && keeps(Role::Visible)
-            && keeps(Role::Staging)
+        let is_valid = match (self.journal, publishes(&self.actions)) {
+            (Some(_), _) => keeps(Role::Visible) && keeps(Role::Staging),
+            (None, true) => {
+                self.is_online
+                    && keeps(Role::Visible)
+                    && keeps(Role::Staging)
+                    && maintenance::can_publish_online(after)
+            }
+            // An online index build also continues if a lock makes the sink hold the table.
+            (None, false) => after.following(Role::Visible) == before.visible.as_ref(),
+        };
+        is_valid && before.wanted == after.wanted && before.translation == after.translation
     }
+}
+
+fn publishes(actions: &[Action]) -> bool {
+    matches!(actions.first(), Some(Action::Publish(_)))
 }
 
 fn states(numbers: &[u64], tables: &Tables) -> BTreeMap<u64, TableCopy> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use prost::Message as _;
 
+use super::collisions::Collisions;
 use super::growth::Growth;
 use crate::messages::{self, Folding, ResumableLoad, StreamState};
 use crate::references::Folder;
@@ -38,6 +39,9 @@ pub(super) struct Ledger {
     stray_pages: StrayPages,
     /// `None` if the target cannot run jobs, which are the only reason to know a table's size.
     growth: Option<Growth>,
+    collisions: Collisions,
+    /// See [`lockstep`](super::lockstep).
+    is_lockstep: bool,
 }
 
 /// Whether the target has pages that belong to no journal. Older sinks, offset resets and crashes can leave such pages.
@@ -70,6 +74,8 @@ impl Ledger {
             next_token: first_token,
             stray_pages,
             growth: None,
+            collisions: Collisions::default(),
+            is_lockstep: false,
         }
     }
 
@@ -89,9 +95,18 @@ impl Ledger {
         &self.tables
     }
 
-    /// See [`Tables::update`].
+    /// Like [`Tables::update`], and records when the table falls behind.
     pub(super) fn update(&mut self, number: u64, change: impl FnOnce(&mut TableCopy)) {
-        self.tables.update(number, change);
+        let time = self.stream.time;
+        self.tables.update(number, |table| {
+            let since = if table.is_behind() {
+                table.progress.behind_since
+            } else {
+                time
+            };
+            change(table);
+            table.progress.behind_since = if table.is_behind() { since } else { 0 };
+        });
     }
 
     /// Changes a table's resumable load, if it has one.
@@ -134,6 +149,26 @@ impl Ledger {
     /// Starts to track the tables' sizes. Tables with at least `min_rows` rows then need jobs.
     pub(super) fn enable_jobs(&mut self, min_rows: u64) {
         self.growth = Some(Growth::new(min_rows));
+    }
+
+    pub(super) fn has_jobs(&self) -> bool {
+        self.growth.is_some()
+    }
+
+    pub(super) fn enable_lockstep(&mut self) {
+        self.is_lockstep = true;
+    }
+
+    pub(super) fn is_lockstep(&self) -> bool {
+        self.is_lockstep
+    }
+
+    pub(super) fn collisions(&self) -> &Collisions {
+        &self.collisions
+    }
+
+    pub(super) fn collisions_mut(&mut self) -> &mut Collisions {
+        &mut self.collisions
     }
 
     /// Whether indexing or merging these tables would delay the stream noticeably, and the target can avoid that.

@@ -1,9 +1,10 @@
-//! Maintenance is the work that no record triggers: creating, publishing, dropping and inspecting tables.
+//! Maintenance is the work that no record triggers: creating, indexing, publishing, dropping and inspecting tables.
 //! It is derived from each table's state and runs between the stream's transactions, so a failed step can simply be retried.
 
 use std::mem::{replace, take};
 use std::time::Duration;
 
+use foldhash::HashSet;
 use tokio::time::Instant;
 
 use super::embedding::awaits_embedded;
@@ -12,8 +13,9 @@ use super::jobs::{JobSlot, POLL_INTERVAL};
 use super::ledger::Ledger;
 use super::names::Names;
 use super::transaction::OpenTransaction;
-use super::{families, holds};
+use super::{alterations, families, holds, lockstep};
 use crate::messages::{Hold, StagingPhase, TableProgress};
+use crate::sink::difference::Difference;
 use crate::sink::schedule::{Queue, Schedule};
 use crate::sink::settings::Settings;
 use crate::sink::state::TableCopy;
@@ -48,6 +50,8 @@ pub(super) struct Maintenance {
     names: Names,
     /// Whether first loads replace the tables of another sink.
     takes_over: bool,
+    /// The tables whose pending step the target has declined to run as an online job.
+    declined: HashSet<u64>,
 }
 
 /// The kind of a maintenance step. Only steps of the same kind share a transaction.
@@ -58,6 +62,17 @@ enum MaintenanceKind {
     /// Publishes a load that replaces an existing table's rows.
     /// This can block readers, so the transaction covers only one table or one cohort.
     Reload,
+}
+
+/// How a step that reads whole tables is run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Execution {
+    /// On the stream's connection, so all tables wait.
+    Inline,
+    /// As a job, while its table takes changes.
+    Online,
+    /// As a job, while its tables are held.
+    Held,
 }
 
 /// One call of [`Maintenance::plan`], with all the state that it may change.
@@ -85,6 +100,7 @@ impl Maintenance {
             inspection_due_at: now,
             names: Names::new(settings),
             takes_over: settings.replaces.is_some(),
+            declined: HashSet::default(),
         }
     }
 
@@ -150,6 +166,13 @@ impl Maintenance {
     /// Like [`Maintenance::wake`], and resets the table's backoff.
     pub(super) fn reset(&mut self, number: u64) {
         self.schedule.reset(number);
+        self.declined.remove(&number);
+    }
+
+    /// Queues the repetition of a table's step, which the target cannot run as an online job.
+    pub(super) fn note_declined(&mut self, number: u64) {
+        self.declined.insert(number);
+        self.wake(number);
     }
 
     /// Schedules the retry of a step that has parked its table.
@@ -260,9 +283,14 @@ impl Planning<'_> {
         } else if !table.is_misnamed() && !table.has_failed() && awaits_embedded(&table, self.ledger.tables())
         {
             self.postpone(number, EMBEDDED_INTERVAL);
+        } else if table.awaits_indexes() && !needs_preparation(&table) {
+            self.plan_indexes(number);
+        } else if table.is_publishable() && lockstep::is_waiting(self.ledger) {
+            self.plan_joint_publication(number);
         } else if table.is_publishable() {
             self.plan_publication(&table);
         } else {
+            self.maintenance.declined.remove(&number);
             self.prepare(&table);
         }
 
@@ -285,25 +313,70 @@ impl Planning<'_> {
         }
 
         let is_reload = self.maintenance.kind_of_step(table) == MaintenanceKind::Reload;
-        let is_job = is_reload && self.ledger.needs_job(&members);
-        if members.is_empty() || (is_job && self.jobs.is_busy()) {
+        let execution = if is_reload {
+            self.choose_execution(&members, can_publish_online(table))
+        } else {
+            Execution::Inline
+        };
+        if members.is_empty() || (execution != Execution::Inline && self.jobs.is_busy()) {
             return self.postpone(number, COHORT_INTERVAL);
         }
         if cohort.is_none() && !self.claim_name(number) {
             return;
         }
 
-        let step = |ledger: &mut Ledger| -> Vec<Action> {
-            members
-                .iter()
-                .filter_map(|member| publish(*member, ledger))
-                .collect()
-        };
-        if is_job {
-            holds::hold(&members, self.ledger, self.open);
-            self.jobs.plan(None, &members, self.ledger, step);
+        self.run(execution, &members, |ledger| publish_all(&members, ledger));
+    }
+
+    /// Publishes all frozen tables together, once they are loaded. If tables wait in a journal, its drain does that.
+    fn plan_joint_publication(&mut self, number: u64) {
+        let members = lockstep::publishable(self.ledger).filter(|members| members.contains(&number));
+        match members.filter(|_| lockstep::journal(self.ledger).is_none()) {
+            Some(members) => self.open.push_ahead(publish_all(&members, self.ledger)),
+            None => self.postpone(number, COHORT_INTERVAL),
+        }
+    }
+
+    /// Makes a visible table's deferred index changes.
+    fn plan_indexes(&mut self, number: u64) {
+        let execution = self.choose_execution(&[number], true);
+        if execution != Execution::Inline && self.jobs.is_busy() {
+            return self.postpone(number, COHORT_INTERVAL);
+        }
+
+        self.run(execution, &[number], |ledger| {
+            let alteration = alterations::complete_indexes(number, ledger);
+            Vec::from_iter(alteration.map(|alteration| Action::Alter(vec![alteration])))
+        });
+    }
+
+    fn choose_execution(&self, members: &[u64], may_be_online: bool) -> Execution {
+        let is_declined = members
+            .iter()
+            .any(|member| self.maintenance.declined.contains(member));
+        if !self.ledger.needs_job(members) {
+            Execution::Inline
+        } else if may_be_online && !is_declined {
+            Execution::Online
+        } else if self.ledger.is_lockstep() {
+            Execution::Inline
         } else {
-            self.open.push_ahead(step(self.ledger));
+            Execution::Held
+        }
+    }
+
+    fn run(&mut self, execution: Execution, members: &[u64], step: impl FnOnce(&mut Ledger) -> Vec<Action>) {
+        match execution {
+            Execution::Inline => self.open.push_ahead(step(self.ledger)),
+            Execution::Online => {
+                self.jobs.plan_online(members, self.ledger, step);
+                // The job starts only after a commit, although no state has changed yet.
+                self.maintenance.planned.extend(members);
+            }
+            Execution::Held => {
+                holds::hold(members, self.ledger, self.open);
+                self.jobs.plan(None, members, self.ledger, step);
+            }
         }
     }
 
@@ -355,8 +428,29 @@ impl Planning<'_> {
     }
 }
 
+/// Whether the visible table and a finished load have the same definition, and take the same changes.
+pub(super) fn can_publish_online(table: &TableCopy) -> bool {
+    let definitions = table.following(Role::Visible).zip(table.following(Role::Staging));
+    table.is_publishable()
+        && table.hold.visible == 0
+        && definitions.is_some_and(|(old, new)| Difference::between(old, new).is_empty())
+}
+
+/// Whether the table must be renamed, or has a staging table to drop or create.
+fn needs_preparation(table: &TableCopy) -> bool {
+    let has_load = table.progress.phase() != StagingPhase::Unspecified;
+    table.is_misnamed() || (!has_load && (table.staging.is_some() || table.needs_load()))
+}
+
+fn publish_all(members: &[u64], ledger: &mut Ledger) -> Vec<Action> {
+    members
+        .iter()
+        .filter_map(|member| publish(*member, ledger))
+        .collect()
+}
+
 /// Makes the staging table the visible one in the ledger, and returns the action that does so in the target.
-fn publish(number: u64, ledger: &mut Ledger) -> Option<Action> {
+pub(super) fn publish(number: u64, ledger: &mut Ledger) -> Option<Action> {
     let staging = ledger.tables().get(number)?.place(Role::Staging)?;
 
     let mut action = None;

@@ -11,7 +11,7 @@ use towpath_connect::{Finding, FindingKind, Severity};
 use tracing::{info, warn};
 
 use super::ledger::Ledger;
-use crate::keys::shell_word;
+use crate::keys::{LOCKSTEP, shell_word};
 use crate::messages::{LoadRequest, Name, ResumableLoad, ScanState, StagingPhase, StreamState};
 use crate::sink::settings::Settings;
 use crate::sink::state::{Status, TableCopy, name_of};
@@ -58,6 +58,8 @@ enum Cause<'a> {
     },
     Reload(&'a str),
     Held(&'a str),
+    /// Held because of `copy.lockstep`.
+    Waiting,
     /// A first load with `copy.replaces`.
     Takeover,
     FirstLoad,
@@ -174,8 +176,11 @@ impl Reporting {
             .all_committed()
             .filter_map(|table| Some((cause_of(table)?, table.source_name())))
         {
-            let is_takeover = cause == Cause::FirstLoad && settings.replaces.is_some();
-            let cause = if is_takeover { Cause::Takeover } else { cause };
+            let cause = match cause {
+                Cause::FirstLoad if settings.replaces.is_some() => Cause::Takeover,
+                Cause::Held(_) if ledger.is_lockstep() => Cause::Waiting,
+                other => other,
+            };
             causes.entry(cause).or_default().push(name);
         }
 
@@ -233,6 +238,10 @@ impl Cause<'_> {
             Self::Held(reason) => (
                 Severity::Degraded,
                 format!("{subject} behind the other tables: {reason}"),
+            ),
+            Self::Waiting => (
+                Severity::Degraded,
+                format!("{subject} waiting until all tables can take changes, because `{LOCKSTEP}` is true"),
             ),
             Self::Takeover => (
                 Severity::Degraded,
@@ -345,6 +354,7 @@ fn table_report(table: &TableCopy) -> Option<TableReport> {
             .problem()
             .map(|problem| problem.fix.clone())
             .unwrap_or_default(),
+        behind_since: progress.behind_since,
         load,
         load_request: request.map(|request| request.encode_to_vec()).unwrap_or_default(),
         is_resumed: resumable.is_some() && load == LoadState::Wanted,

@@ -21,7 +21,7 @@ use crate::values::{Field, Sql, same_key};
 /// The maximum rows per statement. With far more conditions, the optimizer stops using indexes.
 const STATEMENT_ROWS: usize = 500;
 /// The maximum keys in an `OR` condition. It is low because the server tests every row against each alternative.
-const ALTERNATIVES: usize = 50;
+pub(super) const ALTERNATIVES: usize = 50;
 /// The maximum size of a statement's values. A single row may exceed it.
 pub(super) const STATEMENT_BYTES: usize = 256 << 10;
 

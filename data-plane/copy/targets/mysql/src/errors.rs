@@ -5,7 +5,7 @@ use towpath_connect::ConnectorError;
 use towpath_connect::copy::CASTS;
 use towpath_copy::cells::{self, Cells};
 use towpath_copy::messages::Problem;
-use towpath_copy::sink::{FaultKind, Place};
+use towpath_copy::sink::{FaultKind, Place, Role};
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::mysql::codes::{is_denied, is_row_too_large};
 use towpath_sql_target::faults::{Step, TableError, divergence};
@@ -162,6 +162,7 @@ pub(super) async fn explain(
     link: &mut Link,
     error: TableError,
     step: Step,
+    role: Role,
 ) -> Result<(FaultKind, Problem), DbError> {
     let row = link.take_rejected_row();
     let error = match error {
@@ -176,6 +177,9 @@ pub(super) async fn explain(
         _ if is_denied(&error) => &validation::grant_advice(link).await?,
         _ if matches!(error, DbError::Row(_)) => PACKET_FIX,
         _ if is_row_too_large(&error) => "exclude some of its columns",
+        (DUPLICATE_KEY, Step::Write) if role == Role::Visible => {
+            return Ok((FaultKind::Collision, divergence(reason)));
+        }
         (NO_SUCH_TABLE | NO_SUCH_COLUMN | DUPLICATE_KEY, Step::Write) | (_, Step::Alter) => {
             return Ok((FaultKind::Diverged, divergence(reason)));
         }

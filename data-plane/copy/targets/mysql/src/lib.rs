@@ -11,6 +11,7 @@
 mod alterations;
 mod catalog;
 mod changes;
+mod comparison;
 mod dialect;
 mod errors;
 mod inspection;
@@ -40,6 +41,7 @@ use towpath_copy::sink::{
     Action, Atomicity, Found, Inspection, Jobs, Lookup, Mark, Page, Pages, Place, Stored, Target, TargetError,
 };
 use towpath_copy::translation::Dialect;
+use towpath_sql_target::comparison::Moves;
 use towpath_sql_target::settings::OrderedSettings;
 
 use self::dialect::MySqlDialect;
@@ -54,6 +56,7 @@ pub struct MySqlTarget {
     settings: OrderedSettings,
     session: Option<Session>,
     job: Option<Job>,
+    moves: Moves,
     dialect: Arc<MySqlDialect>,
     /// Whether this task has seen the state table. If so, a missing table is an error and is not recreated.
     has_had_state: bool,
@@ -66,6 +69,7 @@ impl Target for MySqlTarget {
             settings: OrderedSettings::for_connector(connector, config)?,
             session: None,
             job: None,
+            moves: Moves::default(),
             dialect: Arc::default(),
             has_had_state: false,
         })
@@ -116,6 +120,7 @@ impl Target for MySqlTarget {
     }
 
     async fn execute(&mut self, actions: &[Action]) -> Result<(), TargetError> {
+        self.moves.record(actions);
         self.session()?.execute(actions).await
     }
 

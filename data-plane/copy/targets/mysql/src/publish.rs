@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use towpath_copy::messages::Table;
 use towpath_copy::sink::{Action, Place, Publication, Role};
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::mysql::algorithm::Algorithm;
@@ -19,7 +20,6 @@ use crate::catalog::{self, Element, Listing, find_owned};
 use crate::errors::{NO_SUCH_INDEXED_COLUMN, code, describe, is_conflict, is_refusal, refusal};
 use crate::link::Link;
 use crate::link::requests::Owner;
-use crate::names::Names;
 use crate::registry::{self, Registry};
 use crate::sql::{column_tag, literal, quoted, tokens};
 use crate::staging::StagingTables;
@@ -98,34 +98,32 @@ impl Member<'_> {
         });
         tokens.collect()
     }
+}
 
-    fn merge_statements(&self, names: &Names) -> Vec<String> {
-        let from = names.table(&self.publication.staging);
-        let to = names.table(&self.visible);
-        let table = &self.visible.definition;
-        let fields = Field::all(table);
-        let key = Field::with_ids(table, &table.key);
-        let list = |item: fn(&str) -> String| joined(fields.iter().map(|field| item(&field.name)), ", ");
+/// Returns the statements that give table `to` the rows of `from`. With a key, each ends with a `WHERE` clause.
+pub(super) fn merge_statements(from: &str, to: &str, table: &Table) -> Vec<String> {
+    let fields = Field::all(table);
+    let key = Field::with_ids(table, &table.key);
+    let list = |item: fn(&str) -> String| joined(fields.iter().map(|field| item(&field.name)), ", ");
 
-        let insert = format!(
-            "INSERT INTO {to} ({}) SELECT {} FROM {from} s",
-            list(str::to_owned),
-            list(|name| format!("s.{name}"))
-        );
-        let Some(Field { name: first, .. }) = key.first() else {
-            return vec![format!("DELETE FROM {to}"), insert];
-        };
+    let insert = format!(
+        "INSERT INTO {to} ({}) SELECT {} FROM {from} s",
+        list(str::to_owned),
+        list(|name| format!("s.{name}"))
+    );
+    let Some(Field { name: first, .. }) = key.first() else {
+        return vec![format!("DELETE FROM {to}"), insert];
+    };
 
-        let on = same_key(&key);
-        let same_row = same_values(&fields);
-        let assignments = list(|name| format!("t.{name} = s.{name}"));
-        // Test for null with `<=> NULL`, because `IS NULL` would also match a zero date.
-        vec![
-            format!("DELETE t FROM {to} t LEFT JOIN {from} s ON {on} WHERE s.{first} <=> NULL"),
-            format!("UPDATE {to} t JOIN {from} s ON {on} SET {assignments} WHERE NOT ({same_row})"),
-            format!("{insert} LEFT JOIN {to} t ON {on} WHERE t.{first} <=> NULL"),
-        ]
-    }
+    let on = same_key(&key);
+    let same_row = same_values(&fields);
+    let assignments = list(|name| format!("t.{name} = s.{name}"));
+    // Test for null with `<=> NULL`, because `IS NULL` would also match a zero date.
+    vec![
+        format!("DELETE t FROM {to} t LEFT JOIN {from} s ON {on} WHERE s.{first} <=> NULL"),
+        format!("UPDATE {to} t JOIN {from} s ON {on} SET {assignments} WHERE NOT ({same_row})"),
+        format!("{insert} LEFT JOIN {to} t ON {on} WHERE t.{first} <=> NULL"),
+    ]
 }
 
 /// Publishes the loads. When run as a job, this stops before a swap, and takes no lock in the state table during a
@@ -182,7 +180,9 @@ pub(super) async fn publish(
         let has_rows = registry.has_rows(staging);
         if can_merge {
             transaction.note_write(member.visible.mark(), has_rows);
-            for statement in member.merge_statements(link.names()) {
+            let from = link.names().table(&member.publication.staging);
+            let to = link.names().table(&member.visible);
+            for statement in merge_statements(&from, &to, &member.visible.definition) {
                 link.run(&statement)
                     .await
                     .during(Step::Publish, &member.visible)?;

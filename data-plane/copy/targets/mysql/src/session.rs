@@ -188,7 +188,7 @@ impl Session {
             (ActionError::Target(error), _) => return error,
             (ActionError::Database(error), _) | (ActionError::Table(..), Err(error)) => Err(error),
             (ActionError::Table(step, place, error), Ok(())) => {
-                let explained = errors::explain(&mut self.link, *error, step).await;
+                let explained = errors::explain(&mut self.link, *error, step, place.role).await;
                 explained.map(|(kind, problem)| place.fault(kind, problem))
             }
         };

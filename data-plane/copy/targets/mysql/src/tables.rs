@@ -5,6 +5,7 @@ use towpath_copy::sink::{Action, Alteration, Mark, Place, Role};
 use towpath_sql_client::error::DbError;
 use towpath_sql_client::mysql::algorithm::Algorithm;
 use towpath_sql_target::columns::{BTREE, starts_with};
+use towpath_sql_target::comparison::decline;
 use towpath_sql_target::faults::{ActionError, During, Result, Step, TableError};
 use towpath_sql_target::names::{PREFIX, digest, joined, present, suffixed};
 
@@ -162,6 +163,36 @@ pub(super) async fn alter(
     sync_indexes(link, registry, &altered, place.role).await?;
     let name = link.names().name_of(place);
     Ok(registry.register(link, place.mark(), &name).await?)
+}
+
+/// Makes an alteration's index changes with online DDL, or declines if they would block writes.
+pub(super) async fn alter_online(
+    link: &mut Link,
+    transaction: &mut Transaction,
+    registry: &mut Registry,
+    alteration: &Alteration,
+) -> Result<()> {
+    let Alteration { place, definition } = alteration;
+    let name = link.names().name_of(place);
+    let elements = registry.require_intact(link, transaction, place).await?;
+    let missing = missing_indexes(definition, place.role, &elements);
+    if missing
+        .iter()
+        .any(|index| matches!(index.method.as_str(), "fulltext" | "spatial"))
+    {
+        return Err(decline(
+            "the target blocks writes while it builds a full-text or spatial index",
+        ));
+    }
+
+    alter(link, transaction, registry, alteration).await?;
+
+    // A build fails if too many rows change meanwhile. The first connection must not be the one to repeat it.
+    let elements = catalog::elements(link, &name).await?;
+    if !missing_indexes(definition, place.role, &elements).is_empty() {
+        return Err(decline("the target could not build an index online"));
+    }
+    Ok(())
 }
 
 /// Applies `changes` one by one. The table is marked first, so that a partial migration leads to a reload.

@@ -11,7 +11,7 @@ use towpath_sql_target::retries::{RETRY_COST_FACTOR, RetrySchedule};
 const SLOW_ATTEMPT: Duration = Duration::from_millis(200);
 
 /// A table's number, and a description of its index or constraint.
-type Subject = (u64, String);
+pub(super) type Subject = (u64, String);
 /// The reason of each slow failure, and the earliest time for another attempt.
 type SlowFailures = HashMap<Subject, (String, Instant)>;
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use towpath_copy::cells::{Cell, Cells};
-use towpath_copy::sink::{Deletion, RowSet};
+use towpath_copy::sink::{Deletion, Place, RowSet};
 use towpath_sql_target::faults::{ActionError, During, Result, Step, TableError};
 use towpath_sql_target::names::joined;
 
@@ -288,6 +288,27 @@ impl<'a> Plan<'a> {
             );
         }
     }
+}
+
+/// Returns a query that finds a table's rows by index lookups. Its parameters are a number for each key, and an array
+/// for each key column. It selects the key's number, and the row's `ctid` as text.
+pub(super) fn locate_query(own: &OwnSchema, cache: &ColumnCache, place: &Place) -> Result<String> {
+    let set = RowSet {
+        place: place.clone(),
+        is_tolerant: false,
+        truncates: false,
+        deletes: Vec::new(),
+        transients: Vec::new(),
+        updates: Vec::new(),
+        inserts: Vec::new(),
+        moves: Vec::new(),
+    };
+    let plan = Plan::new(own, cache, &set)?;
+    let lookup = plan.lookup(plan.key.len(), 0..);
+    Ok(format!(
+        "SELECT r.n, t.ctid::text FROM ONLY {} t, {lookup}",
+        plan.table
+    ))
 }
 
 pub(super) async fn write(

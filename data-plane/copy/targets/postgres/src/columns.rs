@@ -50,6 +50,11 @@ impl ActualColumn {
             equals,
         }
     }
+
+    /// Whether this column needs no alteration to take the values of `model`.
+    pub(super) fn can_stand_for(&self, model: &Self) -> bool {
+        self.declared == model.declared && self.expression == model.expression
+    }
 }
 
 /// What happens to the rows of a table whose columns change.

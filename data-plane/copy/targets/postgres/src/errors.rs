@@ -3,7 +3,7 @@
 use tokio_postgres::error::{DbError as ServerError, SqlState};
 use towpath_connect::ConnectorError;
 use towpath_copy::messages::Problem;
-use towpath_copy::sink::{FaultKind, Place};
+use towpath_copy::sink::{FaultKind, Place, Role};
 use towpath_database::postgres::sqlstate::{is_disconnected, is_transient};
 use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::{ActionError, Step, TableError, divergence};
@@ -162,6 +162,9 @@ pub(super) async fn explain(
                 divergence("it or one of its columns is missing in the target"),
             ));
         }
+        (Some(SqlState::UNIQUE_VIOLATION), Step::Write) if place.role == Role::Visible => {
+            return Ok((FaultKind::Collision, divergence(reason)));
+        }
         (Some(SqlState::UNIQUE_VIOLATION), Step::Write | Step::Index) | (_, Step::Prune) => {
             return Ok((FaultKind::Diverged, divergence(reason)));
         }
@@ -228,13 +231,18 @@ async fn is_damaged(db: &Database, place: &Place) -> Result<bool, DbError> {
     db.run("ROLLBACK").await.map(|()| is_damaged)
 }
 
-/// Names the oldest transaction with a conflicting lock on the table. Omits the query, which could contain row
-/// values.
+/// Names the oldest transaction with a conflicting lock on the table, unless it is an autovacuum or younger than the
+/// lock timeout, because a retry outlasts those. Omits the query, which could contain row values.
 async fn explain_lock(db: &Database, step: Step, place: &Place) -> Result<Problem, DbError> {
+    // The age of another role's transaction can be hidden. Such a transaction is named only if it is the only holder.
     let sql = format!(
-        "{}; SELECT a.pid, a.usename, a.application_name FROM pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid \
-         WHERE l.granted AND a.datname = current_database() AND l.relation = to_regclass({}) \
-         AND (l.mode <> 'AccessShareLock' OR {}) ORDER BY a.xact_start, a.pid LIMIT 1; COMMIT",
+        "{}; WITH holders AS (SELECT DISTINCT a.pid, a.usename, a.application_name, a.xact_start \
+         FROM pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid \
+         WHERE l.granted AND a.datname = current_database() AND a.usename IS NOT NULL AND l.relation = to_regclass({}) \
+         AND (l.mode <> 'AccessShareLock' OR {})) SELECT pid, usename, application_name FROM holders \
+         WHERE COALESCE(xact_start < clock_timestamp() - current_setting('lock_timeout')::interval, \
+         (SELECT count(*) FROM holders) = 1) \
+         ORDER BY xact_start, pid LIMIT 1; COMMIT",
         db.link().begin(),
         literal(&db.table(place)),
         step != Step::Write
@@ -245,11 +253,15 @@ async fn explain_lock(db: &Database, step: Step, place: &Place) -> Result<Proble
             format!(
                 "{failure}: process {pid} of the target (user \"{user}\", application \"{application}\") has a lock on it"
             ),
-            format!("end that transaction, or in the target, run `SELECT pg_terminate_backend({pid})`"),
+            format!(
+                "the table resumes once that transaction ends; to end it now, in the target, run \
+                 `SELECT pg_terminate_backend({pid})`"
+            ),
         ),
         None => Problem::new(
             format!("{failure}: another transaction in the target has a conflicting lock"),
-            "end the long transactions that the target's `pg_stat_activity` shows",
+            "the sink retries; if the table stays parked, end the long transactions that the target's \
+             `pg_stat_activity` shows",
         ),
     })
 }

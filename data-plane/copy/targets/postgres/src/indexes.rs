@@ -13,7 +13,7 @@ use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::{ActionError, During, Result, Step, TableError};
 use towpath_sql_target::names::{PREFIX, joined, present, suffixed};
 
-use crate::builds::Builds;
+use crate::builds::{Builds, Subject};
 use crate::cache::ColumnCache;
 use crate::columns::{self, Rows, find};
 use crate::database::Database;
@@ -65,7 +65,7 @@ impl Scope {
 #[derive(Debug)]
 struct ActualIndex {
     name: String,
-    /// The definition without the names of the index and its table.
+    /// The definition without the names of the index and its table. An invalid index has no wanted index's shape.
     shape: String,
     /// The statement that drops the index, or its constraint.
     drop: String,
@@ -126,7 +126,7 @@ pub(super) fn wanted(table: &Table) -> Vec<Index> {
 
 fn indexes_query(table: &str) -> String {
     format!(
-        "SELECT (SELECT relname FROM pg_class WHERE oid = indexrelid), concat(indisunique, indisprimary, \
+        "SELECT (SELECT relname FROM pg_class WHERE oid = indexrelid), concat(indisvalid, indisunique, indisprimary, \
          split_part(pg_get_indexdef(indexrelid), concat(' ON ', indrelid::regclass, ' USING '), 2)), \
          COALESCE((SELECT format('ALTER TABLE %s DROP CONSTRAINT %I;', indrelid::regclass, conname) FROM pg_constraint \
          WHERE conrelid = indrelid AND conindid = indexrelid AND contype <> 'f'), format('DROP INDEX %s;', indexrelid::regclass)) \
@@ -211,9 +211,9 @@ pub(super) async fn unbuilt_indexes(
     let before = wanted(old);
     let missing = compare_indexes(db, place, old, Rows::Kept).await?.missing;
     let named = missing.into_iter().filter(|index| !index.is_unique).map(|index| {
-        // Derive a changed index's alias from its whole definition, because the outdated index may still have the usual
-        // alias. `Alter` recognizes the new index by its shape.
-        let seed = if before.contains(&index) {
+        // Derive the alias from the whole definition if an outdated index may still have the usual alias, or if an
+        // interrupted concurrent build could leave an invalid index. `Alter` recognizes the new index by its shape.
+        let seed = if place.role == Role::Staging && before.contains(&index) {
             index.name.clone()
         } else {
             format!("{index:?}")
@@ -425,6 +425,11 @@ pub(super) async fn build_indexes(
     Ok(problems)
 }
 
+/// Identifies an index among the failed builds.
+pub(super) fn subject(place: &Place, index: &Index) -> Subject {
+    (place.number, format!("{index:?}"))
+}
+
 pub(super) async fn build_index(
     db: &Database,
     builds: &Builds,
@@ -439,7 +444,7 @@ pub(super) async fn build_index(
 
     let fix = "if queries need the index, create the extensions and functions that it uses in the target, the latter \
                with `SET search_path` if they omit schemas; the sink retries";
-    let subject = (place.number, format!("{index:?}"));
+    let subject = subject(place, index);
     if let Some(reason) = builds.recent_failure(&subject) {
         return Err(TableError::rejected(reason, fix));
     }
@@ -466,7 +471,7 @@ async fn name_index(db: &Database, place: &Place, index: &Index) -> Result<()> {
         .await?)
 }
 
-async fn create_index_sql(
+pub(super) async fn create_index_sql(
     db: &Database,
     table: &str,
     name: &str,

@@ -6,6 +6,7 @@ use towpath_copy::messages::Name;
 use towpath_copy::sink::{Place, Role};
 use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::{Result, TableError, VANISHED};
+use towpath_sql_target::names::PREFIX;
 
 use crate::columns::required_columns;
 use crate::database::Database;
@@ -21,6 +22,8 @@ pub(super) struct TableState {
     damage: String,
     pub(super) indexes: Vec<String>,
     required: Vec<String>,
+    /// Whether an interrupted concurrent build has left an invalid index.
+    has_leftovers: bool,
 }
 
 impl TableState {
@@ -29,6 +32,7 @@ impl TableState {
             .iter()
             .all(|index| self.indexes.contains(&index.name))
             && self.has_required_columns(place)
+            && !self.has_leftovers
     }
 
     pub(super) fn has_required_columns(&self, place: &Place) -> bool {
@@ -47,31 +51,44 @@ pub(super) async fn read_table_states(db: &Database, condition: &str) -> Result<
          WHEN c.oid = r.seen_oid AND c.relfilenode <> r.seen_file \
          THEN 'it was truncated or rewritten in the target' END, \
          (SELECT json_agg((SELECT relname FROM pg_class WHERE oid = indexrelid)) FROM pg_index WHERE indrelid = c.oid), \
-         a.required FROM {}.relations r JOIN pg_class c ON c.oid = r.relation, \
+         a.required, EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND NOT indisvalid \
+         AND starts_with((SELECT relname FROM pg_class WHERE oid = indexrelid), '{PREFIX}')) FROM {}.relations r JOIN pg_class c ON c.oid = r.relation, \
          LATERAL (SELECT array_agg({COLUMN_SUMMARY} COLLATE \"default\"), json_agg(attname) FILTER (WHERE attnotnull) \
          FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0) a(columns, required) WHERE {condition}",
         db.own()
     );
 
     let rows = db.rows(&sql).await?.into_iter();
-    let table_states = rows.filter_map(|[number, is_staging, schema, name, damage, indexes, required]| {
-        let role = if is_staging == "t" {
-            Role::Staging
-        } else {
-            Role::Visible
-        };
-        let [indexes, required] =
-            [indexes, required].map(|names| serde_json::from_str(&names).unwrap_or_default());
-        Some((
-            (number.parse().ok()?, role),
-            TableState {
-                name: Name { schema, name },
-                damage,
-                indexes,
-                required,
-            },
-        ))
-    });
+    let table_states = rows.filter_map(
+        |[
+            number,
+            is_staging,
+            schema,
+            name,
+            damage,
+            indexes,
+            required,
+            leftovers,
+        ]| {
+            let role = if is_staging == "t" {
+                Role::Staging
+            } else {
+                Role::Visible
+            };
+            let [indexes, required] =
+                [indexes, required].map(|names| serde_json::from_str(&names).unwrap_or_default());
+            Some((
+                (number.parse().ok()?, role),
+                TableState {
+                    name: Name { schema, name },
+                    damage,
+                    indexes,
+                    required,
+                    has_leftovers: leftovers == "t",
+                },
+            ))
+        },
+    );
     Ok(table_states.collect())
 }
 

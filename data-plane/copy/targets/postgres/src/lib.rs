@@ -8,6 +8,8 @@ mod builds;
 mod cache;
 mod changes;
 mod columns;
+mod comparison;
+mod concurrent;
 mod database;
 mod dialect;
 mod errors;
@@ -40,6 +42,7 @@ use towpath_copy::sink::{
     Action, Found, Inspection, Jobs, Lookup, Page, Pages, Place, Stored, Target, TargetError,
 };
 use towpath_copy::translation::Dialect;
+use towpath_sql_target::comparison::Moves;
 use towpath_sql_target::settings::OrderedSettings;
 
 use self::database::Database;
@@ -57,6 +60,7 @@ pub struct PostgresTarget {
     settings: OrderedSettings,
     session: Option<Session>,
     job: Option<Job>,
+    moves: Moves,
     /// Whether this task has seen the sink's schema. If so, a missing schema is an error and is not recreated.
     has_had_state: bool,
     max_locks: usize,
@@ -69,6 +73,7 @@ impl Target for PostgresTarget {
             settings: OrderedSettings::for_connector(connector, config)?,
             session: None,
             job: None,
+            moves: Moves::default(),
             has_had_state: false,
             max_locks: usize::MAX,
         })
@@ -116,6 +121,7 @@ impl Target for PostgresTarget {
     }
 
     async fn execute(&mut self, actions: &[Action]) -> Result<(), TargetError> {
+        self.moves.record(actions);
         self.session()?.execute(actions).await
     }
 

@@ -63,6 +63,11 @@ impl Link {
         &self.settings
     }
 
+    /// The statements that disable the server's timeouts until the connection ends. They are unsafe behind a pooler.
+    pub(super) fn session_limits(&self) -> String {
+        self.session.lift_limits().replace("SET LOCAL", "SET")
+    }
+
     /// The statements that begin one of the sink's transactions.
     pub(super) fn begin(&self) -> &str {
         &self.begin

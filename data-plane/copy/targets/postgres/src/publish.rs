@@ -26,7 +26,7 @@ pub(super) fn row_text(values: impl IntoIterator<Item = String>) -> String {
     format!("(ROW({})::text COLLATE \"C\")", joined(values, ", "))
 }
 
-fn values(alias: &str, columns: &[&Column]) -> Vec<String> {
+pub(super) fn values(alias: &str, columns: &[&Column]) -> Vec<String> {
     columns
         .iter()
         .map(|column| format!("{alias}.{}", quoted(&column.name)))

@@ -14,7 +14,7 @@ use crate::errors::target_error;
 use crate::link::Link;
 use crate::schema::OwnSchema;
 use crate::sql::{literal, quoted};
-use crate::{OrderedSettings, journal, validation};
+use crate::{OrderedSettings, concurrent, journal, validation};
 
 /// The state tables. `relations` and `types` list the objects that the sink may alter and drop, as `regclass` and
 /// `regtype` values, which survive renames and dumps. `stream` has one row, unless a dump was restored on top of the
@@ -69,7 +69,7 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
         link.run(&format!(
             "ROLLBACK; {}; SELECT pg_terminate_backend(a.pid) FROM {}",
             link.begin(),
-            lock_holders(&own, "RowExclusiveLock")
+            sessions_with(&state_lock(&own, "RowExclusiveLock"))
         ))
         .await?;
         locked = link.read(&lock).await;
@@ -102,7 +102,12 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
 
 /// Terminates the server process of any job of this sink, and waits for it to release its locks.
 pub(super) async fn terminate_job(link: &Link, own: &str) -> Result<(), DbError> {
-    let jobs = lock_holders(own, "RowShareLock");
+    // A concurrent index build has no lock on the state. The lock on its own transaction shows that it is still running.
+    let jobs = sessions_with(&format!(
+        "({}) OR (l.locktype = 'virtualxid' AND starts_with(a.query, {}))",
+        state_lock(own, "RowShareLock"),
+        literal(&concurrent::tag(own))
+    ));
     for _ in 0..EXIT_POLLS {
         if link.value(&format!("SELECT 1 FROM {jobs}")).await?.is_none() {
             break;
@@ -114,12 +119,18 @@ pub(super) async fn terminate_job(link: &Link, own: &str) -> Result<(), DbError>
     Ok(())
 }
 
-/// Returns a `FROM` clause for the role's other sessions `a` that have locked the `stream` table in this mode.
-fn lock_holders(own: &str, mode: &str) -> String {
+/// Returns a `FROM` clause for the role's other sessions `a` that hold a lock `l` that satisfies `condition`.
+fn sessions_with(condition: &str) -> String {
     format!(
-        "pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid \
-         WHERE l.relation = {}::regclass AND l.mode = '{mode}' AND l.granted \
-         AND a.datname = current_database() AND a.usename = current_user AND a.pid <> pg_backend_pid()",
+        "pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid WHERE ({condition}) AND l.granted \
+         AND a.datname = current_database() AND a.usename = current_user AND a.pid <> pg_backend_pid()"
+    )
+}
+
+/// Returns the condition that `l` is a lock on the `stream` table in this mode.
+fn state_lock(own: &str, mode: &str) -> String {
+    format!(
+        "l.relation = {}::regclass AND l.mode = '{mode}'",
         literal(&format!("{own}.stream"))
     )
 }

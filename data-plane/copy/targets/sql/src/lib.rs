@@ -2,6 +2,7 @@
 
 pub mod background;
 pub mod columns;
+pub mod comparison;
 pub mod faults;
 pub mod names;
 pub mod predecessor;

@@ -220,6 +220,151 @@ async fn first_connection_repeats_no_index_build_of_a_job() {
     assert_eq!(query(&db, indexes).await, "(good,t) (renamed,f) (t_pkey,f)");
 }
 
+/// Starts an online job, and returns the actions that finish it.
+fn start_online(target: &mut PostgresTarget, action: Action) -> Vec<Action> {
+    let actions = transaction(&[action]);
+    target.start_online(&actions[..2]);
+    actions
+}
+
+fn alter(old: &Table, new: &Table) -> Action {
+    Action::Alter(vec![Alteration {
+        place: place(old, Role::Visible),
+        definition: new.clone().into(),
+    }])
+}
+
+fn insert(table: &Table, role: Role, row: &str) -> Action {
+    Action::Write(vec![RowSet {
+        place: place(table, role),
+        is_tolerant: false,
+        truncates: false,
+        deletes: Vec::new(),
+        transients: Vec::new(),
+        updates: Vec::new(),
+        inserts: vec![encode(&[row])],
+        moves: Vec::new(),
+    }])
+}
+
+#[tokio::test]
+async fn online_publication_keeps_views_grants_and_added_columns() {
+    let db = Postgres::create().await;
+    let mut target = open(&db).await;
+    let mut table = keyed(1, "t", &["id numeric!", "part int4!", "a text"]);
+    table.key.push(2);
+    table.indexes[0].parts.push(IndexPart {
+        column: 2,
+        ..IndexPart::default()
+    });
+    load(
+        &mut target,
+        &table,
+        &["1|1|same", "1|2|old", "2.0|1|respelled", "3|1|extra"],
+    )
+    .await;
+    db.run("CREATE VIEW v AS TABLE t; GRANT SELECT ON t TO PUBLIC; ALTER TABLE t ADD note text; UPDATE t SET note = 'mine'").await;
+    commit(
+        &mut target,
+        &stage(
+            &table,
+            &["1|1|same", "1|2|new", "2.00|1|respelled", "4|1|missing"],
+        ),
+    )
+    .await;
+
+    let actions = start_online(&mut target, publish(&table, Some(&table)));
+    commit(
+        &mut target,
+        &[Role::Visible, Role::Staging].map(|role| insert(&table, role, "5|1|later")),
+    )
+    .await;
+    finish(&mut target, &actions).await;
+
+    let rows = "(1,1,same) (1,2,new) (2.00,1,respelled) (4,1,missing) (5,1,later)";
+    assert_eq!(query(&db, "TABLE v").await, rows);
+    let kept = "SELECT count(note), has_table_privilege('public', 't', 'SELECT') FROM t";
+    assert_eq!(query(&db, kept).await, "(3,t)");
+}
+
+#[tokio::test]
+async fn online_index_build_blocks_no_write_and_leaves_no_invalid_index() {
+    const INDEXES: &str =
+        "SELECT indisvalid, count(*) FROM pg_index WHERE indrelid = 't'::regclass GROUP BY 1";
+    let db = Postgres::create().await;
+    let mut target = open(&db).await;
+    let old = keyed(1, "t", &["id int4!"]);
+    let mut new = old.clone();
+    new.indexes
+        .extend([index("good", 0, "id + 1"), index("bad", 0, "1 / (id - 1)")]);
+    load(&mut target, &old, &["1"]).await;
+
+    // The build waits for this snapshot. It is interrupted twice: an inspection and then a job must clean up.
+    for (row, is_inspected) in [("2", true), ("3", false)] {
+        db.run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
+        start_online(&mut target, alter(&old, &new));
+        wait_for_blocked(&db, 1).await;
+        commit(&mut target, &[insert(&old, Role::Visible, row)]).await;
+        target.cancel().await;
+        wait_for_blocked(&db, 0).await;
+        db.run("COMMIT").await;
+        assert_eq!(query(&db, INDEXES).await, "(f,1) (t,1)");
+
+        if is_inspected {
+            target.inspect(&[place(&old, Role::Visible)]).await.unwrap();
+            assert_eq!(query(&db, INDEXES).await, "(t,1)");
+        }
+    }
+
+    let actions = start_online(&mut target, alter(&old, &new));
+    finish(&mut target, &actions).await;
+    assert_eq!(query(&db, INDEXES).await, "(t,2)");
+    assert_eq!(
+        query(&db, "SELECT to_regclass('good'), count(*) FROM t").await,
+        "(good,3)"
+    );
+}
+
+#[tokio::test]
+async fn retried_alteration_waits_for_its_lock_while_other_tables_commit() {
+    let db = Postgres::create().await;
+    let mut target = open(&db).await;
+    let old = keyed(1, "t", &["id int4!"]);
+    let other = keyed(2, "u", &["id int4!"]);
+    for table in [&old, &other] {
+        load(&mut target, table, &["1"]).await;
+    }
+
+    db.run("BEGIN; TABLE t").await;
+    let actions = transaction(&[
+        Action::NoWait,
+        alter(&old, &keyed(1, "t", &["id int4!", "a text"])),
+    ]);
+    target.start(&actions[..3]);
+    wait_for_blocked(&db, 1).await;
+    commit(&mut target, &[insert(&other, Role::Visible, "2")]).await;
+    db.run("COMMIT").await;
+
+    finish(&mut target, &actions).await;
+    assert_eq!(query(&db, "TABLE t").await, "(1,)");
+}
+
+#[tokio::test]
+async fn changes_that_collide_only_when_merged_need_no_reload() {
+    let db = Postgres::create().await;
+    let table = keyed(1, "t", &["id int4!", "a text"]);
+    let mut stream = Stream::start(&config(&db, "sink"), &[&table]).await;
+    stream.load(&table, &["1|x", "2|y"]).await;
+    db.run("CREATE UNIQUE INDEX ON t (a)").await;
+
+    stream
+        .change(&table, &["~1|spare", "~2|x", "~1|y"])
+        .follow(&table)
+        .await;
+
+    assert_eq!(query(&db, "TABLE t").await, "(1,y) (2,x)");
+}
+
 #[tokio::test]
 async fn retries_and_inspections_do_not_wait_for_a_lock() {
     let db = Postgres::create().await;

@@ -319,6 +319,24 @@ async fn locked_table_leaves_its_cohort_and_resumes_without_another_load() {
 }
 
 #[tokio::test]
+async fn changes_that_collide_only_when_merged_need_no_reload() {
+    let table = table(1, "t", &["id int!", "a varchar(5)"]);
+    let (db, config, mut stream) = loaded("mysql", &[&table], &["1|x", "2|y"]).await;
+    db.writer()
+        .await
+        .query_drop("CREATE UNIQUE INDEX mine ON t (a)")
+        .await
+        .unwrap();
+
+    stream
+        .change(&table, &["~1|spare", "~2|x", "~1|y"])
+        .follow(&table)
+        .await;
+
+    assert_eq!(copied(&config, &table).await, ["1|y", "2|x"]);
+}
+
+#[tokio::test]
 async fn dropped_table_is_kept_under_another_name() {
     let (db, mut config, stream) = loaded("mysql", &[&table(1, "b", &["id int!"])], &["1"]).await;
     config.insert("copy.keep.dropped", "true");

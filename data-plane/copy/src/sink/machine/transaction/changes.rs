@@ -192,7 +192,8 @@ impl OpenTransaction {
     ) -> Result<Destinations, TableFault> {
         let mut tables = Vec::new();
         for place in ledger.tables().places(table_set, layout.table) {
-            let route = self.merger.route(&place, layout)?;
+            let mut route = self.merger.route(&place, layout)?;
+            route.keeps_order = ledger.collisions().keeps_order(&place);
             tables.push((route, Cast::new(&place, layout, ledger.tables())?));
             self.note_write(&place);
         }

@@ -1,4 +1,4 @@
-//! Builds indexes and merges reloads on a second connection.
+//! Builds indexes, and compares or merges reloads, on a second connection.
 //!
 //! A job stores no mark, and commits only work that can be repeated. A merge stays uncommitted until `finish` adds the
 //! checkpoint. All other jobs are completed by the first connection, whose named lock fences `RENAME TABLE`. A job has
@@ -10,44 +10,32 @@ use async_trait::async_trait;
 use towpath_connect::ConnectorError;
 use towpath_copy::sink::{Action, Jobs, Publication, Role, Target, TargetError};
 use towpath_sql_target::background::Background;
+use towpath_sql_target::comparison::{Keys, publication};
 use towpath_sql_target::faults::{ActionError, During, Result, Step};
 
 use super::Session;
 use crate::link::Link;
 use crate::transaction::Transaction;
-use crate::{MySqlTarget, locks, publish, state, tables};
+use crate::{MySqlTarget, comparison, locks, publish, state, tables};
 
-/// Yields the job's session and the result of its slow work, or `None` if no second connection could be opened.
-pub(crate) type Job = Background<Option<(Session, Result<(), TargetError>)>>;
+/// Yields the job's session and the result of its slow work, or `None` if it has no connection. Only a comparison has
+/// keys.
+pub(crate) type Job = Background<Option<(Session, Result<Option<Keys>, TargetError>)>>;
 
 #[async_trait]
 impl Jobs for MySqlTarget {
     fn start(&mut self, actions: &[Action]) {
-        let Some(first) = &self.session else { return };
-        let lock_holder = first.link.lock_holder().to_owned();
-        let staged = first.staged.for_job();
-        let registry = first.registry.for_job();
-        let settings = self.settings.clone();
-        let actions = actions.to_vec();
-        self.job = Some(Background::spawn(Box::pin(async move {
-            let mut link = match Link::open(&settings).await {
-                Ok(link) => link,
-                Err(error) => {
-                    tracing::warn!(%error, "no second connection, so all tables wait for an index build or merge");
-                    return None;
-                }
-            };
-            link.work_for(lock_holder);
+        if actions.contains(&Action::NoWait) {
+            // DDL waits a full second for its lock even with `NoWait`, so the first connection can make the retry.
+            self.job = Some(Background::spawn(async { None }));
+        } else {
+            self.spawn(actions, false);
+        }
+    }
 
-            let mut session = Session {
-                registry,
-                staged,
-                ..Session::new(link, Transaction::default(), &settings)
-            };
-            let outcome = session.run_job(&actions).await;
-            let outcome = session.conclude(outcome).await;
-            Some((session, outcome))
-        })));
+    fn start_online(&mut self, actions: &[Action]) {
+        self.moves.clear();
+        self.spawn(actions, true);
     }
 
     fn is_ready(&mut self) -> bool {
@@ -74,7 +62,10 @@ impl Jobs for MySqlTarget {
         }
 
         job.link.close().await;
-        outcome?;
+        if let Some(keys) = outcome? {
+            return self.publish_differences(actions, &keys).await;
+        }
+
         // Run the actions on the first connection, except `Index`, which would search for repeated keys again. `Alter`
         // and `Publish` find their slow steps already done.
         let rest = actions
@@ -96,8 +87,53 @@ impl Jobs for MySqlTarget {
     }
 }
 
+impl MySqlTarget {
+    fn spawn(&mut self, actions: &[Action], is_online: bool) {
+        let Some(first) = &self.session else { return };
+        let lock_holder = first.link.lock_holder().to_owned();
+        let staged = first.staged.for_job();
+        let registry = first.registry.for_job();
+        let settings = self.settings.clone();
+        let actions = actions.to_vec();
+        self.job = Some(Background::spawn(Box::pin(async move {
+            let mut link = match Link::open(&settings).await {
+                Ok(link) => link,
+                Err(error) => {
+                    tracing::warn!(%error, "no second connection, so all tables wait for an index build or merge");
+                    return None;
+                }
+            };
+            link.work_for(lock_holder);
+
+            let mut session = Session {
+                registry,
+                staged,
+                ..Session::new(link, Transaction::default(), &settings)
+            };
+            let outcome = if is_online {
+                session.run_online_job(&actions).await
+            } else {
+                session.run_job(&actions).await.map(|()| None)
+            };
+            let outcome = session.conclude(outcome).await;
+            Some((session, outcome))
+        })));
+    }
+
+    /// Completes an online publication on the first connection.
+    async fn publish_differences(&mut self, actions: &[Action], keys: &Keys) -> Result<(), TargetError> {
+        let valid =
+            publication(actions).map_or(Ok(()), |(_, visible)| self.moves.require_valid(&visible, keys));
+        let first = self.session()?;
+        first.conclude(valid).await?;
+
+        let outcome = first.commit_differences(actions, keys).await;
+        first.conclude(outcome).await
+    }
+}
+
 impl Session {
-    async fn run_job(&mut self, actions: &[Action]) -> Result<(), ActionError> {
+    async fn take_job_lock(&mut self) -> Result<(), ActionError> {
         // Wait for the job lock, which an earlier job holds until it has rolled back.
         let lock = format!("SELECT GET_LOCK({}, 1)", self.link.names().job_lock_name());
         while self.link.value(&lock).await? != "1" {}
@@ -107,7 +143,57 @@ impl Session {
         if locks::holder(&mut self.link, &sinks_lock).await? != self.link.lock_holder() {
             return Err(ActionError::Target(TargetError::Fenced));
         }
+        Ok(())
+    }
 
+    /// Returns the differing keys if the job is a publication.
+    async fn run_online_job(&mut self, actions: &[Action]) -> Result<Option<Keys>, ActionError> {
+        self.take_job_lock().await?;
+        let Self {
+            link,
+            transaction,
+            registry,
+            ..
+        } = self;
+
+        if let Some((publication, visible)) = publication(actions) {
+            let keys =
+                comparison::find_differences(link, transaction, registry, &publication.staging, &visible)
+                    .await;
+            return keys.map(Some).during(Step::Publish, &visible);
+        }
+
+        if let [_, Action::Alter(alterations)] = actions {
+            for alteration in alterations {
+                tables::alter_online(link, transaction, registry, alteration)
+                    .await
+                    .during(Step::Alter, &alteration.place)?;
+            }
+        }
+        Ok(None)
+    }
+
+    async fn commit_differences(&mut self, actions: &[Action], keys: &Keys) -> Result<(), ActionError> {
+        for action in actions.chunks(1) {
+            let Some((publication, visible)) = publication(action) else {
+                self.perform_all(action).await?;
+                continue;
+            };
+            let Self {
+                link,
+                transaction,
+                registry,
+                ..
+            } = self;
+            comparison::publish(link, transaction, registry, &publication.staging, &visible, keys)
+                .await
+                .during(Step::Publish, &visible)?;
+        }
+        Ok(())
+    }
+
+    async fn run_job(&mut self, actions: &[Action]) -> Result<(), ActionError> {
+        self.take_job_lock().await?;
         if actions.iter().any(|action| matches!(action, Action::Publish(_))) {
             return publish::publish(
                 &mut self.link,

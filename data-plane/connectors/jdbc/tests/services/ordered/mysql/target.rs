@@ -195,6 +195,33 @@ async fn other_tables_commit_during_a_blocked_merge() {
 }
 
 #[tokio::test]
+async fn only_an_index_that_blocks_no_write_is_built_online() {
+    let db = MariaDb::create().await;
+    let mut target = with_two_tables(&db.url()).await;
+    let built = "SELECT COUNT(*) FROM information_schema.statistics WHERE table_schema = DATABASE() AND index_name = 'by_a'";
+
+    for (method, is_online) in [("fulltext", false), ("btree", true)] {
+        let added = Index {
+            method: method.to_owned(),
+            ..index("by_a", 2, "")
+        };
+        let actions = transaction(&[Action::Alter(vec![alteration(1, |table| {
+            table.indexes.push(added.clone())
+        })])]);
+        target.start_online(&actions[..2]);
+        until_ready(&mut target).await;
+        assert_eq!(db.number(built).await, Some(is_online.into()));
+
+        let outcome = target.finish(&actions).await;
+        if is_online {
+            outcome.unwrap();
+        } else {
+            assert!(matches!(outcome, Err(TargetError::Table(fault)) if fault.kind == FaultKind::Rejected));
+        }
+    }
+}
+
+#[tokio::test]
 async fn successor_ends_a_merge_and_keeps_its_load() {
     let db = MariaDb::create().await;
     let mut stale = with_two_tables(&db.url_with(LONG_WAITS)).await;
@@ -280,7 +307,7 @@ async fn state_of_the_previous_release_gets_a_journal_that_ddl_cannot_trim() {
         Action::Create(place(1, Role::Staging)),
         insert(1, &["1|a"]),
     ];
-    assert_eq!(fault(&mut target, &actions).await.kind, FaultKind::Diverged);
+    assert_eq!(fault(&mut target, &actions).await.kind, FaultKind::Collision);
     let all = Pages {
         journal: 1,
         offsets: 0..1,
