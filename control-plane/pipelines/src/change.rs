@@ -4,21 +4,23 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use towpath_types::secrets::is_secret;
-use towpath_types::{ConnectorConfig, copy, references};
+use towpath_types::{ConnectorConfig, references};
 use towpath_wire::v1::{ChangePipelineRequest, PipelinePlan};
 
 use crate::check::Checker;
 use crate::cluster::{Cluster, ClusterError, Step, StoredConnectors};
+use crate::columns::{self, ColumnEdit, ColumnRule};
 use crate::endpoint::database_on_source;
 use crate::error::{Field, RequestError};
 use crate::glob::{self, Glob};
 use crate::members::Members;
 use crate::pipeline::{Connector, Pipeline};
+use crate::repeat::{self, Patches};
 use crate::report::{Action, Code, Finding, Report, listed};
 use crate::request::warn_of_idle;
-use crate::shaping::{RuleEdit, TABLE_RULE_KEYS};
-use crate::switch;
-use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Selection, Table};
+use crate::shaping::{RuleEdit, RuleKind, TABLE_RULE_KEYS};
+use crate::tables::{EXCLUDE_LIST, FILTERS, INCLUDE_LIST, Implied, Selection, Table};
+use crate::{derived, removed, searchable, switch};
 
 const ADD: Field = Field("add_tables");
 const REMOVE: Field = Field("remove_tables");
@@ -28,6 +30,13 @@ struct Edit {
     added: Vec<Glob>,
     removed: Vec<Glob>,
     selection: Selection,
+}
+
+/// The changes of a request, other than a switch of the format.
+struct Changes {
+    tables: Option<Edit>,
+    rules: Vec<RuleEdit>,
+    columns: ColumnEdit,
     adopts_copies: bool,
 }
 
@@ -42,14 +51,18 @@ pub async fn change(
     request: &ChangePipelineRequest,
 ) -> Result<PipelinePlan, ClusterError> {
     let parsed = Pipeline::from_stored(members, stored).and_then(|pipeline| {
-        let rules = RuleEdit::from_change(&pipeline, request)?;
-        let edit = Edit::parse(&pipeline, request)?;
-        if edit.is_none() && rules.is_empty() && !request.ordered {
+        let changes = Changes {
+            rules: RuleEdit::from_change(&pipeline, request)?,
+            columns: ColumnEdit::from_change(request, pipeline.is_ordered())?,
+            tables: Edit::parse(&pipeline, request)?,
+            adopts_copies: request.adopt,
+        };
+        if changes.tables.is_none() && !changes.has_rules() && !request.ordered {
             return Err(RequestError::NoChange.into());
         }
-        Ok((edit, rules, pipeline))
+        Ok((changes, pipeline))
     });
-    let (edit, rules, mut pipeline) = match parsed {
+    let (changes, mut pipeline) = match parsed {
         Ok(parsed) => parsed,
         Err(finding) => return Ok(Report::refusal(finding)),
     };
@@ -58,12 +71,13 @@ pub async fn change(
     report.hide_secrets(&pipeline);
 
     let outcome = Box::pin(async {
-        if edit.is_some() || !rules.is_empty() {
+        if changes.tables.is_some() || changes.has_rules() {
             let mut checker = Checker::new(cluster, stored, &mut report);
-            let before = plan(cluster, &mut checker, &mut pipeline, edit.as_ref(), &rules).await?;
-            if let Some(edit) = &edit {
+            let before = changes.plan(cluster, stored, &mut checker, &mut pipeline).await?;
+            if let Some(edit) = &changes.tables {
                 edit.report(&pipeline, &before, &mut report);
             }
+            removed::warn_of_documents(&pipeline, &before, &mut report);
         } else if switch::is_needed(&pipeline) {
             switch::plan(cluster, stored, &mut pipeline, &mut report).await?;
         }
@@ -78,7 +92,7 @@ pub async fn change(
     for warning in pipeline.warnings.drain(..) {
         report.warning(warning);
     }
-    if !rules.is_empty() || has_table_rules(&pipeline) {
+    if changes.has_rules() || has_table_rules(&pipeline) {
         report.restate(&pipeline);
     }
 
@@ -94,38 +108,150 @@ pub async fn change(
     report.finish(outcome)
 }
 
-/// Edits and checks the pipeline, and returns the tables that it had before. Tables and rules change together, so that
-/// an added table is never loaded without its condition.
-async fn plan(
+/// Checks the patches of a repeated request, and returns the notes that describe them. `before` has its logins.
+pub(crate) async fn check_patches(
     cluster: &dyn Cluster,
-    checker: &mut Checker<'_>,
-    pipeline: &mut Pipeline,
-    edit: Option<&Edit>,
-    rules: &[RuleEdit],
-) -> Result<Vec<Table>, ClusterError> {
-    let baseline = checker.read_baseline(pipeline).await?;
-
-    for rule in rules {
-        rule.apply(pipeline, &baseline.tables);
+    before: &StoredConnectors,
+    patches: &Patches,
+    requested: &Pipeline,
+    report: &mut Report,
+) -> Result<Vec<Finding>, ClusterError> {
+    let source = &requested.source.name;
+    let after = repeat::patched(before, patches);
+    let Some((mut old, mut new)) = Pipeline::find(source, before).zip(Pipeline::find(source, &after)) else {
+        let finding =
+            Finding::general("the tables and rules cannot be changed, because the pipeline has no sink");
+        report.error(finding.with_fix("first add a target with the earlier options"));
+        return Ok(Vec::new());
+    };
+    for sink in &new.sinks {
+        cluster.require_editor(&sink.name)?;
     }
-    if let Some(edit) = edit {
-        pipeline.select(&edit.selection);
-    }
-    crate::searchable::follow_change(pipeline, checker.stored());
+    report.hide_secrets(&new);
+    new.included.clone_from(&requested.included);
+    new.excluded.clone_from(&requested.excluded);
 
-    if let Some(edit) = edit.filter(|edit| !edit.added.is_empty()) {
-        checker.check_addition(pipeline, &baseline).await?;
-        let revisions = cluster.revisions(&pipeline.source.name).await?;
-        if !edit.adopts_copies && !edit.were_selected(checker.tables(), &revisions) {
-            checker.refuse_earlier_copies();
+    let keys: Vec<_> = patches.values().flat_map(ConnectorConfig::keys).collect();
+    let mut checker = Checker::new(cluster, before, report);
+    let baseline = checker.read_baseline(&mut old).await?;
+    if keys.iter().any(|key| FILTERS.contains(key)) {
+        checker.check_addition(&mut new, &baseline).await?;
+        if !were_selected(checker.tables(), &cluster.revisions(source).await?, new.implied()) {
+            checker.refuse_earlier_copies(
+                "drop or rename that table in the target, or omit it with `--exclude-tables`",
+            );
         }
-    } else if !rules.is_empty() || has_table_rules(pipeline) {
-        checker.check_rules(pipeline, &baseline).await?;
     } else {
-        checker.check_removal(pipeline).await?;
+        checker.check_rules(&mut new, &baseline).await?;
     }
 
-    Ok(baseline.tables)
+    removed::warn_of_documents(&new, &baseline.tables, report);
+    Ok(describe_patches(&keys, &baseline.tables, report))
+}
+
+fn describe_patches(keys: &[&str], before: &[Table], report: &Report) -> Vec<Finding> {
+    let mut notes = Vec::new();
+    if keys.iter().any(|key| FILTERS.contains(key)) {
+        let added = report.tables.iter().filter(|table| !before.contains(table));
+        let added: Vec<_> = added.map(Table::to_string).collect();
+        let omitted: Vec<_> = removed::tables(before, report)
+            .into_iter()
+            .map(Table::to_string)
+            .collect();
+
+        let mut parts = vec!["Changed the selected tables".to_owned()];
+        parts.extend((!added.is_empty()).then(|| format!("added {}", listed(&added))));
+        parts.extend(
+            (!omitted.is_empty()).then(|| format!("omitted {}, whose copies stay", listed(&omitted))),
+        );
+        notes.push(parts.join("; "));
+    }
+
+    for kind in RuleKind::ALL
+        .into_iter()
+        .filter(|kind| keys.contains(&kind.key()))
+    {
+        notes.push(format!("Changed the rules of `{}`", kind.field()));
+    }
+    if keys.iter().any(|key| columns::is_rule_key(key)) {
+        notes.push("Changed the rules of `--exclude-columns` and `--mask`".to_owned());
+    }
+
+    let finding = |note| Finding::general(note).with_code(Code::Changed);
+    notes.into_iter().map(finding).collect()
+}
+
+/// Reports each MySQL target whose database the source would read.
+pub(crate) fn report_own_target(pipeline: &Pipeline, report: &mut Report) {
+    let Some(selection) = pipeline.selection().filter(|_| pipeline.from.is_mysql()) else {
+        return;
+    };
+    for sink in &pipeline.sinks {
+        if let Some(database) = database_on_source(&pipeline.source.config, &sink.config)
+            && selection.reaches(&database)
+        {
+            let message = format!("its target database \"{database}\" would be copied onto itself");
+            report.error(Finding::new(&sink.name, message).with_fix("use globs that do not match it"));
+        }
+    }
+}
+
+impl Changes {
+    fn has_rules(&self) -> bool {
+        !self.rules.is_empty() || !self.columns.is_empty()
+    }
+
+    /// Edits and checks the pipeline, and returns the tables that it had before. Tables and rules change together, so
+    /// that an added table is never loaded without its rules.
+    async fn plan(
+        &self,
+        cluster: &dyn Cluster,
+        stored: &StoredConnectors,
+        checker: &mut Checker<'_>,
+        pipeline: &mut Pipeline,
+    ) -> Result<Vec<Table>, ClusterError> {
+        let baseline = checker.read_baseline(pipeline).await?;
+
+        for rule in &self.rules {
+            rule.apply(pipeline, &baseline.tables);
+        }
+        let columns = ColumnRule::all(&pipeline.source.config);
+        pipeline
+            .warnings
+            .extend(self.columns.unmatched_removals(&columns));
+        self.columns.apply(columns, &mut pipeline.source.config);
+
+        if let Some(edit) = &self.tables {
+            pipeline.select(&edit.selection);
+        }
+        let added = self.tables.as_ref().map_or(&[][..], |edit| &edit.added);
+        let has_derived_tables = derived::follow_rules(pipeline, stored, added);
+        searchable::follow_change(pipeline, stored);
+
+        if has_derived_tables || !added.is_empty() {
+            checker.check_addition(pipeline, &baseline).await?;
+            let revisions = cluster.revisions(&pipeline.source.name).await?;
+            if !self.adopts_copies && !were_selected(checker.tables(), &revisions, pipeline.implied()) {
+                checker.refuse_earlier_copies("add `--adopt` to overwrite that copy, or drop it first");
+            }
+        } else if self.has_rules() || has_table_rules(pipeline) {
+            checker.check_rules(pipeline, &baseline).await?;
+        } else {
+            checker.check_removal(pipeline).await?;
+        }
+
+        Ok(baseline.tables)
+    }
+}
+
+/// Whether each table is selected by one of the source's revisions. If so, the table's copy belongs to this pipeline.
+fn were_selected(tables: &[Table], revisions: &[Arc<ConnectorConfig>], implied: Implied) -> bool {
+    let selections: Vec<_> = revisions
+        .iter()
+        .filter_map(|config| Selection::from_source(config, implied))
+        .collect();
+    let mut tables = tables.iter().map(Glob::from_table);
+    tables.all(|table| selections.iter().any(|selection| selection.may_select(&table)))
 }
 
 /// Whether the pipeline has rules that removing a table can break.
@@ -168,12 +294,7 @@ impl Edit {
             .with_fix(fix)
         })?;
 
-        let schema = if pipeline.from.is_mysql() {
-            let stored = pipeline.sink().config.get(copy::DEFAULT_SCHEMA);
-            stored.map(str::to_owned).or_else(|| selection.only_schema())
-        } else {
-            Some("public".to_owned())
-        };
+        let schema = pipeline.default_schema();
         let added = glob::parse_lists(&request.add_tables, schema.as_deref(), ADD)?;
         let removed = glob::parse_lists(&request.remove_tables, schema.as_deref(), REMOVE)?;
 
@@ -193,41 +314,16 @@ impl Edit {
             added,
             removed,
             selection,
-            adopts_copies: request.adopt,
         }))
     }
 
     fn report(&self, pipeline: &Pipeline, before: &[Table], report: &mut Report) {
-        for sink in pipeline.sinks.iter().filter(|_| pipeline.from.is_mysql()) {
-            if let Some(database) = database_on_source(&pipeline.source.config, &sink.config)
-                && self.selection.reaches(&database)
-            {
-                let message = format!("its target database \"{database}\" would be copied onto itself");
-                report.error(Finding::new(&sink.name, message).with_fix("use globs that do not match it"));
-            }
-        }
+        report_own_target(pipeline, report);
         // Without any table, the source has not been checked.
         if !report.tables.is_empty() {
             self.report_unmatched(before, report);
             self.report_unrequested(before, report);
         }
-    }
-
-    /// Whether each table is selected by one of the source's revisions. If so, the table's copy belongs to this
-    /// pipeline.
-    fn were_selected(&self, tables: &[Table], revisions: &[Arc<ConnectorConfig>]) -> bool {
-        let selections: Vec<_> = revisions
-            .iter()
-            .filter_map(|config| {
-                Selection::from_lists(
-                    config.get(INCLUDE_LIST)?,
-                    config.get(EXCLUDE_LIST),
-                    self.selection.implied,
-                )
-            })
-            .collect();
-        let mut tables = tables.iter().map(Glob::from_table);
-        tables.all(|table| selections.iter().any(|selection| selection.may_select(&table)))
     }
 
     /// Reports tables that a removal would start to copy. Once their parent is removed, PostgreSQL's partitions are
@@ -248,7 +344,7 @@ impl Edit {
         }
     }
 
-    /// Reports globs that match no table. Most of these findings are only warnings, because a glob may be meant for
+    /// Reports globs that match no table. Some of these findings are only warnings, because a wildcard may be meant for
     /// future tables, and a removal may be repeated.
     fn report_unmatched(&self, before: &[Table], report: &mut Report) {
         let tables: Vec<_> = report.tables.iter().chain(before).map(Glob::from_table).collect();
@@ -274,7 +370,7 @@ impl Edit {
                 listed(&added)
             );
             let finding = Finding::general(message).with_code(Code::NoTable).with_key(ADD.0);
-            if added.len() == self.added.len() {
+            if added.len() == self.added.len() || self.added.iter().filter(is_unmatched).any(Glob::is_name) {
                 report.error(finding);
             } else {
                 report.warning(finding);

@@ -2,6 +2,7 @@
 //! they have the drivers and can resolve references.
 
 mod changes;
+mod columns;
 mod ordered;
 mod selection;
 
@@ -78,6 +79,8 @@ pub(crate) struct Checker<'a> {
     occupied: Severity,
     /// The connector and message of each warning that the pipeline has without the requested change.
     known: BTreeSet<(String, String)>,
+    /// The columns named like secrets that the pipeline copies without the requested change.
+    known_secrets: Vec<String>,
 }
 
 impl<'a> Checker<'a> {
@@ -93,6 +96,7 @@ impl<'a> Checker<'a> {
             stage: Stage::Existing,
             occupied: Severity::Error,
             known: BTreeSet::new(),
+            known_secrets: Vec::new(),
         }
     }
 

@@ -63,6 +63,12 @@ pub(crate) enum RequestError {
     RepeatedRule(String, Field),
     #[error("`{0}` is too long; its values can have {MAX_RULE_BYTES} bytes in total")]
     LongRules(Field),
+    #[error("`{0}` needs globs of the form TABLE.COLUMN, such as 'users.password_hash,*.api_key'")]
+    ColumnForm(Field),
+    #[error(
+        "`--mask` needs `stars`, `truncate:N` or `hash:SALT` after `=`, where SALT has ASCII letters, digits, `-` and `_`"
+    )]
+    MaskForm,
     #[error("`--embed` needs an Elasticsearch or OpenSearch target; in a database, join the copied tables")]
     NoSearchTarget,
     #[error(
@@ -155,6 +161,8 @@ impl std::fmt::Display for Field {
             "conditions" => f.write_str("--where"),
             "target_schemas" => f.write_str("--target-schema"),
             "embeds" => f.write_str("--embed"),
+            "masks" => f.write_str("--mask"),
+            "remove_masks" => f.write_str("--remove-mask"),
             name => write!(f, "--{}", name.replace('_', "-")),
         }
     }
@@ -172,8 +180,10 @@ impl RequestError {
             Self::TablesWithSwitch | Self::OrderedTarget(_) => "ordered",
             Self::NoChange => "",
             Self::NoSearchTarget => "embeds",
+            Self::MaskForm => "masks",
             Self::RuleForm(kind) => kind.field().0,
             Self::Glob(field)
+            | Self::ColumnForm(field)
             | Self::RulesNeedOrdered(field)
             | Self::RepeatedRule(_, field)
             | Self::LongRules(field)

@@ -1,7 +1,10 @@
 //! Globs for table names, their regular expressions, and how two of them relate.
 
+mod column;
+
 use std::fmt;
 
+pub(crate) use self::column::ColumnGlob;
 use crate::error::{Field, RequestError};
 use crate::tables::Table;
 
@@ -14,7 +17,7 @@ const ANY_TEXT: &str = ".*";
 /// has a dot.
 const ANY_SCHEMA: &str = "[^.]*";
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Glob {
     schema: Vec<Token>,
     table: Vec<Token>,
@@ -63,6 +66,16 @@ impl Glob {
 
     pub(crate) fn table_starts_with(&self, character: char) -> bool {
         self.table.first() == Some(&Token::Literal(character))
+    }
+
+    /// Whether the glob has no wildcard, and so cannot be meant for tables that will be created later.
+    pub(crate) fn is_name(&self) -> bool {
+        is_name(&self.schema) && is_name(&self.table)
+    }
+
+    /// The text that [`parse_lists`] reads as this glob.
+    pub(crate) fn escaped(&self) -> String {
+        format!("{}.{}", escaped(&self.schema), escaped(&self.table))
     }
 
     /// The schema, unless it has a wildcard.
@@ -170,6 +183,20 @@ fn without_wildcards(tokens: &[Token]) -> Option<String> {
     tokens.iter().map(character).collect()
 }
 
+fn is_name(tokens: &[Token]) -> bool {
+    tokens.iter().all(|token| matches!(token, Token::Literal(_)))
+}
+
+fn escaped(tokens: &[Token]) -> String {
+    let text = |token: &Token| match *token {
+        Token::Literal(character) if r"*?,.=\ ".contains(character) => format!(r"\{character}"),
+        Token::Literal(character) => character.to_string(),
+        Token::One => "?".to_owned(),
+        Token::Any => "*".to_owned(),
+    };
+    tokens.iter().map(text).collect()
+}
+
 fn is_plain(character: char) -> bool {
     character.is_alphanumeric() || matches!(character, '_' | '-')
 }
@@ -231,7 +258,6 @@ fn covers(mut wide: &[Token], mut narrow: &[Token]) -> bool {
 }
 
 fn may_overlap(one: &[Token], other: &[Token]) -> bool {
-    let is_name = |tokens: &[Token]| tokens.iter().all(|token| matches!(token, Token::Literal(_)));
     let is_fixed = |(one, other): &(&Token, &Token)| **one != Token::Any && **other != Token::Any;
     let agree = |(one, other): (&Token, &Token)| one == other || *one == Token::One || *other == Token::One;
     one.iter()

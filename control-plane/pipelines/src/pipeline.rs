@@ -11,7 +11,7 @@ use crate::cluster::{DeclaredTarget, StoredConnectors};
 use crate::endpoint::{Endpoint, Engine};
 use crate::error::{Field, RequestError};
 use crate::glob::Glob;
-use crate::members::{Members, table_topics};
+use crate::members::{self, Members, table_topics};
 use crate::report::Finding;
 use crate::settings::{
     AIVEN_SINK, BOTH, ClientSetting, JDBC_SINK, MYSQL_SOURCE, POSTGRES_SOURCE, SINK, SINK_CLIENTS, SOURCE,
@@ -40,6 +40,8 @@ pub(crate) struct Pipeline {
     pub(crate) sinks: Vec<Connector>,
     /// Whether the request does not say which tables to include.
     pub(crate) has_default_tables: bool,
+    /// The globs of `--tables`, or its default.
+    pub(crate) included: Vec<Glob>,
     /// The globs of `--exclude-tables`.
     pub(crate) excluded: Vec<Glob>,
     /// The warnings about the request itself, such as a replaced setting that an exact copy needs.
@@ -112,6 +114,7 @@ impl Pipeline {
             from: from.engine,
             to: Some(targets[0].engine),
             has_default_tables: request.tables.is_empty() && !source.custom.contains(INCLUDE_LIST),
+            included: selection.globs(),
             excluded: selection.excluded,
             source,
             sinks,
@@ -155,9 +158,17 @@ impl Pipeline {
             source,
             sinks,
             has_default_tables: false,
+            included: Vec::new(),
             excluded: Vec::new(),
             warnings: Vec::new(),
         })
+    }
+
+    /// Returns the stored pipeline of a source, unless it lacks a connector.
+    pub(crate) fn find(source: &str, stored: &StoredConnectors) -> Option<Self> {
+        let all = members::find(stored.iter().map(|(name, one)| (name.as_str(), &*one.config)));
+        let members = all.iter().find(|members| members.source == source)?;
+        Self::from_stored(members, stored).ok()
     }
 
     /// The first sink, which in the default format is the only one.
@@ -181,12 +192,18 @@ impl Pipeline {
 
     /// The source's filters, unless they were written by hand.
     pub(crate) fn selection(&self) -> Option<Selection> {
-        let config = &self.source.config;
-        Selection::from_lists(
-            config.get(INCLUDE_LIST)?,
-            config.get(EXCLUDE_LIST),
-            self.implied(),
-        )
+        Selection::from_source(&self.source.config, self.implied())
+    }
+
+    /// The schema of the tables that an option names without one.
+    pub(crate) fn default_schema(&self) -> Option<String> {
+        if !self.from.is_mysql() {
+            return Some("public".to_owned());
+        }
+        let stored = self.sink().config.get(copy::DEFAULT_SCHEMA);
+        stored
+            .map(str::to_owned)
+            .or_else(|| self.selection()?.only_schema())
     }
 
     /// What the filters exclude in this pipeline's format.

@@ -7,16 +7,19 @@ use towpath_types::TargetState;
 use towpath_wire::v1::{CreatePipelineRequest, PipelinePlan};
 
 use crate::check::{Checker, Severity};
-use crate::cluster::{Cluster, ClusterError, StoredConnectors};
+use crate::cluster::{Cluster, ClusterError, DeclaredTarget, Step, StoredConnectors};
+use crate::error::RequestError;
 use crate::pipeline::Pipeline;
+use crate::repeat::{self, Patches, Repetition};
 use crate::report::{Action, Code, Finding, Report};
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Selection};
-use crate::{command_line, compare, members, switch, targets};
+use crate::{change, command_line, compare, searchable, switch, targets};
 
 struct Planner<'a> {
     cluster: &'a dyn Cluster,
     stored: &'a StoredConnectors,
     pipeline: Pipeline,
+    repetition: Repetition,
     report: Report,
 }
 
@@ -30,8 +33,8 @@ pub async fn check(
     request: &CreatePipelineRequest,
 ) -> Result<PipelinePlan, ClusterError> {
     let declared = targets::declared(cluster, request).await?;
-    let mut planner = match Pipeline::from_request(request, &declared) {
-        Ok(pipeline) => Planner::new(cluster, stored, pipeline)?,
+    let mut planner = match parse(request, &declared) {
+        Ok((pipeline, repetition)) => Planner::new(cluster, stored, pipeline, repetition)?,
         Err(error) => return Ok(Report::refusal(error)),
     };
     let if_occupied = if request.allow_existing {
@@ -53,12 +56,20 @@ pub async fn create(
     request: &CreatePipelineRequest,
 ) -> Result<PipelinePlan, ClusterError> {
     let declared = targets::declared(cluster, request).await?;
-    let mut planner = match Pipeline::from_request(request, &declared) {
-        Ok(pipeline) => Planner::new(cluster, stored, pipeline)?,
+    let mut planner = match parse(request, &declared) {
+        Ok((pipeline, repetition)) => Planner::new(cluster, stored, pipeline, repetition)?,
         Err(error) => return Ok(Report::refusal(error)),
     };
     let outcome = Box::pin(planner.create()).await;
     planner.finish(outcome)
+}
+
+fn parse(
+    request: &CreatePipelineRequest,
+    declared: &[DeclaredTarget],
+) -> Result<(Pipeline, Repetition), RequestError> {
+    let pipeline = Pipeline::from_request(request, declared)?;
+    Ok((pipeline, Repetition::from_request(request)?))
 }
 
 impl<'a> Planner<'a> {
@@ -66,6 +77,7 @@ impl<'a> Planner<'a> {
         cluster: &'a dyn Cluster,
         stored: &'a StoredConnectors,
         mut pipeline: Pipeline,
+        repetition: Repetition,
     ) -> Result<Self, ClusterError> {
         cluster.require_editor(&pipeline.source.name)?;
         pipeline.keep_identity(stored);
@@ -78,6 +90,7 @@ impl<'a> Planner<'a> {
             cluster,
             stored,
             pipeline,
+            repetition,
             report,
         })
     }
@@ -94,6 +107,9 @@ impl<'a> Planner<'a> {
         let stored = switched.as_ref().unwrap_or(self.stored);
         let first_sink = self.pipeline.sink().name.clone();
         self.name_sinks(stored).await?;
+        if !self.complete(stored) {
+            return Ok(());
+        }
         if switched.is_some() {
             self.require_same_copy(stored, &first_sink);
         }
@@ -112,15 +128,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the connectors as they would be after a switch to the ordered format, or reports why there can be none.
     async fn preview_switch(&mut self, refusal: Finding) -> Result<Option<StoredConnectors>, ClusterError> {
-        let all = members::find(
-            self.stored
-                .iter()
-                .map(|(name, stored)| (name.as_str(), &*stored.config)),
-        );
-        let found = all
-            .iter()
-            .find(|members| members.source == self.pipeline.source.name);
-        let existing = found.and_then(|members| Pipeline::from_stored(members, self.stored).ok());
+        let existing = Pipeline::find(&self.pipeline.source.name, self.stored);
 
         let Some(mut existing) =
             existing.filter(|existing| self.pipeline.is_ordered() && switch::is_needed(existing))
@@ -170,10 +178,14 @@ impl<'a> Planner<'a> {
         }
 
         self.name_sinks(stored).await?;
-        if !self.report.is_valid() {
+        if !self.complete(stored) {
             return Ok(());
         }
         warn_of_idle(cluster, stored, &self.pipeline, &mut self.report).await?;
+
+        let patches = self.repetition.patches(&self.pipeline, stored);
+        let patched = (!patches.is_empty()).then(|| repeat::patched(stored, &patches));
+        let stored = patched.as_ref().unwrap_or(stored);
         self.warn_of_other_tables(stored);
 
         let differences = compare::differences(&self.pipeline, stored);
@@ -187,15 +199,63 @@ impl<'a> Planner<'a> {
             );
             self.report
                 .error(Finding::general(message).with_code(Code::Differs).with_fix(fix));
-        } else if self
+            return Ok(());
+        }
+
+        let mut notes = Vec::new();
+        if !patches.is_empty() {
+            let before = repeat::patched(self.stored, &repeat::settings(&self.pipeline, stored));
+            let check = change::check_patches(cluster, &before, &patches, &self.pipeline, &mut self.report);
+            notes = Box::pin(check).await?;
+        }
+        let is_affected = self
             .pipeline
             .connectors()
-            .any(|connector| compare::is_affected(connector, stored))
-        {
+            .any(|connector| compare::is_affected(connector, stored));
+        if is_affected && self.report.is_valid() {
             let checker = Checker::new(cluster, stored, &mut self.report);
             checker.check_request(&mut self.pipeline, Severity::Error).await?;
-            if self.report.is_valid() {
-                crate::create::run(cluster, stored, &self.pipeline, &mut self.report).await?;
+        }
+        if !self.report.is_valid() {
+            return Ok(());
+        }
+
+        // Store the rules first, so that an added sink gets no rows that they hide.
+        self.store(patches).await?;
+        for note in notes {
+            self.report.warning(note);
+        }
+        if is_affected {
+            crate::create::run(cluster, stored, &self.pipeline, &mut self.report).await?;
+        }
+        Ok(())
+    }
+
+    /// Completes the request with what it keeps of the stored pipeline. Returns whether it is still valid.
+    fn complete(&mut self, stored: &StoredConnectors) -> bool {
+        let requested = self.pipeline.source.config.get(INCLUDE_LIST).map(str::to_owned);
+        if let Err(error) = self.repetition.complete(&mut self.pipeline, stored) {
+            self.report.error(error.into());
+        }
+        for warning in searchable::choose(&mut self.pipeline, stored) {
+            self.report.warning(warning);
+        }
+        for warning in self.pipeline.warnings.drain(..) {
+            self.report.warning(warning);
+        }
+
+        if requested.as_deref() != self.pipeline.source.config.get(INCLUDE_LIST) {
+            change::report_own_target(&self.pipeline, &mut self.report);
+        }
+        self.report.is_valid()
+    }
+
+    async fn store(&self, mut patches: Patches) -> Result<(), ClusterError> {
+        let mut settings = repeat::settings(&self.pipeline, self.stored);
+        for connector in self.pipeline.sinks.iter().chain([&self.pipeline.source]) {
+            if let Some(mut patch) = patches.remove(&connector.name) {
+                patch.extend(settings.remove(&connector.name).unwrap_or_default());
+                self.cluster.apply(&connector.name, Step::Patch(patch)).await?;
             }
         }
         Ok(())
@@ -239,9 +299,6 @@ impl<'a> Planner<'a> {
     async fn name_sinks(&mut self, stored: &StoredConnectors) -> Result<(), ClusterError> {
         self.pipeline.name_sinks(stored);
         command_line::accept_changes(self.cluster, stored, &mut self.pipeline, &mut self.report).await?;
-        for warning in crate::searchable::choose(&mut self.pipeline, stored) {
-            self.report.warning(warning);
-        }
         self.pipeline
             .sinks
             .iter()

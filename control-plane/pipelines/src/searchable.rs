@@ -66,6 +66,13 @@ pub(crate) fn follow_change(pipeline: &mut Pipeline, stored: &StoredConnectors) 
     }
 }
 
+/// Whether a sink keeps the index of a table that no rule names.
+pub(crate) fn keeps_index(sink: &ConnectorConfig, table: &Table) -> bool {
+    let names = [entry(&[&table.schema, &table.name]), entry(&[&table.name])];
+    let mut listed = sink.get(SEARCHABLE).unwrap_or_default().split(',');
+    !copy::is_enabled(sink.get(EMBED_ONLY)) || listed.any(|one| names.iter().any(|name| name == one.trim()))
+}
+
 fn all_searchable(sink: &Connector) -> Finding {
     let message =
         "every copied table is searchable with all its columns, even those that `--embed` only joins";
@@ -96,7 +103,8 @@ fn added_tables(pipeline: &Pipeline, stored: &StoredConnectors) -> Vec<Table> {
         )
     });
 
-    let mut tables = named_tables(pipeline);
+    let selection = pipeline.selection();
+    let mut tables = selection.map_or_else(Vec::new, |new| new.literal_tables());
     tables.retain(|table| {
         old.as_ref()
             .is_some_and(|old| !old.may_select(&Glob::from_table(table)))

@@ -19,7 +19,7 @@ pub(crate) const TABLE_RULE_KEYS: [&str; 2] = [copy::WHERE, copy::EMBED];
 const RENAME_SCHEMA: &str = "=rename-schema:";
 /// The limit for all values of one option, which is also the connectors' limit for a setting.
 pub(crate) const MAX_RULE_BYTES: usize = 64 << 10;
-const QUOTES: [char; 3] = ['"', '\'', '`'];
+pub(crate) const QUOTES: [char; 3] = ['"', '\'', '`'];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RuleKind {
@@ -80,6 +80,52 @@ impl RuleKind {
             return "none".to_owned();
         }
         format!("`{}`", options.join(" "))
+    }
+
+    /// Gives `wanted` the stored rules whose subjects it neither has nor removes, and returns them. `schema` is the
+    /// default for a table's name.
+    pub(crate) fn keep<'a>(
+        self,
+        wanted: &mut ConnectorConfig,
+        stored: &'a ConnectorConfig,
+        removed: &[String],
+        schema: &str,
+    ) -> Vec<&'a str> {
+        let subject = |rule: &str| {
+            let mut parts = self.subject(rule, &[]);
+            if matches!((self, parts.len()), (Self::Condition, 1) | (Self::Embed, 2)) {
+                parts.insert(0, schema);
+            }
+            parts.join(".")
+        };
+        let own = self.entries(wanted.get(self.key()).unwrap_or_default());
+        let removed = removed.iter().flat_map(|value| self.entries(value));
+        let named: BTreeSet<_> = removed
+            .map(subject)
+            .chain(own.iter().map(|rule| subject(rule)))
+            .collect();
+
+        let mut kept = self.entries(stored.get(self.key()).unwrap_or_default());
+        kept.retain(|rule| !named.contains(&subject(rule)));
+        if !kept.is_empty() {
+            let setting = format!("{}; {}", kept.join("; "), own.join("; "));
+            wanted.insert(self.key(), setting.trim_end_matches([';', ' ']));
+        }
+        kept
+    }
+
+    /// Whether `wanted` has other rules than `stored`, and lacks nothing else of their setting.
+    pub(crate) fn is_replaced(self, wanted: &ConnectorConfig, stored: &ConnectorConfig) -> bool {
+        let [new, old] =
+            [wanted, stored].map(|config| self.entries(config.get(self.key()).unwrap_or_default()));
+        self.rules(wanted) != self.rules(stored)
+            && old.iter().all(|entry| self.is_rule(entry) || new.contains(entry))
+    }
+
+    /// Returns the schema into which a sink puts the tables of `schema`, if a rule renames it.
+    pub(crate) fn target_schema<'a>(sink: &'a ConnectorConfig, schema: &str) -> Option<&'a str> {
+        let mut rules = Self::TargetSchema.rules(sink).into_iter();
+        rules.find_map(|rule| rule.strip_prefix(schema)?.strip_prefix(RENAME_SCHEMA))
     }
 
     /// Whether an entry of the setting is a rule of this kind. Target schemas share their setting with the other cast
@@ -241,7 +287,7 @@ impl RuleEdit {
 }
 
 /// Splits at the separators outside quotes, and trims the parts.
-fn split<'a>(text: &'a str, separators: &[char], quotes: &[char]) -> Vec<&'a str> {
+pub(crate) fn split<'a>(text: &'a str, separators: &[char], quotes: &[char]) -> Vec<&'a str> {
     let mut open = None;
     let parts = text.split(|character: char| {
         if open == Some(character) {

@@ -1,6 +1,9 @@
 //! Table names, and the source's filters that select tables.
 
+use std::collections::BTreeSet;
 use std::fmt;
+
+use towpath_types::ConnectorConfig;
 
 use crate::endpoint::Engine;
 use crate::error::{Field, RequestError};
@@ -9,9 +12,10 @@ use crate::settings::OFFSETS_TABLE;
 
 pub(crate) const INCLUDE_LIST: &str = "table.include.list";
 pub(crate) const EXCLUDE_LIST: &str = "table.exclude.list";
+pub(crate) const FILTERS: [&str; 2] = [INCLUDE_LIST, EXCLUDE_LIST];
 
 /// The flag that makes an expression case-sensitive. The connectors ignore case by default.
-const CASE_SENSITIVE: &str = "(?-i)";
+pub(crate) const CASE_SENSITIVE: &str = "(?-i)";
 /// Up to this many pairs of included and excluded globs, each entry of a new filter keeps all exclusions, even
 /// irrelevant ones. A repeated request must yield the same filter that an earlier release has stored.
 const MAX_UNPRUNED_PAIRS: usize = 10_000;
@@ -103,11 +107,17 @@ impl Selection {
         implied: Implied,
     ) -> Result<Self, RequestError> {
         let all = ["*".to_owned()];
-        let field = Field("exclude_tables");
         let included = if included.is_empty() { &all } else { included };
         let included = glob::parse_lists(included, Some(schema), Field("tables"))?;
-        let excluded = glob::parse_lists(excluded, Some(schema), field)?;
+        let excluded = glob::parse_lists(excluded, Some(schema), Field("exclude_tables"))?;
+        Self::new(included, excluded, implied)
+    }
 
+    pub(crate) fn new(
+        included: Vec<Glob>,
+        excluded: Vec<Glob>,
+        implied: Implied,
+    ) -> Result<Self, RequestError> {
         let keeps_all = included.len() * excluded.len() <= MAX_UNPRUNED_PAIRS;
         let mut selection = Self {
             entries: Vec::new(),
@@ -121,10 +131,15 @@ impl Selection {
                 .filter(|other| keeps_all || glob.may_overlap(other));
             let except = except.cloned().collect();
             selection.entries.push(Entry { glob, except });
-            selection.check_size(field)?;
+            selection.check_size(Field("exclude_tables"))?;
         }
 
         Ok(selection)
+    }
+
+    /// Reads a source's filters. `None` if they were written by hand.
+    pub(crate) fn from_source(source: &ConnectorConfig, implied: Implied) -> Option<Self> {
+        Self::from_lists(source.get(INCLUDE_LIST)?, source.get(EXCLUDE_LIST), implied)
     }
 
     /// Reads the values of [`Self::include_list`] and [`Self::exclude_list`]. `None` if one was written by hand.
@@ -197,6 +212,25 @@ impl Selection {
                 list.push(glob.clone());
             }
         }
+    }
+
+    /// Drops the entry for this glob. Unlike [`Self::remove`], it adds no exclusion.
+    pub(crate) fn forget(&mut self, glob: &Glob) {
+        self.entries.retain(|entry| entry.glob != *glob);
+    }
+
+    pub(crate) fn globs(&self) -> Vec<Glob> {
+        self.entries.iter().map(|entry| entry.glob.clone()).collect()
+    }
+
+    /// The globs that the selection or one of its entries excludes, each once.
+    pub(crate) fn exclusions(&self) -> Vec<Glob> {
+        let excepted = self.entries.iter().flat_map(|entry| &entry.except);
+        let mut seen = BTreeSet::new();
+        let all = self.excluded.iter().chain(excepted);
+        all.filter(|glob| seen.insert(glob.expression()))
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn check_size(&self, field: Field) -> Result<(), RequestError> {

@@ -93,6 +93,14 @@ impl Validation {
         self.target.taken_names.retain(|message| !is_known(message));
     }
 
+    pub(crate) fn remove_warnings_with_cause(&mut self, code: &str) {
+        let causes = &self.causes;
+        self.warnings.retain(|warning| {
+            let mut causes = causes.iter();
+            !causes.any(|cause| cause.code == code && cause.message == warning.message)
+        });
+    }
+
     pub(crate) fn recommended(&self, key: &str) -> &[String] {
         let value = self.values().find(|value| value.name == key);
         value

@@ -3,7 +3,7 @@
 use towpath_types::copy;
 
 use crate::error::Field;
-use crate::glob::Glob;
+use crate::glob::{ColumnGlob, Glob};
 use crate::pipeline::{Connector, Pipeline, TASKS};
 use crate::report::{Code, Finding};
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST};
@@ -12,6 +12,9 @@ use crate::targets::INDEX_PREFIX;
 /// Replaces the generated regular expressions that a message quotes with their globs.
 pub fn with_globs(text: &str) -> String {
     replace_quoted(text, |quoted| {
+        if let Some(column) = ColumnGlob::from_expression(quoted) {
+            return Some(format!("`{column}`"));
+        }
         let (_, expression) = quoted.strip_prefix("(?-i)(?!(?:")?.split_once(")$)")?;
         Some(format!("`{}`", Glob::from_expression(expression)?))
     })

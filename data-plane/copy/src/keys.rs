@@ -2,13 +2,14 @@
 
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
+use towpath_connect::copy::DERIVED_TABLES;
 pub use towpath_connect::copy::legacy_check::{
     DEFINITIONS as CHECK_DEFINITIONS, EXISTING as CHECK_EXISTING, FINGERPRINT as CHECK_FINGERPRINT,
     TABLES as CHECK_TABLES, TARGETS as CHECK_TARGETS,
 };
 pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
 pub use towpath_connect::copy::{EMBED_ONLY, LOCKSTEP, SEARCHABLE};
-use towpath_connector_kit::key::{int, long, optional};
+use towpath_connector_kit::key::{flag, int, long, optional};
 
 pub const JOB_MIN_ROWS: &str = "copy.job.min.rows";
 pub const KEEP_DROPPED: &str = "copy.keep.dropped";
@@ -24,6 +25,10 @@ pub fn writer_keys() -> Vec<ConfigKey> {
         optional(WHERE).doc(
             "With `copy.ordered`, the rows to copy: `TABLE: CONDITION` rules separated by semicolons, such as \
              `articles: status = 'published' AND deleted_at IS NULL`.",
+        ),
+        flag(DERIVED_TABLES, false).low().doc(
+            "Whether a change of the pipeline's `--where` or `--embed` also selects the tables that the rules name. \
+             Only the control plane reads it.",
         ),
         long(LOAD_WINDOW_BYTES, 32 << 20).valid(Validator::AtLeast(1024)).low().doc(
             "With `copy.ordered`, how far loads may be ahead of the sink. The window shrinks to keep live tables fresh.",

@@ -11,6 +11,7 @@ pub mod messages;
 pub mod record;
 pub mod references;
 pub mod render;
+pub mod secret_columns;
 pub mod sink;
 pub mod source;
 mod spill;

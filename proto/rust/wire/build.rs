@@ -42,6 +42,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             ".towpath.v1.ListPipelinesResponse.supports_shaping",
             "#[serde(skip)]",
         )
+        .field_attribute(
+            ".towpath.v1.ListPipelinesResponse.supports_column_rules",
+            "#[serde(skip)]",
+        )
         .field_attribute(".towpath.v1.PipelineFinding.field", "#[serde(default)]")
         .field_attribute(".towpath.v1.ResyncRequest.tables", "#[serde(default)]")
         .field_attribute(".towpath.v1.CopyTable.changed_values", "#[serde(default)]")
@@ -65,6 +69,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             if PIPELINE_BODIES.contains(&name.as_str()) {
                 attributes.push_str(" #[serde(default, deny_unknown_fields)]");
                 builder = builder.field_attribute(format!(".towpath.v1.{name}.name"), "#[serde(skip)]");
+            }
+            if name == "UpdateRules" {
+                attributes.push_str(" #[serde(default, deny_unknown_fields)]");
             }
             // Responses contain this body too. Its schema is inline because only they have all of its fields, and it
             // accepts unknown fields so that a client can read a newer server's response.

@@ -45,6 +45,8 @@ pub(crate) enum ApiError {
     NoPipelines { url: String },
     #[error("the server is too old for `--where`, `--target-schema` and `--embed`")]
     NoShaping,
+    #[error("the server is too old for `--exclude-columns` and `--mask`")]
+    NoColumnRules,
 }
 
 impl ApiError {
@@ -158,7 +160,7 @@ impl ApiError {
                  logs of these workers"
                     .into(),
             ),
-            Self::NoPipelines { .. } | Self::NoShaping => Some(
+            Self::NoPipelines { .. } | Self::NoShaping | Self::NoColumnRules => Some(
                 "upgrade Towpath's control plane and workers, or use the kcctl of their release; `kcctl info` shows the \
                  cluster's version"
                     .into(),

@@ -24,6 +24,15 @@ const SHAPING_FIELDS: [&str; 6] = [
     "remove_embeds",
 ];
 
+/// The fields that servers lack until a later release than [`SHAPING_FIELDS`].
+const COLUMN_FIELDS: [&str; 5] = [
+    "exclude_columns",
+    "masks",
+    "remove_exclude_columns",
+    "remove_masks",
+    "update_rules",
+];
+
 impl Client for PipelinesClient<TracedChannel> {
     fn from_channel(channel: TracedChannel) -> Self {
         Self::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES)
@@ -126,34 +135,48 @@ impl Cluster {
         if let Some(fields) = body.as_object_mut() {
             fields.retain(|name, value| match name.as_str() {
                 "adopt" => *value == json!(true),
-                name => !SHAPING_FIELDS.contains(&name) || *value != json!([]),
+                "update_rules" => !value.is_null(),
+                name => {
+                    !(SHAPING_FIELDS.contains(&name) || COLUMN_FIELDS.contains(&name)) || *value != json!([])
+                }
             });
         }
+
+        let uses = |names: &[&str]| names.iter().any(|name| body.get(name).is_some());
+        let uses_shaping = uses(&SHAPING_FIELDS);
+        let uses_columns = uses(&COLUMN_FIELDS);
         if let Self::Grpc(grpc) = self
-            && SHAPING_FIELDS.iter().any(|name| body.get(name).is_some())
+            && (uses_shaping || uses_columns)
         {
             let listed = Box::pin(grpc.ask(PipelinesClient::list, v1::ListPipelinesRequest {})).await;
-            if !self.require_pipelines(listed)?.supports_shaping {
+            let listed = self.require_pipelines(listed)?;
+            if uses_columns && !listed.supports_column_rules {
+                return Err(ApiError::NoColumnRules);
+            }
+            if !listed.supports_shaping {
                 return Err(ApiError::NoShaping);
             }
         }
         Ok(body)
     }
 
-    /// Maps the error for an unknown route or method to `NoPipelines`, and that for an unknown field to `NoShaping`.
+    /// Maps the error for an unknown route or method to `NoPipelines`, and that for an unknown field to its feature.
     fn require_pipelines<T>(&self, answer: Result<T, ApiError>) -> Result<T, ApiError> {
         let answer = answer.map_err(|error| match self {
             Self::Rest(rest) => rest.map_unsupported(error, WHAT),
             Self::Grpc(_) => map_unsupported(error, WHAT),
         });
-        let lacks_shaping = |message: &str| {
-            let mut names = SHAPING_FIELDS.iter();
+        let lacks = |names: &[&str], message: &str| {
+            let mut names = names.iter();
             names.any(|name| legacy_text::is_unknown_field(message, name))
         };
         answer.map_err(|error| match error {
             ApiError::Refused {
                 code: None, message, ..
-            } if lacks_shaping(&message) => ApiError::NoShaping,
+            } if lacks(&SHAPING_FIELDS, &message) => ApiError::NoShaping,
+            ApiError::Refused {
+                code: None, message, ..
+            } if lacks(&COLUMN_FIELDS, &message) => ApiError::NoColumnRules,
             ApiError::NeedsTowpath { url, .. } => ApiError::NoPipelines { url },
             // Sanitize the message, because it may quote a database's names and errors.
             ApiError::Refused {

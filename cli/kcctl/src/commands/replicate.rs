@@ -43,12 +43,20 @@ struct PipelineArgs {
     #[arg(long, value_name = "URL", required = true)]
     to: Vec<String>,
     /// The tables to copy, as comma-separated globs such as 'public.*,sales.orders' [default: all tables of the schema
-    /// `public`, or of the MySQL database]
+    /// `public`, or of the MySQL database; with --embed and only search targets, the tables that the rules name]
     #[arg(long, value_name = "GLOBS")]
     tables: Vec<String>,
     /// The tables to omit, as comma-separated globs
     #[arg(long, value_name = "GLOBS")]
     exclude_tables: Vec<String>,
+    /// With --ordered, the columns to omit, as comma-separated globs such as 'users.password_hash,*.api_key'. Can be added
+    /// later, which removes them from the copy
+    #[arg(long, value_name = "TABLE.COLUMN")]
+    exclude_columns: Vec<String>,
+    /// With --ordered, replace the values of these columns. HOW is stars (the default), hash:SALT or truncate:N. Can be
+    /// repeated, and added later
+    #[arg(long = "mask", value_name = "TABLE.COLUMN[=HOW]")]
+    masks: Vec<String>,
     /// Copy whole transactions, table definitions, cascades and tables without a key, through one ordered topic. If the
     /// source needs preparation, standard output has the SQL script, and nothing is created
     #[arg(long)]
@@ -246,6 +254,9 @@ fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateEr
         conditions: args.conditions.clone(),
         target_schemas: args.target_schemas.clone(),
         embeds: args.embeds.clone(),
+        exclude_columns: args.exclude_columns.clone(),
+        masks: args.masks.clone(),
+        update_rules: None,
     })
 }
 

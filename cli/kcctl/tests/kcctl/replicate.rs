@@ -305,3 +305,15 @@ fn older_server_is_named_as_the_reason_for_a_rejected_condition() {
     assert!(output.contains("too old for `--where`"), "{output}");
     assert_eq!(cluster.bodies(CREATE)[0]["conditions"], json!(["t:id=1"]));
 }
+
+#[test]
+fn older_server_is_named_as_the_reason_for_a_rejected_mask() {
+    let message = "The body is not a valid request: unknown field `masks`, expected one of `conditions`";
+    let cluster = Cluster::with(CREATE, 400, &json!({"error_code": 400, "message": message}));
+    let output = format!("{:?}", cluster.replicate("--ordered --mask=t.a"));
+    assert!(
+        output.contains("too old for `--exclude-columns` and `--mask`"),
+        "{output}"
+    );
+    assert_eq!(cluster.bodies(CREATE)[0]["masks"], json!(["t.a"]));
+}

@@ -26,6 +26,9 @@ impl Checker<'_> {
             return Ok(Baseline::default());
         };
         self.accept_warnings(&pipeline.source.name, &infos);
+        if let Some(preparation) = &infos.preparation {
+            self.known_secrets.clone_from(&preparation.secret_columns);
+        }
         Ok(Baseline {
             tables: infos.tables(),
             preparation: *infos.preparation.unwrap_or_default(),
@@ -50,10 +53,6 @@ impl Checker<'_> {
         self.check_ordered_source(pipeline).await
     }
 
-    pub(crate) fn stored(&self) -> &crate::cluster::StoredConnectors {
-        self.stored
-    }
-
     /// The tables of the source that has been checked.
     pub(crate) fn tables(&self) -> &[Table] {
         &self.report.tables
@@ -74,17 +73,19 @@ impl Checker<'_> {
         Ok(())
     }
 
-    /// Checks the source, and the sinks that have other rules or may embed a removed table. Other targets may be down.
+    /// Checks the source, and the sinks that have other rules or may embed a removed table or column. Other
+    /// targets may be down.
     pub(crate) async fn check_rules(
         &mut self,
         pipeline: &mut Pipeline,
         baseline: &Baseline,
     ) -> Result<(), ClusterError> {
         let preparation = self.check_ordered_loads(pipeline).await?;
-        let loses_tables = self.report.tables.len() < baseline.tables.len();
+        let loses_input =
+            self.report.tables.len() < baseline.tables.len() || self.changes_columns(&pipeline.source);
         for sink in &mut pipeline.sinks {
             let is_changed = sink.config != *self.stored[&sink.name].config;
-            if is_changed || (loses_tables && sink.config.contains_key(EMBED)) {
+            if is_changed || (loses_input && sink.config.contains_key(EMBED)) {
                 self.check_changed_sink(sink, baseline, &preparation).await?;
             }
         }
@@ -111,8 +112,7 @@ impl Checker<'_> {
 
     /// Turns the warnings about earlier copies into errors. An ordered sink cannot tell the copy of a removed table
     /// from the copy of a deleted pipeline with the same name, which may be all that is left of another source.
-    pub(crate) fn refuse_earlier_copies(&mut self) {
-        let fix = "add `--adopt` to overwrite that copy, or drop it first";
+    pub(crate) fn refuse_earlier_copies(&mut self, fix: &str) {
         self.report.escalate(OWN_COPY, Code::TakenName, fix);
     }
 

@@ -2,17 +2,22 @@
 
 use std::collections::BTreeSet;
 
+use towpath_types::debezium::topics::UNIQUE;
+
 use super::{Checker, Stage};
+use crate::error::Field;
 use crate::glob::Glob;
 use crate::pipeline::Pipeline;
 use crate::report::{Code, Finding, listed};
-use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Table};
+use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Selection, Table};
 use crate::validation::Validation;
 
-/// A source lists at most this many omitted tables.
+/// A source lists at most this many captured tables, and as many omitted ones.
 const MAX_OMITTED: usize = 20_000;
 /// The prefix of the schemas in which ordered sinks keep their state.
 const SINK_SCHEMAS: &str = "_towpath_";
+const EXCLUDED: Field = Field("exclude_tables");
+const FUTURE_TABLES: &str = "for a table that will be created later, or that the source's user cannot see, use a wildcard, as in 'drafts*'";
 
 impl Checker<'_> {
     pub(super) fn check_selection(&mut self, pipeline: &Pipeline, infos: &Validation) {
@@ -67,22 +72,58 @@ impl Checker<'_> {
             return;
         }
 
-        let is_unmatched = |glob: &&Glob| !omitted_globs.iter().any(|table| glob.covers(table));
-        let unmatched: Vec<_> = excluded
-            .iter()
-            .filter(is_unmatched)
-            .map(Glob::to_string)
-            .collect();
-        if !unmatched.is_empty() && omitted_globs.len() < MAX_OMITTED {
-            let message = format!(
-                "`--exclude-tables`: no table matches {}; check the spelling, the case and the schema",
-                listed(&unmatched)
-            );
-            self.report.warning(
-                Finding::general(message)
-                    .with_code(Code::NoTable)
-                    .with_key("exclude_tables"),
-            );
+        if omitted_globs.len().max(self.report.tables.len()) < MAX_OMITTED {
+            self.check_globs(pipeline, infos, &omitted_globs);
         }
     }
+
+    /// Reports the globs that match no table. Only a new name is an error, because a wildcard may be meant for future
+    /// tables, and a stored name's table may have been dropped.
+    fn check_globs(&mut self, pipeline: &Pipeline, infos: &Validation, omitted: &[Glob]) {
+        let stored = self.stored.get(&pipeline.source.name);
+        let stored = stored.and_then(|source| Selection::from_source(&source.config, pipeline.implied()));
+        let (known, known_exclusions) =
+            stored.map_or_else(Default::default, |old| (old.globs(), old.exclusions()));
+        let is_unmatched = |glob: &&Glob| !omitted.iter().any(|table| glob.covers(table));
+
+        // A source lists the omitted tables only if it can load added ones. Workers without this key never list them.
+        let lists_omitted = !omitted.is_empty() || (pipeline.loads_added_tables() && infos.defines(UNIQUE));
+        let (misspelled, others): (Vec<_>, Vec<_>) = pipeline
+            .excluded
+            .iter()
+            .filter(is_unmatched)
+            .partition(|glob| lists_omitted && glob.is_name() && !known_exclusions.contains(glob));
+        if !misspelled.is_empty() {
+            self.report
+                .error(unmatched(EXCLUDED, &misspelled).with_fix(FUTURE_TABLES));
+        }
+        if !others.is_empty() {
+            self.report.warning(unmatched(EXCLUDED, &others));
+        }
+
+        // Require the source's warning too, because neither list has the partitions of a captured table.
+        if infos.warnings.iter().any(|warning| warning.key == INCLUDE_LIST) {
+            let captured: Vec<_> = self.report.tables.iter().map(Glob::from_table).collect();
+            let is_new_name =
+                |glob: &&Glob| glob.is_name() && !known.contains(glob) && !captured.contains(glob);
+            let misspelled: Vec<_> = pipeline
+                .included
+                .iter()
+                .filter(is_new_name)
+                .filter(is_unmatched)
+                .collect();
+            if !misspelled.is_empty() {
+                self.report
+                    .error(unmatched(Field("tables"), &misspelled).with_fix(FUTURE_TABLES));
+            }
+        }
+    }
+}
+
+fn unmatched(field: Field, globs: &[&Glob]) -> Finding {
+    let names = listed(&Vec::from_iter(globs.iter().map(ToString::to_string)));
+    let message = format!("`{field}`: no table matches {names}; check the spelling, the case and the schema");
+    Finding::general(message)
+        .with_code(Code::NoTable)
+        .with_key(field.0)
 }

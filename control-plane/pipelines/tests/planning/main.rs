@@ -7,6 +7,7 @@ mod checks;
 mod command_line;
 mod creation;
 mod declared;
+mod exposure;
 mod memory;
 mod ordered;
 mod properties;

@@ -226,7 +226,8 @@ fn aws_logins_reach_both_connectors_and_turn_on_tls() {
 #[test]
 fn long_lists_do_not_repeat_unrelated_exclusions() {
     let names = |schema: &str| Vec::from_iter((0..200).map(|number| format!("{schema}.t{number}"))).join(",");
-    let cluster = Memory::with_tables(&["a.t1", "a.x", "b.t1", "b.x"]);
+    let tables = format!("a.t1,a.x,b.x,{}", names("b"));
+    let cluster = Memory::with_tables(&Vec::from_iter(tables.split(',')));
     let plan = cluster.create(json!({"tables": [names("a"), "b.*"], "exclude_tables": [names("b")]}));
     assert_eq!(plan.tables, ["a.t1", "b.x"]);
     assert!(cluster.config(SOURCE)[TABLES].as_str().unwrap().len() < 20_000);

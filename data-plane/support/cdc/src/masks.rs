@@ -96,6 +96,17 @@ impl CommonSettings {
             .min_by_key(|mask| matches!(mask, TextMask::Truncate(_)))
     }
 
+    /// Whether the column's values leave the connector as they are.
+    pub fn exposes(&self, namespace: &str, table: &str, column: &str) -> bool {
+        let table = TableId {
+            namespace: namespace.into(),
+            name: table.into(),
+        };
+        self.filters.admits_table(&table)
+            && self.filters.admits_column(&table, column)
+            && self.text_mask(&table, column).is_none()
+    }
+
     fn text_masks(&self, table: &TableId, column: &str) -> impl Iterator<Item = TextMask> {
         self.rules.0.iter().filter_map(move |(patterns, rule)| {
             let mask = match rule {

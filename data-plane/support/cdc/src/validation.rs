@@ -36,6 +36,8 @@ pub struct Findings {
     recommended: Vec<(String, Vec<String>)>,
     causes: Vec<(&'static str, ConfigWarning)>,
     preparation: Option<Box<SourcePreparation>>,
+    /// The expressions for columns that match none. They become part of the preparation.
+    unmatched_column_rules: Vec<String>,
     /// What a running task reports. Errors are not included, because they fail the task.
     running: Vec<Finding>,
     /// The qualified names of the captured tables, if they were listed.
@@ -180,7 +182,10 @@ impl Findings {
         *recommended
             .preparation
             .lock()
-            .unwrap_or_else(PoisonError::into_inner) = self.preparation.map(|boxed| *boxed);
+            .unwrap_or_else(PoisonError::into_inner) = self.preparation.map(|boxed| SourcePreparation {
+            unmatched_column_rules: self.unmatched_column_rules,
+            ..*boxed
+        });
 
         for SettingError { key, .. } in &self.errors {
             // Add a result for a key that has none, because the keys of masks and driver properties are not in the

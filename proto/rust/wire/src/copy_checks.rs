@@ -63,6 +63,8 @@ impl From<SourcePreparation> for v1::PrepareSourceResult {
             schema: Some(preparation.schema.into()),
             fingerprint: preparation.fingerprint,
             is_slot_idle: preparation.is_slot_idle,
+            secret_columns: preparation.secret_columns,
+            unmatched_column_rules: preparation.unmatched_column_rules,
         }
     }
 }
@@ -74,6 +76,8 @@ impl From<v1::PrepareSourceResult> for SourcePreparation {
             schema: result.schema.unwrap_or_default().into(),
             fingerprint: result.fingerprint,
             is_slot_idle: result.is_slot_idle,
+            secret_columns: result.secret_columns,
+            unmatched_column_rules: result.unmatched_column_rules,
         }
     }
 }

@@ -19,6 +19,8 @@ pub const EMBED_ONLY: &str = "copy.embed.only";
 pub const SEARCHABLE: &str = "copy.searchable.tables";
 /// Makes all of a sink's tables wait while one cannot take changes.
 pub const LOCKSTEP: &str = "copy.lockstep";
+/// Marks a source whose tables the control plane derives from the rules of [`WHERE`] and [`EMBED`].
+pub const DERIVED_TABLES: &str = "copy.tables.derived";
 /// The source schema whose tables a sink puts into its target's default schema.
 pub const DEFAULT_SCHEMA: &str = "copy.default.schema";
 /// The default-format sink whose tables or indexes a sink replaces with their first loads.

@@ -39,6 +39,14 @@ const HINTS: [&str; 8] = [
     "request.header.",
 ];
 
+/// The beginnings of the keys whose values name columns, such as `users.password`.
+const COLUMN_LISTS: [&str; 4] = [
+    "column.exclude.list",
+    "column.mask.hash.",
+    "column.mask.with.",
+    "column.truncate.to.",
+];
+
 /// Returns the key in lower case, with dots between its words.
 fn normalize(key: &str) -> String {
     key.to_ascii_lowercase().replace(['_', '-'], ".")
@@ -60,6 +68,10 @@ pub fn password_field_pattern() -> String {
 /// Whether a value may be a secret. This is the widest test, for configurations that are shown or stored. It errs
 /// toward masking (invariant 8), and also checks the value, because URLs often contain passwords.
 pub fn is_secret(key: &str, value: &str) -> bool {
+    if COLUMN_LISTS.iter().any(|prefix| key.starts_with(prefix)) {
+        return false;
+    }
+
     let key = normalize(key);
     let lower_case = value.to_ascii_lowercase();
     NAMES.iter().chain(&HINTS).any(|word| key.contains(word))

@@ -31,6 +31,18 @@ pub(crate) struct PatchPipelineArgs {
     /// Stop updating these tables. Their copies remain
     #[arg(long, value_name = "GLOBS", group = "change")]
     remove_tables: Vec<String>,
+    /// Remove these columns from the copies, written as in `replicate --exclude-columns`
+    #[arg(long, value_name = "TABLE.COLUMN", group = "change")]
+    exclude_columns: Vec<String>,
+    /// Copy these excluded columns again
+    #[arg(long, value_name = "TABLE.COLUMN", group = "change")]
+    remove_exclude_columns: Vec<String>,
+    /// Set or replace the mask of these columns, and reload their tables
+    #[arg(long = "mask", value_name = "TABLE.COLUMN[=HOW]", group = "change")]
+    masks: Vec<String>,
+    /// Copy the values of these masked columns again
+    #[arg(long = "remove-mask", value_name = "TABLE.COLUMN", group = "change")]
+    remove_masks: Vec<String>,
     /// Set or replace a table's row condition, and reload the table
     #[arg(long = "where", value_name = "TABLE: CONDITION", group = "change")]
     conditions: Vec<String>,
@@ -80,6 +92,10 @@ pub(crate) async fn run(session: &Session<'_>, args: &PatchPipelineArgs) -> Resu
         remove_target_schemas: args.remove_target_schemas.clone(),
         embeds: args.embeds.clone(),
         remove_embeds: args.remove_embeds.clone(),
+        exclude_columns: args.exclude_columns.clone(),
+        masks: args.masks.clone(),
+        remove_exclude_columns: args.remove_exclude_columns.clone(),
+        remove_masks: args.remove_masks.clone(),
     };
 
     session

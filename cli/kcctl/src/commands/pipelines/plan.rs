@@ -65,7 +65,11 @@ pub(crate) fn report(
         .iter()
         .partition(|finding| finding.severity == "ERROR");
     for warning in warnings {
-        printer.warning(&with_fix(&message(warning), &sanitize_line(&warning.fix)));
+        if warning.code == "changed" {
+            printer.status(&message(warning));
+        } else {
+            printer.warning(&with_fix(&message(warning), &sanitize_line(&warning.fix)));
+        }
     }
 
     match format {

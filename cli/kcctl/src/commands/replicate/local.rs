@@ -44,6 +44,8 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 pub struct LocalCopyArgs {
     #[command(flatten)]
     pipeline: PipelineArgs,
+    #[command(flatten)]
+    removals: repeat::RemovalArgs,
     /// Exit when the copy has caught up and is verified, and remove the pipeline. After a failure or Ctrl-C, only a
     /// pipeline that existed before is kept
     #[arg(long, conflicts_with_all = ["remove", "dry_run"])]
@@ -382,6 +384,7 @@ fn local_request(
 ) -> Result<v1::CreatePipelineRequest, ReplicateError> {
     let mut request = request(&args.pipeline)?;
     request.ordered = true;
+    request.update_rules = Some(args.removals.to_request());
     if args.remove {
         // Only warn about an unusable `--from`, because failing would leave the replication slot behind.
         request.source_url = resolve_variables(&request.source_url).unwrap_or_else(|error| {

@@ -33,6 +33,7 @@ impl App {
             v1::ListPipelinesResponse {
                 pipelines,
                 supports_shaping: true,
+                supports_column_rules: true,
             }
         })
         .await

@@ -11,6 +11,7 @@ use towpath_connect::copy::check::{SetupScript, SourcePreparation, SourceSchema}
 use towpath_copy::adoption;
 use towpath_copy::keys::{ORDERED, WHERE};
 use towpath_copy::messages::{Type, TypeKind};
+use towpath_copy::secret_columns;
 use towpath_copy::translation::encode_definitions;
 use towpath_mysql_wire::{Error, Flavor, quote_identifier};
 
@@ -144,6 +145,11 @@ impl Checker<'_> {
             },
             fingerprint: Some(adoption::fingerprint(&server, &self.settings.connection)),
             is_slot_idle: false,
+            secret_columns: secret_columns::find(
+                schema.definitions().map(|definition| &definition.table),
+                |table, column| settings.common.exposes(&table.schema, &table.name, column),
+            ),
+            ..SourcePreparation::default()
         });
 
         self.findings.recommend(

@@ -15,6 +15,7 @@ use towpath_connect::copy::ORDERED;
 use towpath_connect::copy::check::{PostgresSchema, SetupScript, SourcePreparation, SourceSchema};
 use towpath_copy::keys::WHERE;
 use towpath_copy::messages::{Type, TypeKind};
+use towpath_copy::secret_columns;
 use towpath_copy::translation::encode_definitions;
 use towpath_postgres_wire::Connection;
 
@@ -133,6 +134,8 @@ pub(super) async fn check(
         schema,
         fingerprint,
         is_slot_idle: server.slot.as_ref().is_some_and(|slot| !slot.is_active),
+        secret_columns: find_secret_columns(&definitions, publication.settings),
+        ..SourcePreparation::default()
     });
 
     let names = tables.iter().map(|(_, table)| table.surveyed.name.clone());
@@ -159,6 +162,13 @@ fn check_conditions(definitions: &Definitions, settings: &Settings, findings: &m
     for message in settings.conditions.check_tables(&names) {
         findings.error(WHERE, message);
     }
+}
+
+fn find_secret_columns(definitions: &Definitions, settings: &Settings) -> Vec<String> {
+    let tables = definitions.tables.values().map(|definition| &definition.table);
+    secret_columns::find(tables, |table, column| {
+        settings.common.exposes(&table.schema, &table.name, column)
+    })
 }
 
 /// Names the columns whose values a truncation matches, but leaves whole.

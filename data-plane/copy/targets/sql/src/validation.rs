@@ -47,12 +47,13 @@ pub async fn validate(
     };
 
     let request = target_check(&config);
+    let dependencies = legacy_check::check_dependencies(config.get(legacy_check::DEPENDENCIES));
     let mut checks = Checks {
         source: request.schema,
         is_existing: request.accepts_own_tables,
         config,
         parsed,
-        errors: Vec::new(),
+        errors: Vec::from_iter(dependencies.err()),
         warnings: Vec::new(),
     };
     let checked = timeout(DEADLINE, check(&settings, &mut checks)).await;

@@ -142,13 +142,18 @@ impl Expressions<'_> {
             config, namespace, ..
         } = *self;
         for (key, _) in config.iter().filter(|(key, _)| names_columns(key)) {
-            let unmatched = quoted(&unmatched_expressions(config, key, columns));
+            let unmatched = unmatched_expressions(config, key, columns);
             if !unmatched.is_empty() {
                 let message = format!(
-                    "no column of a captured table matches {unmatched}; an expression must match a whole \
-                     `{namespace}.table.column` name"
+                    "no column of a captured table matches {}; an expression must match a whole \
+                     `{namespace}.table.column` name",
+                    quoted(&unmatched)
                 );
+                if config.is_ordered_copy() {
+                    findings.classify(causes::NO_COLUMN, key, &message);
+                }
                 findings.warning(key, message);
+                findings.unmatched_column_rules.extend(unmatched);
             }
         }
     }

@@ -21,6 +21,10 @@ pub struct SourcePreparation {
     pub fingerprint: Option<u32>,
     /// Whether the replication slot exists, and has no reader.
     pub is_slot_idle: bool,
+    /// The copied, unmasked columns that are named like secrets, each as `schema.table.column`.
+    pub secret_columns: Vec<String>,
+    /// The expressions of the `column.*` settings that match no column.
+    pub unmatched_column_rules: Vec<String>,
 }
 
 /// The SQL that an administrator must run in the source. The value of `database.user` is left blank, because a worker

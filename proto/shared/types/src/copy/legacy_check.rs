@@ -55,6 +55,10 @@ struct Preparation {
     fingerprint: Option<u32>,
     #[serde(default)]
     is_slot_idle: bool,
+    #[serde(default)]
+    secret_columns: Vec<String>,
+    #[serde(default)]
+    unmatched_column_rules: Vec<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -76,6 +80,14 @@ pub fn encode_preparation(preparation: &SourcePreparation) -> String {
     if preparation.schema.postgres.is_some() {
         encoded["is_slot_idle"] = preparation.is_slot_idle.into();
     }
+    for (key, names) in [
+        ("secret_columns", &preparation.secret_columns),
+        ("unmatched_column_rules", &preparation.unmatched_column_rules),
+    ] {
+        if !names.is_empty() {
+            encoded[key] = json!(names);
+        }
+    }
     encoded.to_string()
 }
 
@@ -86,6 +98,8 @@ pub fn decode_preparation(text: &str) -> Option<SourcePreparation> {
         schema: decode_schema(|key| decoded.target.get(key).map(String::as_str)),
         fingerprint: decoded.fingerprint,
         is_slot_idle: decoded.is_slot_idle,
+        secret_columns: decoded.secret_columns,
+        unmatched_column_rules: decoded.unmatched_column_rules,
     })
 }
 
@@ -121,6 +135,23 @@ pub fn decode_check<'a>(setting: impl Fn(&str) -> Option<&'a str>) -> TargetChec
 pub fn decode_tables(text: Option<&str>) -> Result<Vec<(String, String)>, String> {
     serde_json::from_str(text.unwrap_or("[]"))
         .map_err(|_| format!("`{TABLES}` must be a JSON array of `[schema, name]`"))
+}
+
+/// Checks the value of [`DEPENDENCIES`], for a sink that reports a malformed one.
+///
+/// # Errors
+/// Returns a message for the user.
+pub fn check_dependencies(text: Option<&str>) -> Result<(), String> {
+    decode_dependencies(text).map(drop)
+}
+
+fn decode_dependencies(text: Option<&str>) -> Result<Dependencies, String> {
+    let text = text.filter(|text| !text.trim().is_empty());
+    serde_json::from_str(text.unwrap_or("{}")).map_err(|_| {
+        format!(
+            "`{DEPENDENCIES}` must be a JSON object with the arrays of names `extensions` and `collations`"
+        )
+    })
 }
 
 impl SinkWarning {
@@ -165,9 +196,7 @@ fn decode_schema<'a>(setting: impl Fn(&str) -> Option<&'a str>) -> SourceSchema 
     let is_postgres = [TABLES, EXTENSIONS, DEPENDENCIES, COLLATION]
         .into_iter()
         .any(|key| setting(key).is_some());
-    let dependencies: Dependencies = setting(DEPENDENCIES)
-        .and_then(|text| serde_json::from_str(text).ok())
-        .unwrap_or_default();
+    let dependencies = decode_dependencies(setting(DEPENDENCIES)).unwrap_or_default();
 
     SourceSchema {
         definitions: setting(DEFINITIONS).map(str::to_owned),

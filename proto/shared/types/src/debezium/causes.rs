@@ -8,3 +8,5 @@ pub const NO_RECORD_KEY: &str = "no-record-key";
 pub const CANNOT_LOCK: &str = "cannot-lock";
 /// The server is MariaDB but the class is MySQL's, or the reverse.
 pub const OTHER_ENGINE: &str = "other-engine";
+/// An expression of a `column.*` setting matches no column.
+pub const NO_COLUMN: &str = "no-column";

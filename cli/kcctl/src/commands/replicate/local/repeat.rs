@@ -1,18 +1,48 @@
 //! Makes a stored pipeline match a repeated command. Unless something has changed, no database has to be reachable.
 
+use clap::Args;
 use towpath_types::{Chain, ConnectorConfig, TargetState, copy};
-use towpath_wire::v1::{ChangePipelineRequest, CreatePipelineRequest, Pipeline, PipelinePlan};
+use towpath_wire::v1::{CreatePipelineRequest, Pipeline, PipelinePlan, UpdateRules};
 
 use crate::api::Change;
-use crate::commands::pipelines::plan;
-use crate::commands::replicate::{check, create};
+use crate::commands::replicate::create;
 use crate::failure::{CommandError, ReplicateError};
 use crate::passwords;
 use crate::session::Session;
 use crate::untrusted_text::sanitize_line;
 
-/// The source's keys for `--tables` and `--exclude-tables`.
-const FILTERS: [&str; 2] = ["table.include.list", "table.exclude.list"];
+// The options that remove the rules of an earlier run. A doc comment would replace the command's description.
+#[derive(Debug, Args)]
+pub(super) struct RemovalArgs {
+    /// Copy all rows of this table again. The rules of earlier runs stay until an option like this one removes them,
+    /// and repeating it has no effect
+    #[arg(long = "remove-where", value_name = "TABLE")]
+    conditions_to_remove: Vec<String>,
+    /// Remove this embedded field
+    #[arg(long = "remove-embed", value_name = "TABLE.FIELD")]
+    embeds_to_remove: Vec<String>,
+    /// Copy these excluded tables again
+    #[arg(long, value_name = "GLOBS")]
+    remove_exclude_tables: Vec<String>,
+    /// Copy these excluded columns again
+    #[arg(long, value_name = "TABLE.COLUMN")]
+    remove_exclude_columns: Vec<String>,
+    /// Copy the values of these masked columns again
+    #[arg(long = "remove-mask", value_name = "TABLE.COLUMN")]
+    remove_masks: Vec<String>,
+}
+
+impl RemovalArgs {
+    pub(super) fn to_request(&self) -> UpdateRules {
+        UpdateRules {
+            remove_conditions: self.conditions_to_remove.clone(),
+            remove_embeds: self.embeds_to_remove.clone(),
+            remove_exclude_tables: self.remove_exclude_tables.clone(),
+            remove_exclude_columns: self.remove_exclude_columns.clone(),
+            remove_masks: self.remove_masks.clone(),
+        }
+    }
+}
 
 /// Stops the pipeline's running connectors. Paused connectors copy nothing, and stay paused. Another pipeline
 /// runs too, unless it is the only one: then NAME or the directory is wrong.
@@ -40,61 +70,12 @@ pub(super) async fn update(
     request: &CreatePipelineRequest,
     pipeline: &Pipeline,
 ) -> Result<PipelinePlan, CommandError> {
-    let mut stored = session.cluster.stored(true).await?;
     let mut plan = create(session, request).await?;
-
-    // The connectors are stopped, so these rules take effect only if the rest of the request is accepted too.
-    if let Some(change) = rule_change(request, &plan, pipeline, |name| Some(&stored.get(name)?.config)) {
-        let mut changed = Box::pin(session.cluster.change_pipeline(&change)).await?;
-        changed.findings.retain(|finding| finding.code != "not-running");
-        if !changed.is_valid {
-            return Ok(changed);
-        }
-        report_rules(session, &change);
-        stored = session.cluster.stored(true).await?;
-        plan = create(session, request).await?;
-        plan.findings.extend(changed.findings);
-    }
-
-    if let Some((planned, source)) = plan.connectors.first().zip(stored.get(&pipeline.source)) {
-        let wanted = plan::config(planned, |_| String::new());
-        if FILTERS
-            .iter()
-            .any(|key| wanted.get(key) != source.config.get(key))
-        {
-            plan = Box::pin(check_tables(session, request, &source.config, plan)).await?;
-            if plan.is_valid {
-                // Write the request's filters explicitly, because the server's own change could write different ones,
-                // which the next run would mistake for a change.
-                let mut patch = ConnectorConfig::new();
-                patch.extend(FILTERS.map(|key| (key.to_owned(), wanted.get(key).map(str::to_owned))));
-                session.cluster.patch_config(&pipeline.source, &patch).await?;
-                session
-                    .printer
-                    .note("Changed the selected tables; the copies of omitted ones stay as they are");
-                let warnings = plan.findings;
-                plan = create(session, request).await?;
-                plan.findings.extend(warnings);
-            }
-        }
-    }
 
     advise_on_differences(&mut plan, pipeline);
     warn_of_alias(session, &plan, pipeline);
     resume(session, pipeline, &mut plan).await?;
     Ok(plan)
-}
-
-/// Reports the changed rules. A forgotten `--where` copies the rows that it excluded, so the warning quotes it.
-fn report_rules(session: &Session<'_>, change: &ChangePipelineRequest) {
-    session
-        .printer
-        .note("Changed `--where`, `--target-schema` or `--embed` to match this command");
-    for earlier in &change.remove_conditions {
-        let text =
-            format!("this replaces `--where \"{earlier}\"`; a table without a condition gets all rows");
-        session.printer.warning(&sanitize_line(&text));
-    }
 }
 
 fn advise_on_differences(plan: &mut PipelinePlan, pipeline: &Pipeline) {
@@ -135,76 +116,6 @@ async fn resume(
         }
     }
     Ok(())
-}
-
-/// Returns the change that replaces the stored rules with the request's, if the server has refused it and they differ.
-fn rule_change<'a>(
-    request: &CreatePipelineRequest,
-    plan: &PipelinePlan,
-    pipeline: &Pipeline,
-    stored: impl Fn(&str) -> Option<&'a ConnectorConfig>,
-) -> Option<ChangePipelineRequest> {
-    // Make no change unless the command names all targets, because the change would also reach the targets that it
-    // omits, as when it only adds one.
-    if !has_all_targets(plan, pipeline) {
-        return None;
-    }
-
-    let mut change = ChangePipelineRequest::default();
-    let mut has_other_tables = false;
-    for planned in &plan.connectors {
-        let Some(old) = stored(&planned.name) else {
-            continue;
-        };
-        let new = plan::config(planned, |_| String::new());
-        let differs = |key| old.get(key) != new.get(key);
-        has_other_tables |= FILTERS.into_iter().any(differs);
-        if differs(copy::WHERE) {
-            change
-                .remove_conditions
-                .extend(old.get(copy::WHERE).map(str::to_owned));
-            change.conditions = Vec::from_iter(new.get(copy::WHERE).map(str::to_owned));
-        }
-        if differs(copy::EMBED) {
-            change
-                .remove_embeds
-                .extend(old.get(copy::EMBED).map(str::to_owned));
-            change.embeds = Vec::from_iter(new.get(copy::EMBED).map(str::to_owned));
-        }
-        if target_schemas(old) != target_schemas(&new) {
-            change.remove_target_schemas.extend(target_schemas(old));
-            change.target_schemas = target_schemas(&new);
-        }
-    }
-
-    if plan.is_valid || change == ChangePipelineRequest::default() {
-        return None;
-    }
-    // A new rule may name a new table.
-    if has_other_tables {
-        select_tables(&mut change, request);
-    }
-
-    change.name.clone_from(&request.name);
-    change.return_findings = true;
-    Some(change)
-}
-
-/// Returns a sink's target schemas, each as `SOURCE=TARGET`.
-fn target_schemas(sink: &ConnectorConfig) -> Vec<String> {
-    let casts = sink.get(copy::CASTS).unwrap_or_default().split(',');
-    let names = casts.filter_map(|rule| rule.split_once("=rename-schema:"));
-    names
-        .map(|(source, target)| format!("{source}={target}"))
-        .collect()
-}
-
-fn select_tables(change: &mut ChangePipelineRequest, request: &CreatePipelineRequest) {
-    change.add_tables.clone_from(&request.tables);
-    change.remove_tables.clone_from(&request.exclude_tables);
-    if request.tables.is_empty() {
-        change.add_tables.push("*".to_owned());
-    }
 }
 
 /// Stores the source's new password for a removal. Unlike [`update`], it needs no other options, and no target.
@@ -254,56 +165,4 @@ fn warn_of_alias(session: &Session<'_>, plan: &PipelinePlan, pipeline: &Pipeline
         );
         session.printer.warning(&sanitize_line(&text));
     }
-}
-
-/// Applies the rest of the request, such as a new password, and then checks its tables.
-async fn check_tables(
-    session: &Session<'_>,
-    request: &CreatePipelineRequest,
-    source: &ConnectorConfig,
-    refusal: PipelinePlan,
-) -> Result<PipelinePlan, CommandError> {
-    let mut rest = request.clone();
-    // A new sink would start at once, so it is added only after the tables have changed.
-    let mut sinks = refusal.connectors.iter().skip(1);
-    rest.target_urls
-        .retain(|_| sinks.next().is_some_and(|sink| sink.action != plan::CREATE));
-    if rest.target_urls.is_empty() {
-        return Ok(refusal);
-    }
-
-    rest.exclude_tables.clear();
-    let filters = FILTERS
-        .into_iter()
-        .filter_map(|key| Some((key.to_owned(), source.get(key)?.to_owned())));
-    rest.source_config.extend(filters);
-    let plan = create(session, &rest).await?;
-    if !plan.is_valid {
-        return Ok(plan);
-    }
-
-    let mut change = ChangePipelineRequest {
-        name: request.name.clone(),
-        dry_run: true,
-        return_findings: true,
-        ..ChangePipelineRequest::default()
-    };
-    select_tables(&mut change, request);
-    // Only this call checks added tables as strictly as those of a new pipeline.
-    let mut plan = session.cluster.change_pipeline(&change).await?;
-    if plan.is_valid {
-        plan = check(session, request).await?;
-        plan.findings
-            .retain(|finding| finding.severity == "ERROR" || finding.code == "no-table");
-    }
-
-    for finding in plan
-        .findings
-        .iter_mut()
-        .filter(|finding| finding.code == "taken-name")
-    {
-        finding.fix =
-            "drop or rename that table in the target, or omit it with `--exclude-tables`".to_owned();
-    }
-    Ok(plan)
 }

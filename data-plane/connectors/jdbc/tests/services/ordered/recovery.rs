@@ -61,6 +61,13 @@ async fn validation_names_missing_collations_and_extensions_once() {
         }
     }
     assert_eq!(validate(&config).await, [""; 0]);
+
+    config.insert("copy.check.dependencies", "pg_trgm");
+    let messages = validate(&config).await;
+    assert!(
+        messages.concat().contains("must be a JSON object"),
+        "{messages:?}"
+    );
 }
 
 #[tokio::test]

@@ -27,6 +27,7 @@ fn postgres() -> SourcePreparation {
         },
         fingerprint: Some(7),
         is_slot_idle: true,
+        ..SourcePreparation::default()
     }
 }
 
@@ -84,6 +85,16 @@ fn check_keeps_its_released_settings() {
 
     let settings = BTreeMap::from(settings);
     assert_eq!(decode_check(|key| settings.get(key).copied()), check);
+}
+
+#[test]
+fn malformed_dependencies_are_an_error() {
+    for text in ["pg_trgm", r#"{"extensions":"pg_trgm"}"#] {
+        assert!(check_dependencies(Some(text)).unwrap_err().contains(DEPENDENCIES));
+    }
+    for text in [None, Some(r#"{"extensions":["pg_trgm"]}"#)] {
+        assert_eq!(check_dependencies(text), Ok(()));
+    }
 }
 
 #[test]

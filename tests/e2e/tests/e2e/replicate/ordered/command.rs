@@ -1,5 +1,6 @@
 //! `towpath replicate`, without Kafka.
 
+mod exposure;
 mod monitoring;
 mod unattended;
 
@@ -114,7 +115,7 @@ async fn command_continues_after_a_kill_changes_its_tables_and_is_removed() {
         .await;
     let second = Postgres::create(&services, "command_second").await;
     user.run(
-        &format!("{all} --to {} --once", second.url()),
+        &format!("{all} --to {} --remove-exclude-tables notes --once", second.url()),
         1,
         "Different: 1 key",
     )
@@ -203,8 +204,12 @@ async fn repeated_command_replaces_its_rules() {
             "a.orders",
             "1\n",
         ),
-        ("--where notes:id=2 --target-schema public=b", "b.notes", "2\n"),
-        ("--tables orders", "public.orders", "1\n2\n"),
+        (
+            "--tables * --remove-where orders --where notes:id=2 --target-schema public=b",
+            "b.notes",
+            "2\n",
+        ),
+        ("--tables orders --remove-where notes", "public.orders", "1\n2\n"),
     ] {
         let mut process = user.start(&format!("{ends} {rules}"));
         await_line(&mut process, "Following changes").await;
@@ -245,13 +250,17 @@ async fn repeated_command_changes_rules_only_with_every_target() {
 
     for rules in [
         "--target-schema public=b --where orders:id=1",
-        "--target-schema public=a",
+        "--target-schema public=a --remove-where orders",
     ] {
         user.run(&format!("{one} {rules} --once"), 1, "give every target")
             .await;
     }
-    user.run(&format!("{both} --once"), 0, "replaces `--where \"orders:id=1\"`")
-        .await;
+    user.run(
+        &format!("{both} --remove-where orders --once"),
+        0,
+        "Changed the rules of `--where`",
+    )
+    .await;
     assert_eq!(second.sql("SELECT count(*) FROM a.orders").await, "2\n");
 }
 

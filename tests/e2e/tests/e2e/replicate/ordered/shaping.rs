@@ -73,6 +73,16 @@ async fn patched_condition_is_in_the_copy_when_the_wait_ends() {
         assert_eq!(pipeline.copy.sql("SELECT id FROM articles ORDER BY 1").await, ids);
         pipeline.verify().await;
     }
+
+    for (option, row) in [
+        ("--exclude-columns=authors.city", "1|Ann\n"),
+        ("--mask=authors.name=truncate:1", "1|A\n"),
+        ("--remove-mask=authors.name", "1|Ann\n"),
+        ("--remove-exclude-columns=authors.city", "1|Ann|Bath\n"),
+    ] {
+        pipeline.patch(option).await;
+        assert_eq!(pipeline.copy.sql("SELECT * FROM authors").await, row, "{option}");
+    }
     pipeline.finish().await;
 }
 
