@@ -34,7 +34,7 @@ export async function createView(root, { signal, may }) {
   );
 }
 
-export async function configurationTab(root, { signal, name, may }) {
+export async function configurationTab(root, { signal, name, may, lacksKafka }) {
   const url = path`connectors/${name}/config`;
   const config = await get(url);
   if (!may("connector.configure")) {
@@ -46,6 +46,7 @@ export async function configurationTab(root, { signal, name, may }) {
       card(
         "Configuration",
         h("p.muted", "Only editors see all values and can change them."),
+        lacksKafka && h("p.muted", "The settings of ", h("code", "towpath replicate"), " change only on its command line."),
         table("Configuration", columns, Object.keys(config), String),
       ),
     );

@@ -62,6 +62,6 @@ pub(crate) fn problem(contents: &str, end: &str, error: &io::Error) -> Problem {
             "{contents} cannot be kept in {}: {error}",
             std::env::temp_dir().display()
         ),
-        format!("set the {end} worker's `TMPDIR` to a writable directory with more free space"),
+        format!("where Towpath runs the {end}, set `TMPDIR` to a writable directory with more free space"),
     )
 }

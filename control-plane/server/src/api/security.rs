@@ -86,7 +86,8 @@ async fn permissions(call: Call) -> Answer {
     let connector = call.query.text("connector");
     let rules = call.operations.iter().map(|operation| operation.rule);
     let allowed = rules.filter(|rule| permit.has_role_for(rule.need, connector));
-    let actions: IndexSet<_> = allowed.map(|rule| rule.action).collect();
+    let mut actions: IndexSet<_> = allowed.map(|rule| rule.action).collect();
+    actions.retain(|action| !call.app.is_reserved(action));
     Ok(reply::ok(&Permissions {
         user: permit.user_name(),
         actions: actions.into_iter().collect(),

@@ -8,6 +8,16 @@ use towpath_wire::v1;
 use super::App;
 use crate::error::ApiError;
 
+/// The actions that change settings, as `GET /permissions` names them.
+const SETTINGS_ACTIONS: [&str; 6] = [
+    "connector.create",
+    "connector.configure",
+    "connector.delete",
+    "pipeline.create",
+    "pipeline.change",
+    "pipeline.delete",
+];
+
 /// A change of what the command line describes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SettingsChange<'a> {
@@ -20,6 +30,11 @@ pub(super) enum SettingsChange<'a> {
 }
 
 impl App {
+    /// Whether the action belongs to the command line, so that the web UI must not offer it.
+    pub(crate) fn is_reserved(&self, action: &str) -> bool {
+        SETTINGS_ACTIONS.contains(&action) && self.node.embedding.reserved_settings().is_some()
+    }
+
     pub(super) fn is_command_line(&self) -> bool {
         self.node.embedding.reserved_settings().is_some()
             && self.caller.user.as_deref() == Some(COMMAND_LINE_USER)

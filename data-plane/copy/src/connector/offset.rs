@@ -52,7 +52,7 @@ pub fn is_readable(offset: &OffsetMap) -> Result<bool> {
         None => Ok(false),
         Some(OffsetValue::Long(VERSION)) => Ok(true),
         Some(_) => Err(ConnectorError::config(format!(
-            "`{VERSION_KEY}` in the offset is not {VERSION}, so a later release wrote it; upgrade this worker"
+            "`{VERSION_KEY}` in the offset is not {VERSION}, so a later release wrote it; upgrade Towpath"
         ))),
     }
 }

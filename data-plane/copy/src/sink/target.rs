@@ -380,7 +380,7 @@ pub enum TargetError {
     /// fails after any other.
     #[error(transparent)]
     Target(#[from] ConnectorError),
-    #[error("the target's stored state has changed, because it was restored or another task wrote to it")]
+    #[error("the target's stored state has changed, because it was restored or another process wrote to it")]
     Fenced,
     #[error("{}", .0.problem.reason)]
     Table(TableFault),

@@ -347,7 +347,7 @@ async fn damaged_records_fail_the_task_until_the_printed_setting_skips_them() {
         pipeline.restart_sink();
     }
     pipeline.consume(ALL);
-    assert!(pipeline.problems()[0].contains("the topic lacks records"));
+    assert!(pipeline.problems()[0].contains("a part of the change stream is missing"));
     pipeline.settle();
     assert_eq!(pipeline.problems(), [""; 0]);
 }

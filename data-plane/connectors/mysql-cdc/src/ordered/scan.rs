@@ -100,6 +100,6 @@ pub(super) fn spill_problem(error: io::Error) -> Problem {
             "its rows cannot be kept in {}: {error}",
             std::env::temp_dir().display()
         ),
-        "set the source worker's `TMPDIR` to a writable directory with more free space",
+        "where Towpath runs the source, set `TMPDIR` to a writable directory with more free space",
     )
 }

@@ -117,7 +117,7 @@ impl Input {
 
         let fix = match error {
             DecodeError::UnknownFormat(_) => {
-                format!("upgrade this worker, or if the source is not newer, {skip}")
+                format!("upgrade Towpath, or if the source is not newer, {skip}")
             }
             DecodeError::Damaged(_) => {
                 format!("{skip} to skip it, which reloads the tables if changes are missing")

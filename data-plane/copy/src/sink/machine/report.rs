@@ -160,8 +160,8 @@ impl Reporting {
         let mut findings = Vec::new();
         if ledger.committed().wants_start {
             let message = format!(
-                "no table takes changes, because the topic lacks records; the sink has asked connector \"{source}\" to \
-                 start again, and will reload the tables if it has missed changes"
+                "no table takes changes, because a part of the change stream is missing; the sink has asked \
+                 \"{source}\" to start again, and will reload the tables if it has missed changes"
             );
             let fix = "if this recurs without a source failure, increase the topic's `retention.ms` or \
                        `retention.bytes`, or without Kafka, `--log-limit`";

@@ -8,7 +8,7 @@ const OTHER_ORIGIN: &str = "the source is now another database";
 const EARLIER_COPY: &str = "it was copied by an earlier pipeline, or before an offset reset";
 const OTHER_HISTORY: &str = "the source may lack transactions that the copy has";
 const OTHER_LOG: &str = "the source could not continue where it had stopped reading its log";
-const RECORDS_MISSING: &str = "the topic no longer has changes that the copy lacks";
+const RECORDS_MISSING: &str = "the change stream no longer has changes that the copy lacks";
 
 /// The source's history differs from the one that was copied.
 #[derive(Debug)]

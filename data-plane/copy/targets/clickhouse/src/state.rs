@@ -386,7 +386,7 @@ impl State {
 
     fn damaged(&self) -> ConnectorError {
         ConnectorError::data(format!(
-            "the copy's state is damaged or from a newer release; upgrade this worker, or drop {} to reload all tables",
+            "the copy's state is damaged or from a newer release; upgrade Towpath, or drop {} to reload all tables",
             self.client.table(TABLE)
         ))
     }

@@ -87,7 +87,7 @@ impl Target for MySqlTarget {
             None if self.has_had_state => {
                 let message = format!(
                     "table \"{}\", which has the copy's state, has vanished from the target or is empty; restore the \
-                     target, or restart this task to copy all tables again",
+                     target, or restart the copy to load all tables again",
                     link.names().state_table()
                 );
                 return Err(ConnectorError::retriable(message).into());

@@ -48,7 +48,7 @@ pub(super) async fn take_lock(link: &mut Link) -> Result<(), DbError> {
         return Ok(());
     }
     let message =
-        format!("session {holder} of an earlier task still holds the copy's lock; wait for it, or kill it");
+        format!("session {holder} of an earlier run still holds the copy's lock; wait for it, or kill it");
     Err(DbError::Busy(message.into()))
 }
 

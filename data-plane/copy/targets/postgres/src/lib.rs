@@ -95,7 +95,7 @@ impl Target for PostgresTarget {
         {
             return Err(ConnectorError::retriable(format!(
         "schema \"{}\", which has the copy's state, has vanished from the target; restore the target, or restart \
-                 this task to copy all tables again",
+                 the copy to load all tables again",
         self.settings.schema
     )).into());
         }

@@ -35,10 +35,14 @@ async fn ui_offers_only_what_works_and_restarts_a_failing_sink() {
 
     browser.open(line.split_whitespace().last().unwrap()).await;
     browser.sees("td", "Following changes").await;
-    assert_omits(&browser, &["New connector", "Workers", "Topology"]).await;
+    assert_omits(
+        &browser,
+        &["New connector", "New pipeline", "Workers", "Topology"],
+    )
+    .await;
     browser.click(&name).await;
     browser.sees("main", "Retained WAL").await;
-    assert_omits(&browser, &["Restart"]).await;
+    assert_omits(&browser, &["Restart", "Add tables", "Remove tables", "Delete"]).await;
 
     let database = copy.sql("SELECT current_database()").await;
     let database = database.trim();
@@ -60,7 +64,14 @@ async fn ui_offers_only_what_works_and_restarts_a_failing_sink() {
     browser.sees("h2", "Rate limits").await;
     assert_omits(
         &browser,
-        &["Move", "Autoscaling", "Dead letters", "Topics", "Exception"],
+        &[
+            "Move",
+            "Autoscaling",
+            "Dead letters",
+            "Topics",
+            "Change limits",
+            "Exception",
+        ],
     )
     .await;
 

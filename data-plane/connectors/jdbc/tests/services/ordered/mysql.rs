@@ -371,7 +371,7 @@ async fn manual_changes_and_lost_state_reload_the_table() {
             .await
             .unwrap_err()
             .message()
-            .contains("restart this task")
+            .contains("restart the copy")
     );
     stream.successor(&config).await.follow(&table).await;
     assert_eq!(copied(&config, &table).await, ["2|2.0"]);

@@ -198,7 +198,7 @@ async fn doubled_or_vanished_state_holds_the_task_and_its_successor_reloads_the_
     .await;
     skip_time().await;
     stream.task.put(&[]).await.unwrap_err();
-    for fix in ["drop the schema", "restart this task"] {
+    for fix in ["drop the schema", "restart the copy"] {
         let error = Chain(&stream.task.put(&[]).await.unwrap_err()).to_string();
         assert!(error.contains(fix), "{error}");
         db.run("DROP SCHEMA IF EXISTS _towpath_sink CASCADE").await;
