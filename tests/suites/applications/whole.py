@@ -33,7 +33,7 @@ VIEW = "CREATE VIEW balances AS SELECT aid, abalance FROM pgbench_accounts"
 
 
 def read_sums(stopping: threading.Event, url: str) -> list[tuple[int | None, ...]]:
-    reads = []
+    reads: list[tuple[int | None, ...]] = []
     with psycopg.connect(url, autocommit=True) as connection:
         while True:
             started = time.monotonic()

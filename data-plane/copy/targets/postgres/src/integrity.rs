@@ -52,7 +52,8 @@ pub(super) async fn read_table_states(db: &Database, condition: &str) -> Result<
          THEN 'it was truncated or rewritten in the target' END, \
          (SELECT json_agg((SELECT relname FROM pg_class WHERE oid = indexrelid)) FROM pg_index WHERE indrelid = c.oid), \
          a.required, EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND NOT indisvalid \
-         AND starts_with((SELECT relname FROM pg_class WHERE oid = indexrelid), '{PREFIX}')) FROM {}.relations r JOIN pg_class c ON c.oid = r.relation, \
+         AND starts_with((SELECT relname FROM pg_class WHERE oid = indexrelid), '{PREFIX}')) \
+         FROM {}.relations r JOIN pg_class c ON c.oid = r.relation, \
          LATERAL (SELECT array_agg({COLUMN_SUMMARY} COLLATE \"default\"), json_agg(attname) FILTER (WHERE attnotnull) \
          FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0) a(columns, required) WHERE {condition}",
         db.own()

@@ -263,7 +263,10 @@ async fn online_publication_keeps_views_grants_and_added_columns() {
         &["1|1|same", "1|2|old", "2.0|1|respelled", "3|1|extra"],
     )
     .await;
-    db.run("CREATE VIEW v AS TABLE t; GRANT SELECT ON t TO PUBLIC; ALTER TABLE t ADD note text; UPDATE t SET note = 'mine'").await;
+    db.run("CREATE VIEW v AS TABLE t; GRANT SELECT ON t TO PUBLIC")
+        .await;
+    db.run("ALTER TABLE t ADD note text; UPDATE t SET note = 'mine'")
+        .await;
     commit(
         &mut target,
         &stage(

@@ -198,7 +198,8 @@ async fn other_tables_commit_during_a_blocked_merge() {
 async fn only_an_index_that_blocks_no_write_is_built_online() {
     let db = MariaDb::create().await;
     let mut target = with_two_tables(&db.url()).await;
-    let built = "SELECT COUNT(*) FROM information_schema.statistics WHERE table_schema = DATABASE() AND index_name = 'by_a'";
+    let built = "SELECT COUNT(*) FROM information_schema.statistics \
+        WHERE table_schema = DATABASE() AND index_name = 'by_a'";
 
     for (method, is_online) in [("fulltext", false), ("btree", true)] {
         let added = Index {
