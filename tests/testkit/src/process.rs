@@ -2,7 +2,7 @@
 //! unread pipe would block it.
 
 use std::fs::{File, OpenOptions};
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -14,6 +14,9 @@ use crate::waiting::{TimedOut, wait_until};
 mod usage;
 
 pub use usage::{Usage, children_of};
+
+/// How much of a crashed process's output a failing test prints.
+const QUOTED_LINES: usize = 20;
 
 /// A binary was not found, or a process could not be started, watched or ended.
 #[derive(Debug, thiserror::Error)]
@@ -223,6 +226,21 @@ impl Process {
         })
     }
 
+    /// Returns the exit status and the relevant output, if the process has failed or one of its threads has panicked.
+    fn crash_report(&mut self) -> Option<String> {
+        let status = self.ended().ok()?;
+        let output = self.output().ok()?;
+        let lines: Vec<_> = output.lines().collect();
+
+        let panic = lines.iter().position(|line| line.contains("panicked at"));
+        let failure = status.filter(|status| !status.success());
+        let start = panic.or(failure.map(|_| lines.len().saturating_sub(QUOTED_LINES)))?;
+
+        let quoted: Vec<_> = lines.into_iter().skip(start).take(QUOTED_LINES).collect();
+        let state = status.map_or("panicked".to_owned(), |status| format!("ended ({status})"));
+        Some(format!("\"{}\" {state}:\n{}", self.name, quoted.join("\n")))
+    }
+
     fn signal(&self, signal: Signal) -> Result<(), ProcessError> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw);
         let pid = pid.expect("the kernel's process ids are positive and fit an i32");
@@ -235,6 +253,13 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
+        // A client sees only a lost connection, and the log is deleted with the test's folder.
+        if std::thread::panicking()
+            && let Some(report) = self.crash_report()
+        {
+            writeln!(std::io::stderr(), "{report}").ok();
+        }
+
         // An error means that the process has already exited.
         self.kill().ok();
     }
