@@ -19,6 +19,8 @@ class LocalProcess(Cluster):
         self._disk = self._folder / "disk"
         self._disk.mkdir()
         self._launcher: list[str] = []
+        # The path of the disk from outside the process's mount namespace.
+        self._visible_disk = self._disk
 
     def __enter__(self) -> "LocalProcess":  # noqa: PYI034 (Python 3.10 has no Self)
         return self
@@ -48,6 +50,17 @@ class LocalProcess(Cluster):
         process.wait()
         self._kills += 1
 
+    def crash(self) -> None:
+        """Kills the process, and leaves the restart to `restart_if_exited`."""
+        for process in list(self._processes.values()):
+            process.kill()
+
+    def restart_if_exited(self) -> None:
+        """Does what a supervisor does."""
+        if self.exited_processes():
+            self.reap()
+            self.spawn()
+
     def kill_worker(self, name: str | None) -> None:
         self.kill()
         self.start()
@@ -58,21 +71,6 @@ class LocalProcess(Cluster):
     def output(self) -> str:
         """Returns the output since the last start."""
         return (self._logs / f"worker-{self.kills}.log").read_text(errors="replace")
-
-
-class LocalServer(LocalProcess):
-    """`towpath server --no-kafka`."""
-
-    def __init__(self, programs: Path, logs: Path) -> None:
-        super().__init__(programs, logs)
-        properties = self._folder / "worker.properties"
-        properties.write_text("worker.admin.listener=127.0.0.1:0\n")
-        self.arguments = [
-            *("server", "--no-kafka", f"--lease-ms={LEASE_MS}", f"--rest-address={self._rest}"),
-            *(f"--grpc-address={self._grpc}", f"--peer-address={self._peer}", str(properties)),
-        ]
-        # The path of the disk from outside the server's mount namespace.
-        self._visible_disk = self._disk
 
     def mount_disk(self, size: int, cleanup: ExitStack) -> None:
         """Puts the data directory on a tmpfs. In a namespace, it needs no root and cannot be left mounted."""
@@ -97,6 +95,19 @@ class LocalServer(LocalProcess):
 
     def free_disk(self) -> None:
         (self._visible_disk / "ballast").unlink()
+
+
+class LocalServer(LocalProcess):
+    """`towpath server --no-kafka`."""
+
+    def __init__(self, programs: Path, logs: Path) -> None:
+        super().__init__(programs, logs)
+        properties = self._folder / "worker.properties"
+        properties.write_text("worker.admin.listener=127.0.0.1:0\n")
+        self.arguments = [
+            *("server", "--no-kafka", f"--lease-ms={LEASE_MS}", f"--rest-address={self._rest}"),
+            *(f"--grpc-address={self._grpc}", f"--peer-address={self._peer}", str(properties)),
+        ]
 
     @property
     def log_folder(self) -> Path:

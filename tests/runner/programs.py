@@ -133,7 +133,10 @@ def applications(_session: Session, arguments: Sequence[str]) -> bool:
 
 
 def operations(name: str, _session: Session, arguments: Sequence[str]) -> bool:
-    if not services.are_available(f"the {name} test", "python", "kafka", "postgres", "mariadb"):
+    needs = ["python", "kafka", "postgres", "mariadb"]
+    if name == "soak":
+        needs += ["prometheus", "wagtail"]
+    if not services.are_available(f"the {name} test", *needs):
         return True
     return run_python(name, arguments)
 

@@ -1,4 +1,4 @@
-"""`tests/run soak`: steady pipelines, schedules and connector churn on a cluster without faults."""
+"""`tests/run soak`: pipelines, schedules and connector churn on a cluster without faults, and the night."""
 
 import argparse
 import itertools
@@ -18,6 +18,7 @@ from tests.harness.json_http import HttpError
 from tests.harness.servers import Servers
 from tests.harness.tables import StatementError, TableName
 
+from . import night
 from .churn import PREFIX, Action, Churn
 from .group import NODES, PROCESSES, Group
 from .levels import compare_quarters, take_sample
@@ -170,7 +171,7 @@ def check_file(path: Path, source: str) -> None:
     print(f"{path.name} has all {len(events)} events")
 
 
-def soak(arguments: argparse.Namespace, folder: Path) -> None:
+def soak_cluster(arguments: argparse.Namespace, folder: Path) -> None:
     servers = Servers(["kafka", POSTGRES, MARIADB])
     copies = {
         source: (create_database(servers, source), create_database(servers, target))
@@ -195,7 +196,15 @@ def soak(arguments: argparse.Namespace, folder: Path) -> None:
         raise CheckError("\n  ".join(["these checks failed; see samples.jsonl:", *failures]))
 
 
+def soak(arguments: argparse.Namespace, folder: Path) -> None:
+    parts = {"cluster": soak_cluster, "night": night.run}
+    for name, part in parts.items():
+        if arguments.only in (None, name):
+            part(arguments, folder)
+
+
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description="Checks that a cluster stays level under steady work.")
-    parser.add_argument("--minutes", type=int, default=60, help="the duration of the churn (60)")
+    parser = argparse.ArgumentParser(description="Checks a cluster and an unattended copy over time.")
+    parser.add_argument("--minutes", type=int, default=60, help="the duration of each part (60)")
+    parser.add_argument("--only", choices=("cluster", "night"), help="run one part (both, in turn)")
     run_test("soak", parser, soak)
