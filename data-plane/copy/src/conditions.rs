@@ -2,18 +2,19 @@
 //! rows and prints the SQL for loads and verifications.
 
 mod filter;
+mod logic;
+mod order;
+mod probes;
 mod syntax;
 
 use towpath_connect::{ConfigMap, Finding, FindingKind, Severity};
 use towpath_connector_kit::SettingError;
 
 pub use self::filter::{Dialect, Filter, Operand, OperandType, Test};
+pub use self::probes::{PROBE_TIMEOUT, PROBES_DEADLINE, Probe};
 use self::syntax::Rule;
 use crate::keys::{ORDERED, WHERE};
 use crate::messages::{Problem, Table};
-
-const SUPPORTED: &str = "write `TABLE: CONDITION`, where the condition tests columns with `=`, `<>`, `[NOT] IN (…)` or \
-    `IS [NOT] NULL`, joined by `AND`. Values are integers, `true`, `false` or 'text'";
 
 /// A table's filter as an offset stores it: the checksums of the schema and the name that matched a rule, and the
 /// checksum of the bound condition. A table whose mark changes must be reloaded.
@@ -30,7 +31,7 @@ impl Conditions {
     /// If the rules are malformed, or the source is not ordered and so would send every row.
     pub fn from_config(config: &ConfigMap) -> Result<Self, SettingError> {
         let rules = syntax::parse(config.get(WHERE).unwrap_or_default())
-            .map_err(|error| SettingError::new(WHERE, format!("cannot be parsed: {error}; {SUPPORTED}")))?;
+            .map_err(|error| SettingError::new(WHERE, error.to_string()))?;
 
         if !rules.is_empty() && !config.is_ordered_copy() {
             let message = format!("needs `{ORDERED}=true`, because the other format would send every row");

@@ -50,6 +50,11 @@ pub enum RowChange {
         new: Bytes,
     },
     Delete(Bytes),
+    /// An update of a row that a row condition may have excluded until now. A sink that lacks the row inserts it,
+    /// unless it has unchanged cells.
+    Upsert(Bytes),
+    /// A delete of a row that a row condition may have excluded.
+    DeleteIfExists(Bytes),
     Truncate,
     /// A parent row has changed. The cells are those of the reference's columns, and `new` is `None` for a delete.
     Cascade {
@@ -61,10 +66,14 @@ pub enum RowChange {
 
 impl From<RowChange> for Change {
     fn from(change: RowChange) -> Self {
+        let may_lack_row = matches!(change, RowChange::Upsert(_) | RowChange::DeleteIfExists(_));
         let (operation, old, new, reference) = match change {
             RowChange::Insert(new) => (Operation::Insert, None, new, 0),
             RowChange::Update { old, new } => (Operation::Update, old, new, 0),
-            RowChange::Delete(old) => (Operation::Delete, Some(old), Bytes::new(), 0),
+            RowChange::Upsert(new) => (Operation::Update, None, new, 0),
+            RowChange::Delete(old) | RowChange::DeleteIfExists(old) => {
+                (Operation::Delete, Some(old), Bytes::new(), 0)
+            }
             RowChange::Truncate => (Operation::Truncate, None, Bytes::new(), 0),
             RowChange::Cascade { reference, old, new } => {
                 (Operation::Cascade, Some(old), new.unwrap_or_default(), reference)
@@ -76,6 +85,7 @@ impl From<RowChange> for Change {
             old,
             new,
             reference,
+            may_lack_row,
         }
     }
 }
@@ -92,6 +102,8 @@ pub struct Writer {
     transaction: Option<Owner>,
     /// The `catalog_position` of the next commit.
     catalog_position: u64,
+    /// See `Commit.is_backing_off`.
+    is_backing_off: bool,
     /// The fingerprint of the source's history. It is sent as `Commit.lineage` when the position next advances.
     lineage: u64,
     /// The loads in progress, by table ID.
@@ -138,6 +150,7 @@ impl Writer {
             sinks: Sinks::default(),
             transaction: None,
             catalog_position: 0,
+            is_backing_off: false,
             lineage: 0,
             loads: BTreeMap::new(),
             families: BTreeMap::new(),
@@ -236,6 +249,7 @@ impl Writer {
             position: position.max(last.position),
             time: time.max(last.time),
             catalog_position: self.catalog_position,
+            is_backing_off: self.is_backing_off,
             lineage: if position > last.position || last.lineage == 0 {
                 self.lineage
             } else {
@@ -264,6 +278,11 @@ impl Writer {
     pub fn set_catalog_position(&mut self, position: u64) {
         self.catalog_position = self.catalog_position.max(position);
         self.advance(0, 0);
+    }
+
+    /// Sets `Commit.is_backing_off` for the following commits.
+    pub fn set_backing_off(&mut self, is_backing_off: bool) {
+        self.is_backing_off = is_backing_off;
     }
 
     /// Sends changes to the list of tables, and aborts the affected loads. If a transaction is open, the catalog takes

@@ -100,6 +100,20 @@ impl<'a> Tokens<'a> {
         Some(if unsigned.is_some() { -magnitude } else { magnitude })
     }
 
+    /// Consumes a number of any length, with an optional minus sign and an optional fraction.
+    pub fn take_decimal(&mut self) -> Option<&'a str> {
+        let is_digits = |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit());
+        let (whole, rest) = split_word(self.rest.strip_prefix('-').unwrap_or(self.rest));
+        let (fraction, rest) = rest.strip_prefix('.').map_or(("0", rest), split_word);
+        if !is_digits(whole) || !is_digits(fraction) {
+            return None;
+        }
+
+        let number = self.rest.strip_suffix(rest)?;
+        self.rest = rest.trim_start();
+        Some(number)
+    }
+
     /// The error for a next token that is not `what`.
     pub fn expected(&self, what: &str) -> SyntaxError {
         let excerpt: String = self.rest.chars().take(EXCERPT_CHARS).collect();

@@ -366,6 +366,23 @@ async fn row_condition_is_not_run_by_a_worker_that_would_ignore_it() {
         })
         .await;
     assert!(worker.running().is_empty());
+
+    let mut options = able_worker("new:8083");
+    for plugin in &mut options.plugins {
+        let keys = ["debezium.version", "copy.ordered", "copy.where"];
+        plugin.keys_json = json!(keys.map(|name| json!({"name": name}))).to_string();
+    }
+    let newer = ScriptedWorker::start(cluster.grpc, options).await;
+    cluster.wait_until_running("in", 1).await;
+    assert_eq!((worker.running().len(), newer.running().len()), (0, 2));
+
+    newer.say(FromWorker::Goodbye(v1::Goodbye {})).await;
+    cluster
+        .wait_for("/connectors/in/health", |health| {
+            health.text.contains("with `copy.where`: upgrade one")
+        })
+        .await;
+    assert!(worker.running().is_empty());
     cluster.stop().await;
 }
 

@@ -4,6 +4,7 @@
 //! that works in Debezium, or belongs to a running connector, stays acceptable.
 
 mod columns;
+mod conditions;
 mod copies;
 mod history;
 mod hosting;

@@ -115,6 +115,7 @@ impl<T: Backend> History<T> {
         let mut database = Database::new();
         database.is_strict = is_real;
         let references = create_tables(&mut database, &mut dice);
+        database.lacks_old_rows = references.is_none() && seed % 3 == 2;
         database.scans = dice.one_in(2).then(|| any_scans(&database, &mut dice));
         server.jobs = (!dice.one_in(4)).then(|| Pace::new(seed));
         // Derive these choices from the seed, so that they change none of the history's other choices.

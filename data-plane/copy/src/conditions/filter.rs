@@ -1,10 +1,12 @@
 //! A condition that is bound to a table's columns. Each literal becomes the text that the source prints for that value,
-//! so testing a row only compares bytes. [`Test::accepts`] and [`Filter::sql`] must agree on every row.
+//! so testing a row only compares texts. [`Test::accepts`] and [`Filter::sql`] must agree on every row.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use super::logic::Logic;
 use super::syntax::{Comparison, Literal, Rule};
-use super::{Mark, checksum};
+use super::{Mark, checksum, order};
 use crate::keys::WHERE;
 use crate::messages::Problem;
 
@@ -24,10 +26,18 @@ pub enum OperandType {
     Integer,
     /// An integer that also stands for a boolean, as MySQL's `TINYINT` does.
     Flag,
+    Decimal,
+    Date,
+    /// A date and a time without a zone.
+    Timestamp,
+    /// A timestamp that is printed in UTC, followed by `+00`.
+    Instant,
     /// Printed as `t` or `f`.
     Boolean,
     Uuid,
     Text,
+    /// PostgreSQL's `citext`. A condition compares it exactly, like other text.
+    CaselessText,
     /// Text whose trailing spaces do not count.
     PaddedText,
     Labels(Vec<String>),
@@ -46,6 +56,14 @@ pub struct Dialect {
     pub exact_text: fn(&str) -> String,
     /// The SQL that follows a quoted column to test it for null. It is true for no other value.
     pub is_null: &'static str,
+    /// Turns a quoted date or timestamp column, and a constant of its type, into operands that compare exactly.
+    pub exact_times: (fn(&str) -> String, fn(&str) -> String),
+    /// Whether the engine's own `IS NULL` can match a zero date.
+    pub has_zero_dates: bool,
+    /// Whether the engine's default collations ignore case.
+    pub ignores_case: bool,
+    /// Whether the engine's own SQL reads two backslashes in a string as one.
+    pub has_backslash_escapes: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -53,6 +71,7 @@ pub struct Filter {
     /// The checksums of the table's schema and name.
     name: [u32; 2],
     tests: Result<Vec<Test>, Problem>,
+    logic: Logic,
 }
 
 /// The comparison of one column.
@@ -62,11 +81,13 @@ pub struct Test {
     pub column: u32,
     /// The column's index among the operands.
     pub position: usize,
-    name: String,
-    r#type: OperandType,
-    is_negated: bool,
+    pub(super) name: String,
+    pub(super) r#type: OperandType,
+    /// How a value must compare with one of `values`. A range has one value, and `>=` is a negated `<`.
+    pub(super) order: Ordering,
+    pub(super) is_negated: bool,
     /// Empty for `IS NULL`.
-    values: BTreeSet<String>,
+    pub(super) values: BTreeSet<String>,
 }
 
 impl Filter {
@@ -85,6 +106,7 @@ impl Filter {
         Self {
             name: [checksum(schema), checksum(&rule.table)],
             tests: rule.comparisons.iter().map(bind).collect(),
+            logic: rule.logic.clone(),
         }
     }
 
@@ -93,7 +115,7 @@ impl Filter {
         self.tests.as_ref().err()
     }
 
-    /// The tests that a row must pass. Empty if there is a [`Self::problem`].
+    /// The condition's tests. Empty if there is a [`Self::problem`].
     pub fn tests(&self) -> &[Test] {
         self.tests.as_deref().unwrap_or_default()
     }
@@ -102,14 +124,20 @@ impl Filter {
         self.tests().iter().any(|test| test.column == id)
     }
 
+    /// Whether a row matches. `outcome` gets a test and its index in [`Self::tests`], and returns `None` if it lacks the
+    /// value. The result is `None` if it depends on such a test.
+    #[inline]
+    pub fn matches(&self, mut outcome: impl FnMut(usize, &Test) -> Option<bool>) -> Option<bool> {
+        match &self.tests {
+            Ok(tests) => self.logic.evaluate(&mut |index| outcome(index, &tests[index])),
+            Err(_) => Some(false),
+        }
+    }
+
     /// Returns the condition for a `WHERE` clause. It can be combined with `AND` without parentheses.
     pub fn sql(&self, dialect: &Dialect) -> String {
         match &self.tests {
-            Ok(tests) => tests
-                .iter()
-                .map(|test| test.sql(dialect))
-                .collect::<Vec<_>>()
-                .join(" AND "),
+            Ok(tests) => self.logic.sql(&|index| tests[index].sql(dialect)),
             Err(_) => "FALSE".to_owned(),
         }
     }
@@ -118,16 +146,28 @@ impl Filter {
     pub fn mark(&self) -> Mark {
         let describe = |test: &Test| {
             let values: String = test.values.iter().flat_map(|value| [value, "\0"]).collect();
+            let order = match test.order {
+                Ordering::Less => "<",
+                Ordering::Equal => "",
+                Ordering::Greater => ">",
+            };
             format!(
-                "{} {} {} {values}",
+                "{order}{} {} {} {values}",
                 test.column,
                 test.is_negated,
                 test.values.len()
             )
         };
-        let tests: BTreeSet<_> = self.tests().iter().map(describe).collect();
-        let text: String = tests.into_iter().collect();
+        let text = match &self.tests {
+            Ok(tests) => self.logic.describe(&|index| describe(&tests[index])),
+            Err(_) => String::new(),
+        };
         [self.name[0], self.name[1], checksum(&text)]
+    }
+
+    /// The value of `Table.condition`, which is never 0.
+    pub fn id(&self) -> u32 {
+        crc32fast::hash(self.mark().map(u32::to_le_bytes).as_flattened()).max(1)
     }
 }
 
@@ -144,12 +184,9 @@ impl Test {
             return Err("is generated, so the log lacks its values".to_owned());
         }
 
-        let is_text = matches!(r#type, OperandType::Text | OperandType::PaddedText);
-        if is_text && comparison.is_negated && !comparison.literals.is_empty() {
+        if comparison.order.is_ne() && r#type.comparator().is_none() {
             return Err(
-                "is text and allows only `=` and `IN`, because a negation would copy rows that spell the \
-                        value differently"
-                    .to_owned(),
+                "allows no range, because it is not an integer, decimal, date or timestamp".to_owned(),
             );
         }
 
@@ -159,6 +196,7 @@ impl Test {
             position,
             name: comparison.column.clone(),
             r#type: r#type.clone(),
+            order: comparison.order,
             is_negated: comparison.is_negated,
             values: values.collect::<Result<_, _>>()?,
         })
@@ -177,6 +215,18 @@ impl Test {
         let Some(mut text) = value.and_then(|value| str::from_utf8(value).ok()) else {
             return false;
         };
+        if let Some(compare) = self.r#type.comparator() {
+            let is_met = match self.r#type {
+                // Look integers up, because lists of them can be long.
+                OperandType::Integer | OperandType::Flag if self.order.is_eq() => self.values.contains(text),
+                _ => self
+                    .values
+                    .iter()
+                    .any(|constant| compare(text, constant) == self.order),
+            };
+            return is_met != self.is_negated;
+        }
+
         if self.r#type == OperandType::PaddedText {
             text = text.trim_end_matches(' ');
         }
@@ -190,7 +240,7 @@ impl Test {
         self.values.contains(text) != self.is_negated
     }
 
-    fn sql(&self, dialect: &Dialect) -> String {
+    pub(super) fn sql(&self, dialect: &Dialect) -> String {
         let column = (dialect.quote_identifier)(&self.name);
         let not = if self.is_negated { "NOT " } else { "" };
         if self.is_null_test() {
@@ -199,8 +249,22 @@ impl Test {
 
         let values = self.values.iter().map(String::as_str);
         let list = |print: fn(&str) -> String| values.map(print).collect::<Vec<_>>().join(", ");
+        let operator = match (self.order, self.is_negated) {
+            (Ordering::Equal, false) => "IN",
+            (Ordering::Equal, true) => "NOT IN",
+            (Ordering::Less, false) => "<",
+            (Ordering::Less, true) => ">=",
+            (Ordering::Greater, false) => ">",
+            (Ordering::Greater, true) => "<=",
+        };
         match &self.r#type {
-            OperandType::Integer | OperandType::Flag => format!("{column} {not}IN ({})", list(str::to_owned)),
+            OperandType::Integer | OperandType::Flag | OperandType::Decimal => {
+                format!("{column} {operator} ({})", list(str::to_owned))
+            }
+            OperandType::Date | OperandType::Timestamp | OperandType::Instant => {
+                let (operand, constant) = dialect.exact_times;
+                format!("{} {operator} ({})", operand(&column), list(constant))
+            }
             OperandType::Boolean => format!("{column} {not}IN ({})", list(dialect.quote_literal)),
             // List the accepted labels instead of the excluded ones, because no lock keeps a label from being renamed
             // during a load.
@@ -221,27 +285,49 @@ impl Test {
 }
 
 impl OperandType {
+    /// Returns the function that compares a printed value with a constant, if the type allows ranges.
+    fn comparator(&self) -> Option<fn(&str, &str) -> Ordering> {
+        match self {
+            Self::Integer | Self::Flag | Self::Decimal => Some(order::compare_numbers),
+            Self::Date | Self::Timestamp | Self::Instant => Some(order::compare_times),
+            _ => None,
+        }
+    }
+
     /// Returns the source's text for the literal. The error text completes a sentence that starts with "the column".
     fn print(&self, literal: &Literal) -> Result<String, String> {
         let needs = |what: &str| Err(format!("must be compared with {what}"));
+        let time = |read: fn(&str) -> Option<String>, example: &str| match literal {
+            Literal::Text(text) => read(text).map_or_else(|| needs(example), Ok),
+            Literal::Integer(_) | Literal::Decimal(_) | Literal::Boolean(_) => needs(example),
+        };
         match (self, literal) {
             (Self::Integer | Self::Flag, Literal::Integer(number)) => Ok(number.to_string()),
             (Self::Flag, Literal::Boolean(value)) => Ok(u8::from(*value).to_string()),
             (Self::Integer | Self::Flag, _) => needs("an unquoted integer"),
+            (Self::Decimal, Literal::Integer(number)) => Ok(number.to_string()),
+            (Self::Decimal, Literal::Decimal(number)) => {
+                order::decimal(number).map_or_else(|| needs("at most 35 digits before the point and 30 after it"), Ok)
+            }
+            (Self::Decimal, _) => needs("an unquoted number"),
+            (Self::Date, _) => time(order::date, "a date such as '2026-01-31'"),
+            (Self::Timestamp, _) => time(order::timestamp, "a time without a zone, such as '2026-01-31 12:00:00'"),
+            (Self::Instant, _) => time(order::instant, "a time with a zone, such as '2026-01-31 12:00:00+00'"),
             (Self::Boolean, Literal::Boolean(value)) => Ok(if *value { "t" } else { "f" }.to_owned()),
             (Self::Boolean, _) => needs("`true` or `false`"),
             (Self::Uuid, Literal::Text(text)) if is_uuid(text) => Ok(text.to_ascii_lowercase()),
             (Self::Uuid, _) => needs("a hyphenated UUID in single quotes"),
-            (Self::Text, Literal::Text(text)) => Ok(text.clone()),
+            (Self::Text | Self::CaselessText, Literal::Text(text)) => Ok(text.clone()),
             (Self::PaddedText, Literal::Text(text)) => Ok(text.trim_end_matches(' ').to_owned()),
-            (Self::Text | Self::PaddedText, _) => needs("text in single quotes"),
+            (Self::Text | Self::CaselessText | Self::PaddedText, _) => needs("text in single quotes"),
             (Self::Labels(labels), Literal::Text(text)) if labels.contains(text) => Ok(text.clone()),
             (Self::Labels(labels), _) => {
                 let labels = choices(labels.iter().map(String::as_str));
                 needs(&format!("one of its labels ({labels}) in single quotes"))
             }
             (Self::Other | Self::Generated, _) => Err(
-                "allows only `IS [NOT] NULL`, because it is not an integer, boolean, UUID, enum or text"
+                "allows only `IS [NOT] NULL`, because it is not an integer, decimal, date, timestamp, boolean, UUID, \
+                 enum or text"
                     .to_owned(),
             ),
         }

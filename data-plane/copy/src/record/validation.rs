@@ -138,7 +138,7 @@ fn check_change<'a>(change: &Change, batch: &'a Batch) -> Checked<&'a Layout> {
     let fits = match operation {
         Operation::Unspecified => return Err("a change has an unknown operation"),
         Operation::Insert => old.is_none() && new == width,
-        Operation::Update => old.is_none_or(|old| old == width) && new == width,
+        Operation::Update => old.is_none_or(|old| old == width && !change.may_lack_row) && new == width,
         Operation::Delete => old == Some(width) && new == 0,
         Operation::Cascade => old.is_some_and(|old| old > 0 && [0, old].contains(&new)),
         Operation::Truncate => old.is_none() && new == 0,

@@ -33,6 +33,7 @@ mod casts;
 mod catalog;
 mod catch_up;
 mod collisions;
+mod conditions;
 mod drains;
 mod embedding;
 mod entries;

@@ -105,6 +105,10 @@ impl Merger {
 
     pub(super) fn push(&mut self, route: &Route, change: &Change) -> Result<(), TableFault> {
         let table = &mut self.tables[route.index];
+        if change.may_lack_row {
+            table.tolerate_missing_rows();
+        }
+
         let old = change.old.as_ref().map(|old| route.project(old));
         let outcome = match change.operation() {
             Operation::Insert => table.insert(route.project(&change.new)),
@@ -157,6 +161,14 @@ impl NetChanges {
             rows: Vec::new(),
             indexes: HashMap::default(),
             moves: Vec::new(),
+        }
+    }
+
+    /// Makes the following changes tolerant. The earlier ones get their own set, in which a missing row is still a fault.
+    fn tolerate_missing_rows(&mut self) {
+        if !self.is_tolerant && !self.key.is_empty() {
+            self.seal();
+            self.is_tolerant = true;
         }
     }
 

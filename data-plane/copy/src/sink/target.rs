@@ -304,7 +304,8 @@ pub enum Action {
 #[derive(Clone, Debug, PartialEq)]
 pub struct RowSet {
     pub place: Place,
-    /// Whether the table may already reflect these or later changes. If so, a missing row is not a fault, and `deletes`
+    /// Whether the table may already reflect these or later changes, or may lack rows because of a row condition.
+    /// If so, a missing row is not a fault, and `deletes`
     /// also has the keys of `inserts`. A change must then match only a row with an identical key, not one whose key
     /// merely collides with it.
     pub is_tolerant: bool,

@@ -7,9 +7,35 @@ use towpath_connect::ConfigMap;
 use towpath_copy::conditions::{Conditions, Dialect, Filter, Operand, OperandType};
 use towpath_copy::keys::{ORDERED, WHERE};
 
-const PIECES: [&str; 24] = [
-    "t", "n", ":", ";", ".", ",", "(", ")", "=", "<>", " IN ", " NOT ", " IS ", "NULL", " AND ", "'", "\"",
-    "`", "\\", "-", "7", "é", "😀", "\n",
+const PIECES: [&str; 28] = [
+    "t",
+    "n",
+    ":",
+    ";",
+    ".",
+    ",",
+    "(",
+    ")",
+    "=",
+    "<>",
+    " IN ",
+    " NOT ",
+    " IS ",
+    "NULL",
+    " AND ",
+    "'",
+    "\"",
+    "`",
+    "\\",
+    "-",
+    "7",
+    "é",
+    "😀",
+    "\n",
+    " OR ",
+    "<",
+    ">=",
+    " BETWEEN ",
 ];
 
 /// Prints SQL that is also a valid rule.
@@ -18,6 +44,10 @@ const OWN_SYNTAX: Dialect = Dialect {
     quote_literal: |text| format!("'{}'", text.replace('\'', "''")),
     exact_text: str::to_owned,
     is_null: "IS NULL",
+    exact_times: (str::to_owned, |time| format!("'{time}'")),
+    has_zero_dates: false,
+    ignores_case: false,
+    has_backslash_escapes: false,
 };
 
 fn parse(text: &str) -> Result<Conditions, String> {
@@ -35,6 +65,10 @@ fn bind(rules: &str, text_column: &str) -> Result<Filter, String> {
         ("e", OperandType::Labels(vec!["draft".into(), "live".into()])),
         ("j", OperandType::Other),
         ("g", OperandType::Generated),
+        ("x", OperandType::Decimal),
+        ("d", OperandType::Date),
+        ("ts", OperandType::Timestamp),
+        ("at", OperandType::Instant),
     ];
     let operands = (1..)
         .zip(columns)
@@ -78,10 +112,10 @@ fn any_quoted_name_and_text_stay_one_name_and_one_value() {
 fn damaged_rules_never_panic_or_lose_a_comparison() {
     let mut random = StdRng::seed_from_u64(2);
     for _ in 0..5000 {
-        let mut rules = "t: n NOT IN (1, -2) AND j IS NOT NULL AND v = 'a'".to_owned();
+        let mut rules = "t: n NOT IN (1, -2) AND (j IS NOT NULL OR x <= -1.5) AND v = 'a'".to_owned();
         rules.insert_str(random.random_range(0..=rules.len()), &noise(&mut random));
         if let Ok(filter) = bind(&rules, "v") {
-            assert_eq!(filter.tests().len(), 3, "{rules}");
+            assert_eq!(filter.tests().len(), 4, "{rules}");
         }
     }
 }
@@ -90,13 +124,33 @@ fn damaged_rules_never_panic_or_lose_a_comparison() {
 fn errors_say_what_is_supported() {
     for (rules, expected) in [
         (
-            "t: n = 1 OR n = 2",
-            "at character 10, but found `OR n = 2`; write `TABLE: CONDITION`",
+            "t: n = 1 XOR n = 2",
+            "at character 10, but found `XOR n = 2`; write `TABLE: CONDITION`",
         ),
         ("n = 1", "expected `:`"),
         ("t:", "a column name at character 3, but found the end"),
-        ("t: n >= 1", "supported operator"),
-        ("t: n = 1.5", "supported value"),
+        ("t: v LIKE 'a%'", "supported operator"),
+        ("t: x = 1e5", "supported value"),
+        ("t: n = 1.5", "unquoted integer"),
+        ("t: (n = 1 OR n = 2", "expected `)`"),
+        ("t: n BETWEEN 1 OR 2", "expected `AND`"),
+        (&format!("t: {}", "(".repeat(60_000)), "more than 20 levels"),
+        ("t: at <= now()", "copy-targets.md#published-before-now"),
+        ("t: NOW() > at", "cannot use `now`"),
+        (
+            "t: d BETWEEN '2020-01-01' AND CURRENT_DATE",
+            "cannot use `current_date`",
+        ),
+        ("t: d > 'today'", "a date such as"),
+        ("t: d > '2026-02-30'", "a date such as"),
+        ("t: d > '26-1-1'", "a date such as"),
+        ("t: d > '2026-01-01 12:00'", "a date such as"),
+        ("t: ts > '2026-01-01 12:00Z'", "without a zone"),
+        ("t: ts > '2026-01-01 12:00:00.1234567'", "without a zone"),
+        ("t: ts > '2026-01-01 23:59:60'", "without a zone"),
+        ("t: at > '2026-01-01'", "with a zone"),
+        ("t: at > '0001-01-01 00:00+01'", "with a zone"),
+        (&format!("t: x > 0.{}", "1".repeat(31)), "30 after it"),
         ("t: n = NULL", "`IS [NOT] NULL`"),
         ("t: v = 'a", "closing quote"),
         ("t: v = '\0'", "NUL"),
@@ -107,7 +161,7 @@ fn errors_say_what_is_supported() {
         ("t: b = 1", "`true` or `false`"),
         ("t: u = 'a'", "UUID"),
         ("t: e <> 'Draft'", "labels (draft, live)"),
-        ("t: v <> 'a'", "only `=` and `IN`"),
+        ("t: v < 'a'", "allows no range"),
         ("t: j = 'a'", "only `IS [NOT] NULL`"),
         ("t: g IS NULL", "generated"),
         (&" ".repeat(70_000), "at most 65536"),
@@ -132,4 +186,176 @@ fn stored_mark_keeps_its_value_however_the_condition_is_spelled() {
             [453_955_339, 2_238_339_752, 1_533_784_850]
         );
     }
+}
+
+/// Whether a row matches, in which every column has this value.
+fn matches(condition: &str, value: Option<&str>) -> bool {
+    let filter = bind(&format!("t: {condition}"), "v").unwrap();
+    filter
+        .matches(|_, test| Some(test.accepts(value.map(str::as_bytes))))
+        .unwrap()
+}
+
+#[test]
+fn ranges_order_values_as_the_sources_do() {
+    // A column, a constant, and printed values below, at and above it.
+    let cases: [(&str, &str, [&[&str]; 3]); 7] = [
+        (
+            "n",
+            "-10",
+            [&["-11", "-100"], &["-10"], &["-9", "0", "18446744073709551615"]],
+        ),
+        (
+            "x",
+            "-0.0",
+            [
+                &["-0.01", "-Infinity"],
+                &["0", "0.00"],
+                &["0.001", "Infinity", "NaN"],
+            ],
+        ),
+        (
+            "x",
+            "09.50",
+            [&["9.499", "-10"], &["9.5", "9.500"], &["9.51", "10"]],
+        ),
+        (
+            "d",
+            "'2026-01-31'",
+            [
+                &["0000-00-00", "2026-01-00", "3000-01-01 BC", "-infinity"],
+                &["2026-01-31"],
+                &["2026-02-00", "10000-01-01", "infinity"],
+            ],
+        ),
+        (
+            "ts",
+            "'2026-01-31'",
+            [
+                &["2026-01-30 23:59:59.999999"],
+                &["2026-01-31 00:00:00", "2026-01-31 00:00:00.000"],
+                &["2026-01-31 00:00:00.000001"],
+            ],
+        ),
+        (
+            "at",
+            "'2026-01-01T01:00:00.25+05:30'",
+            [
+                &["2025-12-31 19:30:00.2+00", "3000-01-01 00:00:00+00 BC"],
+                &["2025-12-31 19:30:00.250000+00"],
+                &["2025-12-31 19:30:00.3+00"],
+            ],
+        ),
+        (
+            "at",
+            "'2026-01-01 22:00-03'",
+            [&[], &["2026-01-02 01:00:00+00"], &[]],
+        ),
+    ];
+    let operators = [
+        ("<", [true, false, false]),
+        ("<=", [true, true, false]),
+        ("=", [false, true, false]),
+        ("<>", [true, false, true]),
+        (">=", [false, true, true]),
+        (">", [false, false, true]),
+    ];
+
+    for (column, constant, groups) in cases {
+        for (operator, outcomes) in operators {
+            let condition = format!("{column} {operator} {constant}");
+            assert!(!matches(&condition, None), "{condition}");
+            for (values, expected) in groups.iter().zip(outcomes) {
+                for value in *values {
+                    assert_eq!(matches(&condition, Some(value)), expected, "{value}: {condition}");
+                }
+            }
+        }
+    }
+}
+
+/// Returns a random condition on `n` and `x`, and its value in SQL's three-valued logic for this row.
+fn expression(random: &mut StdRng, row: [Option<i32>; 2], depth: u32) -> (String, Option<bool>) {
+    if depth == 0 || random.random_bool(0.3) {
+        let index = random.random_range(0..2);
+        let value = row[index];
+        let [low, high] = [(); 2].map(|()| random.random_range(-2..3));
+        let (test, truth) = match random.random_range(0..7) {
+            0 => ("IS NULL".to_owned(), Some(value.is_none())),
+            1 => (format!("<{low}"), value.map(|value| value < low)),
+            2 => (format!(">= {low}"), value.map(|value| value >= low)),
+            3 => (format!("!= {low}"), value.map(|value| value != low)),
+            4 => (
+                format!("NOT IN ({low}, {high})"),
+                value.map(|value| value != low && value != high),
+            ),
+            5 => (
+                format!("BETWEEN {low} AND {high}"),
+                value.map(|value| low <= value && value <= high),
+            ),
+            _ => (
+                format!("not between {low} and {high}"),
+                value.map(|value| value < low || high < value),
+            ),
+        };
+        return (format!("{} {test}", ["n", "x"][index]), truth);
+    }
+
+    // With false < unknown < true, `AND` is the minimum, and `OR` is the maximum.
+    let rank = |truth: &Option<bool>| truth.map_or(1, |truth| 2 * u8::from(truth));
+    let [(a, p), (b, q), (c, r)] = [(); 3].map(|()| expression(random, row, depth - 1));
+    let and = |p, q| std::cmp::min_by_key(p, q, rank);
+    let or = |p, q| std::cmp::max_by_key(p, q, rank);
+    match random.random_range(0..3) {
+        0 => (format!("({a} OR {b} AND {c})"), or(p, and(q, r))),
+        1 => (format!("({a} and {b} or {c})"), or(and(p, q), r)),
+        _ => (format!("(({a} OR {b}) AND {c})"), and(or(p, q), r)),
+    }
+}
+
+#[test]
+fn random_conditions_follow_three_valued_logic() {
+    let mut random = StdRng::seed_from_u64(3);
+    for _ in 0..2000 {
+        let row = [(); 2].map(|()| random.random_bool(0.7).then(|| random.random_range(-2..3)));
+        let (condition, truth) = expression(&mut random, row, 3);
+        let filter = bind(&format!("t: {condition}"), "v").unwrap();
+
+        let texts = row.map(|value| value.map(|value| value.to_string()));
+        let evaluate = |filter: &Filter, hidden: Option<usize>| {
+            filter.matches(|_, test| {
+                let index = usize::from(test.column != 2);
+                (hidden != Some(index)).then(|| test.accepts(texts[index].as_deref().map(str::as_bytes)))
+            })
+        };
+        let expected = truth == Some(true);
+        assert_eq!(evaluate(&filter, None), Some(expected), "{row:?}: {condition}");
+        assert_ne!(
+            evaluate(&filter, Some(0)),
+            Some(!expected),
+            "{row:?}: {condition}"
+        );
+    }
+}
+
+#[test]
+fn mark_changes_with_the_meaning_of_a_condition() {
+    let mark = |condition: &str| bind(&format!("t: {condition}"), "v").unwrap().mark();
+    let distinct = [
+        "n = 1",
+        "n < 1",
+        "n <= 1",
+        "n > 1",
+        "n >= 1",
+        "n = 1 AND x = 1 AND b = true",
+        "n = 1 OR x = 1 OR b = true",
+        "n = 1 AND x = 1 OR b = true",
+        "n = 1 AND (x = 1 OR b = true)",
+    ];
+    let marks = std::collections::BTreeSet::from(distinct.map(mark));
+    assert_eq!(marks.len(), distinct.len());
+    assert_eq!(
+        mark("x BETWEEN 1 AND 2.50 OR n = 1"),
+        mark("((n = 1) OR (x <= 2.5 AND x >= 1.0))")
+    );
 }

@@ -1,6 +1,7 @@
 //! What the sink promises beyond ending equal: what it reports, what it keeps, and what it avoids doing.
 
 mod cascades;
+mod conditions;
 mod holds;
 mod intervals;
 mod stored;

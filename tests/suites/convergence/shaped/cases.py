@@ -27,6 +27,8 @@ FIRST_COMPOSITE_SEED = 10_000_000
 PATCH = Change("patch the rules", [], 0)
 # Makes the tables large enough for several scans.
 SCANNED_SCALE = 8
+# From this seed on, conditions have `OR` and ranges, and most filtered tables lack `REPLICA IDENTITY FULL`.
+FIRST_RANGE_SEED = 10_000_000
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,12 +59,13 @@ def generate(seed: int, targets: Sequence[str] = (), no_kafka: bool = False) -> 
     first, *further = dict.fromkeys(targets or usual)
     model = Model(random, source, first)
     schema = Schema(random)
-    generator = RuleGenerator(random, schema, source)
+    has_ranges = seed >= FIRST_RANGE_SEED
+    generator = RuleGenerator(random, schema, source, has_ranges)
     rules = generator.rules()
     patched = generator.edit(rules) if model.chance(0.4) else rules
     setup = schema.create(source)
     for table in schema.keys if source == POSTGRES else ():
-        if table in rules.conditions | patched.conditions or model.chance(0.1):
+        if (table in rules.conditions | patched.conditions and not has_ranges) or model.chance(0.1):
             setup.append(f"ALTER TABLE {table} REPLICA IDENTITY FULL")
     is_scanned = model.chance(0.15)
     with closing(Writes(random, schema, source, SCANNED_SCALE if is_scanned else 1)) as writes:
@@ -145,6 +148,6 @@ class Rounds:
             link.parent
             for link in (() if self.model.is_postgres else self.schema.foreign_keys)
             for test in rules.conditions.get(link.child, ())
-            if test.column == link.column or len(below(link.child)) > 1
+            if link.column in (each.column for each in test.alternatives()) or len(below(link.child)) > 1
         }
         return {table for table in self.schema.keys if not parents.isdisjoint(below(table))}

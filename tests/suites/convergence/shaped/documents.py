@@ -13,7 +13,7 @@ from tests.harness.ordered.targets import OWN_PREFIX, SearchTarget, Target
 from tests.harness.tables import ColumnInfo, DocumentValue, Kind, ReadError, Row
 
 from ..ordered.originals import SHOWN_DIFFERENCES
-from .rules import Embedding, Rules
+from .rules import Embedding, Rules, Test
 from .schema import Schema, in_dialect
 
 Document = dict[str, Any]
@@ -76,10 +76,13 @@ class Documents:
     def _rows(self, table: str, alias: str) -> str:
         tests = ["true"]
         for test in self._rules.conditions.get(table, ()):
-            column = f"{alias}.{test.column}"
-            exact = f"CAST({column} AS BINARY)" if test.is_text and not self._is_postgres else column
-            tests.append(f"{exact} {in_dialect(self._source.engine, test.comparison)}")
+            tests.append(f"({' OR '.join(self._test(each, alias) for each in test.alternatives())})")
         return f"{table} {alias} WHERE {' AND '.join(tests)}"
+
+    def _test(self, test: Test, alias: str) -> str:
+        column = f"{alias}.{test.column}"
+        exact = f"CAST({column} AS BINARY)" if test.is_text and not self._is_postgres else column
+        return f"{exact} {in_dialect(self._source.engine, test.comparison)}"
 
     def _subquery(self, embedding: Embedding) -> str:
         """An array has each row of the last table once, however many paths lead to it."""

@@ -1,11 +1,18 @@
 """Random values of `--where` and `--embed`."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 
 from tests.harness.engines import MYSQL
 
 from .schema import CONTENT, TESTED, Schema
+
+INTEGER_RANGES = ("< 15", ">= 0", "<= 9007199254740992", "BETWEEN 0 AND 20", "NOT BETWEEN 5 AND 7")
+RANGES = {
+    "integer": INTEGER_RANGES,
+    "bigint": INTEGER_RANGES,
+    "date": ("> '2024-02-28'", "< '2024-02-29'", "BETWEEN '2024-02-29' AND '2024-03-01'"),
+}
 
 
 @dataclass(frozen=True)
@@ -14,6 +21,15 @@ class Test:
     # The operator and its literals.
     comparison: str
     is_text: bool
+    # A row also passes if it passes this test.
+    alternative: "Test | None" = None
+
+    def alternatives(self) -> list["Test"]:
+        return [self, *(self.alternative.alternatives() if self.alternative else ())]
+
+    def __str__(self) -> str:
+        joined = " OR ".join(f"{each.column} {each.comparison}" for each in self.alternatives())
+        return f"({joined})" if self.alternative else joined
 
 
 @dataclass(frozen=True)
@@ -64,7 +80,7 @@ class Rules:
 
     def options(self) -> list[str]:
         conditions = (
-            f"--where={table}: {' AND '.join(f'{test.column} {test.comparison}' for test in tests)}"
+            f"--where={table}: {' AND '.join(map(str, tests))}"
             for table, tests in self.conditions.items()
         )
         return [*conditions, *(f"--embed={each}" for each in self.embeddings)]
@@ -80,10 +96,12 @@ class Rules:
 
 
 class RuleGenerator:
-    def __init__(self, random: Random, schema: Schema, source: str) -> None:
+    def __init__(self, random: Random, schema: Schema, source: str, has_ranges: bool) -> None:
         self._random = random
         self._schema = schema
         self._source = source
+        # Also allows `OR`, and negations on text.
+        self._has_ranges = has_ranges
 
     def rules(self) -> Rules:
         random = self._random
@@ -109,13 +127,19 @@ class RuleGenerator:
     def _condition(self, table: str) -> list[Test]:
         columns = [*TESTED, "status", "status", "body", *self._schema.id_columns(table)]
         chosen = self._random.sample(columns, self._random.choice((1, 1, 2, 3)))
-        return [self._test(table, column) for column in chosen]
+        tests = [self._test(table, column) for column in chosen]
+        while self._has_ranges and self._random.random() < 0.5:
+            added = self._test(table, self._random.choice(columns))
+            tests.insert(0, replace(added, alternative=tests.pop()))
+        return tests
 
     def _test(self, table: str, column: str) -> Test:
         """Most rows pass a test, so that joins find some."""
         random = self._random
         kind = self._schema.columns(table)[column]
         is_text = kind.startswith("varchar") or (kind, self._source) == ("uuid", MYSQL)
+        if self._has_ranges and kind in RANGES and random.random() < 0.6:
+            return Test(column, random.choice(RANGES[kind]), is_text)
         if column == "deleted_on":
             return Test(column, "IS NULL", is_text)
         if column == "body" or random.random() < 0.1:
@@ -128,7 +152,7 @@ class RuleGenerator:
             ids = [self._schema.id_literal(owner, number) for number in random.sample(range(20), 20)]
             rare = ids[15:]
             comparisons = [f"IN ({', '.join(ids[:15])})"]
-        if not is_text:
+        if self._has_ranges or not is_text:
             comparisons += [f"<> {random.choice(rare)}", f"NOT IN ({', '.join(random.choices(rare, k=2))})"]
         return Test(column, random.choice(comparisons), is_text)
 

@@ -139,6 +139,7 @@ fn change(layout: u32, text: &str) -> Change {
         old: old.map(|old| encode(&[old])),
         new: encode(&[new]),
         reference: u32::from(operation == Operation::Cascade),
+        may_lack_row: false,
     }
 }
 
@@ -298,7 +299,7 @@ impl Stream {
             position: self.position,
             time: 1,
             catalog_position: self.position,
-            lineage: 0,
+            ..Commit::default()
         });
         self.position += 1;
         self.send().await;

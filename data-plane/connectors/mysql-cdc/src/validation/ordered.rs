@@ -110,6 +110,7 @@ impl Checker<'_> {
         self.check_table_locks(&schema, &unreadable, account).await?;
         self.check_definitions(&schema);
         self.check_conditions(&schema);
+        self.probe_conditions(&schema).await?;
         self.check_lost_attributes(&schema).await?;
 
         let user = format!(

@@ -161,17 +161,26 @@ impl Checks {
         if self.moment.horizon.sees(xid) {
             return Ok(());
         }
+        self.await_visible(xid).await?;
+        self.run().await
+    }
+
+    /// Waits until new queries see this streamed transaction.
+    pub(super) async fn await_visible(&mut self, xid: u32) -> Result<()> {
         let deadline = Instant::now() + VISIBILITY_TIMEOUT;
-        while !self.check_all_visible().await? && self.gate.unseen.contains(&xid) {
+        while self.gate.unseen.contains(&xid)
+            && !self.check_all_visible().await?
+            && self.gate.unseen.contains(&xid)
+        {
             if Instant::now() >= deadline {
                 return Err(ConnectorError::retriable(format!(
-                    "transaction {xid} is in the log, but queries do not see it, so its tables cannot be described; check \
+                    "transaction {xid} is in the log, but queries do not see it, so its tables cannot be read; check \
                      the standbys in the server's `synchronous_standby_names`"
                 )));
             }
             sleep(PAUSE).await;
         }
-        self.run().await
+        Ok(())
     }
 }
 

@@ -455,9 +455,14 @@ impl Definition {
 
     /// Like [`Self::select`], but without the row condition, which could prune partitions and leave them unlocked.
     pub(super) fn select_all_sql(&self) -> String {
+        format!("SELECT {} FROM {}", self.select_list(), self.relation_sql())
+    }
+
+    /// The SQL after `FROM` that reads the table's rows, without those of tables that inherit from it.
+    pub(super) fn relation_sql(&self) -> String {
         let listed = &self.surveyed.listed;
         let only = if listed.is_partitioned { "" } else { "ONLY " };
-        format!("SELECT {} FROM {only}{}", self.select_list(), quoted(&listed.id))
+        format!("{only}{}", quoted(&listed.id))
     }
 
     pub(super) fn select_list(&self) -> String {

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use towpath_copy::conditions::{Filter, Test};
+use towpath_copy::conditions::Filter;
 use towpath_copy::messages::Layout;
 use towpath_postgres_wire::{Cell, Relation, RelationColumn, Tuple};
 
@@ -23,8 +23,13 @@ pub(super) struct Mapping {
     key: Vec<String>,
     /// The position and the labels of each enum column.
     enums: Vec<(usize, HashSet<Vec<u8>>)>,
-    /// The tests of the row condition, each with the position of its column.
-    tests: Vec<(usize, Test)>,
+    /// The ID of each column in the message, or 0 if it is skipped.
+    pub(super) ids: Vec<u32>,
+    filter: Option<Filter>,
+    /// The position of the column of each of the filter's tests.
+    tested: Vec<usize>,
+    /// Whether the table has a row condition, but its updates and deletes may have only the key of the old row.
+    pub(super) needs_upserts: bool,
 }
 
 impl Mapping {
@@ -55,14 +60,14 @@ impl Mapping {
             )
         };
 
-        let mut tests = Vec::new();
+        let mut tested = Vec::new();
         for test in definition.filter.iter().flat_map(Filter::tests) {
-            tests.push((ids.iter().position(|id| *id == test.column)?, test.clone()));
+            tested.push(ids.iter().position(|id| *id == test.column)?);
         }
 
         let mut enums = Vec::new();
         for (index, column) in relation.columns.iter().enumerate() {
-            let is_tested = tests.iter().any(|(position, _)| *position == index);
+            let is_tested = tested.contains(&index);
             if let Some(labels) = definitions
                 .types
                 .labels(column.type_oid)
@@ -85,20 +90,23 @@ impl Mapping {
                 table: relation.oid.into(),
                 generation,
                 columns: ids
-                    .into_iter()
+                    .iter()
+                    .copied()
                     .filter(|id| definition.table.column(*id).is_some())
                     .collect(),
             },
             enums,
-            tests,
+            ids,
+            filter: definition.filter.clone(),
+            tested,
+            needs_upserts: false,
         };
         // Skip the identity check for a partitioned table, because the server logs each change with the identity of its
         // partition.
         (definition.surveyed.own.is_partitioned || mapping.is_identified_by(relation)).then_some(mapping)
     }
 
-    /// Whether the logged old rows of the table or partition have the columns that identify a row of the copy. With a
-    /// row condition, the old rows must be complete.
+    /// Whether the logged old rows of the table or partition have the columns that identify a row of the copy.
     pub(super) fn is_identified_by(&self, relation: &Relation) -> bool {
         let is_logged = |name: &String| {
             relation
@@ -106,28 +114,30 @@ impl Mapping {
                 .iter()
                 .any(|one| one.is_identity && one.name == *name)
         };
-        relation.replica_identity == b'f'
-            || (self.tests.is_empty() && !self.key.is_empty() && self.key.iter().all(is_logged))
+        relation.replica_identity == b'f' || (!self.key.is_empty() && self.key.iter().all(is_logged))
     }
 
     /// Whether a row meets the row condition. `old` supplies its unchanged values. Returns `None` if a value is missing.
     #[inline]
     pub(super) fn admits(&self, row: Option<&Tuple>, old: Option<&Tuple>) -> Option<bool> {
-        for (position, test) in &self.tests {
-            let mut cell = row?.cells().nth(*position)?;
-            if cell == Cell::Unchanged {
-                cell = old?.cells().nth(*position)?;
-            }
-            let value = match cell {
-                Cell::Text(text) => Some(text),
-                Cell::Null => None,
-                Cell::Unchanged => return None,
-            };
-            if !test.accepts(value) {
-                return Some(false);
-            }
-        }
-        Some(true)
+        self.admits_cells(|position| match row?.cells().nth(position)? {
+            Cell::Unchanged => old?.cells().nth(position),
+            cell => Some(cell),
+        })
+    }
+
+    /// Like [`Self::admits`], for the cells that `cell` returns by position. It returns `None` for an unknown cell.
+    #[inline]
+    pub(super) fn admits_cells<'a>(&self, cell: impl Fn(usize) -> Option<Cell<'a>>) -> Option<bool> {
+        let Some(filter) = &self.filter else {
+            return Some(true);
+        };
+        filter.matches(|index, test| match cell(self.tested[index])? {
+            Cell::Text(text) => Some(test.accepts(Some(text))),
+            Cell::Null => Some(test.accepts(None)),
+            // The server never omits a null.
+            Cell::Unchanged => test.is_null_test().then(|| test.accepts(Some(b""))),
+        })
     }
 
     /// Whether the row may have an enum label that the definition lacks. The server does not announce new labels.

@@ -3,6 +3,8 @@
 mod reader;
 mod scans;
 
+pub(super) use self::scans::KEY_COLUMNS;
+
 use std::collections::{BTreeSet, HashMap};
 use std::slice;
 use std::sync::Arc;

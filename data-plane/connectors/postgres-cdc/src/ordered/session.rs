@@ -3,6 +3,7 @@
 
 mod catalog;
 mod changes;
+mod upserts;
 
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use towpath_copy::source::Writer;
 use towpath_postgres_wire::{Error, Lsn};
 
 use self::changes::Relations;
+use self::upserts::KeyOperators;
 use super::OrderedSettings;
 use super::checks::Checks;
 use super::loads::Loads;
@@ -39,6 +41,7 @@ pub(super) struct Session {
     relations: Relations,
     loads: Loads,
     bounds: Bounds,
+    key_operators: KeyOperators,
     /// The state at the last commit. Its position is set when that commit is emitted.
     pub(super) offset: Offset,
     /// The version of `tables` in `offset`.
@@ -98,6 +101,7 @@ impl Session {
             pause: ReadPause::default(),
             relations: Relations::default(),
             bounds: Bounds::default(),
+            key_operators: KeyOperators::default(),
             stored_version: 0,
             has_new_definitions: false,
             needs_maintenance: false,

@@ -54,7 +54,7 @@ pub(super) async fn check(
             );
         }
         if !is_enabled && !is_required {
-            check_conditions(tables, settings, findings);
+            check_conditions(connection, tables, settings, findings).await?;
         }
         // Name these tables only if the trigger is enabled, because without it every table has this risk.
         if is_enabled && let Some(names) = captured_table_names(connection, tables, &unpublished).await? {
@@ -97,25 +97,38 @@ pub(super) async fn check(
     Ok(Some(sql))
 }
 
-/// Warns about tables with a row condition. A row condition needs a full replica identity, which can never include a
+/// Warns about filtered tables that have `REPLICA IDENTITY FULL` despite a key. A full identity can never include a
 /// virtual column.
-fn check_conditions(tables: &Tables, settings: &Settings, findings: &mut Findings) {
-    let filtered = tables.matching(&|table: &Table| {
+async fn check_conditions(
+    connection: &mut Connection,
+    tables: &Tables,
+    settings: &Settings,
+    findings: &mut Findings,
+) -> Result<(), Error> {
+    let sql = format!(
+        "SELECT COALESCE(pg_catalog.pg_partition_root(oid)::oid, oid) AS root FROM pg_catalog.pg_class \
+         WHERE relkind = 'r' AND relreplident = 'f' EXCEPT SELECT oid FROM pg_catalog.pg_class c WHERE {KEYLESS} ORDER BY 1"
+    );
+    let rows = connection.query(&sql).await?;
+    let is_filtered = |table: &&Table| {
         let filter = settings
             .conditions
             .filter(&table.id.namespace, &table.id.name, std::iter::empty());
         table.is_captured && filter.is_some()
-    });
+    };
+    let full = rows.iter().filter_map(|row| tables.get(parsed(row, 0)?));
+    let filtered: Vec<_> = full.filter(is_filtered).collect();
     if filtered.is_empty() {
-        return;
+        return Ok(());
     }
 
     let migration = format!("a virtual column is added to {}", names(&filtered));
     let fix = format!(
-        "a row condition needs `REPLICA IDENTITY FULL`, so add only stored generated columns, or set `{KEY}=true` \
-         to get an event trigger that keeps the table writable"
+        "a row condition does not need `REPLICA IDENTITY FULL`, so set `REPLICA IDENTITY DEFAULT`, also on partitions, \
+         or set `{KEY}=true` to get an event trigger that keeps the table writable"
     );
     warn(findings, &migration, &fix);
+    Ok(())
 }
 
 /// The names of the captured tables whose row `c` in `pg_class` meets the condition.

@@ -7,12 +7,14 @@ mod dependencies;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tokio::time::Instant;
 use towpath_cdc::TextMask;
 use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::validation::listed;
 use towpath_connect::Result;
 use towpath_connect::copy::ORDERED;
 use towpath_connect::copy::check::{PostgresSchema, SetupScript, SourcePreparation, SourceSchema};
+use towpath_copy::conditions::{PROBE_TIMEOUT, PROBES_DEADLINE};
 use towpath_copy::keys::WHERE;
 use towpath_copy::messages::{Type, TypeKind};
 use towpath_copy::secret_columns;
@@ -121,6 +123,7 @@ pub(super) async fn check(
     }
 
     check_conditions(&definitions, publication.settings, findings);
+    probe_conditions(connection, &definitions, findings).await?;
     check_truncations(&definitions, publication.settings, findings);
     check_policies(publication.tables, findings);
     report_omitted(connection, &definitions, findings).await?;
@@ -169,6 +172,41 @@ fn find_secret_columns(definitions: &Definitions, settings: &Settings) -> Vec<St
     secret_columns::find(tables, |table, column| {
         settings.common.exposes(&table.schema, &table.name, column)
     })
+}
+
+/// Looks for rows that a row condition reads differently than the server does, and for conditions that match no row.
+async fn probe_conditions(
+    connection: &mut Connection,
+    definitions: &Definitions,
+    findings: &mut Findings,
+) -> Result<()> {
+    let deadline = Instant::now() + PROBES_DEADLINE;
+    for definition in definitions.tables.values() {
+        for probe in definition.condition_probes() {
+            let table = &definition.surveyed.name;
+            let sql = format!(
+                "SET LOCAL statement_timeout = {}; {}",
+                PROBE_TIMEOUT.as_millis(),
+                probe.sql
+            );
+            let warning = if Instant::now() < deadline {
+                match connection.query(&sql).await {
+                    Ok(rows) => rows
+                        .first()
+                        .map(|row| probe.warning(table, row.text(0).unwrap_or_default())),
+                    Err(error) if error.code().is_some() => probe.unfinished_warning(table),
+                    Err(error) => return Err(error.into()),
+                }
+            } else {
+                probe.unfinished_warning(table)
+            };
+
+            if let Some(warning) = warning {
+                findings.validation_only(WHERE, warning);
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Names the columns whose values a truncation matches, but leaves whole.

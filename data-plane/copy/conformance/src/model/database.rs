@@ -59,6 +59,8 @@ pub struct Database {
     pub(crate) is_strict: bool,
     /// `None` if the source cannot scan tables.
     pub scans: Option<Scans>,
+    /// Whether `change_row` logs upserts and deletes by key, as for a row condition without old rows.
+    pub(crate) lacks_old_rows: bool,
     /// The values that `change_row` writes to a table with a key.
     pub(crate) values: &'static [u8],
 }
@@ -128,6 +130,7 @@ impl Database {
             folds: false,
             is_strict: false,
             scans: None,
+            lacks_old_rows: false,
             values: &[0, 1, 2, 3],
         }
     }
@@ -292,6 +295,7 @@ impl Database {
     pub fn change_row(&mut self, id: u64, dice: &mut Dice) {
         let required = self.required_columns(id);
         let values = self.values;
+        let lacks_old_rows = self.lacks_old_rows;
         let position = self.end() + 1;
         let SourceTable { definition, rows, .. } = self.table(id);
         let key = &definition.key;
@@ -340,11 +344,25 @@ impl Database {
             }
         };
 
-        if !matches!(change, RowChange::Delete(_)) {
+        let is_delete = matches!(change, RowChange::Delete(_));
+        let changes = match change {
+            _ if !lacks_old_rows || key.is_empty() => vec![change],
+            RowChange::Delete(old) => vec![RowChange::DeleteIfExists(old)],
+            RowChange::Update { old: None, new } => vec![RowChange::Upsert(new)],
+            // An insert stands for a change of an excluded row, followed by one that makes the row match.
+            _ => vec![
+                RowChange::DeleteIfExists(identity(&old.unwrap_or(new))),
+                RowChange::Upsert(encode(&new, definition)),
+            ],
+        };
+
+        if !is_delete {
             rows.push(new);
             self.table(id).written_at.insert(new, position);
         }
-        self.log_change(id, change);
+        for change in changes {
+            self.log_change(id, change);
+        }
     }
 
     /// Moves a random row of a table with a key, by an update that logs only the key.

@@ -156,7 +156,8 @@ impl WorkQueue {
                     "a cascade passed through table \"{}\" while its copy was not current",
                     node.name
                 ),
-                "if that table is parked, fix its problem",
+                "wait for the reload, whose backoff grows while cascades keep interrupting it; if that table is parked \
+                 for another reason, fix that problem",
             ));
         }
 

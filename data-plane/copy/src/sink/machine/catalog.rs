@@ -10,7 +10,7 @@ use super::grouping::MAX_TABLES;
 use super::ledger::Ledger;
 use super::names::Names;
 use super::transaction::OpenTransaction;
-use super::{embedding, holds, selection};
+use super::{conditions, embedding, holds, selection};
 use crate::keys::CASTS;
 use crate::messages::{Catalog, Departure, Prune, Table, Translation};
 use crate::sink::cascades::TableSet;
@@ -136,6 +136,7 @@ impl Definitions {
             });
         }
 
+        conditions::keep_names_filtered(cohort, ledger);
         self.names.inherit_all(ledger);
         for number in selection::exposed_leftovers(&embeddings, ledger) {
             ledger.update(number, selection::remove_copy);

@@ -53,7 +53,7 @@ fn change(operation: Operation, old: Option<Bytes>, new: Bytes) -> Change {
         layout: 1,
         old,
         new,
-        reference: 0,
+        ..Change::default()
     }
 }
 
@@ -119,7 +119,7 @@ pub(super) fn batch() -> Batch {
             position: 104,
             time: 1_700_000_000_000_000,
             catalog_position: 101,
-            lineage: 0,
+            ..Commit::default()
         }),
         captions: vec![Caption {
             table: 1,

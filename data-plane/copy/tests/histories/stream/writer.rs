@@ -114,7 +114,7 @@ fn idle_writer_sends_one_commit_a_second() {
         position: 200,
         time: 9,
         catalog_position: 190,
-        lineage: 0,
+        ..Commit::default()
     });
     assert_eq!(commits, [None, idle, None, idle]);
 }

@@ -295,6 +295,8 @@ impl Event {
             operation,
             layout: 0,
             reference,
+            // Only tables with references are logged here, and their sources have the old rows.
+            may_lack_row: false,
             old: rest.next().and_then(Cell::value).map(Bytes::copy_from_slice),
             new: Bytes::copy_from_slice(rest.rest()),
         };

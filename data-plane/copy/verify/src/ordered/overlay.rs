@@ -36,6 +36,8 @@ pub(super) struct Overlay<'a> {
     pub(super) offset: i64,
     /// Whether the stream has been read past all row and schema changes that the source's snapshot includes.
     has_passed_snapshot: bool,
+    /// From the latest commit.
+    is_backing_off: bool,
     has_uncommitted_changes: bool,
     is_interrupted: bool,
     /// Why the changes of a table could not be applied.
@@ -67,6 +69,7 @@ impl<'a> Overlay<'a> {
             position: start.position,
             offset: start.offset,
             has_passed_snapshot: false,
+            is_backing_off: false,
             has_uncommitted_changes: false,
             is_interrupted: false,
             failures: BTreeMap::new(),
@@ -74,8 +77,14 @@ impl<'a> Overlay<'a> {
         }
     }
 
-    pub(super) fn is_behind(&self) -> bool {
-        !self.has_passed_snapshot && !self.is_interrupted
+    /// Why the source has yet to pass its snapshot, if it has not.
+    pub(super) fn lag(&self) -> Option<&'static str> {
+        let reason = if self.is_backing_off {
+            "postpones a reload until the backoff after a cascade has ended"
+        } else {
+            "is behind in the database's log"
+        };
+        (!self.has_passed_snapshot && !self.is_interrupted).then_some(reason)
     }
 
     pub(super) fn failure(&self, table: u64) -> Option<&'static str> {
@@ -175,6 +184,7 @@ impl<'a> Overlay<'a> {
         if let Some(commit) = &batch.commit {
             self.position = self.position.max(commit.position);
             self.has_uncommitted_changes = false;
+            self.is_backing_off = commit.is_backing_off;
             let scanned = self
                 .uncertainty
                 .as_ref()

@@ -103,9 +103,7 @@ impl<'a> Round<'a> {
         );
         wait(context, Side::Source, || {
             overlay.read(context, &mut comparison.topics, &mut self.rows, None)?;
-            Ok(overlay
-                .is_behind()
-                .then(|| "is behind in the database's log".to_owned()))
+            Ok(overlay.lag().map(str::to_owned))
         })?;
 
         let end = comparison.target.begin_when(|state| {

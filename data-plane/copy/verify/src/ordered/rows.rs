@@ -28,6 +28,10 @@ const MOVE_OVERHEAD: usize = 4;
 const ADD: i8 = 1;
 const UPDATE: i8 = 0;
 const REMOVE: i8 = -1;
+/// The steps of changes whose row may be missing. [`Slot::resolve`] turns them into the steps above.
+const UPSERT: i8 = 2;
+const UPDATE_IF_EXISTS: i8 = 3;
+const REMOVE_IF_EXISTS: i8 = -2;
 
 /// When a change happened relative to the scans. A change can overlap only a scan that has no exact snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -298,6 +302,18 @@ impl Rows {
         let [old, mut new] =
             [old.as_ref().unwrap_or(&new), &new].map(|row| Cells::new(row).collect::<Vec<_>>());
 
+        if change.may_lack_row {
+            let (step, row) = if change.operation() == Operation::Delete {
+                (REMOVE_IF_EXISTS, old)
+            } else if new.contains(&Cell::Unchanged) {
+                (UPDATE_IF_EXISTS, new)
+            } else {
+                (UPSERT, new)
+            };
+            shape.push(&mut self.expected, (step, timing), 0, |position| row[position])?;
+            return Ok(true);
+        }
+
         if change.operation() != Operation::Update {
             let (step, row) = if change.operation() == Operation::Insert {
                 (ADD, new)
@@ -408,17 +424,32 @@ impl Rows {
 }
 
 impl Slot {
+    /// Returns what a step does to this key's rows, or `None` if it does nothing.
+    fn resolve(&self, step: i8) -> Option<i8> {
+        match (step, self.count > 0) {
+            (UPSERT, false) => Some(ADD),
+            (UPSERT | UPDATE_IF_EXISTS, true) => Some(UPDATE),
+            (REMOVE_IF_EXISTS, true) => Some(REMOVE),
+            (UPDATE_IF_EXISTS | REMOVE_IF_EXISTS, false) => None,
+            _ => Some(step),
+        }
+    }
+
     fn apply(&mut self, entry: &Entry<'_>) {
+        let Some(step) = self.resolve(entry.step) else {
+            return;
+        };
+
         if entry.timing == Timing::DuringTargetScan && self.count > 0 {
             self.earlier.push(self.row.clone());
         }
 
         if entry.timing == Timing::DuringSourceScan {
-            self.count = i64::from(entry.step != REMOVE);
+            self.count = i64::from(step != REMOVE);
             self.row.cells.resize(entry.cells.len(), UNKNOWN);
         } else {
-            self.is_unexplained |= entry.step != ADD && self.count <= 0;
-            self.count += i64::from(entry.step);
+            self.is_unexplained |= step != ADD && self.count <= 0;
+            self.count += i64::from(step);
         }
 
         if entry.timing == Timing::DuringTargetScan {
@@ -429,10 +460,10 @@ impl Slot {
             self.most = self.count;
         }
 
-        if entry.step == ADD {
+        if step == ADD {
             self.row.cells = entry.cells().collect();
             self.row.link = entry.link;
-        } else if entry.step == UPDATE {
+        } else if step == UPDATE {
             let pairs = self.row.cells.iter_mut().zip(entry.cells());
             pairs
                 .filter(|(_, new)| *new != UNKNOWN)

@@ -97,7 +97,7 @@ fn a_copy_across_engines_shows_only_the_planted_faults_under_constant_writes() {
         "s.keyless [no key] MISSING ",
     ];
     for_each_seed(|seed| {
-        for engine in [Engine::Cascading, Engine::WithoutSnapshots] {
+        for engine in [Engine::Cascading, Engine::WithoutSnapshots, Engine::Filtered] {
             let client = Client::new(damaged(seed).with_engine(engine));
             assert_eq!(
                 differences(&verify(&client, |_| {})),

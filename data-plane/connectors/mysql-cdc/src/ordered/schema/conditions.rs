@@ -1,7 +1,7 @@
 //! Binds a table's row condition to its columns, and prints it for MySQL.
 
 use towpath_cdc::TableId;
-use towpath_copy::conditions::{Conditions, Dialect, Filter, Operand, OperandType};
+use towpath_copy::conditions::{Conditions, Dialect, Filter, Operand, OperandType, Probe};
 use towpath_mysql_ddl::shape::ColumnType;
 use towpath_mysql_wire::{quote_identifier, quote_literal};
 
@@ -11,6 +11,7 @@ use super::state::Entry;
 use super::surveys::{CatalogSnapshot, Shown};
 use super::tables::Tables;
 use super::{Definition, Reload};
+use crate::snapshot::tables::quoted;
 
 const DIALECT: Dialect = Dialect {
     quote_identifier,
@@ -18,12 +19,28 @@ const DIALECT: Dialect = Dialect {
     exact_text: |column| format!("CAST(CONVERT({column} USING utf8mb4) AS BINARY)"),
     // Avoid `IS NULL`, which would also match a zero date in a `NOT NULL` column.
     is_null: "<=> NULL",
+    // Compare times as numbers such as 20260131120000.5, because the server would otherwise round a constant to the
+    // column's precision, or reject one outside its range.
+    exact_times: (
+        |column| format!("{column} + 0"),
+        |time| time.trim_end_matches("+00").replace(['-', ' ', ':'], ""),
+    ),
+    has_zero_dates: true,
+    ignores_case: true,
+    has_backslash_escapes: true,
 };
 
 impl Definition {
     /// The SQL condition for the copied rows, unless all are copied.
     pub(crate) fn condition(&self) -> Option<String> {
         Some(self.view.filter.as_ref()?.sql(&DIALECT))
+    }
+
+    pub(crate) fn condition_probes(&self) -> Vec<Probe> {
+        let filter = self.view.filter.iter();
+        filter
+            .flat_map(|filter| filter.probes(&DIALECT, &quoted(&self.name)))
+            .collect()
     }
 }
 
@@ -46,6 +63,7 @@ impl Entry {
         });
         let name = original.unwrap_or(&self.name);
         view.filter = conditions.filter(&name.namespace, &name.name, operands);
+        view.table.condition = view.filter.as_ref().map_or(0, Filter::id);
 
         let previous = self.condition;
         let escape = conditions.update_mark(&mut self.condition, view.filter.as_ref());
@@ -96,6 +114,10 @@ pub(super) fn unmute_tables(tables: &mut Tables) {
 fn operand_type(column: &ColumnType) -> OperandType {
     match column.name.as_str() {
         "tinyint" | "bit" => OperandType::Flag,
+        "decimal" => OperandType::Decimal,
+        "date" => OperandType::Date,
+        "datetime" => OperandType::Timestamp,
+        "timestamp" => OperandType::Instant,
         "uuid" => OperandType::Uuid,
         // Add the empty label, because without strict mode an invalid value is stored as that label.
         "enum" => OperandType::Labels([&column.labels[..], &[String::new()]].concat()),

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use towpath_cdc::TableId;
 use towpath_copy::cells;
-use towpath_copy::conditions::Filter;
 use towpath_copy::messages::{Layout, Problem};
 use towpath_copy::source::RowChange;
 use towpath_mysql_ddl::shape::{IndexKind, is_same_name};
@@ -298,16 +297,22 @@ impl Mapped {
         if row.new.is_empty() {
             return Ok(false);
         }
-        for test in self.view.filter.iter().flat_map(Filter::tests) {
+        let Some(filter) = &self.view.filter else {
+            return Ok(true);
+        };
+
+        let mut failure = None;
+        let outcome = filter.matches(|_, test| {
             let value = match row.new[test.position] {
-                Cell::Value(value) if test.is_null_test() => Some(value),
-                _ => self.print(row, test.position, buffer)?,
+                Cell::Value(value) if test.is_null_test() => Ok(Some(value)),
+                _ => self.print(row, test.position, buffer),
             };
-            if !test.accepts(value) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+            value
+                .map(|value| test.accepts(value))
+                .map_err(|error| failure = Some(error))
+                .ok()
+        });
+        failure.map_or(Ok(outcome == Some(true)), Err)
     }
 
     /// Builds the stream's change for a row. Returns `None` if the row condition excludes both the old and the new row.

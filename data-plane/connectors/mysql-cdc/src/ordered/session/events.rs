@@ -311,8 +311,8 @@ impl Session {
             .changes(rows, checks_foreign_keys, &mut |layout, change| {
                 match change {
                     RowChange::Insert(_) => counts.created += 1,
-                    RowChange::Update { .. } => counts.updated += 1,
-                    RowChange::Delete(_) => counts.deleted += 1,
+                    RowChange::Update { .. } | RowChange::Upsert(_) => counts.updated += 1,
+                    RowChange::Delete(_) | RowChange::DeleteIfExists(_) => counts.deleted += 1,
                     RowChange::Truncate | RowChange::Cascade { .. } => {}
                 }
                 counts.streamed += 1;

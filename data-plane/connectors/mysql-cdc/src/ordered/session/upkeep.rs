@@ -95,6 +95,7 @@ impl Session {
             .stale
             .refresh(&mut self.schema, &self.writer, &sinks, is_run_ending);
         self.stale.settle(time);
+        self.writer.set_backing_off(is_backing_off);
         self.send_catalog().await?;
         self.send_due_drops(time);
 
@@ -196,7 +197,8 @@ impl Session {
         let stale = Vec::from_iter(stale.map(|(_, name)| name.to_string()));
         if !stale.is_empty() {
             let message = format!(
-                "the copies of {} wait for another reload, because the sink cannot follow a cascade into them",
+                "the copies of {} wait for another reload, with a backoff that grows with their size, because the \
+                 sink cannot follow a cascade into them",
                 listed(&stale)
             );
             findings.push(incomplete_copy(

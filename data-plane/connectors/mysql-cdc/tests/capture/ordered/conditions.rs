@@ -4,7 +4,7 @@ use towpath_copy::keys::WHERE;
 use towpath_mysql_wire::Flavor;
 
 use super::follower::Follower;
-use crate::support::{Database, flavors};
+use crate::support::{Database, connector, flavors, plugin};
 
 #[tokio::test]
 async fn stream_loads_and_verification_select_the_same_rows_of_each_type() {
@@ -26,6 +26,32 @@ async fn stream_loads_and_verification_select_the_same_rows_of_each_type() {
             ("enum('2','1')", "<> '1'", "'invalid'", "'1'"),
             ("datetime", "IS NULL", "NULL", "0"),
             ("timestamp NULL", "IS NOT NULL", "0", "NULL"),
+            ("varchar(9)", "NOT IN ('a', 'b')", "'A'", "NULL"),
+            ("int", "< -1 OR v IS NULL", "NULL", "-1"),
+            ("bigint unsigned", "> 18446744073709551614", "~0", "~1"),
+            ("bit(4)", "> 2", "10", "2"),
+            ("decimal(5, 2) zerofill", "BETWEEN -0.5 AND 1.005", "1", "1.01"),
+            ("decimal(5, 2)", "IN (1.005, 2)", "2", "1.01"),
+            ("date NOT NULL", "< '0001-01-01'", "0", "'2026-00-00'"),
+            ("date", ">= '2026-01-31'", "'2026-02-00'", "'2026-01-00'"),
+            (
+                "datetime",
+                "< '2026-01-31 00:00:00.4'",
+                "'2026-01-31'",
+                "'2026-01-31 00:00:01'",
+            ),
+            (
+                "datetime(6)",
+                "> '2026-01-31'",
+                "'2026-01-31 00:00:00.000001'",
+                "'2026-01-31'",
+            ),
+            (
+                "timestamp(3) NULL",
+                "BETWEEN '1970-01-02 02:00+02' AND '2100-01-01 00:00Z'",
+                "from_unixtime(86400)",
+                "from_unixtime(86399.999)",
+            ),
         ];
         if flavor == Flavor::MariaDb {
             cases.push((
@@ -121,8 +147,50 @@ async fn rule_that_follows_a_rename_protects_the_earlier_changes_too() {
             follower.restart(&mut database).await;
             follower.assert_equal(&mut database).await;
             assert_eq!(follower.replica("u").lines().join(","), rows);
+            assert_eq!(follower.replica("u").table.condition == 0, rules.is_empty());
         }
         assert_eq!(follower.received_changes, 0);
         assert_eq!(follower.replica("other").loads, 1);
+    }
+}
+
+#[tokio::test]
+async fn validation_finds_rows_that_the_server_reads_differently() {
+    for flavor in flavors().await {
+        let mut database = Database::create(
+            flavor,
+            "SET sql_mode = ''; \
+              CREATE TABLE t (id int PRIMARY KEY, s varchar(9) CHARSET latin1, p varchar(9) COLLATE utf8mb4_bin, class text, d date NOT NULL); \
+              INSERT INTO t VALUES (1, 'live', 'live', 'App\\\\Post', '2026-01-01'), (2, 'Live', 'live ', NULL, 0)",
+        )
+        .await;
+        for (condition, expected) in [
+            ("s = 'live'", Some("add 'Live' to the condition")),
+            ("s IN ('live', 'Live')", None),
+            ("p <> 'live'", Some("add 'live ' to the condition")),
+            (r"class = 'App\\Post'", Some(r"add 'App\Post' to the condition")),
+            (r"class = 'App\Post'", None),
+            ("d IS NULL OR id = 1", Some("write `d < '0001-01-01'`")),
+            ("d < '0001-01-01'", None),
+            ("s <> '😀'", Some("could not be searched")),
+            ("id > 2", Some("no row of table")),
+        ] {
+            database.set(&[("copy.ordered", "true"), (WHERE, &format!("t: {condition}"))]);
+            let mut results = (plugin(flavor).config_def)().validate(&database.config);
+            let warnings = connector(flavor)
+                .validate_with_warnings(&database.config, &mut results)
+                .await;
+            let found = warnings.iter().filter(|warning| warning.key == WHERE);
+            let found: String = found.map(|warning| warning.message.as_str()).collect();
+            assert_eq!(
+                !found.is_empty(),
+                expected.is_some(),
+                "{flavor:?} {condition}: {found}"
+            );
+            assert!(
+                found.contains(expected.unwrap_or_default()),
+                "{flavor:?} {condition}: {found}"
+            );
+        }
     }
 }

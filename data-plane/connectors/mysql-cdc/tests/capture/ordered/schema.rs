@@ -202,6 +202,7 @@ async fn a_repeated_reload_for_cascades_waits_is_reported_and_survives_a_restart
         .await;
     assert!(follower.commit.time < deleted_at);
     assert!(follower.commit.catalog_position < deleted_at.unsigned_abs());
+    assert!(follower.commit.is_backing_off);
     assert_eq!(follower.replica("far").lines(), ["2"]);
 
     follower.restart(&mut database).await;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use towpath_copy::conditions::{Conditions, Dialect, Operand, OperandType};
+use towpath_copy::conditions::{Conditions, Dialect, Operand, OperandType, Probe};
 use towpath_postgres_wire::{quote_identifier, quote_literal};
 
 use super::types::{Member, Types};
@@ -19,6 +19,10 @@ const DIALECT: Dialect = Dialect {
     exact_text: |column| format!("{column}::pg_catalog.text COLLATE pg_catalog.\"C\""),
     // Avoid `IS NULL`, which would also match a composite value whose fields are all null.
     is_null: "IS NOT DISTINCT FROM NULL",
+    exact_times: (str::to_owned, quote_literal),
+    has_zero_dates: false,
+    ignores_case: false,
+    has_backslash_escapes: false,
 };
 
 impl Definition {
@@ -48,6 +52,7 @@ impl Definition {
                 attribute.column.treatment = ONLY_TESTED;
             }
         }
+        self.table.condition = filter.id();
         self.filter = Some(filter);
     }
 
@@ -56,7 +61,11 @@ impl Definition {
     /// would then stay in the copy.
     pub(super) fn default_flaw(&self, columns: &HashMap<u32, Vec<Member>>, version: u32) -> Option<Flaw> {
         let filter = self.filter.as_ref()?;
-        if !matches!(version, 150_000..150_006 | 160_000..160_002) {
+        let has_old_rows = self
+            .surveyed
+            .relations()
+            .any(|relation| relation.has_full_identity);
+        if !has_old_rows || !matches!(version, 150_000..150_006 | 160_000..160_002) {
             return None;
         }
 
@@ -79,6 +88,13 @@ impl Definition {
             ),
             "update PostgreSQL to at least 15.6 or 16.2",
         ))
+    }
+
+    pub(crate) fn condition_probes(&self) -> Vec<Probe> {
+        let filter = self.filter.iter();
+        filter
+            .flat_map(|filter| filter.probes(&DIALECT, &self.relation_sql()))
+            .collect()
     }
 
     /// The SQL condition for the copied rows.

@@ -207,8 +207,7 @@ impl<'a> Inspector<'a> {
     /// because a migration that dropped that index would break updates.
     fn identity_flaw(&self, definition: &Definition) -> Option<Flaw> {
         let table = &definition.surveyed;
-        let is_filtered = definition.filter.is_some();
-        let needs_old_rows = is_filtered || definition.table.key.is_empty();
+        let needs_old_rows = definition.table.key.is_empty();
         let is_lacking = |relation: &Relation| {
             self.survey.rejects_writes(relation)
                 || (needs_old_rows && !relation.is_partitioned && !relation.has_full_identity)
@@ -220,10 +219,6 @@ impl<'a> Inspector<'a> {
             .any(|relation| self.restricted.contains(&oid_of(relation)));
         let reason = if self.survey.publication_action(table) == Some("DROP") && first.is_logged {
             "the server rejects the application's updates and deletes, because it is published without a replica identity"
-        } else if is_filtered && is_restricted {
-            "its row condition needs `REPLICA IDENTITY FULL`, which a column list or an unpublished generated column prevents"
-        } else if is_filtered {
-            "its row condition needs `REPLICA IDENTITY FULL`"
         } else if table.own.is_partitioned {
             "a partition has no replica identity that identifies rows of the copy"
         } else if first.identity.is_empty() && !first.has_full_identity {
@@ -236,7 +231,7 @@ impl<'a> Inspector<'a> {
             return Some(Flaw::with_advice(
                 FlawKind::Identity,
                 reason,
-                &self.restricted_advice(definition, first),
+                &self.restricted_advice(first),
             ));
         }
         Some(Flaw::with_statements(
@@ -248,34 +243,14 @@ impl<'a> Inspector<'a> {
 
     /// Returns the advice for a table whose updates the server would reject with `REPLICA IDENTITY FULL`. Publishing
     /// generated columns is given only as advice, because it changes what the publication's other readers receive.
-    fn restricted_advice(&self, definition: &Definition, relation: &Relation) -> String {
-        let is_virtual = |one: &&Attribute| one.is_virtual && !one.column.is_dropped();
-        if let Some(column) = relation
-            .attributes
-            .iter()
-            .find(is_virtual)
-            .filter(|_| definition.filter.is_some())
-        {
-            return format!(
-                "drop the virtual column `{}` or recreate it as `STORED`, or else remove the row condition and use a \
-                 primary key as its replica identity",
-                column.name
-            );
-        }
-
-        let first_step = match definition.filter {
-            Some(_) => "remove its row condition and ",
-            None => "",
-        };
-        let advice = format!(
-            "{first_step}give it a primary key of copied, published columns as its replica identity, or exclude it and drop \
-             it from the publication; with `FULL`, a publication that omits one of its columns would make its updates fail"
-        );
+    fn restricted_advice(&self, relation: &Relation) -> String {
+        let advice = "give it a primary key of copied, published columns as its replica identity, or exclude it and drop \
+             it from the publication; with `FULL`, a publication that omits one of its columns would make its updates fail";
         let is_omitted = |one: &Attribute| one.is_generated && !one.is_published;
         let can_publish =
             self.survey.checks_generated_identity && !self.survey.publication.discards_generated;
         if !can_publish || !relation.attributes.iter().any(is_omitted) {
-            return advice;
+            return advice.to_owned();
         }
         format!(
             "{advice}. If it has no virtual column and only this copy reads the publication, you can instead run `{};`, which \

@@ -269,7 +269,12 @@ impl Types {
             ('e', _) => {
                 OperandType::Labels(self.labels(oid)?.iter().map(|label| label.text.clone()).collect())
             }
-            ('b', "text" | "varchar" | "name" | "citext") => OperandType::Text,
+            ('b', "text" | "varchar" | "name") => OperandType::Text,
+            ('b', "citext") => OperandType::CaselessText,
+            ('b', "numeric") => OperandType::Decimal,
+            ('b', "date") => OperandType::Date,
+            ('b', "timestamp") => OperandType::Timestamp,
+            ('b', "timestamptz") => OperandType::Instant,
             ('b', "bpchar") => OperandType::PaddedText,
             ('b', "bool") => OperandType::Boolean,
             ('b', "int2" | "int4" | "int8") => OperandType::Integer,

@@ -40,7 +40,7 @@ const LEAVES: &str = "SELECT root, c.oid, c.relfilenode, pg_relation_size(c.oid)
 
 /// The collation and the equality operator of each column in the key's index, if the role may use them. A plain `=`
 /// would not find an extension's operator.
-const KEY_COLUMNS: &str = "SELECT root, a.attnum, quote_ident(a.attname), \
+pub(in crate::ordered) const KEY_COLUMNS: &str = "SELECT root, a.attnum, quote_ident(a.attname), \
     format('%s OPERATOR(%s.%s)', 'COLLATE ' || l.oid::regcollation, o.oprnamespace::regnamespace, o.oprname) \
     FROM wanted JOIN pg_index i \
       ON i.indexrelid = COALESCE((SELECT conindid FROM pg_constraint WHERE oid = key AND conrelid = root), key) \

@@ -1,6 +1,6 @@
 //! Writes the log's transactions to the stream.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::BytesMut;
 use towpath_connect::{ConnectorError, Result};
@@ -8,12 +8,14 @@ use towpath_copy::source::RowChange;
 use towpath_postgres_wire::{Cell, Lsn, Message, Received, Relation, Tuple};
 
 use super::Session;
+use super::upserts::{Unsent, Upserts};
 use crate::captured::updated_cells;
 use crate::ordered::layouts::Mapping;
 use crate::ordered::tables::Need;
 
 /// Rows share allocations of this size.
 const BUFFER_BYTES: usize = 64 << 10;
+const INCOMPLETE: Need = Need::Generation("a change lacks a value");
 
 /// The tables that the server has announced, and the open transaction.
 #[derive(Default)]
@@ -21,6 +23,9 @@ pub(super) struct Relations {
     announced: HashMap<u32, Announced>,
     /// The table of the previous message, if that announced one. A partition is announced directly before its first change.
     previous: Option<u32>,
+    /// The tables with a partition that was announced without `REPLICA IDENTITY FULL`. Later changes do not name
+    /// their partition, so a table stays here.
+    partly_logged: HashSet<u32>,
     xid: u32,
     has_changes: bool,
     buffer: BytesMut,
@@ -126,6 +131,11 @@ impl Session {
             ));
         }
 
+        let leaf = partition.and_then(|oid| self.relations.announced.get(&oid));
+        if leaf.is_some_and(|leaf| leaf.relation.replica_identity != b'f') {
+            self.relations.partly_logged.insert(oid);
+        }
+
         let version = self.relations.announced.get(&oid).and_then(|one| {
             one.version
                 .filter(|_| partition.is_none() && !one.may_have_new_label(message))
@@ -145,6 +155,10 @@ impl Session {
             self.counts.filtered += 1;
             return Ok(());
         };
+        if mapping.needs_upserts && matches!(message, Message::Update { .. } | Message::Delete { .. }) {
+            return Box::pin(self.send_by_key(oid, message)).await;
+        }
+
         let change = match row_change(mapping, message, &mut self.relations.buffer) {
             Ok(Some(change)) => change,
             Ok(None) => {
@@ -157,10 +171,78 @@ impl Session {
             }
         };
 
+        self.send(oid, change);
+        Ok(())
+    }
+
+    /// Sends an update or a delete of a filtered table whose old rows are not logged.
+    async fn send_by_key(&mut self, oid: u32, message: &Message) -> Result<()> {
+        let mut outcome = self.changes_by_key(oid, message).await?;
+        if matches!(outcome, Err(Unsent::Unreadable)) {
+            // Try once more with the current names, because DDL may have followed the change.
+            self.checks.run().await?;
+            self.send_latest().await?;
+            self.map(oid, None)?;
+            outcome = self.changes_by_key(oid, message).await?;
+        }
+
+        match outcome {
+            Ok(changes) => {
+                self.counts.filtered += u64::from(changes.is_empty());
+                for change in changes {
+                    self.send(oid, change);
+                }
+            }
+            Err(Unsent::UnknownKey) => self.demand(oid, INCOMPLETE),
+            Err(Unsent::Unreadable) => {
+                let reason = "an update omits a large value, and the table is locked or unreadable";
+                self.demand(oid, Need::Generation(reason));
+            }
+        }
+        Ok(())
+    }
+
+    async fn changes_by_key(
+        &mut self,
+        oid: u32,
+        message: &Message,
+    ) -> Result<Result<Vec<RowChange>, Unsent>> {
+        let mapping = self
+            .relations
+            .announced
+            .get(&oid)
+            .and_then(|one| one.mapping.as_ref());
+        let Some((mapping, (definition, _))) = mapping.zip(self.tables.get(oid)) else {
+            return Ok(Ok(Vec::new()));
+        };
+
+        self.key_operators.forget_unless(self.tables.version);
+        let upserts = Upserts {
+            mapping,
+            definition,
+            checks: &mut self.checks,
+            operators: &mut self.key_operators,
+            xid: self.relations.xid,
+        };
+        upserts.changes(message).await
+    }
+
+    /// Writes a change of a mapped table.
+    #[inline]
+    fn send(&mut self, oid: u32, change: RowChange) {
+        let Some(mapping) = self
+            .relations
+            .announced
+            .get(&oid)
+            .and_then(|one| one.mapping.as_ref())
+        else {
+            return;
+        };
+
         match change {
             RowChange::Insert(_) => self.counts.created += 1,
-            RowChange::Update { .. } => self.counts.updated += 1,
-            RowChange::Delete(_) => self.counts.deleted += 1,
+            RowChange::Update { .. } | RowChange::Upsert(_) => self.counts.updated += 1,
+            RowChange::Delete(_) | RowChange::DeleteIfExists(_) => self.counts.deleted += 1,
             RowChange::Truncate | RowChange::Cascade { .. } => {}
         }
         self.counts.streamed += 1;
@@ -170,7 +252,6 @@ impl Session {
             // exists.
             self.demand(oid, Need::Generation("a row is too large"));
         }
-        Ok(())
     }
 
     /// Sends a definition that is at least as new as the open transaction.
@@ -196,7 +277,7 @@ impl Session {
         })?;
 
         announced.mapping = None;
-        if let Some((_, tracked)) = self.tables.get(oid)
+        if let Some((definition, tracked)) = self.tables.get(oid)
             && let Some(settled) = &tracked.settled
         {
             let leaf = partition.and_then(|oid| self.relations.announced.get(&oid));
@@ -207,6 +288,16 @@ impl Session {
                 tracked.generation,
             )
             .filter(|mapping| leaf.is_none_or(|leaf| mapping.is_identified_by(&leaf.relation)));
+            if let Some(mapping) = &mut announced.mapping {
+                let lacks_old_rows = if definition.surveyed.own.is_partitioned {
+                    self.relations.partly_logged.contains(&oid)
+                } else {
+                    announced.relation.replica_identity != b'f'
+                };
+                mapping.needs_upserts =
+                    lacks_old_rows && definition.filter.is_some() && !definition.table.key.is_empty();
+            }
+
             if announced.mapping.is_none() {
                 self.demand(
                     oid,
@@ -235,7 +326,6 @@ fn row_change(
     message: &Message,
     buffer: &mut BytesMut,
 ) -> Result<Option<RowChange>, Need> {
-    const INCOMPLETE: Need = Need::Generation("a change lacks a value");
     let mut row = |tuple: &Tuple, old: Option<&Tuple>| {
         if buffer.capacity() < tuple.byte_len() {
             *buffer = BytesMut::with_capacity(tuple.byte_len().max(BUFFER_BYTES));

@@ -12,8 +12,6 @@ const TABLES: &str = "CREATE TYPE state AS ENUM ('draft', 'live'); \
     CREATE TABLE t (id int PRIMARY KEY, s state) PARTITION BY LIST (id); CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); \
     CREATE TABLE t2 (s state, id int NOT NULL); ALTER TABLE t ATTACH PARTITION t2 DEFAULT; \
     CREATE TABLE other (id int PRIMARY KEY); INSERT INTO t VALUES (1, 'live'), (2, 'draft')";
-const FULL: &str =
-    "ALTER TABLE public.t1 REPLICA IDENTITY FULL; ALTER TABLE public.t2 REPLICA IDENTITY FULL;";
 
 #[tokio::test]
 async fn stream_and_loads_select_the_same_rows_of_each_type() {
@@ -30,6 +28,24 @@ async fn stream_and_loads_select_the_same_rows_of_each_type() {
         ("state", "<> 'draft'", "'live'", "'draft'"),
         ("pair", "IS NULL", "NULL", "'(,)'"),
         ("json", "IS NOT NULL", "'null'", "NULL"),
+        ("citext", "<> 'a'", "'A'", "'a'"),
+        ("char(3)", "NOT IN ('a', 'b')", "'c'", "NULL"),
+        ("int4", "< -1 OR v IS NULL", "NULL", "-1"),
+        ("numeric", "> 1.5", "'NaN'", "1.50"),
+        ("numeric(5, 2)", "BETWEEN -0.5 AND 1.005", "1", "1.01"),
+        ("date", "<= '2026-01-31'", "'3000-01-01 BC'", "'10000-01-01'"),
+        (
+            "timestamp(0)",
+            "< '2026-01-31 00:00:00.4'",
+            "'2026-01-31'",
+            "'infinity'",
+        ),
+        (
+            "timestamptz",
+            ">= '2026-01-31 02:00+02'",
+            "'2026-01-31 00:00Z'",
+            "'2026-01-30 23:59:59.9Z'",
+        ),
     ];
     let mut database = Database::create(
         "CREATE EXTENSION citext; CREATE DOMAIN code AS char(3); CREATE TYPE state AS ENUM ('draft', 'live'); \
@@ -39,9 +55,9 @@ async fn stream_and_loads_select_the_same_rows_of_each_type() {
     let mut rules = String::new();
     let mut changes = String::new();
     for (n, (kind, test, yes, no)) in cases.iter().enumerate() {
-        let key = ["PRIMARY KEY", ""][n % 2];
+        let (key, identity) = [("PRIMARY KEY", "DEFAULT"), ("", "FULL"), ("PRIMARY KEY", "FULL")][n % 3];
         let sql = format!(
-            "CREATE TABLE t{n} (v {kind}, id int {key}); ALTER TABLE t{n} REPLICA IDENTITY FULL; \
+            "CREATE TABLE t{n} (v {kind}, id int {key}); ALTER TABLE t{n} REPLICA IDENTITY {identity}; \
              INSERT INTO t{n} VALUES ({yes}, 1), ({no}, 2), ({yes}, 3), ({no}, 4), ({yes}, 5)"
         );
         database.sql(&sql).await;
@@ -122,14 +138,19 @@ async fn row_that_predates_its_tested_column_leaves_the_copy_or_the_table_is_par
 }
 
 #[tokio::test]
-async fn condition_needs_the_full_identity_and_reloads_only_its_table() {
+async fn condition_takes_new_partitions_and_reloads_only_its_table() {
     let mut database = Database::create(TABLES).await;
     database.set(&[(WHERE, "t: s <> 'draft'")]);
     let mut follower = Follower::start(&mut database).await;
     follower.catch_up(&mut database).await;
-    let fix = follower.replica("t").table.withheld.clone().unwrap().fix;
-    database.sql(fix.split('`').nth(1).unwrap()).await;
-    follower.catch_up(&mut database).await;
+    for sql in [
+        "ALTER TABLE t1 REPLICA IDENTITY FULL; CREATE TABLE t4 PARTITION OF t FOR VALUES IN (4)",
+        "INSERT INTO t VALUES (4, 'draft'); UPDATE t SET s = 'live' WHERE id = 4",
+        "UPDATE t SET s = 'live' WHERE id = 1; DELETE FROM t WHERE id = 4",
+    ] {
+        database.sql(sql).await;
+        follower.catch_up(&mut database).await;
+    }
     database.sql("ALTER TYPE state ADD VALUE 'new'").await;
     database.sql("UPDATE t SET id = 3, s = 'new' WHERE id = 1").await;
     follower.catch_up(&mut database).await;
@@ -142,6 +163,7 @@ async fn condition_needs_the_full_identity_and_reloads_only_its_table() {
         follower.restart(&mut database).await;
         follower.catch_up(&mut database).await;
         assert_eq!(follower.replica("t").lines().join(","), rows);
+        assert_eq!(follower.replica("t").table.condition == 0, rules.is_empty());
         assert_eq!(
             ["t", "other"].map(|name| follower.replica(name).loads),
             [loads, 1]
@@ -154,12 +176,11 @@ async fn migration_that_escapes_the_condition_parks_the_table() {
     for (sql, parked) in [
         ("ALTER TABLE t RENAME TO u", "u"),
         ("ALTER TABLE t RENAME s TO status", "t"),
-        ("ALTER TABLE t ALTER s TYPE text", "t"),
+        ("ALTER TABLE t ALTER s TYPE int USING 1", "t"),
         ("ALTER TYPE state RENAME VALUE 'draft' TO 'hidden'", "t"),
-        ("ALTER TABLE t2 REPLICA IDENTITY DEFAULT", "t"),
         ("ALTER TABLE t DETACH PARTITION t2", "t2"),
     ] {
-        let mut database = Database::create(&format!("{TABLES}; {FULL}")).await;
+        let mut database = Database::create(TABLES).await;
         database.set(&[(WHERE, "t: s <> 'draft'"), ("column.exclude.list", r".*\.s.*")]);
         let mut follower = Follower::start(&mut database).await;
         follower.catch_up(&mut database).await;
@@ -184,44 +205,118 @@ async fn migration_that_escapes_the_condition_parks_the_table() {
 }
 
 #[tokio::test]
-async fn virtual_column_is_named_as_the_obstacle_to_a_condition() {
-    let mut database = Database::create(
-        "CREATE TABLE other (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY); \
-         ALTER TABLE t REPLICA IDENTITY FULL",
-    )
-    .await;
+async fn filtered_table_takes_a_virtual_column_once_its_identity_is_the_default() {
+    let mut database =
+        Database::create("CREATE TABLE t (id int PRIMARY KEY); ALTER TABLE t REPLICA IDENTITY FULL").await;
     if database.version() < 180_000 {
         return;
     }
+    database.set(&[(WHERE, "t: id < 3")]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    let found = warnings(&database.config).await;
+    assert!(
+        found.contains("a virtual column is added to public.t;")
+            && found.contains("`REPLICA IDENTITY DEFAULT`"),
+        "{found}"
+    );
+
+    database.sql("ALTER TABLE t REPLICA IDENTITY DEFAULT").await;
+    assert!(!warnings(&database.config).await.contains("virtual column"));
     database
         .sql("ALTER TABLE t ADD v int GENERATED ALWAYS AS (id) VIRTUAL")
         .await;
-    database.set(&[(WHERE, "t: id = 1")]);
+    database
+        .sql("INSERT INTO t VALUES (1), (2), (3); DELETE FROM t WHERE id = 1; UPDATE t SET id = id - 3")
+        .await;
+    follower.catch_up(&mut database).await;
+    assert_eq!(follower.replica("t").lines(), ["-1", "0"]);
+}
+
+#[tokio::test]
+async fn row_without_its_old_version_enters_with_its_large_values() {
+    let large = |letter: &str| letter.repeat(9000);
+    let mut database = Database::create(
+        "CREATE EXTENSION citext; CREATE TABLE t (id citext PRIMARY KEY, s text, a text, b text); \
+         ALTER TABLE t ALTER s SET STORAGE EXTERNAL, ALTER a SET STORAGE EXTERNAL, ALTER b SET STORAGE EXTERNAL; \
+         INSERT INTO t SELECT n, 'draft', repeat('a', 9000), repeat('b', 9000) FROM generate_series(1, 4) n",
+    )
+    .await;
+    database.set(&[(WHERE, &format!("t: s IN ('live', '{}')", large("s")))]);
     let mut follower = Follower::start(&mut database).await;
     follower.catch_up(&mut database).await;
-    let problem = follower.replica("t").table.withheld.clone().unwrap();
-    assert!(problem.reason.contains("generated column"), "{problem:?}");
-    assert!(
-        problem.fix.contains("`v` or recreate it as `STORED`"),
-        "{problem:?}"
-    );
-    assert!(
-        warnings(&database.config)
-            .await
-            .contains("a virtual column is added to public.t;")
-    );
-    database
-        .sql("INSERT INTO t VALUES (1), (2); DELETE FROM t WHERE id = 2")
-        .await;
 
-    database
-        .sql("ALTER TABLE t DROP v, ADD v int GENERATED ALWAYS AS (id) STORED")
-        .await;
-    follower
-        .until(|all| all.replica("t").table.withheld.is_none())
-        .await;
-    follower.catch_up(&mut database).await;
-    assert_eq!(follower.replica("t").lines(), ["1"]);
+    // Each step runs while the source is stopped, so the table is ahead of all but the last change.
+    let steps: [(&[&str], &[&str]); 5] = [
+        (&["UPDATE t SET s = 'live' WHERE id = '1'"], &["1 l a b"]),
+        (
+            &[
+                "UPDATE t SET s = 'live' WHERE id IN ('2', '3')",
+                r"UPDATE t SET id = 'X''\' WHERE id = '2'",
+                "UPDATE t SET s = 'draft', a = 'secret' WHERE id IN ('1', '3')",
+            ],
+            &["X l a b"],
+        ),
+        (
+            &[
+                "UPDATE t SET s = repeat('s', 9000) WHERE id = '4'",
+                "UPDATE t SET s = repeat('z', 9000) WHERE id = '3'",
+                "UPDATE t SET b = repeat('c', 9000) WHERE id IN ('3', '4')",
+            ],
+            &["4 s a c", "X l a b"],
+        ),
+        (&["DELETE FROM t WHERE id <> '4'"], &["4 s a c"]),
+        (
+            &[
+                "UPDATE t SET id = '5'",
+                "ALTER TABLE t RENAME a TO x; ALTER TABLE t RENAME b TO a; ALTER TABLE t RENAME x TO b",
+            ],
+            &["5 s a c"],
+        ),
+    ];
+    for (statements, expected) in steps {
+        follower.kill();
+        for sql in statements {
+            database.sql(sql).await;
+        }
+        follower.restart(&mut database).await;
+        follower.catch_up(&mut database).await;
+
+        let replica = follower.replica("t");
+        let lines = replica.lines();
+        let initials = |line: &String| Vec::from_iter(line.split(' ').map(|value| &value[..1])).join(" ");
+        assert_eq!(Vec::from_iter(lines.iter().map(initials)), expected);
+        assert!(lines.iter().all(|line| line.contains(&large("a"))));
+        assert_eq!(replica.loads, 1, "{statements:?}");
+    }
+}
+
+#[tokio::test]
+async fn validation_finds_rows_that_the_server_reads_differently() {
+    let mut database = Database::create(
+        "CREATE EXTENSION citext; CREATE TABLE t (id int PRIMARY KEY, c citext, v text); \
+         INSERT INTO t VALUES (1, 'live', 'live'), (2, 'Live', 'Live')",
+    )
+    .await;
+    for (condition, expected) in [
+        ("c = 'live'", Some("add 'Live' to the condition")),
+        ("c <> 'Live'", Some("add 'live' to the condition")),
+        ("c IN ('live', 'Live')", None),
+        ("v = 'live'", None),
+        ("v = 'published'", Some("no row of table \"public.t\" matches")),
+    ] {
+        database.set(&[("copy.ordered", "true"), (WHERE, &format!("t: {condition}"))]);
+        let found = warnings(&database.config).await;
+        assert_eq!(
+            found.contains("row condition"),
+            expected.is_some(),
+            "{condition}: {found}"
+        );
+        assert!(
+            found.contains(expected.unwrap_or_default()),
+            "{condition}: {found}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -389,9 +389,12 @@ impl Replica {
                         key.iter().all(|id| row[id] == old[id])
                     }
                 };
-                let index = self.rows.iter().position(is_match);
-                self.rows
-                    .swap_remove(index.unwrap_or_else(|| panic!("{:?} lacks {old:?}", self.table.name)))
+                match self.rows.iter().position(is_match) {
+                    Some(index) => self.rows.swap_remove(index),
+                    None if !change.may_lack_row => panic!("{:?} lacks {old:?}", self.table.name),
+                    None if Cells::new(&change.new).any(|cell| cell == Cell::Unchanged) => return,
+                    None => Row::new(),
+                }
             }
         };
         if change.operation() != Operation::Delete {

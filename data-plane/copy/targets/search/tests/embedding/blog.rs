@@ -297,7 +297,7 @@ impl Blog {
             layout: at.try_into().unwrap(),
             old: old.map(encode),
             new: new.map(encode).unwrap_or_default(),
-            reference: 0,
+            ..Change::default()
         }
     }
 

@@ -34,6 +34,8 @@ pub(super) enum Engine {
     Cascading,
     /// A scan of the keyed table sees later transactions.
     WithoutSnapshots,
+    /// The keyed table has a row condition, and its changes are upserts and deletes by key.
+    Filtered,
 }
 
 /// For each table, the column that refers to the keyed table.
@@ -251,6 +253,10 @@ impl Engine {
     }
 
     fn log(self, write: Write) -> Vec<Change> {
+        if self == Self::Filtered && write.0 == KEYED {
+            return by_key(write);
+        }
+
         let cell = |id: u8| cells::encode([Cell::Value(id.to_string().as_bytes())]);
         let mut changes = vec![encode(write, self)];
         if let Some((old, new)) = self.cascade(write) {
@@ -259,7 +265,7 @@ impl Engine {
                 layout,
                 old: Some(cell(old)),
                 new: new.map(cell).unwrap_or_default(),
-                reference: 0,
+                ..Change::default()
             }));
         }
         changes
@@ -318,7 +324,6 @@ fn encode((table, old, new): Write, engine: Engine) -> Change {
     };
     Change {
         operation: operation.into(),
-        reference: 0,
         layout: table.try_into().unwrap(),
         old: old
             .filter(|_| !keeps(0))
@@ -331,5 +336,27 @@ fn encode((table, old, new): Write, engine: Engine) -> Change {
                 )
             })
             .unwrap_or_default(),
+        ..Change::default()
     }
+}
+
+/// Logs a write of the keyed table as a filtered source without old rows does, after a change of an excluded row.
+fn by_key(write @ (table, old, new): Write) -> Vec<Change> {
+    let excluded = Some([u8::MAX, 1, 1]);
+    let keeps_key = old.map(|row| row[0]) == new.map(|row| row[0]);
+    let mut changes = vec![
+        encode((table, excluded, None), Engine::Native),
+        encode((table, excluded, excluded), Engine::Native),
+    ];
+
+    if keeps_key {
+        changes.push(encode(write, Engine::Native));
+    } else {
+        changes.extend(old.map(|_| encode((table, old, None), Engine::Native)));
+        changes.extend(new.map(|_| encode((table, new, new), Engine::Filtered)));
+    }
+    for change in &mut changes {
+        change.may_lack_row = true;
+    }
+    changes
 }

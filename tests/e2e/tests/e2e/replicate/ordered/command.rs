@@ -193,9 +193,6 @@ async fn repeated_command_replaces_its_rules() {
     let source = Postgres::create(&services, "rules").await;
     let copy = Postgres::create(&services, "rules_copy").await;
     create_tables(&source, &["orders", "notes"]).await;
-    source
-        .run("ALTER TABLE orders REPLICA IDENTITY FULL; ALTER TABLE notes REPLICA IDENTITY FULL")
-        .await;
     let user = User::new();
     let ends = format!("--from {} --to {}", source.url(), copy.url());
     for (rules, table, ids) in [
@@ -220,7 +217,7 @@ async fn repeated_command_replaces_its_rules() {
         assert!(process.terminate(TIMEOUT).await.unwrap().success());
     }
     user.run(
-        &format!("{ends} --tables orders --where orders:id>1"),
+        &format!("{ends} --tables orders --where orders:id~1"),
         1,
         "`--where`",
     )

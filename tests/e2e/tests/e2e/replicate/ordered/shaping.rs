@@ -10,7 +10,6 @@ use crate::replicate::advice::fails;
 const ONE_WORKER: &str = "--sink-config=worker.selector=number=0";
 const BLOG: &str = "CREATE TABLE authors (id int PRIMARY KEY, name text, city text); \
     CREATE TABLE articles (id int PRIMARY KEY, author_id int, status text); \
-    ALTER TABLE articles REPLICA IDENTITY FULL; \
     INSERT INTO authors VALUES (1, 'Ann', 'Bath'); \
     INSERT INTO articles VALUES (1, 1, 'published'), (2, 1, 'draft'), (3, 1, 'a;b')";
 
@@ -83,6 +82,46 @@ async fn patched_condition_is_in_the_copy_when_the_wait_ends() {
         pipeline.patch(option).await;
         assert_eq!(pipeline.copy.sql("SELECT * FROM authors").await, row, "{option}");
     }
+    pipeline.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn swapped_table_keeps_the_condition_and_the_views_of_its_name() {
+    let services = Services::require(&[Service::Kafka, Service::Postgres])
+        .await
+        .unwrap();
+    let tables = format!(
+        "{BLOG}; CREATE TABLE articles_new (LIKE articles INCLUDING ALL); ALTER TABLE articles_new ALTER status SET STORAGE EXTERNAL; \
+         INSERT INTO articles_new VALUES (4, 1, 'published'), (5, 2, repeat('x', 9000))"
+    );
+    let pipeline = Pipeline::start(
+        &services,
+        &tables,
+        &[ONE_WORKER, "--where=articles: author_id < 2"],
+    )
+    .await;
+    pipeline
+        .copy
+        .run("CREATE VIEW shown AS SELECT * FROM articles")
+        .await;
+
+    for (sql, expected) in [
+        (
+            "ALTER TABLE articles RENAME TO articles_old; ALTER TABLE articles_new RENAME TO articles",
+            "4 9\n",
+        ),
+        (
+            "DROP TABLE articles_old; UPDATE articles SET author_id = 3 - author_id",
+            "5 9000\n",
+        ),
+    ] {
+        pipeline.source.run(sql).await;
+        let rows = || pipeline.copy.sql("SELECT id || ' ' || length(status) FROM shown");
+        wait_until_eq(sql, TIMEOUT, expected.to_owned(), rows)
+            .await
+            .unwrap();
+    }
+    pipeline.verify().await;
     pipeline.finish().await;
 }
 

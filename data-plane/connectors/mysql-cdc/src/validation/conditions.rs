@@ -1,0 +1,48 @@
+//! Looks for rows that a row condition reads differently than the server does, and for conditions that match no row.
+
+use tokio::time::Instant;
+use towpath_copy::conditions::{PROBE_TIMEOUT, PROBES_DEADLINE};
+use towpath_copy::keys::WHERE;
+use towpath_mysql_wire::{Error, Flavor};
+
+use super::{Checker, text};
+use crate::ordered::schema::Schema;
+
+impl Checker<'_> {
+    pub(super) async fn probe_conditions(&mut self, schema: &Schema) -> Result<(), Error> {
+        let deadline = Instant::now() + PROBES_DEADLINE;
+        for definition in schema.definitions() {
+            for probe in definition.condition_probes() {
+                let table = definition.name.to_string();
+                let sql = with_timeout(&probe.sql, self.connection.flavor());
+                let warning = if Instant::now() < deadline {
+                    match self.connection.query(&sql).await {
+                        Ok(rows) => rows.first().map(|row| probe.warning(&table, text(row, 0))),
+                        Err(error) if error.code().is_some() => probe.unfinished_warning(&table),
+                        Err(error) => return Err(error),
+                    }
+                } else {
+                    probe.unfinished_warning(&table)
+                };
+
+                if let Some(warning) = warning {
+                    self.findings.validation_only(WHERE, warning);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn with_timeout(select: &str, flavor: Flavor) -> String {
+    match flavor {
+        Flavor::MySql => {
+            let hinted = format!("SELECT /*+ MAX_EXECUTION_TIME({}) */", PROBE_TIMEOUT.as_millis());
+            select.replacen("SELECT", &hinted, 1)
+        }
+        Flavor::MariaDb => format!(
+            "SET STATEMENT max_statement_time = {} FOR {select}",
+            PROBE_TIMEOUT.as_secs()
+        ),
+    }
+}
