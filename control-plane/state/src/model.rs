@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use towpath_types::copy::{EMBED, LOCKSTEP, WHERE, is_enabled};
+use towpath_types::copy::{EMBED, EMBED_ONLY, LOCKSTEP, WHERE};
 use towpath_types::{
     BEHAVIOR_VERSION, ConnectorConfig, ConnectorKind, Epoch, Implementation, PluginKind, ProcessId,
     RateLimit, Revision, SessionId, TargetState, UnitState, UnknownWord, WorkerId,
@@ -272,7 +272,7 @@ impl Worker {
         self.plugins.iter().any(|plugin| {
             plugin.has_ordered_copies
                 && (plugin.has_shaping || !is_shaped)
-                && (plugin.has_lockstep || !is_lockstep(config))
+                && used_copy_keys(config).all(|key| plugin.copy_keys.iter().any(|known| known == key))
                 && plugin.is_called(class)
         })
     }
@@ -301,14 +301,17 @@ pub struct Plugin {
     /// Whether the plugin supports a source's `copy.where` or a sink's `copy.embed`. Older nodes do not keep this either.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_shaping: bool,
-    /// Whether the plugin supports a sink's `copy.lockstep`. Older nodes do not keep this either.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_lockstep: bool,
+    /// Those of [`Plugin::COPY_KEYS`] that the plugin declares. Older nodes do not keep this either.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copy_keys: Vec<String>,
 }
 
-/// Whether the configuration needs [`Plugin::has_lockstep`].
-pub(crate) fn is_lockstep(config: &ConnectorConfig) -> bool {
-    is_enabled(config.get(LOCKSTEP))
+/// Those of [`Plugin::COPY_KEYS`] that the configuration turns on.
+pub(crate) fn used_copy_keys(config: &ConnectorConfig) -> impl Iterator<Item = &'static str> {
+    Plugin::COPY_KEYS.iter().copied().filter(|key| {
+        let value = config.get(key).unwrap_or_default().trim();
+        !value.is_empty() && !value.eq_ignore_ascii_case("false")
+    })
 }
 
 /// The configured key that needs [`Plugin::has_shaping`], if any.
@@ -319,6 +322,10 @@ pub(crate) fn shaping_key(config: &ConnectorConfig) -> Option<&'static str> {
 }
 
 impl Plugin {
+    /// The keys of an ordered copy that must not be ignored. A worker runs a connector that uses one only if its plugin
+    /// declares that key.
+    pub const COPY_KEYS: &[&str] = &[LOCKSTEP, EMBED_ONLY];
+
     pub fn is_called(&self, name: &str) -> bool {
         self.class == name || self.aliases.iter().any(|alias| alias == name)
     }

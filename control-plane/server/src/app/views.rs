@@ -251,7 +251,7 @@ mod tests {
             implementation: None,
             has_ordered_copies: false,
             has_shaping: false,
-            has_lockstep: false,
+            copy_keys: Vec::new(),
         };
 
         let unit = UnitId::Connector(name.clone());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::value::RawValue;
 use towpath_state::{HeldUnit, Plugin, Registration, Replaces, Reporter};
-use towpath_types::copy::{EMBED, LOCKSTEP, ORDERED, WHERE};
+use towpath_types::copy::{EMBED, ORDERED, WHERE};
 use towpath_types::missing_class::LoadFailures;
 use towpath_types::target::TargetDeclaration;
 use towpath_types::{Epoch, Implementation, PluginKind, ProcessId, SessionId, UnitId, WorkerId};
@@ -203,6 +203,8 @@ fn offered(plugin: v1::RegisteredPlugin) -> Option<Result<OfferedPlugin, Registr
 fn replicated(plugin: &OfferedPlugin) -> Plugin {
     // A text search suffices for the compact JSON of a worker, and parsing all keys would slow every registration.
     let has_key = |key: &str| plugin.keys.get().contains(&format!(r#""name":"{key}""#));
+    let copy_keys = Plugin::COPY_KEYS.iter().filter(|key| has_key(key));
+
     Plugin {
         class: plugin.class.clone(),
         aliases: plugin
@@ -216,7 +218,7 @@ fn replicated(plugin: &OfferedPlugin) -> Plugin {
         implementation: plugin.implementation,
         has_ordered_copies: plugin.implementation == Some(Implementation::Native) && has_key(ORDERED),
         has_shaping: has_key(WHERE) || has_key(EMBED),
-        has_lockstep: has_key(LOCKSTEP),
+        copy_keys: copy_keys.map(|key| (*key).to_owned()).collect(),
     }
 }
 

@@ -387,17 +387,19 @@ async fn row_condition_is_not_run_by_a_worker_that_would_ignore_it() {
 }
 
 #[tokio::test]
-async fn lockstep_is_not_run_by_a_worker_that_would_ignore_it() {
+async fn safety_settings_are_not_run_by_a_worker_that_would_ignore_them() {
     let cluster = Cluster::in_memory().await;
     let worker = ScriptedWorker::start(cluster.grpc, able_worker("old:8083")).await;
-    let mut config = sink("in");
-    config["copy.lockstep"] = json!("true");
-    assert_eq!(put(&cluster, "out", &config).await.status, 201);
-    cluster
-        .wait_for("/connectors/out/health", |health| {
-            health.text.contains("with `copy.lockstep`: upgrade one")
-        })
-        .await;
+    for key in ["copy.lockstep", "copy.embed.only"] {
+        let mut config = sink("in");
+        config[key] = json!("true");
+        assert_eq!(put(&cluster, key, &config).await.status, 201);
+        cluster
+            .wait_for(&format!("/connectors/{key}/health"), |health| {
+                health.text.contains(&format!("with `{key}`: upgrade one"))
+            })
+            .await;
+    }
     assert!(worker.running().is_empty());
     cluster.stop().await;
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use towpath_types::copy::{LOCKSTEP, ORDERED};
+use towpath_types::copy::ORDERED;
 use towpath_types::{ConnectorConfig, Implementation, Selector, WorkerId};
 
-use crate::model::{is_lockstep, shaping_key};
+use crate::model::{shaping_key, used_copy_keys};
 use crate::{ClusterState, Connector, Worker};
 
 /// Connected workers that get no units because they cannot use Kafka, each with the reason.
@@ -174,8 +174,8 @@ fn obstacle(
         .filter(|worker| needs.plugin_is_on(worker))
         .collect();
     if able.is_empty() && needs.is_ordered_copy {
-        let key = is_lockstep(needs.config)
-            .then_some(LOCKSTEP)
+        let key = used_copy_keys(needs.config)
+            .next()
             .or(shaping_key(needs.config))
             .unwrap_or(ORDERED);
         return Some(PlacementError::NoOrderedCopies { class, key, draining });

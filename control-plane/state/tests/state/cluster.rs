@@ -50,7 +50,7 @@ pub(crate) fn plugin(class: &str) -> Plugin {
         implementation: None,
         has_ordered_copies: false,
         has_shaping: false,
-        has_lockstep: false,
+        copy_keys: Vec::new(),
     }
 }
 

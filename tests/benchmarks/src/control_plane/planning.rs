@@ -161,7 +161,7 @@ impl Cluster {
                 implementation: None,
                 has_ordered_copies: false,
                 has_shaping: false,
-                has_lockstep: false,
+                copy_keys: Vec::new(),
             }],
             held: Vec::new(),
         }))
