@@ -274,7 +274,7 @@ async fn remove_damaged(
 
     match Box::pin(lost::remove_leftovers(copy, printer)).await {
         Err(error) if copy.is_forced() => {
-            printer.message(Level::Warn, &format!("warning: in the source, {}", Chain(&error)))
+            printer.message(Level::Warn, &format!("warning: in the source, {}", Chain(&error)));
         }
         outcome => outcome?,
     }

@@ -206,7 +206,7 @@ fn repeated_request_adds_column_rules_before_a_target_and_keeps_the_earlier_ones
 fn rule_for_a_renamed_column_prevents_only_changes_of_the_column_rules() {
     let request = ordered(json!({"exclude_columns": ["users.password_hash"]}));
     let cluster = cluster().with_pipeline(request.clone()).on(SOURCE, |answer| {
-        describe(answer, &["public.users.email", "public.users.digest"])
+        describe(answer, &["public.users.email", "public.users.digest"]);
     });
     assert_valid(&cluster.create(request.clone()), &[]);
     assert_valid(&cluster.check(request), &["matches no column"]);

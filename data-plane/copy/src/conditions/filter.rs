@@ -47,17 +47,20 @@ pub enum OperandType {
     Generated,
 }
 
+/// Rewrites a name, a constant or an expression as SQL.
+pub type ToSql = fn(&str) -> String;
+
 /// An engine's SQL.
 #[derive(Debug)]
 pub struct Dialect {
-    pub quote_identifier: fn(&str) -> String,
-    pub quote_literal: fn(&str) -> String,
+    pub quote_identifier: ToSql,
+    pub quote_literal: ToSql,
     /// Turns a quoted column into text that compares byte for byte.
-    pub exact_text: fn(&str) -> String,
+    pub exact_text: ToSql,
     /// The SQL that follows a quoted column to test it for null. It is true for no other value.
     pub is_null: &'static str,
     /// Turns a quoted date or timestamp column, and a constant of its type, into operands that compare exactly.
-    pub exact_times: (fn(&str) -> String, fn(&str) -> String),
+    pub exact_times: (ToSql, ToSql),
     /// Whether the engine's own `IS NULL` can match a zero date.
     pub has_zero_dates: bool,
     /// Whether the engine's default collations ignore case.

@@ -84,7 +84,7 @@ impl<T: TargetPlugin> Session<T> {
             set.moves = vec![Move {
                 key: key.clone(),
                 row: row.clone().into(),
-            }]
+            }];
         })
         .await;
         self.complete_publication(sample).await;

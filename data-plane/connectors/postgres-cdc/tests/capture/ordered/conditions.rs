@@ -284,7 +284,8 @@ async fn row_without_its_old_version_enters_with_its_large_values() {
 
         let replica = follower.replica("t");
         let lines = replica.lines();
-        let initials = |line: &String| Vec::from_iter(line.split(' ').map(|value| &value[..1])).join(" ");
+        let initials =
+            |line: &String| Vec::from_iter(line.split(' ').map(|value| value.get(..1).unwrap())).join(" ");
         assert_eq!(Vec::from_iter(lines.iter().map(initials)), expected);
         assert!(lines.iter().all(|line| line.contains(&large("a"))));
         assert_eq!(replica.loads, 1, "{statements:?}");

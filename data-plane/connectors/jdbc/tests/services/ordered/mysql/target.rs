@@ -207,7 +207,7 @@ async fn only_an_index_that_blocks_no_write_is_built_online() {
             ..index("by_a", 2, "")
         };
         let actions = transaction(&[Action::Alter(vec![alteration(1, |table| {
-            table.indexes.push(added.clone())
+            table.indexes.push(added.clone());
         })])]);
         target.start_online(&actions[..2]);
         until_ready(&mut target).await;
