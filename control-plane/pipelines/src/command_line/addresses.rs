@@ -8,6 +8,7 @@ use towpath_types::ConnectorConfig;
 use towpath_types::copy::check::{CopyCheck, SourcePreparation, TargetCheck};
 
 use crate::cluster::{Cluster, ClusterError, StoredConnectors};
+use crate::endpoint::Engine;
 use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Code, Finding, Report};
 use crate::targets::{INDEX_PREFIX, sinks_of};
@@ -52,8 +53,18 @@ pub(super) async fn follow(
             .map(|identity| fingerprint(identity, &source.config));
         // A clone of a PostgreSQL server has its identity, but not the slot.
         let lacks_slot = !pipeline.from.is_mysql() && infos.recommended(SLOT).is_empty();
-        if expected.is_some() && (expected != preparation.fingerprint || lacks_slot) {
-            report.error(other_source(pipeline, old));
+        let doubt = match expected {
+            None => None,
+            Some(_) if expected != preparation.fingerprint => Some("is another database"),
+            Some(_) if lacks_slot => Some("lacks the pipeline's replication slot, so it may be a clone"),
+            // Unrelated MariaDB servers often share a `server_id`, and then also their GTIDs.
+            Some(_) if pipeline.from == Engine::MariaDb => {
+                Some("may be another server, because MariaDB has no unique identity")
+            }
+            Some(_) => None,
+        };
+        if let Some(doubt) = doubt {
+            report.error(other_source(pipeline, old, doubt));
             return Ok(());
         }
     }
@@ -151,23 +162,18 @@ fn report_unreadable(source: &Connector, infos: &Validation, report: &mut Report
     }
 }
 
-fn other_source(pipeline: &Pipeline, old: &ConnectorConfig) -> Finding {
+fn other_source(pipeline: &Pipeline, old: &ConnectorConfig, doubt: &str) -> Finding {
     let new = &pipeline.source.config;
     let message = format!(
-        "nothing was changed: pipeline \"{}\" copies {}, but {} is another database{}",
+        "nothing was changed: pipeline \"{}\" copies {}, but {} {doubt}",
         pipeline.name,
         address(old),
-        address(new),
-        if pipeline.from.is_mysql() {
-            ""
-        } else {
-            ", or lacks the pipeline's replication slot"
-        }
+        address(new)
     );
     let setting = format!("{HOSTNAME}={}", new.get(HOSTNAME).unwrap_or_default());
     let fix = format!(
-        "if it has replaced the earlier server, as after a failover, add `--source-config {}` once. To copy it as a new \
-         source, run with `--remove`, drop the copied tables or choose an empty target, and repeat this command",
+        "if it is the same server, or has replaced it in a failover, add `--source-config {}` once. To copy it as a \
+         new source, run with `--remove`, drop the copied tables or choose an empty target, and repeat this command",
         shell_word(&setting)
     );
     Finding::general(message)

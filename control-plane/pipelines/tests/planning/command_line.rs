@@ -73,11 +73,8 @@ fn source_moves_only_to_the_same_database_and_without_its_stored_password() {
     let cluster = pipeline(json!({}));
     let before = cluster.config(SOURCE);
     let at = |host: &str| json!({"ordered": true, "source_url": format!("postgresql://cdc@{host}/shop")});
-    for host in ["other", "clone"] {
-        assert_refused(
-            &cluster.create(at(host)),
-            &["other-source", "is another database"],
-        );
+    for (host, reason) in [("other", "is another database"), ("clone", "may be a clone")] {
+        assert_refused(&cluster.create(at(host)), &["other-source", reason]);
         assert_eq!(cluster.config(SOURCE), before);
         assert!(cluster.validated(SOURCE)["database.password"].is_null());
     }

@@ -9,7 +9,7 @@ use towpath_testkit::{Process, Service, Services, wait_until_eq};
 use super::super::dev::{RESOURCES, kcctl};
 use super::super::{Postgres, TIMEOUT, no_kafka};
 use super::{User, await_line};
-use crate::replicate::advice::{await_equal, create_tables};
+use crate::replicate::advice::{advised, await_equal, create_tables};
 
 /// Creates a source with the tables `orders` and `users`, and an empty target. Also returns `--from` and `--to`.
 async fn ends<'a>(services: &'a Services, name: &str) -> (Postgres<'a>, Postgres<'a>, String) {
@@ -146,7 +146,12 @@ async fn mysql_and_mariadb_are_reached_through_sockets_and_retry_locked_accounts
             };
             format!("mysql://{name}:pass1@{}:{}/{name}", server.host, server.port)
         });
-        let process = follow(&user, &format!("--from {from_url} --to {to_url}")).await;
+        let mut options = format!("--from {from_url} --to {to_url}");
+        if from == Service::MariaDb {
+            let output = user.run(&options, 1, "no unique identity").await;
+            options = format!("{options} {}", advised(&output, "--source-config").join(" "));
+        }
+        let process = follow(&user, &options).await;
         wait_until_eq("the copy", TIMEOUT, "2\n".to_owned(), || sql(to, &query))
             .await
             .unwrap();
