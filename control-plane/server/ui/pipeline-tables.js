@@ -14,6 +14,8 @@ import { badge, button, empty, number, plural, table, words } from "./widgets.js
  * @property {number} loaded_rows
  * @property {number | null} estimated_rows
  * @property {number | null} remaining_ms
+ * @property {number | null} restarts
+ * @property {string | null} restart_reason
  * @property {string | null} reason
  * @property {string | null} fix
  * @property {{ column: string, rule: string, count: number }[]} changed_values
@@ -50,6 +52,8 @@ const details = (row) => [
   row.reason && h("p", withCode(row.reason)),
   row.fix && h("p", h("strong", "Fix: "), withCode(row.fix)),
   progress(row),
+  row.restart_reason &&
+    h("small.detail.warn", `Started over ${plural(row.restarts ?? 1, "time")}: `, withCode(row.restart_reason)),
   row.changed_values.map(({ column, rule, count }) =>
     h("small.detail.warn", "The rule ", h("code", rule), ` changed ${plural(count, "value")} of `, h("code", column)),
   ),

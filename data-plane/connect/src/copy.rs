@@ -67,6 +67,10 @@ pub struct TableReport {
     pub load_request: Vec<u8>,
     /// Whether a wanted load continues one that is in progress.
     pub is_resumed: bool,
+    /// How often the load in progress has discarded its rows and started over.
+    pub restarts: u32,
+    /// Why the load last started over. Empty if it has not.
+    pub restart_reason: String,
     /// The number of rows that the latest load has delivered.
     pub loaded_rows: u64,
     /// The source's estimate of the number of rows in the latest load, or 0.

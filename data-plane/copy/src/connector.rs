@@ -5,6 +5,7 @@ mod delays;
 mod keys;
 pub mod offset;
 mod pause;
+mod read_ahead;
 pub mod readers;
 mod schedule;
 

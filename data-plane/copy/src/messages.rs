@@ -102,3 +102,7 @@ impl Join {
         self.column_pairs().map(|(_, own)| own).chain(constants)
     }
 }
+
+/// Why a [`Prune`] causes a reload, or makes a load start over.
+pub(crate) const PARTITION_REMOVED: &str =
+    "a partition that may have had rows was dropped, detached or truncated";

@@ -32,7 +32,7 @@ use self::sinks::Sinks;
 pub use self::tables::RowTooLarge;
 use self::tables::Tables;
 use crate::messages::entry::Kind;
-use crate::messages::{Catalog, Change, Commit, Layout, Operation, Prune, Start, Table};
+use crate::messages::{Catalog, Change, Commit, Layout, Operation, PARTITION_REMOVED, Prune, Start, Table};
 
 /// How often an idle source sends a commit, from which a sink knows its lag.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -298,7 +298,7 @@ impl Writer {
         let affected = self.tables.apply(&catalog);
         for (table, dependencies) in [before, self.load_dependencies()].concat() {
             if affected.iter().any(|id| dependencies.contains(id)) {
-                self.abort(table, None);
+                self.interrupt(table, "its definition has changed, or a resync was requested");
             }
         }
         for table in affected {
@@ -310,7 +310,7 @@ impl Writer {
 
     /// Deletes the rows of a dropped partition. Aborts any load of the table, because its snapshot may contain the rows.
     pub fn prune(&mut self, prune: Prune) {
-        self.abort(prune.table, None);
+        self.interrupt(prune.table, PARTITION_REMOVED);
         self.batcher.push(Kind::Prune(prune));
     }
 

@@ -30,7 +30,8 @@ def find_mismatches() -> list[str]:
     scripts = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "tests/servers").rglob("*.sh"))
     mismatches = []
     for server, newest in rounds[-1].items():
-        listed = ", ".join(dict.fromkeys(series(each[server]) for each in rounds if server in each))
+        tested = {series(each[server]) for each in rounds if server in each}
+        listed = ", ".join(sorted(tested, key=lambda version: [int(part) for part in version.split(".")]))
         documented = re.findall(rf"^\| {server}\w* \| (.*?) \|", page, re.IGNORECASE | re.MULTILINE)
         if documented != [listed]:
             mismatches.append(f"{PAGE} needs one row for {server} with `{listed}`, but has {documented}")

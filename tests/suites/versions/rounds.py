@@ -18,6 +18,7 @@ from tests.harness.servers import SERVICES, Servers
 
 from .cases import check_connectors, check_copy, one_worker
 from .listed import KAFKA, Versions, read_rounds
+from .loads import FIRST_VERSION, check_resumable_load
 
 # The exit status of `tests/services available` for a server that cannot be installed.
 UNAVAILABLE = 3
@@ -90,8 +91,13 @@ def run_round(versions: Versions, programs: Path, logs: Path) -> dict[str, bool]
         results = {"connectors": passes(partial(check_connectors, servers, programs, logs / "connectors"))}
         sources = {f"copy-from-{engine}": engine for engine in SOURCES if engine in versions}
         with one_worker(servers, programs, logs / "copies") as cluster, ThreadPoolExecutor() as pool:
-            checks = [partial(check_copy, sources[name], servers, cluster, logs / name) for name in sources]
-            return results | dict(zip(sources, pool.map(passes, checks), strict=True))
+            checks = {
+                name: partial(check_copy, engine, servers, cluster, logs / name)
+                for name, engine in sources.items()
+            }
+            if int(versions.get(POSTGRES, 0)) >= FIRST_VERSION:
+                checks["resumable-load"] = partial(check_resumable_load, servers, cluster, logs / "load")
+            return results | dict(zip(checks, pool.map(passes, checks.values()), strict=True))
 
 
 def select_rounds(names: list[str]) -> dict[str, Versions]:

@@ -94,6 +94,7 @@ pub(super) fn table_lines(tables: &[CopyTable], style: Style) -> Vec<String> {
             rows(table),
             table.remaining_ms.map(remaining),
             table.behind_since_ms.and_then(behind_since),
+            restarts(table),
             problem(table),
             changes(table),
         ];
@@ -172,6 +173,16 @@ fn rows(table: &CopyTable) -> Option<String> {
         Some(estimate) if estimate > rows => format!("{rows}/~{estimate} rows"),
         _ => format!("{rows} rows"),
     })
+}
+
+/// Describes a load that has started over, such as `started over 2 times: its definition has changed`.
+fn restarts(table: &CopyTable) -> Option<String> {
+    let times = match table.restarts? {
+        1 => "once".to_owned(),
+        count => format!("{count} times"),
+    };
+    let reason = table.restart_reason.as_deref().unwrap_or_default();
+    Some(sanitize_line(&format!("started over {times}: {reason}")))
 }
 
 /// Describes the values that casts have changed, such as `changed values: 3 in born (null)`.

@@ -190,6 +190,8 @@ fn table_status(report: &SinkReport, table: &v1::ReportedTable) -> v1::CopyTable
         }),
         loaded_rows: table.loaded_rows,
         estimated_rows: Some(table.estimated_rows).filter(|rows| *rows > 0),
+        restarts: Some(table.restarts).filter(|count| *count > 0),
+        restart_reason: filled(&table.restart_reason),
         reason: filled(&table.reason),
         fix: filled(&table.fix),
         behind_since_ms: (table.behind_since != 0).then_some(table.behind_since / 1000),

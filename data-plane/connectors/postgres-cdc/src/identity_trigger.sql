@@ -11,6 +11,10 @@ DECLARE
   own_publication oid; named oid[]; locked oid[]; full_parents oid[]; t record;
   has_children bool; is_published bool; omits_column bool; wanted text;
 BEGIN
+  -- Almost any DROP can cascade to a key's column or index.
+  IF tg_tag NOT LIKE 'DROP%' AND tg_tag NOT IN ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'CREATE SCHEMA', 'ALTER TABLE') THEN
+    RETURN;
+  END IF;
   SELECT oid INTO own_publication FROM pg_publication WHERE pubname = {publication} AND (pubupdate OR pubdelete);
   IF NOT FOUND THEN RETURN; END IF;
   SELECT array_agg(objid), bool_or((SELECT relhassubclass FROM pg_class WHERE oid = objid)) INTO named, has_children
@@ -55,9 +59,7 @@ BEGIN
 EXCEPTION WHEN OTHERS THEN
   RAISE WARNING '{name} could not set a replica identity, so updates and deletes may fail: %', SQLERRM;
 END $function$;
-CREATE EVENT TRIGGER {name} ON ddl_command_end
-WHEN TAG IN ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'CREATE SCHEMA', 'ALTER TABLE', 'DROP INDEX', 'DROP TYPE', 'DROP DOMAIN', 'DROP EXTENSION')
-EXECUTE FUNCTION {name}.keep_replica_identity();
+CREATE EVENT TRIGGER {name} ON ddl_command_end EXECUTE FUNCTION {name}.keep_replica_identity();
 ALTER EVENT TRIGGER {name} ENABLE ALWAYS;
 EXCEPTION WHEN insufficient_privilege THEN
   RAISE WARNING 'the event trigger was not installed, because that needs a superuser: %', SQLERRM;

@@ -8,8 +8,10 @@
 mod checks;
 mod connect;
 mod definitions;
+mod empty_partitions;
 mod layouts;
 mod loads;
+mod names;
 mod offset;
 mod prunes;
 mod rows;

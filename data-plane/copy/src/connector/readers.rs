@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
+use super::read_ahead::ReadAhead;
 use crate::messages::Problem;
 use crate::source::{LoadId, Settings, Writer};
 
@@ -29,6 +30,8 @@ pub const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long a scan may take to reach a cursor after its time is up. It then fails, which closes its snapshot.
 const SCAN_GRACE: Duration = Duration::from_mins(1);
+/// How long a scan waits for the stream before it reads ahead into a file. A stream without lag arrives sooner.
+const READ_AHEAD_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
 #[error("the load made no progress for an hour")]
@@ -47,8 +50,9 @@ pub enum Event {
     Paused,
     /// The scan cannot continue at the requested cursor.
     Refused,
-    /// The reader gave up its snapshot, because another session was waiting for the snapshot's locks.
-    Yielded,
+    /// The reader gave up its snapshot, because another session was waiting for it. Has the server's description of that
+    /// session, if there is one.
+    Yielded(Option<String>),
     Failed(Problem),
 }
 
@@ -145,6 +149,10 @@ pub struct Reader {
     received: VecDeque<Event>,
     /// Whether the reader's scan waits for the stream to reach its snapshot.
     is_waiting: bool,
+    /// The events that precede `received`.
+    ahead: ReadAhead,
+    /// When a waiting scan starts to read ahead. `None` for other loads.
+    reads_ahead_at: Option<Instant>,
     _task: JoinSet<()>,
 }
 
@@ -178,6 +186,8 @@ impl Reader {
             events,
             received: VecDeque::new(),
             is_waiting: false,
+            ahead: ReadAhead::default(),
+            reads_ahead_at: None,
             _task: task,
         }
     }
@@ -189,7 +199,7 @@ impl Reader {
         read: impl FnOnce(Chunks) -> F,
     ) -> Self {
         let pause_at = Instant::now() + settings.scan_max_time;
-        Self::spawn([id].into(), settings.load_chunk_bytes(), |chunks| {
+        let reader = Self::spawn([id].into(), settings.load_chunk_bytes(), |chunks| {
             let events = chunks.events.clone();
             let reading = Box::pin(read(Chunks { pause_at, ..chunks }));
             async move {
@@ -198,7 +208,37 @@ impl Reader {
                     drop(events.send(vec![failure]).await);
                 }
             }
-        })
+        });
+        Self {
+            reads_ahead_at: Some(Instant::now() + READ_AHEAD_DELAY),
+            ..reader
+        }
+    }
+
+    /// Lets a scan continue while it waits for the stream. Call it in each poll: one call takes at most a full queue,
+    /// so the scan gets about the same share of the worker as the log.
+    pub fn read_ahead(&mut self) {
+        if self.reads_ahead_at.is_none_or(|at| Instant::now() < at) {
+            return;
+        }
+        for _ in 0..=QUEUE_LENGTH {
+            if self.ahead.has_room()
+                && let Some(event) = self.receive()
+            {
+                self.ahead.push(event);
+            }
+        }
+    }
+
+    fn receive(&mut self) -> Option<Event> {
+        if self.received.is_empty() {
+            self.received = self.events.try_recv().unwrap_or_default().into();
+        }
+        self.received.pop_front()
+    }
+
+    fn has_event(&self) -> bool {
+        !self.is_waiting && (!self.ahead.is_empty() || !self.received.is_empty())
     }
 }
 
@@ -250,22 +290,22 @@ impl Readers {
                 if !writer.is_loading(id) {
                     // The load was aborted.
                     // Cancelling its query requires closing the connection, which ends the reader's other loads too.
-                    reader
-                        .remaining
-                        .drain(..)
-                        .for_each(|id| writer.abort_load(id, None));
+                    for id in reader.remaining.drain(..) {
+                        writer.interrupt_load(id, "another load in the same snapshot was interrupted");
+                    }
                     break;
                 }
 
                 reader.is_waiting = !writer.has_begun(id);
-                if reader.is_waiting || budget == 0 || !writer.has_load_room() {
+                if reader.is_waiting {
+                    reader.read_ahead();
+                    break;
+                }
+                if budget == 0 || !writer.has_load_room() {
                     break;
                 }
 
-                if reader.received.is_empty() {
-                    reader.received = reader.events.try_recv().unwrap_or_default().into();
-                }
-                let problem = match reader.received.pop_front() {
+                let problem = match reader.ahead.pop().or_else(|| reader.receive()) {
                     None => break,
                     Some(Event::Rows { count, rows, cursor }) => {
                         if !cursor.is_empty() {
@@ -293,10 +333,7 @@ impl Readers {
                         continue;
                     }
                     Some(Event::Failed(problem)) => problem,
-                    Some(Event::Yielded) => Problem::new(
-                        "its load gave way to a statement that needs an exclusive lock",
-                        "suspend the jobs that alter, truncate or lock the table until it is loaded",
-                    ),
+                    Some(Event::Yielded(waiter)) => yielded(waiter),
                 };
                 interrupt(
                     writer,
@@ -327,11 +364,7 @@ impl Readers {
                 }
             }
 
-            if self
-                .readers
-                .iter()
-                .any(|reader| !reader.is_waiting && !reader.received.is_empty())
-            {
+            if self.readers.iter().any(Reader::has_event) {
                 Poll::Ready(())
             } else {
                 Poll::Pending
@@ -349,7 +382,24 @@ fn interrupt(writer: &mut Writer, id: LoadId, problem: Problem, count: &mut u32)
         "a load was interrupted"
     );
     *count += 1;
-    writer.abort_load(id, (*count >= MAX_INTERRUPTIONS).then_some(problem));
+    if *count >= MAX_INTERRUPTIONS {
+        writer.abort_load(id, Some(problem));
+    } else {
+        writer.interrupt_load(id, &problem.reason);
+    }
+}
+
+fn yielded(waiter: Option<String>) -> Problem {
+    match waiter {
+        Some(waiter) => Problem::new(
+            format!("its load was interrupted: {waiter}"),
+            "suspend that job until the table is loaded",
+        ),
+        None => Problem::new(
+            "its load gave way to a statement that needs an exclusive lock",
+            "suspend the jobs that alter, truncate or lock the table until it is loaded",
+        ),
+    }
 }
 
 pub fn unreadable(error: impl Display) -> Problem {

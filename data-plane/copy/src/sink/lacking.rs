@@ -4,8 +4,10 @@
 //! may not have that row, the key is deleted and becomes *lacking*, and the sink later fetches it from the source.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use foldhash::HashSet;
 
 use super::merge::{fill_unchanged, has_unchanged};
 use super::target::{FaultKind, Place, TableFault};
@@ -14,6 +16,33 @@ use crate::messages::{Change, Layout, Operation, Problem, Reaction, ResumableLoa
 
 /// The most keys in one scan by key.
 pub(super) const MAX_KEYS: usize = 2000;
+/// The memory for the [`Requested`] keys of one load: about 700,000 integer keys. Further keys can be fetched repeatedly.
+const MAX_REQUESTED_BYTES: usize = 64 << 20;
+/// The memory that a key needs in a set, apart from its cells.
+const KEY_OVERHEAD_BYTES: usize = 80;
+
+/// The keys that a load has requested from the source. Such a row is at least as new as the last scan, so it cannot be
+/// missing because it moved, and its later updates need no further fetch.
+///
+/// The set is too large to store with each commit. Losing it in a restart costs only another fetch of each key.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Requested {
+    /// Shared with the drain in progress, if there is one.
+    keys: Arc<HashSet<Bytes>>,
+    bytes: usize,
+}
+
+impl Requested {
+    /// Adds the lacking keys of a load's committed state.
+    pub(super) fn extend(&mut self, load: &ResumableLoad) {
+        let keys = Arc::make_mut(&mut self.keys);
+        for key in &load.lacking {
+            if self.bytes < MAX_REQUESTED_BYTES && keys.insert(Bytes::copy_from_slice(key)) {
+                self.bytes += KEY_OVERHEAD_BYTES + key.len();
+            }
+        }
+    }
+}
 
 /// The keys of one load during a drain. They have the source's values, before any cast.
 #[derive(Debug)]
@@ -21,21 +50,30 @@ pub(super) struct Lacking {
     pub(super) staging: Place,
     pub(super) keys: BTreeSet<Bytes>,
     fetched: BTreeSet<Bytes>,
+    requested: Requested,
     scanned_at: u64,
     all_read_at: u64,
     fetched_at: u64,
 }
 
 impl Lacking {
-    pub(super) fn new(staging: Place, load: &ResumableLoad) -> Self {
+    pub(super) fn new(staging: Place, load: &ResumableLoad, requested: &Requested) -> Self {
         Self {
             staging,
+            requested: requested.clone(),
             keys: load.lacking.iter().cloned().collect(),
             fetched: load.fetched.iter().cloned().collect(),
             scanned_at: load.scanned_at,
             all_read_at: load.all_read_at,
             fetched_at: load.fetched_at,
         }
+    }
+
+    /// Stores the lacking keys after a drain up to `position`. While the rest of the journal can add keys, the load
+    /// collects them, because each fetch costs a snapshot.
+    pub(super) fn store(&self, load: &mut ResumableLoad, position: u64, is_journal_empty: bool) {
+        load.lacking = self.keys.iter().cloned().collect();
+        load.is_collecting = !is_journal_empty && position < self.scanned_at && self.keys.len() < MAX_KEYS;
     }
 
     /// Replaces the updates that cannot be applied with deletes, and updates the lacking keys.
@@ -90,7 +128,8 @@ impl Lacking {
             && [&old_key, &new_key]
                 .into_iter()
                 .any(|key| self.is_inexact(key, position));
-        if position > self.scanned_at && !is_unsafe_move {
+        let may_be_missing = position <= self.scanned_at && !self.requested.keys.contains(&old_key);
+        if !may_be_missing && !is_unsafe_move {
             return None;
         }
 

@@ -296,7 +296,7 @@ impl TableCopy {
             self.freeze(reason, cohort);
         }
         if self.hold.staging != 0 {
-            self.discard_load();
+            self.discard_load(reason);
         }
     }
 
@@ -366,7 +366,7 @@ impl TableCopy {
         self.omitted = None;
         if self.wanted.take().is_some() || self.progress.departure() != departure {
             self.freeze(NOT_COPIED, cohort);
-            self.discard_load();
+            self.cancel_load();
             self.clear_problems();
             self.progress.set_departure(departure);
         }
@@ -377,8 +377,25 @@ impl TableCopy {
         self.progress.step_problem = None;
     }
 
-    /// Abandons the load. Maintenance drops the staging table later, because a drop can fail.
-    pub(super) fn discard_load(&mut self) {
+    /// Abandons a load that must start over. If it has rows, the report counts a restart and shows `reason`.
+    pub(super) fn discard_load(&mut self, reason: &str) {
+        let progress = &mut self.progress;
+        if progress.phase() != StagingPhase::Unspecified && progress.loaded_rows > 0 {
+            progress.restarts = progress.restarts.saturating_add(1);
+            reason.clone_into(&mut progress.restart_reason);
+        }
+        self.abandon_staging();
+    }
+
+    /// Abandons a load that will not be repeated.
+    fn cancel_load(&mut self) {
+        self.progress.restarts = 0;
+        self.progress.restart_reason.clear();
+        self.abandon_staging();
+    }
+
+    /// Maintenance drops the staging table later, because a drop can fail.
+    fn abandon_staging(&mut self) {
         self.progress.set_phase(StagingPhase::Unspecified);
         self.hold = Hold {
             visible: self.hold.visible,
@@ -390,7 +407,7 @@ impl TableCopy {
     /// child tables that are loading.
     pub(super) fn discard_unneeded_load(&mut self) {
         if !self.needs_load() {
-            self.discard_load();
+            self.cancel_load();
             self.progress.set_load_mode(LoadMode::Unspecified);
         }
     }
@@ -451,7 +468,7 @@ impl TableCopy {
         if let Some(journal) = table.journal(Role::Staging) {
             table.progress.phase = std::mem::take(&mut table.hold.phase);
             if !stream.journals.contains_key(&journal) {
-                table.discard_load();
+                table.discard_load(JOURNAL_LOST);
             }
         }
         Ok(table)

@@ -303,6 +303,13 @@ impl Writer {
         }
     }
 
+    /// Aborts one load, which the sinks simply request again. They report `reason` if that discards rows.
+    pub fn interrupt_load(&mut self, id: LoadId, reason: &str) {
+        if self.is_loading(id) {
+            self.interrupt(id.table, reason);
+        }
+    }
+
     /// Whether the load has neither ended nor been aborted.
     pub fn is_loading(&self, id: LoadId) -> bool {
         self.loads.get(&id.table).is_some_and(|load| load.id == id)
@@ -341,6 +348,14 @@ impl Writer {
     }
 
     pub(super) fn abort(&mut self, table: u64, problem: Option<Problem>) {
+        self.end_early(table, problem, "");
+    }
+
+    pub(super) fn interrupt(&mut self, table: u64, reason: &str) {
+        self.end_early(table, None, reason);
+    }
+
+    fn end_early(&mut self, table: u64, problem: Option<Problem>, reason: &str) {
         let Some(load) = self.loads.remove(&table) else {
             return;
         };
@@ -369,6 +384,7 @@ impl Writer {
             table,
             is_aborted: true,
             problem,
+            reason: reason.to_owned(),
         }));
         if is_pause {
             self.batcher.seal_pause();
@@ -385,7 +401,7 @@ impl Writer {
             }
         });
         for table in unneeded {
-            self.abort(table, None);
+            self.interrupt(table, "the sink was unavailable or made no progress for too long");
         }
     }
 

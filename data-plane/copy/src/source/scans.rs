@@ -6,6 +6,10 @@ use super::loads::{Load, LoadId, Stage};
 use crate::messages::entry::Kind;
 use crate::messages::{LoadMode, LoadRows, Scan, ScanKind, ScanRequest};
 
+/// How many times smaller than each paused load a table must be to pass them. The factor limits the number of loads in
+/// progress, each of which has a growing journal.
+const PASSING_FACTOR: u64 = 8;
+
 /// Describes a table that the source can read from a cursor.
 #[derive(Clone, Copy, Debug)]
 pub struct Scannable {
@@ -18,11 +22,29 @@ pub struct Scannable {
 }
 
 impl Writer {
-    /// Whether a sink waits for the table's next scan. The source should prefer such tables, because their journals grow.
+    /// Whether a sink waits for the table's next scan.
     pub fn is_resumed(&self, table: u64) -> bool {
         self.sinks
             .requests(table)
             .any(|(_, request)| request.scan.is_some())
+    }
+
+    /// Sorts wanted loads into the order in which they should get snapshots: first the tables that are much smaller
+    /// than every paused load, then the paused loads in turn, then the rest. `describe` returns a table's ID and its
+    /// estimated bytes.
+    pub fn sort_loads<T>(&self, loads: &mut [T], describe: impl Fn(&T) -> (u64, u64)) {
+        let paused = loads
+            .iter()
+            .map(&describe)
+            .filter(|(table, _)| self.is_resumed(*table));
+        let smallest = paused.map(|(_, bytes)| bytes).min().unwrap_or(u64::MAX);
+        let passing_bytes = (smallest / PASSING_FACTOR).max(self.settings.scan_min_bytes);
+
+        loads.sort_by_cached_key(|load| match describe(load) {
+            (table, _) if self.is_resumed(table) => (1, self.batcher.window.last_begin(table)),
+            (_, bytes) if bytes < passing_bytes => (0, bytes),
+            (_, bytes) => (2, bytes),
+        });
     }
 
     /// Whether a wanted family needs [`Self::prepare_scan`] instead of [`Self::prepare_family`].

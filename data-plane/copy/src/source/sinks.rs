@@ -127,7 +127,7 @@ impl LoadWindow {
         self.has_changes && self.has_live_tables
     }
 
-    fn last_begin(&self, table: u64) -> u64 {
+    pub(super) fn last_begin(&self, table: u64) -> u64 {
         self.begins.get(&table).copied().unwrap_or(0)
     }
 }

@@ -4,6 +4,7 @@ mod cascades;
 mod conditions;
 mod holds;
 mod intervals;
+mod loads;
 mod stored;
 mod whole;
 

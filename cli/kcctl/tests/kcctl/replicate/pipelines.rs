@@ -50,6 +50,8 @@ fn describe_pipeline_puts_problems_before_thousands_of_live_tables() {
         load: "RECEIVING".into(),
         estimated_rows: Some(900),
         remaining_ms: Some(200_000),
+        restarts: Some(2),
+        restart_reason: Some("its key has changed".into()),
         ..table("t1000", "LOADING", 300)
     };
     let mut pipeline = pipeline(tables);
@@ -83,7 +85,7 @@ Target:
   Verification:  1970-01-01T00:00:00.000Z  Equal: 0 row(s) were compared (only public.t0000)
   Tables:        1 parked, 1 loading, 1998 live
     public.t1999:  PARKED  behind since 1970-01-02T00:00:00Z  a view uses it; drop the view
-    public.t1000:  LOADING  300/~900 rows  about 3 min left
+    public.t1000:  LOADING  300/~900 rows  about 3 min left  started over 2 times: its key has changed
     public.t0000:  LIVE
 ";
     assert!(stdout.contains(expected), "{stdout}");

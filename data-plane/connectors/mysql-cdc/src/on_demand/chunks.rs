@@ -45,7 +45,7 @@ pub(crate) struct Reader {
     java_types: Option<Vec<JavaType>>,
     /// The request's condition.
     filter: String,
-    /// Whether the key is known to have no nulls.
+    /// Whether the key is known to have no nulls, and no other values that a range could miss.
     is_checked: bool,
     /// The number of rows that the next query asks for.
     size: usize,
@@ -216,7 +216,7 @@ impl Reader {
             is_unique: RangeKey::primary(&captured, &live)
                 .is_some_and(|primary| primary.indexes == key.indexes),
             java_types: columns().map(|column| java_type(&column.kind)).collect(),
-            is_checked: !columns().any(|column| column.is_nullable),
+            is_checked: key.padded.is_empty() && !columns().any(|column| column.is_nullable),
             // The line break ends any trailing SQL comment in the condition.
             filter: format!("({}\n)", condition.unwrap_or("TRUE")),
             size: match request.automatic {
@@ -316,7 +316,7 @@ impl Reader {
         if !self.lock_if_unchanged(connection, options).await? {
             return Ok(Chunk::Altered);
         }
-        self.check_nulls(connection).await?;
+        self.check_key(connection).await?;
 
         if cursor.maximum.is_none() {
             let table = quoted(&self.captured.table.id);
@@ -414,22 +414,36 @@ impl Reader {
         }))
     }
 
-    async fn check_nulls(&mut self, connection: &mut Connection) -> Result<(), ReadError> {
+    async fn check_key(&mut self, connection: &mut Connection) -> Result<(), ReadError> {
         if self.is_checked {
             return Ok(());
         }
+
         let id = &self.captured.table.id;
-        let nulls = self.key.names().join(" IS NULL OR ");
-        let sql = format!(
-            "SELECT 1 FROM {} WHERE {} AND ({nulls} IS NULL) LIMIT 1",
-            quoted(id),
-            self.filter
-        );
-        self.is_checked = connection.query(&sql).await?.is_empty();
-        if self.is_checked {
-            return Ok(());
+        let find = |condition: String| {
+            format!(
+                "SELECT 1 FROM {} WHERE {} AND ({condition}) LIMIT 1",
+                quoted(id),
+                self.filter
+            )
+        };
+        let nulls = self.key.names().join(" IS NULL OR ") + " IS NULL";
+        if !connection.query(&find(nulls)).await?.is_empty() {
+            return Err(null_in_key(id, &self.key.list()).into());
         }
-        Err(null_in_key(id, &self.key.list()).into())
+        for column in &self.key.padded {
+            let sql = find(format!("{column} REGEXP '[^[:print:]]'"));
+            if !connection.query(&sql).await?.is_empty() {
+                return Err(ReadError::Other(ConnectorError::config(format!(
+                    "the table {id} cannot be read in ranges, because its key column {column} is a `CHAR` with a no-pad \
+                     collation and contains control characters; name another column as `surrogate-key`, request a \
+                     blocking snapshot, or change the column to `VARCHAR`"
+                ))));
+            }
+        }
+
+        self.is_checked = true;
+        Ok(())
     }
 
     fn failure(&self, error: Error) -> ConnectorError {

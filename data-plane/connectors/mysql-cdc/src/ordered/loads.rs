@@ -38,6 +38,8 @@ struct Family {
     watched: BTreeSet<TableId>,
     estimated_rows: Vec<u64>,
     bytes: u64,
+    /// Whether the family needs a snapshot of its own, because it has failed before or has no transactions.
+    is_alone: bool,
     loads: Vec<LoadId>,
 }
 
@@ -53,6 +55,8 @@ pub(super) struct Loads {
     pub(super) readers: Readers,
     pub(super) delays: Delays,
     opening: Option<Opening>,
+    /// Whether the last snapshot was a scan. Failed families then get a turn, even if other tables are waiting.
+    follows_scan: bool,
 }
 
 impl Family {
@@ -101,10 +105,11 @@ impl Loads {
             readers: Readers::new(chunk_bytes),
             delays: Delays::default(),
             opening: None,
+            follows_scan: false,
         }
     }
 
-    /// Opens a snapshot for the next wanted tables: a paused load, or else the smallest.
+    /// Opens a snapshot for the next wanted tables, in the order of [`Writer::sort_loads`].
     pub(super) async fn open(&mut self, writer: &mut Writer, schema: &Schema, server: &Server) {
         if self.opening.is_some() || !self.readers.has_room(writer) {
             return;
@@ -124,8 +129,14 @@ impl Loads {
             }
         };
 
-        families.sort_by_key(|family| (!writer.is_resumed(family.ids[0]), family.bytes));
+        writer.sort_loads(&mut families, |family| (family.ids[0], family.bytes));
+        if families[0].is_alone {
+            families.truncate(1);
+        } else {
+            families.retain(|family| !family.is_alone);
+        }
         let cursor = prepare(writer, &mut families);
+        self.follows_scan = cursor.is_some();
         families.retain(|family| !family.loads.is_empty());
         if families.is_empty() {
             return database.connection.close().await;
@@ -166,8 +177,7 @@ impl Loads {
         });
     }
 
-    /// Returns families that can share a snapshot. A family that has failed before is tried last, in a snapshot of its
-    /// own.
+    /// Returns the families that compete for the next snapshot. One that has failed before is tried last, or after a scan.
     fn candidates(&mut self, writer: &Writer, schema: &Schema) -> Vec<Family> {
         let mut wanted = writer.wanted_families();
         self.delays.retain(&wanted.iter().flatten().copied().collect());
@@ -184,24 +194,26 @@ impl Loads {
             else {
                 continue;
             };
-            if families.len() >= MAX_GROUP_FAMILIES || (retry_at(&ids).is_some() && !families.is_empty()) {
+            let is_retry = retry_at(&ids).is_some();
+            if families.len() >= MAX_GROUP_FAMILIES
+                || (is_retry && !families.is_empty() && !self.follows_scan)
+            {
                 break;
             }
 
-            if families
-                .first()
-                .is_none_or(|first| first.definitions[0].is_transactional && definitions[0].is_transactional)
-            {
-                let mut watched: BTreeSet<_> = ids.iter().flat_map(|id| schema.ancestors(*id)).collect();
-                watched.extend(definitions.iter().map(|definition| definition.name.clone()));
-                families.push(Family {
-                    ids,
-                    definitions,
-                    watched,
-                    estimated_rows: Vec::new(),
-                    bytes: 0,
-                    loads: Vec::new(),
-                });
+            let mut watched: BTreeSet<_> = ids.iter().flat_map(|id| schema.ancestors(*id)).collect();
+            watched.extend(definitions.iter().map(|definition| definition.name.clone()));
+            families.push(Family {
+                is_alone: is_retry || !definitions[0].is_transactional,
+                ids,
+                definitions,
+                watched,
+                estimated_rows: Vec::new(),
+                bytes: 0,
+                loads: Vec::new(),
+            });
+            if is_retry {
+                break;
             }
         }
         families
@@ -257,6 +269,7 @@ impl Loads {
                 }
             }
             outcome if is_wanted => {
+                opening.reader.read_ahead();
                 self.opening = Some(Opening { outcome, ..opening });
                 return;
             }

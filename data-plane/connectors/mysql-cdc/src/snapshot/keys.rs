@@ -17,6 +17,9 @@ pub(crate) struct RangeKey {
     pub(crate) signature: String,
     /// The quoted names.
     names: Vec<String>,
+    /// The quoted names of the columns whose ranges can miss rows with control characters.
+    /// See [`LiveColumn::has_padded_index`](super::tables::LiveColumn::has_padded_index).
+    pub(crate) padded: Vec<String>,
 }
 
 impl RangeKey {
@@ -30,9 +33,12 @@ impl RangeKey {
 
         let mut signature = String::new();
         let mut names = Vec::new();
+        let mut padded = Vec::new();
         for &index in &indexes {
             let name = &captured.table.columns[index].name;
-            signature.extend([name, ":", live.columns.get(name)?.kind.trim_end(), ";"]);
+            let column = live.columns.get(name)?;
+            signature.extend([name, ":", column.kind.trim_end(), ";"]);
+            padded.extend(column.has_padded_index().then(|| quote_identifier(name)));
             names.push(quote_identifier(name));
         }
 
@@ -40,6 +46,7 @@ impl RangeKey {
             indexes,
             signature,
             names,
+            padded,
         })
     }
 

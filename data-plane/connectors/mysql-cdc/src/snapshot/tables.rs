@@ -31,6 +31,14 @@ pub(crate) struct LiveColumn {
     pub(crate) is_nullable: bool,
 }
 
+impl LiveColumn {
+    /// Whether an index can order the values differently than a comparison. MariaDB indexes a `CHAR` with its padding,
+    /// but a no-pad collation compares it without. The orders differ for characters below the space, such as a tab.
+    pub(crate) fn has_padded_index(&self) -> bool {
+        self.kind.starts_with("char(") && self.kind.contains("_nopad_")
+    }
+}
+
 /// The stream's definitions of tables that have not changed since.
 ///
 /// The server shows a column that was declared as `BOOLEAN` as `tinyint(1)`, for example, which gives another schema. A

@@ -229,6 +229,31 @@ async fn backfill_splits_a_chunk_of_large_rows_without_losing_any() {
 }
 
 #[tokio::test]
+async fn backfill_reports_a_no_pad_key_whose_ranges_would_miss_rows() {
+    // The first chunk ends between `d` and a tab, and `d`, which the index orders differently than a comparison.
+    let create = "CREATE TABLE t (k char(4) COLLATE utf8mb4_nopad_bin PRIMARY KEY); \
+                  INSERT INTO t VALUES ('a'), ('b'), ('c'), ('d'), ('e')";
+    let mut database = Database::create(Flavor::MariaDb, create).await;
+    let task = start(&mut database).await;
+    let mut task = backfill(&mut database, task).await;
+    assert_eq!(await_requests(&mut task).await.len(), 5);
+
+    database.sql("INSERT INTO t VALUES (CONCAT('d', CHAR(9)))").await;
+    finish(&mut database, &mut task).await;
+    let mut task = backfill(&mut database, task).await;
+    assert_eq!(await_requests(&mut task).await.len(), 0);
+    let findings = format!("{:?}", task.findings());
+    assert!(findings.contains(".t failed"), "{findings}");
+
+    database
+        .sql("ALTER TABLE t MODIFY k varchar(4) COLLATE utf8mb4_nopad_bin")
+        .await;
+    finish(&mut database, &mut task).await;
+    let mut task = backfill(&mut database, task).await;
+    assert_eq!(await_requests(&mut task).await.len(), 6);
+}
+
+#[tokio::test]
 async fn alter_offsets_rejects_a_backfill_that_cannot_run() {
     for flavor in flavors().await {
         let mut database =

@@ -24,6 +24,7 @@ pub(crate) use self::flaws::{Flaw, FlawKind};
 use self::indexes::IndexRow;
 use self::types::Member;
 pub(super) use self::types::Types;
+use super::names::name_check;
 use super::rows::{RowEncoder, Treatment};
 use crate::auto_backfill::fingerprint::{EXCLUDED, Fingerprint, digest, hash};
 use crate::auto_backfill::survey::{Attribute, CatalogSnapshot, Relation, Surveyed};
@@ -450,12 +451,17 @@ impl Definition {
 
     /// Returns the query that selects the columns of [`Table::layout`]. It ends in a condition.
     pub(crate) fn select(&self) -> String {
-        format!("{} WHERE {}", self.select_all_sql(), self.condition())
+        format!("{} AND ({})", self.select_all_sql(), self.condition())
     }
 
     /// Like [`Self::select`], but without the row condition, which could prune partitions and leave them unlocked.
     pub(super) fn select_all_sql(&self) -> String {
-        format!("SELECT {} FROM {}", self.select_list(), self.relation_sql())
+        format!(
+            "SELECT {} FROM {} WHERE {}",
+            self.select_list(),
+            self.relation_sql(),
+            self.name_check()
+        )
     }
 
     /// The SQL after `FROM` that reads the table's rows, without those of tables that inherit from it.
@@ -463,6 +469,12 @@ impl Definition {
         let listed = &self.surveyed.listed;
         let only = if listed.is_partitioned { "" } else { "ONLY " };
         format!("{only}{}", quoted(&listed.id))
+    }
+
+    /// The condition that every query of the table's rows must have. See [`name_check`].
+    pub(super) fn name_check(&self) -> String {
+        let listed = &self.surveyed.listed;
+        name_check(&quoted(&listed.id), listed.oid.into())
     }
 
     pub(super) fn select_list(&self) -> String {

@@ -10,12 +10,12 @@ use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
-use towpath_connect::Result;
+use towpath_connect::{Finding, FindingKind, Result, Severity};
 use towpath_copy::connector::Delays;
 use towpath_copy::connector::readers::{Readers, unreadable};
 use towpath_copy::messages::{Problem, Transaction};
 use towpath_copy::source::{MAX_LOADS, Snapshot, Writer};
-use towpath_postgres_wire::{Connection, Error, Guard};
+use towpath_postgres_wire::{Connection, Error, Guard, GuardStatus};
 
 use self::reader::{OpenSnapshot, TableRead, Work};
 use self::scans::ScanPlan;
@@ -28,7 +28,7 @@ use crate::settings::Settings;
 
 /// The limits on the group of tables in one snapshot: estimated bytes, and locks. Locks are limited because the
 /// application's sessions take theirs from the same pool.
-const MAX_GROUP: (i64, usize) = (16 << 20, 400);
+const MAX_GROUP: (u64, usize) = (16 << 20, 400);
 /// How long DDL may wait for a load. A migration often has a short `lock_timeout`.
 const MAX_DDL_WAIT: Duration = Duration::from_millis(200);
 const END_TRANSACTION: &str = "end that transaction; `pg_locks` and `pg_stat_activity` show it";
@@ -36,6 +36,10 @@ const END_TRANSACTION: &str = "end that transaction; `pg_locks` and `pg_stat_act
 pub(super) struct Loads {
     pub(super) readers: Readers,
     pub(super) delays: Delays,
+    /// The tables' bytes when they were last locked. The catalog's sizes can be outdated, and omit partitions and TOAST.
+    sizes: HashMap<u64, u64>,
+    /// The guard of the latest snapshot.
+    guard: Option<GuardStatus>,
 }
 
 impl Loads {
@@ -43,7 +47,21 @@ impl Loads {
         Self {
             readers: Readers::new(chunk_bytes),
             delays: Delays::default(),
+            sizes: HashMap::new(),
+            guard: None,
         }
+    }
+
+    /// Reports that the latest snapshot had no guard.
+    pub(super) fn guard_finding(&self) -> Option<Finding> {
+        let failure = self.guard.as_ref()?.failure()?;
+        let message = format!("loads can block DDL, because their guard cannot run: {failure}");
+        Some(Finding::new(
+            FindingKind::Setting,
+            Severity::Notice,
+            message,
+            Guard::ADVICE,
+        ))
     }
 
     /// Begins the loads of one snapshot. Call it between transactions, while no check is pending.
@@ -53,7 +71,8 @@ impl Loads {
         checks: &mut Checks,
         tables: &Tables,
     ) -> Result<()> {
-        let mut group = self.choose(writer, checks, tables);
+        let mut candidates = self.candidates(writer, checks, tables);
+        let mut group = self.first_group(writer, &candidates);
         if group.is_empty() {
             return Ok(());
         }
@@ -69,6 +88,15 @@ impl Loads {
                 "check the standbys in `synchronous_standby_names`",
             ))
         };
+
+        if opened.is_ok() {
+            // Sort again, because a table may have passed a paused load only because its size was underestimated.
+            self.sort(writer, &mut candidates);
+            let ids = candidates.iter().map(|one| one.table.id);
+            let behind = ids.skip_while(|id| !writer.is_resumed(*id));
+            let behind: BTreeSet<_> = behind.filter(|id| !writer.is_resumed(*id)).collect();
+            group.retain(|one| !behind.contains(&one.table.id));
+        }
 
         match opened {
             Err(problem) => {
@@ -96,8 +124,8 @@ impl Loads {
         Ok(())
     }
 
-    /// Chooses the tables of the next snapshot: one whose load resumes, or else the smallest.
-    fn choose<'a>(
+    /// Returns the tables whose loads can begin now, in the order of their turns.
+    fn candidates<'a>(
         &mut self,
         writer: &Writer,
         checks: &mut Checks,
@@ -109,48 +137,69 @@ impl Loads {
 
         let wanted: BTreeSet<_> = writer.wanted_loads().into_iter().collect();
         self.delays.retain(&wanted);
-        let mut wanted: Vec<_> = wanted
-            .into_iter()
-            .filter_map(|table| tables.get(oid(table)))
-            .collect();
-        wanted.sort_by_cached_key(|(one, _)| {
-            let listed = &one.surveyed.listed;
-            (
-                !writer.is_resumed(one.table.id),
-                listed.is_partitioned,
-                listed.bytes,
-            )
-        });
+        if !wanted.is_empty() {
+            self.sizes.retain(|table, _| tables.get(oid(*table)).is_some());
+        }
 
-        let mut group = Vec::new();
-        let mut bytes = 0;
-        let mut locks = 0;
-        for (definition, tracked) in wanted {
-            let listed = &definition.surveyed.listed;
-            if tracked.settled.is_none() || self.delays.is_waiting(listed.oid.into()) {
+        let mut candidates = Vec::new();
+        for (definition, tracked) in wanted.into_iter().filter_map(|table| tables.get(oid(table))) {
+            let table = definition.table.id;
+            if tracked.settled.is_none() || self.delays.is_waiting(table) {
                 continue;
             }
             if let Some(xid) = tracked.writers.first() {
                 let reason = format!(
                     "transaction {xid} wrote to it before its changes were captured, and is still open"
                 );
-                self.delays
-                    .insert(listed.oid.into(), Problem::new(reason, END_TRANSACTION));
+                self.delays.insert(table, Problem::new(reason, END_TRANSACTION));
                 checks.hasten(Duration::ZERO);
                 continue;
             }
+            candidates.push(definition);
+        }
 
+        self.sort(writer, &mut candidates);
+        candidates
+    }
+
+    fn sort(&self, writer: &Writer, tables: &mut [&Definition]) {
+        writer.sort_loads(tables, |definition| {
+            // A partitioned table of unknown size follows the small tables.
+            let table = definition.table.id;
+            let is_unknown = definition.surveyed.listed.is_partitioned && !self.sizes.contains_key(&table);
+            (
+                table,
+                if is_unknown {
+                    MAX_GROUP.0 - 1
+                } else {
+                    self.bytes(definition)
+                },
+            )
+        });
+    }
+
+    fn bytes(&self, definition: &Definition) -> u64 {
+        let listed = definition.surveyed.listed.bytes.unsigned_abs();
+        self.sizes.get(&definition.table.id).copied().unwrap_or(listed)
+    }
+
+    /// Returns the first candidates that can share a snapshot.
+    fn first_group<'a>(&self, writer: &Writer, candidates: &[&'a Definition]) -> Vec<&'a Definition> {
+        let mut group = Vec::new();
+        let mut bytes = 0;
+        let mut locks = 0;
+        for &definition in candidates {
             // Do not add a large table to a group, because the smaller tables would stay locked until it has been read.
-            if listed.bytes >= MAX_GROUP.0 && !group.is_empty() {
+            let is_alone = self.bytes(definition) >= MAX_GROUP.0 || writer.is_resumed(definition.table.id);
+            if is_alone && !group.is_empty() {
                 break;
             }
 
             group.push(definition);
-            bytes += listed.bytes;
+            bytes += self.bytes(definition);
             // Count the indexes too, because planning a query also locks the indexes of each partition.
             locks += definition.surveyed.relations().count() * (1 + definition.table.indexes.len());
-            let is_full = bytes >= MAX_GROUP.0 || locks >= MAX_GROUP.1 || group.len() >= MAX_LOADS;
-            if is_full || writer.is_resumed(definition.table.id) {
+            if is_alone || bytes >= MAX_GROUP.0 || locks >= MAX_GROUP.1 || group.len() >= MAX_LOADS {
                 break;
             }
         }
@@ -177,6 +226,7 @@ impl Loads {
             Guard::INDEX_WINDOW,
         )
         .await;
+        self.guard = Some(guard.status());
 
         if lock(&mut connection, group).await?.is_some() {
             for definition in group.clone() {
@@ -193,6 +243,8 @@ impl Loads {
         }
 
         let plans = ScanPlan::read(&mut connection, group).await?;
+        self.sizes
+            .extend(plans.iter().map(|(table, plan)| (*table, plan.scannable().bytes)));
         connection.query("SET LOCAL lock_timeout = '10s'").await?;
         let snapshot = OpenSnapshot {
             connection,

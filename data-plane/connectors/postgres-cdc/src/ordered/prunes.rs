@@ -114,8 +114,9 @@ impl Bounds {
         // position.
         let sql = format!(
             "SET LOCAL lock_timeout = 0; SET LOCAL statement_timeout = '2s'; SET LOCAL synchronous_commit = local; \
-             SELECT txid_current() WHERE NOT EXISTS (SELECT FROM {} WHERE ({}))",
+             SELECT txid_current() WHERE NOT EXISTS (SELECT FROM {} WHERE {} AND (({})))",
             definition.surveyed.own.quoted,
+            definition.name_check(),
             predicates.join(") OR (")
         );
         Ok(probe(&mut checks.database, &sql).await?.map(|_| predicates))

@@ -248,6 +248,7 @@ impl Session {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let mut findings = withheld_findings(&self.writer, listed);
         findings.extend(self.loads.delays.findings(&self.writer));
+        findings.extend(self.loads.guard_finding());
         let conditions = &self.checks.database.settings.conditions;
         findings.extend(conditions.finding(self.writer.tables()));
         findings.extend(size_finding(self.offset.tables.len()));

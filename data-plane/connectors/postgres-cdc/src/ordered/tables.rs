@@ -11,6 +11,7 @@ use tracing::info;
 
 use super::checks::Reading;
 use super::definitions::{Definition, Types, oid_of};
+use super::empty_partitions::EmptyPartitions;
 use super::offset::Offset;
 use crate::auto_backfill::comparison::{Comparison, keeps_values};
 use crate::auto_backfill::fingerprint::{EXCLUDED, Fingerprint, Storage, pack, unpack};
@@ -38,6 +39,7 @@ pub(super) struct Tracked {
     /// The transactions that a load must see, because this run may not stream their changes. They wrote to the table
     /// before the run started or the table was published. Not stored.
     pub(super) writers: Vec<u32>,
+    empty: EmptyPartitions,
 }
 
 pub(super) struct Tables {
@@ -88,6 +90,10 @@ impl Tables {
             .tables
             .get(&oid)
             .zip(self.tracked.get(&oid))
+    }
+
+    pub(super) fn empty_partitions(&mut self, oid: u32) -> Option<&mut EmptyPartitions> {
+        Some(&mut self.tracked.get_mut(&oid)?.empty)
     }
 
     pub(super) fn oids(&self) -> Vec<u32> {
@@ -245,6 +251,9 @@ impl Tables {
             }
         };
 
+        if reason.is_some() {
+            tracked.empty = EmptyPartitions::default();
+        }
         if let Some(reason) = reason.filter(|_| is_known) {
             info!(
                 table = definition.surveyed.name,
@@ -255,7 +264,8 @@ impl Tables {
         self.version += 1;
     }
 
-    /// Notes that the stream has passed a check with the applied catalog. Returns the lost partitions of each table.
+    /// Notes that the stream has passed a check with the applied catalog. Returns the lost partitions of each table,
+    /// unless all of them were empty.
     pub(super) fn settle(&mut self, horizon: &Horizon) -> Vec<(u32, BTreeSet<u64>)> {
         let mut lost = Vec::new();
         for ((&oid, tracked), definition) in self
@@ -267,8 +277,9 @@ impl Tables {
             let settled = tracked.withheld.is_none().then(|| versions(definition));
             self.version += u64::from(tracked.settled != settled || !tracked.lost.is_empty());
             tracked.settled = settled;
-            if !tracked.lost.is_empty() {
-                lost.push((oid, std::mem::take(&mut tracked.lost)));
+            let partitions = std::mem::take(&mut tracked.lost);
+            if !tracked.empty.remove(&partitions) {
+                lost.push((oid, partitions));
             }
         }
         lost

@@ -89,9 +89,11 @@ impl SnapshotReader for Reader {
         // the planner inlines the SQL functions of indexes, which may use unqualified names.
         let sql = format!(
             "ROLLBACK TO unlocked; SET LOCAL search_path TO DEFAULT; \
-             DECLARE verified NO SCROLL CURSOR FOR SELECT {} FROM {} WHERE {}; SET LOCAL search_path = pg_catalog",
+             DECLARE verified NO SCROLL CURSOR FOR SELECT {} FROM {} WHERE {} AND ({}); \
+             SET LOCAL search_path = pg_catalog",
             joined(table.columns.iter().map(|column| quote_identifier(&column.name))),
             rows_of(&definition.surveyed.listed, &settings),
+            definition.name_check(),
             definition.condition()
         );
         self.run(&sql).await.map(drop)

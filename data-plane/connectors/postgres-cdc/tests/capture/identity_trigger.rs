@@ -34,6 +34,18 @@ const MIGRATIONS: &[(u32, &str, &str, &str)] = &[
         "f",
     ),
     (13, INDEXED, "DROP INDEX i", "f"),
+    (
+        13,
+        "CREATE SCHEMA s; CREATE DOMAIN s.d AS int; CREATE TABLE t (id s.d PRIMARY KEY, n int)",
+        "DROP SCHEMA s CASCADE",
+        "f",
+    ),
+    (
+        13,
+        r#"CREATE COLLATION c FROM "C"; CREATE TABLE t (id text COLLATE c PRIMARY KEY, n int)"#,
+        "DROP COLLATION c CASCADE",
+        "f",
+    ),
     (13, PARTITIONED, "CREATE TABLE p PARTITION OF t DEFAULT", "f"),
     (
         13,

@@ -2,6 +2,7 @@
 
 mod conditions;
 pub(crate) mod follower;
+mod loads;
 mod scans;
 mod schemas;
 mod upgrades;

@@ -26,7 +26,7 @@ pub struct SourceTable {
     pub is_copied: bool,
     next_column: u32,
     /// Changes when all rows move, as in `VACUUM FULL`. A physical cursor is valid only within one file.
-    pub(crate) file: u8,
+    pub file: u8,
     /// The position at which each row was last written. Even an update that changes no value moves its row.
     pub(super) written_at: BTreeMap<Row, u64>,
 }
@@ -366,7 +366,7 @@ impl Database {
     }
 
     /// Moves a random row of a table with a key, by an update that logs only the key.
-    pub(crate) fn touch_row(&mut self, id: u64, dice: &mut Dice) {
+    pub fn touch_row(&mut self, id: u64, dice: &mut Dice) {
         let position = self.end() + 1;
         let table = self.table(id);
         let key = &table.definition.key;

@@ -179,7 +179,7 @@ impl TableCopy {
             || new.rejected_fills.iter().any(|id| !known.contains(id))
         {
             self.freeze(OTHER_CONVERSION, cohort);
-            self.discard_load();
+            self.discard_load(OTHER_CONVERSION);
         }
 
         for column in new.changed_fills.iter().filter(|id| !known.contains(id)) {

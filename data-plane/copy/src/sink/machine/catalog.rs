@@ -12,7 +12,7 @@ use super::names::Names;
 use super::transaction::OpenTransaction;
 use super::{conditions, embedding, holds, selection};
 use crate::keys::CASTS;
-use crate::messages::{Catalog, Departure, Prune, Table, Translation};
+use crate::messages::{Catalog, Departure, PARTITION_REMOVED, Prune, Table, Translation};
 use crate::sink::cascades::TableSet;
 use crate::sink::state::{NOT_COPIED, TableCopy, name_of};
 use crate::sink::target::{Action, Role};
@@ -20,6 +20,7 @@ use crate::translation::{Embeddings, Translator};
 
 const OTHER_GENERATION: &str = "its settings in the source have changed, or rows may have changed in a way that the log does not explain";
 const OLDER_DEFINITION: &str = "the source has sent an older definition than the copy has";
+const OTHER_DEFINITION: &str = "its definition has changed";
 const OTHER_KEY: &str = "the key has changed";
 const OTHER_REFRESH: &str =
     "a resync was requested, or partitions have changed, or the source has changed rows without logging them";
@@ -128,7 +129,7 @@ impl Definitions {
             ledger.update(number, |table| {
                 if is_older {
                     table.freeze(OLDER_DEFINITION, cohort);
-                    table.discard_load();
+                    table.discard_load(OLDER_DEFINITION);
                 }
                 selection::redefine(table, &definition, cohort);
                 table.set_translation(translation, cohort);
@@ -234,7 +235,7 @@ pub(super) fn prune(prune: &Prune, ledger: &mut Ledger, open: &mut OpenTransacti
     // Reload a held table instead. The predicate cannot wait in a journal, because the columns that it names may be
     // renamed first.
     if let Some(number) = ledger.tables().number_of(prune.table) {
-        ledger.update(number, |table| table.reload_held(holds::CHANGED_WHILE_HELD, 0));
+        ledger.update(number, |table| table.reload_held(PARTITION_REMOVED, 0));
     }
 
     for place in ledger.tables().places(TableSet::Following, prune.table) {
@@ -244,7 +245,7 @@ pub(super) fn prune(prune: &Prune, ledger: &mut Ledger, open: &mut OpenTransacti
         } else {
             ledger.update(place.number, |table| match place.role {
                 Role::Visible => OTHER_REFRESH.clone_into(&mut table.progress.reload_reason),
-                Role::Staging => table.discard_load(),
+                Role::Staging => table.discard_load(PARTITION_REMOVED),
             });
         }
     }
@@ -294,9 +295,11 @@ fn alter_unheld(changed: &[u64], ledger: &mut Ledger, open: &mut OpenTransaction
 }
 
 fn define(table: &mut TableCopy, definition: Table, cohort: u64) {
-    let staging = table.following(Role::Staging);
-    if staging.is_none_or(|old| old.refresh != definition.refresh || why_stale(old, &definition).is_some()) {
-        table.discard_load();
+    let outdated = table.staging.as_ref().and_then(|old| {
+        why_stale(old, &definition).or((old.refresh != definition.refresh).then_some(OTHER_REFRESH))
+    });
+    if outdated.is_some() || table.following(Role::Staging).is_none() {
+        table.discard_load(outdated.unwrap_or(OTHER_DEFINITION));
     }
 
     if let Some(visible) = table.following(Role::Visible) {

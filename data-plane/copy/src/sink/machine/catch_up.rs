@@ -13,6 +13,7 @@ use super::ledger::Ledger;
 use super::transaction::OpenTransaction;
 use super::{alterations, holds, lockstep, maintenance, scans};
 use crate::messages::{ResumableLoad, ScanState};
+use crate::sink::lacking::Requested;
 use crate::sink::schedule::step_delay;
 use crate::sink::tables::Tables;
 use crate::sink::target::{Action, FaultKind, Page, Pages, Role, TableFault};
@@ -76,6 +77,7 @@ struct Pace {
     rejected_since: Option<Instant>,
     /// The journal's end at its last turn.
     end: Option<u64>,
+    requested: Requested,
 }
 
 enum CatchUpStep {
@@ -121,7 +123,13 @@ impl CatchUp {
             self.turn = Some(Turn::Step(number));
             match step {
                 CatchUpStep::Alter => alter_held(number, ledger, open, jobs),
-                CatchUpStep::Scan(table) => scans::request(table, ledger),
+                CatchUpStep::Scan(table) => {
+                    scans::request(
+                        table,
+                        &mut self.paces.entry(number).or_default().requested,
+                        ledger,
+                    );
+                }
                 CatchUpStep::Index => index_held(number, ledger, open, jobs),
                 CatchUpStep::Drain => self.start_drain(number, SLICE_BYTES + 2 * arrived, ledger, open),
             }
@@ -248,7 +256,7 @@ impl CatchUp {
         let mut loads = tables
             .held_in(journal)
             .filter_map(|(table, role)| table.resumable(role));
-        if loads.any(|load| !load.lacking.is_empty()) {
+        if loads.any(|load| load.is_scanned && load.needs_scan()) {
             return 0;
         }
 
@@ -298,7 +306,8 @@ impl CatchUp {
             }
         }
 
-        let drain = Drain::start(journal, bytes, ledger, open);
+        let requested = &self.paces.entry(journal).or_default().requested;
+        let drain = Drain::start(journal, bytes, requested, ledger, open);
         if drain.is_at_end() {
             self.finish_drain(drain, ledger, open);
         } else {

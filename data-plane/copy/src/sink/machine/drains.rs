@@ -12,7 +12,7 @@ use crate::messages::Batch;
 use crate::messages::entry::Kind;
 use crate::sink::cascades::TableSet;
 use crate::sink::journal::{Damaged, PageReader};
-use crate::sink::lacking::{Lacking, MAX_KEYS};
+use crate::sink::lacking::{Lacking, MAX_KEYS, Requested};
 use crate::sink::target::{Action, MAX_PAGE_BYTES, Page, Pages, TableFault};
 
 /// A drain in progress.
@@ -45,10 +45,21 @@ pub(super) enum DrainError {
 
 impl Drain {
     /// Starts to drain about `bytes` of journal `number`.
-    pub(super) fn start(number: u64, bytes: u64, ledger: &Ledger, open: &mut OpenTransaction) -> Self {
+    pub(super) fn start(
+        number: u64,
+        bytes: u64,
+        requested: &Requested,
+        ledger: &Ledger,
+        open: &mut OpenTransaction,
+    ) -> Self {
         let mut members = ledger.tables().held_in(number);
-        let lacking =
-            members.find_map(|(table, role)| Some(Lacking::new(table.place(role)?, table.resumable(role)?)));
+        let lacking = members.find_map(|(table, role)| {
+            Some(Lacking::new(
+                table.place(role)?,
+                table.resumable(role)?,
+                requested,
+            ))
+        });
         if lacking.is_some() {
             open.tolerate_newer_rows();
         }
@@ -126,17 +137,22 @@ impl Drain {
         journal.position = self.position;
         open.push(Action::Trim(Some(applied)), ledger);
 
-        let lacking: Vec<_> = self
-            .lacking
-            .into_iter()
-            .flat_map(|lacking| lacking.keys)
-            .collect();
+        let is_complete = is_empty
+            && self
+                .lacking
+                .as_ref()
+                .is_none_or(|lacking| lacking.keys.is_empty());
         for place in ledger.tables().held_places(self.journal) {
             ledger.update(place.number, |table| {
                 table.progress.stream_problem = None;
-                if let Some(load) = table.hold.load.as_mut().filter(|_| !lacking.is_empty()) {
-                    load.lacking.clone_from(&lacking);
-                } else if is_empty {
+                let lacking = self
+                    .lacking
+                    .as_ref()
+                    .filter(|it| it.staging.mark() == place.mark());
+                if let Some((lacking, load)) = lacking.zip(table.hold.load.as_mut()) {
+                    lacking.store(load, self.position, is_empty);
+                }
+                if is_complete {
                     table.release(place.role);
                 }
             });

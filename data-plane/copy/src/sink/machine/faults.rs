@@ -190,7 +190,7 @@ impl Machine {
 
             match fault.role {
                 Role::Visible => table.freeze(&fault.problem.reason, 0),
-                Role::Staging => table.discard_load(),
+                Role::Staging => table.discard_load(&fault.problem.reason),
             }
         });
     }
@@ -307,7 +307,7 @@ pub(super) fn isolate_marked(marks: &[Mark], ledger: &mut Ledger) {
             }
             Role::Staging => {
                 table.staging = table.staging.take().or(table.wanted.clone());
-                table.discard_load();
+                table.discard_load(INTERRUPTED);
             }
         });
     }

@@ -15,8 +15,7 @@ use crate::sink::cascades::TableSet;
 use crate::sink::tables::Tables;
 use crate::sink::target::Mark;
 
-pub(super) const CHANGED_WHILE_HELD: &str =
-    "its definition or partitions changed while it could not take changes";
+const CHANGED_WHILE_HELD: &str = "its definition changed while it could not take changes";
 
 /// The definitions with which a held table's changes were written to its journal.
 pub(super) struct Basis {

@@ -24,6 +24,9 @@ const LOAD_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MAX_LOAD_DELA
 const MAX_LOAD_DELAY: Duration = Duration::from_secs(30);
 /// The reload backoff of a table resets after this time without a load.
 const LOADS_FORGOTTEN_AFTER: Duration = Duration::from_secs(15 * 60);
+const REPLACED: &str = "the source began another load instead of continuing this one";
+/// The reason for an abort that the source does not explain, as older versions do not.
+const ABORTED: &str = "the source closed the load's snapshot early";
 
 /// Each table's recent loads. A load's progress is in the [`Ledger`]; this history is neither stored nor rolled back.
 ///
@@ -79,7 +82,7 @@ impl Loads {
         // Discard it, so that maintenance recreates the staging table and requests another load.
         let unanswered = scanning_table(layout.table, ledger.tables()).filter(|_| !begin.knows_requests);
         if let Some(unfinished) = receiving_table(layout.table, ledger.tables()).or(unanswered) {
-            ledger.update(unfinished.number, TableCopy::discard_load);
+            ledger.update(unfinished.number, |table| table.discard_load(REPLACED));
         }
 
         let table = ledger.tables().with_id(layout.table);
@@ -245,7 +248,11 @@ pub(super) fn end(end: LoadEnd, ledger: &mut Ledger, open: &mut OpenTransaction)
     }
 
     ledger.update(number, |table| {
-        table.discard_load();
+        let reason = end
+            .problem
+            .as_ref()
+            .map_or(&end.reason, |problem| &problem.reason);
+        table.discard_load(if reason.is_empty() { ABORTED } else { reason });
         table.progress.stream_problem = end.problem.or(table.progress.stream_problem.take());
     });
     Some(Failure::Load(number))

@@ -14,6 +14,7 @@ use crate::sink::settings::Settings;
 use crate::sink::state::TableCopy;
 use crate::sink::target::Role;
 
+const AWAITS_RELOAD: &str = "its load was waiting with all tables, and another table must be reloaded first";
 const RELATIVE_FROZEN: &str = "it exchanges cascades with a table that is being reloaded";
 
 /// Whether the tables are waiting for one that cannot take changes.
@@ -117,6 +118,6 @@ fn prepare_reloads(frozen: &[u64], ledger: &mut Ledger) {
             .is_some_and(|journal| is_shared(journal, ledger))
     };
     for number in ledger.tables().numbers(is_blocked) {
-        ledger.update(number, TableCopy::discard_load);
+        ledger.update(number, |table| table.discard_load(AWAITS_RELOAD));
     }
 }

@@ -101,6 +101,11 @@ impl Reporting {
             return;
         };
         let table = after.source_name();
+        if after.progress.restarts > before.progress.restarts {
+            let restarts = after.progress.restarts;
+            warn!(%table, restarts, reason = after.progress.restart_reason, "load starts over");
+        }
+
         let reason = after.reason();
         match after.status() {
             status if status == before.status() && reason == before.reason() => {}
@@ -358,6 +363,8 @@ fn table_report(table: &TableCopy) -> Option<TableReport> {
         load,
         load_request: request.map(|request| request.encode_to_vec()).unwrap_or_default(),
         is_resumed: resumable.is_some() && load == LoadState::Wanted,
+        restarts: progress.restarts,
+        restart_reason: progress.restart_reason.clone(),
         changed: table.changed_values(),
         loaded_rows: progress.loaded_rows,
         estimated_rows: progress.estimated_rows,

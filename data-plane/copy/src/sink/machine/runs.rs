@@ -2,13 +2,13 @@
 
 use super::ledger::Ledger;
 use crate::messages::{Commit, Departure, ResumableLoad, Start, StreamState};
-use crate::sink::state::TableCopy;
 
 const OTHER_ORIGIN: &str = "the source is now another database";
 const EARLIER_COPY: &str = "it was copied by an earlier pipeline, or before an offset reset";
 const OTHER_HISTORY: &str = "the source may lack transactions that the copy has";
 const OTHER_LOG: &str = "the source could not continue where it had stopped reading its log";
 const RECORDS_MISSING: &str = "the change stream no longer has changes that the copy lacks";
+const SNAPSHOT_LOST: &str = "the source restarted or reconnected, and a load from one snapshot cannot resume";
 
 /// The source's history differs from the one that was copied.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(super) fn start(start: Start, ledger: &mut Ledger) {
         .tables()
         .numbers(|table| loss.is_some() || table.is_receiving())
     {
-        ledger.update(number, TableCopy::discard_load);
+        ledger.update(number, |table| table.discard_load(loss.unwrap_or(SNAPSHOT_LOST)));
     }
     for number in ledger.tables().numbers(|table| table.hold.load.is_some()) {
         ledger.update_load(number, ResumableLoad::pause);

@@ -12,13 +12,15 @@ use crate::messages::{
     LoadEnd, LoadMode, LoadRows, ResumableLoad, Scan, ScanKind, ScanRequest, ScanState, StagingPhase,
 };
 use crate::references::relays;
-use crate::sink::lacking::MAX_KEYS;
+use crate::sink::lacking::{MAX_KEYS, Requested};
 use crate::sink::state::TableCopy;
 use crate::sink::tables::Tables;
 use crate::sink::target::{Mark, Place, Role, TableFault};
 
 /// The size limit of a request for keys. It is needed because requests are sent in the sink's report.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
+const REFUSED: &str = "the source cannot continue where the load paused, because the table was rewritten (as by \
+    `VACUUM FULL`, `CLUSTER` or `pg_repack`), or its key's order or its privileges have changed";
 
 /// How a resumable load of the table with this number has begun or ended.
 #[derive(Debug)]
@@ -31,7 +33,7 @@ pub(super) enum Answer {
 
 impl ResumableLoad {
     pub(super) fn needs_scan(&self) -> bool {
-        !self.is_scanned || !self.lacking.is_empty()
+        !self.is_scanned || (!self.lacking.is_empty() && !self.is_collecting)
     }
 
     /// Keeps the rows of an unfinished scan, and asks for the rest.
@@ -119,7 +121,7 @@ pub(super) fn begin(id: u64, scan: &Scan, ledger: &mut Ledger, open: &mut OpenTr
         return None;
     }
     if scan.kind() == ScanKind::Refusal {
-        ledger.update(number, TableCopy::discard_load);
+        ledger.update(number, |table| table.discard_load(REFUSED));
         return Some(Answer::Refused(number));
     }
 
@@ -131,9 +133,11 @@ pub(super) fn begin(id: u64, scan: &Scan, ledger: &mut Ledger, open: &mut OpenTr
 }
 
 /// Asks again for a scan that has failed, or asks for lacking keys.
-pub(super) fn request(number: u64, ledger: &mut Ledger) {
+pub(super) fn request(number: u64, requested: &mut Requested, ledger: &mut Ledger) {
     let position = ledger.stream().position;
     ledger.update_load(number, |load| {
+        requested.extend(load);
+
         let mut bytes = 0;
         let keys = load.lacking.iter().take(MAX_KEYS).take_while(|key| {
             let has_room = bytes < MAX_REQUEST_BYTES;

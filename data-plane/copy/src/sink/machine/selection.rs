@@ -72,7 +72,7 @@ pub(super) fn redefine(table: &mut TableCopy, new: &Table, cohort: u64) {
     let is_narrowed = old.columns.iter().any(|column| new.column(column.id).is_none());
     if old.is_hidden != new.is_hidden || (old.is_hidden && (is_widened || is_narrowed)) {
         table.freeze(OTHER_SELECTION, cohort);
-        table.discard_load();
+        table.discard_load(OTHER_SELECTION);
     }
 }
 

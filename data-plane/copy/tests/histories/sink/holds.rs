@@ -10,12 +10,12 @@ use towpath_copy_conformance::model::{ALL, Pipeline};
 
 use super::{A, B, LARGE_RECORDS, Scripted as _, live};
 
-const C: u64 = 3;
-const ROWS: u8 = 100;
+pub(super) const C: u64 = 3;
+pub(super) const ROWS: u8 = 100;
 const INVALID: u8 = 200;
 
 /// A live copy whose source has a new table `c`. The source scans it in key order, and pauses after each part.
-fn with_large_table() -> Pipeline {
+pub(super) fn with_large_table() -> Pipeline {
     let mut pipeline = live();
     pipeline.write(|database| {
         database.scans = Some(Scans {
@@ -29,7 +29,7 @@ fn with_large_table() -> Pipeline {
     pipeline
 }
 
-fn run_rounds(pipeline: &mut Pipeline, count: usize) {
+pub(super) fn run_rounds(pipeline: &mut Pipeline, count: usize) {
     for _ in 0..count {
         pipeline.produce(ALL);
         pipeline.consume(ALL);

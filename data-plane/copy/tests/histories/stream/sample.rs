@@ -110,6 +110,7 @@ pub(super) fn batch() -> Batch {
             table: 1,
             is_aborted: true,
             problem: Some(Problem::new("why", "how")),
+            reason: String::new(),
         }),
     ];
     Batch {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use towpath_connect::copy::{CopyReport, LoadState, TableReport};
 use towpath_copy::connector::readers::{Reader, Readers};
 use towpath_copy::messages::entry::Kind;
@@ -110,6 +110,27 @@ fn offers_reserve_the_readers_until_the_sink_answers() {
 }
 
 #[test]
+fn much_smaller_tables_pass_paused_loads_which_take_turns() {
+    const HUGE: u64 = 1 << 40;
+    let order = |source: &Source| {
+        let mut loads = [(5, HUGE / 2), (1, HUGE), (2, 2 * HUGE), (4, HUGE / 100), (3, 0)];
+        source.writer.sort_loads(&mut loads, |load| *load);
+        loads.map(|(table, _)| table)
+    };
+    assert_eq!(order(&Source::new(1000)), [3, 4, 5, 1, 2]);
+
+    let mut source = Source::new(1000);
+    request_scans(&mut source, 100, &["a"]);
+    assert_eq!(order(&source), [3, 4, 1, 2, 5]);
+
+    let (id, _) = source.writer.prepare_scan(&[1], Some(LARGE)).unwrap();
+    source.writer.begin_load(id, Snapshot::new(100, |_| true), 0);
+    source.writer.abort_load(id, None);
+    source.poll();
+    assert_eq!(order(&source), [3, 4, 2, 1, 5]);
+}
+
+#[test]
 fn request_waits_until_a_replay_reaches_its_position() {
     let mut source = Source::new(1000);
     request_scans(&mut source, 101, &["a"]);
@@ -187,6 +208,52 @@ async fn blocked_scan_closes_its_snapshot_and_delivers_its_rows_later() {
     source.writer.advance(102, 1);
     readers.pump(&mut source.writer);
     assert_eq!(source.events(), ["scan at 102", "rows", "rows", "rows", "abort"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn scan_uses_its_whole_time_while_the_stream_lags() {
+    let (mut source, id) = opened();
+    let (snapshot, mut closed) = oneshot::channel();
+    let mut readers = Readers::new(1000);
+    readers.push(Reader::spawn_scan(
+        id,
+        source.writer.settings(),
+        |mut chunks| async move {
+            let mut read = Vec::new();
+            loop {
+                let cursor = read.len().to_string();
+                let row = sample::row(&[&cursor, "a"]);
+                chunks.push(|rows| rows.extend(&row));
+                read.push((cursor.clone().into(), row));
+                if chunks.send_scanned(cursor.into()).await.is_break() {
+                    break;
+                }
+            }
+            snapshot.send(read).unwrap();
+            chunks.close(None).await;
+        },
+    ));
+
+    // The source polls once a second, and its stream stays behind for longer than the scan may take.
+    for _ in 0..MAX_SNAPSHOT_AGE.as_secs() {
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(readers.pump(&mut source.writer), 0);
+    }
+    let read: Vec<(Bytes, Bytes)> = closed.try_recv().unwrap();
+    assert!(read.len() > 60, "{}", read.len());
+
+    source.writer.advance(102, 1);
+    readers.pump(&mut source.writer);
+    while source.writer.is_loading(id) {
+        timeout(MAX_SNAPSHOT_AGE, readers.ready()).await.unwrap();
+        readers.pump(&mut source.writer);
+    }
+    let entries = source.poll().into_iter().flat_map(|batch| batch.entries);
+    let sent = entries.filter_map(|entry| match entry.kind {
+        Some(Kind::LoadRows(rows)) if rows.count > 0 => Some((rows.cursor, rows.rows)),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(sent), read);
 }
 
 #[tokio::test(start_paused = true)]

@@ -21,13 +21,37 @@ const LIMIT_SENDS: &str = "SELECT pg_catalog.set_config('tcp_user_timeout', '1h'
 /// dropped.
 #[derive(Debug)]
 pub struct Guard {
-    has_yielded: watch::Receiver<bool>,
+    status: GuardStatus,
     _task: JoinSet<()>,
+}
+
+/// Shows whether a [`Guard`] could run. It stays readable after the guard has been dropped.
+#[derive(Clone, Debug)]
+pub struct GuardStatus(watch::Receiver<State>);
+
+#[derive(Debug)]
+enum State {
+    Watching,
+    /// The guard has terminated the scan. The server's report names the waiting session.
+    Yielded(String),
+    Failed(String),
+}
+
+impl GuardStatus {
+    /// Why the guard could not protect its scan, if it could not.
+    pub fn failure(&self) -> Option<String> {
+        match &*self.0.borrow() {
+            State::Failed(error) => Some(error.clone()),
+            State::Watching | State::Yielded(_) => None,
+        }
+    }
 }
 
 impl Guard {
     /// The usual time during which a scan also yields to concurrent index builds.
     pub const INDEX_WINDOW: Duration = INDEX_WINDOW;
+    /// What to do if a guard cannot run.
+    pub const ADVICE: &str = "allow the role one more direct connection, PL/pgSQL and `pg_terminate_backend`";
 
     /// Guards the open transactions of `scans`, which should not have locked a table yet. If the guard cannot start,
     /// this logs a warning, and the transactions stay usable.
@@ -38,36 +62,48 @@ impl Guard {
         index_window: Duration,
     ) -> Self {
         let started = Box::pin(start_session(settings, scans, max_wait, index_window)).await;
-        let (report, has_yielded) = watch::channel(false);
+        let (report, state) = watch::channel(match &started {
+            Ok(_) => State::Watching,
+            Err(error) => State::Failed(error.to_string()),
+        });
 
         let watching = async move {
             match async { finish_session(started?).await }.await {
                 Ok(()) => {}
                 Err(error) if error.code() == Some(BLOCKING) => {
-                    report.send_replace(true);
+                    report.send_replace(State::Yielded(error.to_string()));
                 }
-                Err(error) => tracing::warn!(
-                    %error,
-                    "this scan can block DDL; allow the role one more direct connection, PL/pgSQL and \
-                     `pg_terminate_backend`"
-                ),
+                Err(error) => {
+                    tracing::warn!(%error, "this scan can block DDL; {}", Self::ADVICE);
+                    report.send_replace(State::Failed(error.to_string()));
+                }
             }
         };
 
         let mut task = JoinSet::new();
         task.spawn(watching.in_current_span());
         Self {
-            has_yielded,
+            status: GuardStatus(state),
             _task: task,
+        }
+    }
+
+    pub fn status(&self) -> GuardStatus {
+        self.status.clone()
+    }
+
+    /// If the guard has terminated the scan, returns the server's report, which names the waiting session.
+    pub fn waiter(&self) -> Option<String> {
+        match &*self.status.0.borrow() {
+            State::Yielded(report) => Some(report.clone()),
+            State::Watching | State::Failed(_) => None,
         }
     }
 
     /// Waits until the guard ends, and returns whether it has terminated the scan. Cancel-safe.
     pub async fn wait(&mut self) -> bool {
-        self.has_yielded
-            .wait_for(|has_yielded| *has_yielded)
-            .await
-            .is_ok()
+        let has_yielded = |state: &State| matches!(state, State::Yielded(_));
+        self.status.0.wait_for(has_yielded).await.is_ok()
     }
 
     /// Returns whether the guard caused the error that the scan has just received.

@@ -20,7 +20,7 @@ mod tuple;
 
 pub use connection::{Connection, Fetched};
 pub use error::Error;
-pub use guard::Guard;
+pub use guard::{Guard, GuardStatus};
 pub use lsn::{Lsn, ParseLsnError};
 pub use pgoutput::{Message, Relation, RelationColumn};
 pub use quote::{quote_identifier, quote_literal};

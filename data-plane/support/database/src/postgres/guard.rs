@@ -12,6 +12,13 @@ pub const BLOCKING: &str = "TP001";
 /// finishing.
 pub const INDEX_WINDOW: Duration = Duration::from_mins(5);
 
+/// Describes the session of the waiting lock `w`. It omits the session's statement, which can contain values of rows.
+const WAITER: &str = "CASE w.locktype \
+    WHEN 'relation' THEN format('process %s waited for a lock on %s', w.pid, w.relation::regclass) \
+    ELSE format('process %s waited to index %s concurrently', w.pid, coalesce(( \
+      SELECT min(c.oid::regclass::text) FROM locks h JOIN pg_class c ON c.oid = h.relation \
+      WHERE h.pid = w.pid AND h.mode = 'ShareUpdateExclusiveLock' AND c.relkind IN ('r', 'm')), 'a table')) END";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Report,
@@ -34,18 +41,19 @@ pub fn statement(transactions: &str, max_wait: Duration, index_window: Duration,
     };
 
     format!(
-        "DO $$ DECLARE scans int[]; is_blocking bool; since timestamptz; is_due bool; BEGIN LOOP \
+        "DO $$ DECLARE scans int[]; waiter text; since timestamptz; is_due bool; BEGIN LOOP \
            SET LOCAL search_path = pg_catalog; \
            WITH locks AS (TABLE pg_locks), own (pids) AS ( \
              SELECT array_agg(DISTINCT pid) FROM locks WHERE {TRANSACTION} = ANY ('{{{transactions}}}')) \
-           SELECT pids, EXISTS (SELECT FROM locks WHERE CASE WHEN NOT granted AND (locktype = 'relation' \
+           SELECT pids, (SELECT {WAITER} FROM locks w WHERE CASE WHEN NOT granted AND (locktype = 'relation' \
              OR locktype = 'virtualxid' AND clock_timestamp() < statement_timestamp() + interval '{} ms') \
-             THEN pg_blocking_pids(pid) && pids END) INTO scans, is_blocking FROM own; \
+             THEN pg_blocking_pids(pid) && pids END LIMIT 1) INTO scans, waiter FROM own; \
            EXIT WHEN scans IS NULL; \
-           since := CASE WHEN is_blocking THEN coalesce(since, clock_timestamp()) END; \
+           since := CASE WHEN waiter IS NOT NULL THEN coalesce(since, clock_timestamp()) END; \
            is_due := clock_timestamp() >= since + interval '{} ms'; \
            {terminate} \
-           IF is_due THEN RAISE 'a scan of Towpath yields to another session' USING ERRCODE = '{BLOCKING}'; END IF; \
+           IF is_due THEN RAISE 'a scan of Towpath yields to another session' \
+             USING ERRCODE = '{BLOCKING}', DETAIL = waiter; END IF; \
            PERFORM pg_sleep(0.2); COMMIT; \
          END LOOP; END $$",
         index_window.as_millis(),

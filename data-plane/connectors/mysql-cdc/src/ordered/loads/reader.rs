@@ -25,6 +25,9 @@ use crate::validation::is_denied;
 
 const ALLOW_LOCKS: &str = "wait for a pause in its writes, or set `snapshot.locking.mode=extended`, whose brief locks can \
     make transactions of the application fail with a deadlock";
+/// Lets a range begin or end at a key such as `0020-00-00`, with which MySQL's default `sql_mode` refuses to compare.
+const ALLOW_INVALID_DATES: &str = "SET SESSION sql_mode = CONCAT('ALLOW_INVALID_DATES,', \
+    REPLACE(REPLACE(REPLACE(@@sql_mode, 'NO_ZERO_DATE', ''), 'NO_ZERO_IN_DATE', ''), 'TRADITIONAL', ''))";
 const NO_SNAPSHOTS: &str = "its storage engine has no snapshots, and the connector may not lock it";
 
 /// The tables to read in one snapshot. A table without transactions is read alone, because locking several can
@@ -115,7 +118,7 @@ impl Plan {
         let last = tokio::select! {
             outcome = self.read(&mut database.connection, &mut chunks) => outcome.err().map(Event::Failed),
             Some(outcome) = blocking => Some(match outcome {
-                Ok(()) => Event::Yielded,
+                Ok(()) => Event::Yielded(None),
                 Err(error) => Event::Failed(unreadable(error.message())),
             }),
         };
@@ -244,6 +247,8 @@ async fn read_from(
     definition: &Arc<Definition>,
     chunks: &mut Chunks,
 ) -> Result<(), Problem> {
+    connection.query(ALLOW_INVALID_DATES).await.map_err(unreadable)?;
+
     let mut row = Vec::new();
     loop {
         let (clauses, next) = cursor.next_range(connection, definition).await?;

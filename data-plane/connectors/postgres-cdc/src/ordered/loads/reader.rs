@@ -1,6 +1,7 @@
 //! Reads the tables of one snapshot, and stops early if the snapshot blocks the application.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{sleep, timeout};
@@ -18,6 +19,8 @@ use crate::settings::Settings;
 
 /// The maximum number of keys in one query, because the server tests each row against every key.
 const KEYS_PER_QUERY: usize = 50;
+/// The pause after a failed attempt to poll for waiting sessions. The server logs each refused connection.
+const POLL_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) struct OpenSnapshot {
     /// The connection that holds the snapshot and the locks.
@@ -61,14 +64,14 @@ impl OpenSnapshot {
                 .unwrap_or_default();
             tokio::select! {
                 outcome = work.read(&mut self.connection, &mut chunks) => outcome.map(|()| None),
-                outcome = wait_until_blocking(&mut self.guard, &self.settings, process) => outcome.map(|()| Some(Event::Yielded)),
+                waiter = wait_until_blocking(&mut self.guard, &self.settings, process) => Ok(Some(Event::Yielded(waiter))),
             }
         };
         let outcome = outcome.await;
         self.connection.close().await;
         let last = match outcome {
             Ok(last) => last,
-            Err(_) if self.guard.caused_error().await => Some(Event::Yielded),
+            Err(_) if self.guard.caused_error().await => Some(Event::Yielded(self.guard.waiter())),
             Err(error) => Some(Event::Failed(unreadable(&error))),
         };
         chunks.close(last).await;
@@ -187,12 +190,22 @@ fn stalled() -> Error {
 }
 
 /// Returns once a session waits for a table that this server process has locked. All later users of that table would
-/// queue behind that session. If the guard cannot run, the worker polls instead.
-async fn wait_until_blocking(guard: &mut Guard, settings: &Settings, process: u32) -> Result<(), Error> {
+/// queue behind that session. If the guard cannot run, the worker polls instead. If that fails too, the scan continues
+/// without protection, which the guard's finding reports.
+async fn wait_until_blocking(guard: &mut Guard, settings: &Settings, process: u32) -> Option<String> {
     if guard.wait().await {
-        return Ok(());
+        return guard.waiter();
     }
+
     sleep(WATCH_INTERVAL).await;
+    while let Err(error) = poll_waiters(settings, process).await {
+        tracing::debug!(%error, "cannot check whether a scan blocks another session");
+        sleep(POLL_RETRY_PAUSE).await;
+    }
+    None
+}
+
+async fn poll_waiters(settings: &Settings, process: u32) -> Result<(), Error> {
     let mut connection = Connection::open(&settings.connection).await?;
     let sql = format!(
         "SELECT FROM pg_catalog.pg_locks WHERE CASE WHEN NOT granted AND locktype = 'relation' \

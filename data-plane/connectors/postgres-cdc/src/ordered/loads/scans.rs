@@ -11,8 +11,9 @@ use towpath_copy::source::Scannable;
 use towpath_postgres_wire::{Connection, Error, Tuple};
 
 use crate::auto_backfill::fingerprint::{pack, unpack};
-use crate::database::{joined, parsed};
+use crate::database::joined;
 use crate::ordered::definitions::{Definition, field, grouped};
+use crate::ordered::names::name_check;
 
 /// The first version with TID range scans.
 const MIN_VERSION: u32 = 140_000;
@@ -30,13 +31,15 @@ pub(super) const PLAN_BY_KEY: &str = "SET LOCAL enable_seqscan = off; SET LOCAL 
 /// for a hash partition's constraint.
 const LEAVES: &str = "SELECT root, c.oid, c.relfilenode, pg_relation_size(c.oid) / current_setting('block_size')::int, \
     pg_relation_size(c.oid) + COALESCE(pg_relation_size(c.reltoastrelid), 0), greatest(c.reltuples, 0)::int8, \
-    CASE WHEN m.amname <> 'heap' THEN NULL \
-      WHEN has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(c.relnamespace, 'USAGE') \
-        AND NOT row_security_active(c.oid) THEN format('ONLY %s WHERE true', c.oid::regclass) \
+    CASE WHEN m.amname <> 'heap' THEN NULL WHEN is_readable THEN 'true' \
       WHEN has_table_privilege(root, 'SELECT') THEN ( \
-        SELECT format('%s WHERE tableoid = %L AND (%s)', root::regclass, c.oid, bounds) \
-        FROM COALESCE(pg_get_partition_constraintdef(c.oid), 'true') bounds WHERE bounds !~ 'satisfies_hash_partition') END \
-    FROM wanted JOIN pg_class c ON c.oid = ANY (relations) AND c.relkind = 'r' JOIN pg_am m ON m.oid = c.relam ORDER BY 2";
+        SELECT format('tableoid = %L AND (%s)', c.oid, bounds) \
+        FROM COALESCE(pg_get_partition_constraintdef(c.oid), 'true') bounds WHERE bounds !~ 'satisfies_hash_partition') END, \
+    queried, queried::regclass, CASE WHEN is_readable THEN 'ONLY ' ELSE '' END \
+    FROM wanted JOIN pg_class c ON c.oid = ANY (relations) AND c.relkind = 'r' JOIN pg_am m ON m.oid = c.relam, \
+    LATERAL (SELECT has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(c.relnamespace, 'USAGE') \
+      AND NOT row_security_active(c.oid)) r (is_readable), \
+    LATERAL (SELECT CASE WHEN is_readable THEN c.oid ELSE root END) q (queried) ORDER BY 2";
 
 /// The collation and the equality operator of each column in the key's index, if the role may use them. A plain `=`
 /// would not find an extension's operator.
@@ -121,6 +124,11 @@ impl Cursor {
 impl Leaf {
     /// Returns `None` if the leaf cannot be scanned.
     fn from_row(row: &Tuple) -> Option<Self> {
+        let bounds = row.text(6)?;
+        let name = row.text(8)?;
+        let only = row.text(9)?;
+        let check = name_check(name, field(row, 7));
+
         Some(Self {
             start: Cursor {
                 leaf: field(row, 1),
@@ -130,7 +138,7 @@ impl Leaf {
             },
             bytes: field(row, 4),
             rows: field(row, 5),
-            source: parsed(row, 6)?,
+            source: format!("{only}{name} WHERE {check} AND {bounds}"),
         })
     }
 }
@@ -192,7 +200,7 @@ impl ScanPlan {
     /// Decodes a request's cursor. Returns `None` if its file is gone.
     ///
     /// The other partitions need no check. A partition that gains or loses rows outside the log causes a refresh or a
-    /// prune, which restarts the load.
+    /// prune, which restarts the load. An empty one can be dropped, because no cursor is in it.
     pub(super) fn resume(&self, cursor: &[u8]) -> Option<Cursor> {
         let mut starts = self.leaves.iter().map(|leaf| leaf.start);
         if cursor.is_empty() {

@@ -158,6 +158,14 @@ impl Session {
         self.bounds
             .update(&mut self.checks.database, &reading.definitions)
             .await?;
+        for (&oid, definition) in &reading.definitions.tables {
+            if let Some(empty) = self.tables.empty_partitions(oid) {
+                let is_announced = |partition| self.relations.is_announced(partition);
+                empty
+                    .measure(&mut self.checks.database, definition, is_announced)
+                    .await?;
+            }
+        }
         if std::mem::take(&mut self.has_new_definitions) {
             self.offset.changed = Lsn(position);
         }

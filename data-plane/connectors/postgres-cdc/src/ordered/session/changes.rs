@@ -52,6 +52,11 @@ impl Announced {
 }
 
 impl Relations {
+    /// Whether a table or partition has had a change in this session.
+    pub(super) fn is_announced(&self, oid: u32) -> bool {
+        self.announced.contains_key(&oid)
+    }
+
     /// Forgets dropped tables.
     pub(super) fn retain(&mut self, existing: &BTreeSet<u64>) {
         // Keep a table that no check has seen, because it may be newer than `existing`.
@@ -134,6 +139,11 @@ impl Session {
         let leaf = partition.and_then(|oid| self.relations.announced.get(&oid));
         if leaf.is_some_and(|leaf| leaf.relation.replica_identity != b'f') {
             self.relations.partly_logged.insert(oid);
+        }
+        if let Some(partition) = partition
+            && let Some(empty) = self.tables.empty_partitions(oid)
+        {
+            empty.note_change(partition);
         }
 
         let version = self.relations.announced.get(&oid).and_then(|one| {

@@ -59,6 +59,8 @@ pub(crate) struct Replica {
     /// The next scan. A replica has no journal, so it skips the changes during its scans.
     pub(crate) request: Option<ScanRequest>,
     pub(crate) refusals: u32,
+    /// Why the source last ended a load early, if it said so.
+    pub(crate) interruption: String,
 }
 
 #[derive(Default)]
@@ -284,6 +286,7 @@ impl Follower {
                     LoadState::None
                 };
                 replica.loads += u32::from(!end.is_aborted);
+                replica.interruption = end.problem.map_or(end.reason, |problem| problem.reason);
             }
         }
     }
