@@ -52,6 +52,21 @@ impl Table {
         self.columns.iter().filter(|column| column.expression.is_empty())
     }
 
+    /// Whether the target keeps the table's deleted rows.
+    pub fn keeps_history(&self) -> bool {
+        self.target_layout
+            .as_ref()
+            .is_some_and(|layout| layout.keeps_history)
+    }
+
+    /// The parts of the target's layout that only a reload can change.
+    pub fn fixed_layout(&self) -> TargetLayout {
+        TargetLayout {
+            keeps_history: false,
+            ..self.target_layout.clone().unwrap_or_default()
+        }
+    }
+
     /// The layout of a load's rows.
     pub fn layout(&self) -> Layout {
         Layout {

@@ -5,11 +5,14 @@ mod check;
 mod embedding;
 mod json;
 mod names;
+mod numbers;
+mod revisions;
 mod rules;
 mod spelling;
 mod tables;
 mod values;
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
@@ -21,7 +24,7 @@ pub(crate) use self::names::table_collision;
 pub use self::rules::{RuleError, Rules};
 pub use self::spelling::canonical;
 pub use self::values::{Converted, from_hex, to_hex};
-use crate::messages::{Conversion, Name, Problem, Table, TypeKind};
+use crate::messages::{Conversion, Name, Problem, Table, Translation, TypeKind};
 use crate::sink::Settings;
 
 /// The types, names and values that a target can have.
@@ -81,6 +84,31 @@ pub trait Dialect: Debug + Send + Sync {
     /// # Errors
     /// If the target cannot store the table.
     fn adapt(&self, table: &mut Table, engine: &str) -> Result<Vec<String>, Problem>;
+
+    /// Completes an adapted `table` with the choices that depend on the source's own names and types, or on
+    /// `translation.revision`.
+    ///
+    /// # Errors
+    /// If the target's settings do not fit the table.
+    fn refine(
+        &self,
+        _engine: &str,
+        _source: &Table,
+        _table: &mut Table,
+        _translation: &mut Translation,
+    ) -> Result<(), Problem> {
+        Ok(())
+    }
+
+    /// The current version of the type mapping. Raise it to choose other types without reloading existing tables.
+    fn revision(&self) -> u32 {
+        0
+    }
+
+    /// Describes each of the target's own rules that applies to none of these source tables.
+    fn unmatched_rules(&self, _sources: &[&Table]) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// The values that a target can hold.
@@ -112,6 +140,8 @@ pub struct Translator {
     rules: Rules,
     default_rules: Rules,
     default_schema: Option<String>,
+    /// The revision of each stored table, by ID. See [`Self::with_stored_revisions`].
+    revisions: BTreeMap<u64, u32>,
 }
 
 impl Limits {
@@ -179,6 +209,7 @@ impl Translator {
             dialect,
             rules,
             default_schema,
+            revisions: BTreeMap::new(),
         }
     }
 

@@ -114,6 +114,11 @@ impl Merger {
             Operation::Insert => table.insert(route.project(&change.new)),
             Operation::Update => table.update(old, route.project(&change.new)),
             Operation::Delete => old.ok_or(UNKNOWN_KEY).and_then(|old| table.delete(&old)),
+            Operation::Truncate if table.keeps_history() => {
+                table.seal();
+                table.truncates = true;
+                Ok(())
+            }
             Operation::Truncate => {
                 *table = NetChanges::new(table.place.clone(), take(&mut table.key), self.is_tolerant);
                 table.truncates = true;
@@ -172,6 +177,18 @@ impl NetChanges {
         }
     }
 
+    fn keeps_history(&self) -> bool {
+        self.place.role == Role::Visible && self.place.definition.keeps_history()
+    }
+
+    /// Ends the set before an insert or delete would cancel an earlier change, if the target needs each deleted row.
+    fn seal_for_history(&mut self, row: &Bytes) -> Result<(), &'static str> {
+        if self.keeps_history() && self.indexes.contains_key(&self.key_of(row)?) {
+            self.seal();
+        }
+        Ok(())
+    }
+
     /// Sets a key's net change, whether or not the target has the key.
     fn overwrite(&mut self, key: Bytes, row: Option<Bytes>) {
         let (net, _) = self.entry(key);
@@ -180,6 +197,7 @@ impl NetChanges {
     }
 
     fn insert(&mut self, row: Bytes) -> Result<(), &'static str> {
+        self.seal_for_history(&row)?;
         if self.is_tolerant {
             self.overwrite(self.key_of(&row)?, Some(row));
             return Ok(());
@@ -194,6 +212,7 @@ impl NetChanges {
     }
 
     fn delete(&mut self, old: &Bytes) -> Result<(), &'static str> {
+        self.seal_for_history(old)?;
         if self.is_tolerant {
             self.overwrite(self.key_of(old)?, None);
             return Ok(());

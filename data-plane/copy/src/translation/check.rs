@@ -163,6 +163,7 @@ impl Translator {
         notes: impl Iterator<Item = (&'a Name, &'a [String])>,
     ) -> Vec<String> {
         let mut remarks = self.rules.unmatched(sources);
+        remarks.extend(self.dialect.unmatched_rules(sources));
         let mut notes = notes.flat_map(|(name, notes)| notes.iter().map(move |note| (name, note)));
         remarks.extend(
             notes

@@ -6,10 +6,13 @@ use std::str::FromStr;
 use crate::keys::{CASTS, shell_word};
 use crate::messages::{Column, Fallback, Name, Table, Type, TypeKind};
 
-const ACTIONS: [(&str, Action); 6] = [
+/// The most digits of `decimal(P,S)`, which is PostgreSQL's limit.
+const MAX_PRECISION: u32 = 1000;
+const ACTIONS: [(&str, Action); 7] = [
     ("text", Action::Retype(TypeKind::Text)),
     ("binary", Action::Retype(TypeKind::Binary)),
     ("boolean", Action::Retype(TypeKind::Boolean)),
+    ("float", Action::Retype(TypeKind::Float64)),
     ("keep", Action::Keep),
     ("null", Action::Fallback(Fallback::Null)),
     ("park", Action::Fallback(Fallback::Park)),
@@ -36,6 +39,7 @@ pub(super) struct Rule {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Retype(TypeKind),
+    Decimal(Digits),
     Keep,
     Fallback(Fallback),
     Rename(String),
@@ -43,10 +47,19 @@ pub(super) enum Action {
     RenameSchema(String),
 }
 
+/// The arguments of `decimal(P,S)`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Digits {
+    pub(super) precision: u32,
+    pub(super) scale: u32,
+}
+
 /// What the rules say about one column.
 #[derive(Default)]
 pub(super) struct Choice<'a> {
     pub(super) kind: Option<TypeKind>,
+    /// Applies only if `kind` is a decimal.
+    pub(super) digits: Digits,
     pub(super) fallback: Fallback,
     pub(super) name: Option<&'a str>,
 }
@@ -64,6 +77,10 @@ impl Rules {
         for (_, rule) in ranked {
             match &rule.action {
                 Action::Retype(kind) => choice.kind = Some(*kind),
+                Action::Decimal(digits) => {
+                    choice.kind = Some(TypeKind::Decimal);
+                    choice.digits = *digits;
+                }
                 Action::Keep => choice.kind = None,
                 Action::Fallback(fallback) => choice.fallback = *fallback,
                 Action::Rename(name) => choice.name = Some(name),
@@ -132,13 +149,17 @@ impl Rule {
             Some(("rename", name)) => Action::Rename(unquoted(name.trim())?),
             Some(("rename-table", name)) => Action::RenameTable(unquoted(name.trim())?),
             Some(("rename-schema", name)) => Action::RenameSchema(unquoted(name.trim())?),
+            _ if action.to_ascii_lowercase().starts_with("decimal") => Action::Decimal(
+                Digits::parse(action)
+                    .ok_or("must end with `decimal(P,S)`, where P is 1 to 1000, and S is 0 to P")?,
+            ),
             _ => {
                 let known = ACTIONS
                     .into_iter()
                     .find(|(word, _)| word.eq_ignore_ascii_case(action));
                 known.map(|(_, action)| action).ok_or(
-                    "must end with `text`, `binary`, `boolean`, `keep`, `null`, `park`, `rename:NAME`, \
-                     `rename-table:NAME` or `rename-schema:NAME`",
+                    "must end with `text`, `binary`, `boolean`, `float`, `decimal(P,S)`, `keep`, `null`, `park`, \
+                     `rename:NAME`, `rename-table:NAME` or `rename-schema:NAME`",
                 )?
             }
         };
@@ -197,6 +218,17 @@ impl Rule {
     }
 }
 
+impl Digits {
+    fn parse(action: &str) -> Option<Self> {
+        let action = action.to_ascii_lowercase();
+        let arguments = action.strip_prefix("decimal")?.trim_start().strip_prefix('(')?;
+        let (precision, scale) = arguments.strip_suffix(')')?.split_once(',')?;
+        let precision = precision.trim().parse().ok()?;
+        let scale = scale.trim().parse().ok()?;
+        ((1..=MAX_PRECISION).contains(&precision) && scale <= precision).then_some(Self { precision, scale })
+    }
+}
+
 impl FromStr for Rules {
     type Err = RuleError;
 
@@ -230,6 +262,9 @@ impl fmt::Display for Rule {
             Action::Rename(name) => write!(f, "{selector}=rename:{}", quoted(name)),
             Action::RenameTable(name) => write!(f, "{selector}=rename-table:{}", quoted(name)),
             Action::RenameSchema(name) => write!(f, "{selector}=rename-schema:{}", quoted(name)),
+            Action::Decimal(Digits { precision, scale }) => {
+                write!(f, "{selector}=decimal({precision},{scale})")
+            }
             Action::Retype(_) | Action::Keep | Action::Fallback(_) => {
                 let known = ACTIONS.into_iter().find(|(_, action)| *action == self.action);
                 write!(f, "{selector}={}", known.ok_or(fmt::Error)?.0)

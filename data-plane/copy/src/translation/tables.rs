@@ -18,8 +18,21 @@ impl Translator {
     /// Returns the target's definition, and a [`Translation`] if it differs from the source's.
     /// Sets `withheld` if translation fails.
     pub fn translate(&self, engine: &str, source: &Table) -> (Table, Option<Translation>) {
+        let stored = self.revisions.get(&source.id).copied();
+        self.translate_at(stored.unwrap_or(self.dialect.revision()), engine, source)
+    }
+
+    pub(super) fn translate_at(
+        &self,
+        revision: u32,
+        engine: &str,
+        source: &Table,
+    ) -> (Table, Option<Translation>) {
         let mut table = source.clone();
-        let mut translation = Translation::default();
+        let mut translation = Translation {
+            revision,
+            ..Translation::default()
+        };
         if let Err(problem) = self.rewrite(engine, source, &mut table, &mut translation) {
             table.withheld.get_or_insert(problem);
         }
@@ -71,6 +84,7 @@ impl Translator {
 
         self.check_column_names(&name, source, &table.columns)?;
         translation.notes.extend(self.dialect.adapt(table, engine)?);
+        self.dialect.refine(engine, source, table, translation)?;
         for column in &mut table.columns {
             finish_conversion(column, translation);
         }
@@ -104,15 +118,12 @@ impl Translator {
         column: &mut Column,
         choice: &Choice<'_>,
     ) -> Result<Conversion, Problem> {
-        let mut neutral = neutral_type(source, &column.r#type.take().unwrap_or_default());
+        let declared = column.r#type.take().unwrap_or_default();
+        let mut neutral = neutral_type(source, &declared);
         if let Some(kind) = choice.kind {
-            let is_number = matches!(
-                widest(neutral.kind()),
-                TypeKind::Boolean | TypeKind::Int64 | TypeKind::Decimal
-            );
-            if kind == TypeKind::Boolean && (neutral.is_array || !is_number) {
+            if let Some(word) = impossible_cast(&declared, kind) {
                 let reason = format!(
-                    "a rule casts its column \"{}\" to boolean, but that is no number",
+                    "a rule casts its column \"{}\" to {word}, but that is no number",
                     column.name
                 );
                 let rule = Rule::new(name, Some(&column.name), Action::Keep);
@@ -135,14 +146,21 @@ impl Translator {
         };
         let kind = choice.kind.unwrap_or(own);
         let limits = self.limits().to_conversion(kind);
-        let conversion = Conversion {
+        let mut conversion = Conversion {
             source_kind: widest(neutral.kind()).into(),
             cast_kind: widest(kind).into(),
             is_array: neutral.is_array,
             fallback: choice.fallback.into(),
+            rounds: matches!(choice.kind, Some(TypeKind::Decimal | TypeKind::Float64)),
             holds_special_values: limits.holds_special_values || self.dialect.holds_special_values(),
             ..limits
         };
+
+        if choice.kind == Some(TypeKind::Decimal) {
+            conversion.precision = choice.digits.precision;
+            conversion.scale = choice.digits.scale;
+            neutral.modifiers = vec![conversion.precision.to_string(), conversion.scale.to_string()];
+        }
 
         neutral.is_array &= self.dialect.holds_arrays();
         if !neutral.is_array {
@@ -157,6 +175,22 @@ impl Translator {
         column.collation = None;
         Ok(conversion)
     }
+}
+
+/// Returns the name of the cast to `kind` if it needs a number, and the source's type is none.
+fn impossible_cast(declared: &Type, kind: TypeKind) -> Option<&'static str> {
+    let own = widest(declared.kind());
+    let is_exact = matches!(own, TypeKind::Int64 | TypeKind::Decimal);
+    let is_money = declared.name.as_ref().is_some_and(|name| name.name == "money");
+    let is_number = is_exact || is_money || matches!(own, TypeKind::Float32 | TypeKind::Float64);
+
+    let (word, is_possible) = match kind {
+        TypeKind::Boolean => ("boolean", is_exact || own == TypeKind::Boolean),
+        TypeKind::Decimal => ("decimal", is_number),
+        TypeKind::Float64 => ("float", is_number),
+        _ => return None,
+    };
+    (declared.is_array || !is_possible).then_some(word)
 }
 
 /// Maps every integer kind to `Int64`, so that widening a column keeps its conversion and needs no reload.

@@ -28,7 +28,7 @@ impl Converted<'_> {
         }
     }
 
-    fn into_owned(self) -> Converted<'static> {
+    pub(super) fn into_owned(self) -> Converted<'static> {
         match self {
             Self::Exact(value) => Converted::Exact(value.into_owned().into()),
             Self::Changed(value) => Converted::Changed(value),
@@ -51,11 +51,26 @@ impl Conversion {
         match (self.source_kind(), self.cast_kind()) {
             _ if self.fallback() == Fallback::Null => "an unsupported value becomes NULL",
             _ if self.is_array => "array bounds are dropped",
+            _ if self.rounds => "a number is rounded",
             (_, TypeKind::Boolean) => "any number but 0 becomes true",
             (_, TypeKind::Date | TypeKind::Timestamp | TypeKind::Instant) => "an invalid date becomes NULL",
             (TypeKind::Binary, _) => "a byte that is not text becomes U+FFFD",
             _ => "NUL becomes U+FFFD",
         }
+    }
+
+    /// Whether replacing this conversion with `new` leaves all stored values as they are. It does if the target only
+    /// holds more years than before, unless a date outside the old range may have become NULL.
+    pub(crate) fn keeps_values(&self, new: &Self, has_changed_values: bool) -> bool {
+        let has_all_years = new.last_year == 0
+            || (self.last_year != 0 && new.first_year <= self.first_year && new.last_year >= self.last_year);
+        let has_lost_years = has_changed_values && self.fallback() == Fallback::Null;
+        let widened = Self {
+            first_year: new.first_year,
+            last_year: new.last_year,
+            ..*self
+        };
+        self == new || (widened == *new && has_all_years && !has_lost_years)
     }
 
     fn cast<'a>(&self, value: &'a [u8]) -> Option<Converted<'a>> {
@@ -70,6 +85,7 @@ impl Conversion {
                     converted => converted.into_owned(),
                 })
             }
+            _ if self.rounds => self.round(text()?),
             (_, TypeKind::Boolean) => {
                 let number = match text()? {
                     "f" => "0".into(),
@@ -95,7 +111,7 @@ impl Conversion {
         }
     }
 
-    fn store<'a>(&self, value: &'a [u8]) -> Option<Converted<'a>> {
+    pub(super) fn store<'a>(&self, value: &'a [u8]) -> Option<Converted<'a>> {
         let kind = self.target_kind();
         let text = || str::from_utf8(value).ok();
 
@@ -134,7 +150,7 @@ impl Conversion {
         self.last_year == 0 || year().is_some_and(|year| (self.first_year..=self.last_year).contains(&year))
     }
 
-    fn holds_digits(&self, number: &str) -> bool {
+    pub(super) fn holds_digits(&self, number: &str) -> bool {
         let digits = number.trim_start_matches(['-', '0']);
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         let precision = self.precision as usize;
@@ -174,7 +190,10 @@ impl Translation {
         if source.key.contains(&column) {
             return Problem::new(format!("its key column \"{name}\" has {what}"), advice);
         }
-        let fix = format!("{advice}; to keep the type and store NULL instead, end the rule with `=null`");
+        let mut fix = format!("{advice}; to keep the type and store NULL instead, end the rule with `=null`");
+        if conversion.cast_kind() == TypeKind::Decimal {
+            fix.push_str(", or to round, with `=float` or `=decimal(P,S)`");
+        }
         Problem::new(format!("its column \"{name}\" has {what}"), fix)
     }
 }

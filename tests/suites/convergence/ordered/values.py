@@ -13,9 +13,9 @@ from tests.harness.tables import ColumnInfo, DocumentValue, Kind
 BOOLEAN_RULE = "tinyint(1)=boolean"
 # Without these, PostgreSQL's NaN, infinity and distant dates would park their tables in MySQL.
 NULL_RULES = tuple(f"{name}=null" for name in ("float", "decimal", "date", "timestamp", "timestamptz"))
-# The digits of each target's widest decimal.
-INTEGER_DIGITS = {MYSQL: 35, CLICKHOUSE: 46}
-FRACTION_DIGITS = 30
+# The digits of an unconstrained decimal in each target.
+INTEGER_DIGITS = {MYSQL: 35, CLICKHOUSE: 50}
+FRACTION_DIGITS = {MYSQL: 30, CLICKHOUSE: 26}
 FIRST_DATE32 = "1900-01-01"
 LAST_DATE32 = "2299-12-31"
 
@@ -69,7 +69,8 @@ class Rules:
 
     def _unbounded_decimal(self, value: object) -> object:
         whole, _, fraction = f"{Decimal(text(value)):f}".lstrip("-").partition(".")
-        fits = len(whole) <= INTEGER_DIGITS[self.target] and len(fraction.rstrip("0")) <= FRACTION_DIGITS
+        scale = len(fraction.rstrip("0"))
+        fits = len(whole) <= INTEGER_DIGITS[self.target] and scale <= FRACTION_DIGITS[self.target]
         return finite(value) if fits else None
 
 

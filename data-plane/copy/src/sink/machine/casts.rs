@@ -173,13 +173,29 @@ impl TableCopy {
                 .as_ref()
                 .is_none_or(|source| source.column(*id).is_some())
         };
-        if known
-            .iter()
-            .any(|id| self.conversion(*id) != new.conversions.get(id) && remains(id))
+        let keeps_values = |id: u32| match (self.conversion(id), new.conversions.get(&id)) {
+            (Some(old), Some(new)) => old.keeps_values(new, self.has_changed_values(id)),
+            (old, new) => old == new,
+        };
+        if known.iter().any(|id| !keeps_values(*id) && remains(id))
             || new.rejected_fills.iter().any(|id| !known.contains(id))
         {
             self.freeze(OTHER_CONVERSION, cohort);
             self.discard_load(OTHER_CONVERSION);
+        }
+
+        // A new revision can choose other types for the same values. It arrives together with the reload that it needs.
+        let is_revised = self
+            .translation
+            .as_ref()
+            .is_some_and(|old| old.revision != new.revision);
+        let has_other_rows = |old: &Table| {
+            new.source
+                .as_ref()
+                .is_some_and(|source| source.refresh != old.refresh)
+        };
+        if is_revised && self.source().is_some_and(has_other_rows) {
+            self.freeze(OTHER_CONVERSION, cohort);
         }
 
         for column in new.changed_fills.iter().filter(|id| !known.contains(id)) {
@@ -267,6 +283,13 @@ impl TableCopy {
             })
         });
         described.collect()
+    }
+
+    fn has_changed_values(&self, column: u32) -> bool {
+        let counts = self.changed.as_ref();
+        counts.is_some_and(|counts| {
+            counts.visible.contains_key(&column) || counts.staging.contains_key(&column)
+        })
     }
 
     fn conversion(&self, column: u32) -> Option<&Conversion> {

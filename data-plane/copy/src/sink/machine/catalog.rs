@@ -22,6 +22,7 @@ const OTHER_GENERATION: &str = "its settings in the source have changed, or rows
 const OLDER_DEFINITION: &str = "the source has sent an older definition than the copy has";
 const OTHER_DEFINITION: &str = "its definition has changed";
 const OTHER_KEY: &str = "the key has changed";
+const OTHER_LAYOUT: &str = "its sorting key, partitioning or TTL has changed";
 const OTHER_REFRESH: &str =
     "a resync was requested, or partitions have changed, or the source has changed rows without logging them";
 
@@ -176,13 +177,16 @@ impl Definitions {
         embeddings: &Embeddings,
         ledger: &Ledger,
     ) -> (Table, Option<Arc<Translation>>) {
-        let (mut table, mut translation) = self.translator.translate(&ledger.stream().engine, source);
+        let known = ledger.tables().with_id(source.id);
+        let stored = known.and_then(|known| known.translation.as_deref());
+        let (mut table, mut translation) =
+            self.translator
+                .translate_again(&ledger.stream().engine, source, stored);
         embeddings.apply(&mut table);
         if let Some(translation) = &mut translation {
             embeddings.hide(&mut table, translation);
         }
 
-        let known = ledger.tables().with_id(source.id);
         if let Some(visible) = known.and_then(|known| known.visible.as_ref())
             && self.translator.table_name(name_of(source)).is_err()
         {
@@ -321,6 +325,8 @@ fn why_stale(old: &Table, new: &Table) -> Option<&'static str> {
         Some(NOT_COPIED)
     } else if old.key != new.key {
         Some(OTHER_KEY)
+    } else if old.fixed_layout() != new.fixed_layout() {
+        Some(OTHER_LAYOUT)
     } else {
         (old.generation != new.generation).then_some(OTHER_GENERATION)
     }

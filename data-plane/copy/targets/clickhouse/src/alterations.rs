@@ -60,7 +60,7 @@ fn plan(
                 // ClickHouse cannot retype a column that the sorting key or an index uses.
                 let mut references = place.definition.references.iter().chain(&definition.references);
                 if old.key.is_empty()
-                    || old.key.contains(&column.id)
+                    || old.position().contains(&column.id)
                     || references.any(|reference| reference.columns.contains(&column.id))
                 {
                     return Err(impossible());
@@ -104,7 +104,13 @@ fn changed_field(before: &Field, column: &Column) -> Option<Field> {
     let new = column_type(column).scalar;
     let is_wider = matches!(
         (old, new),
-        (Scalar::Int16, Scalar::Int32) | (Scalar::Int16 | Scalar::Int32, Scalar::Int64)
+        (Scalar::UInt8, Scalar::Int16 | Scalar::UInt16)
+            | (Scalar::UInt8 | Scalar::UInt16, Scalar::UInt32)
+            | (Scalar::UInt8 | Scalar::UInt16 | Scalar::Int16, Scalar::Int32)
+            | (
+                Scalar::UInt8 | Scalar::UInt16 | Scalar::UInt32 | Scalar::Int16 | Scalar::Int32,
+                Scalar::Int64
+            )
     );
     let mut field = Field::new(column, before.name.clone());
     // Keep a nullable column nullable, because older row versions and tombstones still have NULLs.

@@ -1,12 +1,12 @@
 //! Reads what the server has in the copy's two databases. These system tables need no privileges.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::client::Client;
 use crate::errors::RequestError;
-use crate::sql::literal;
+use crate::sql::{identifier, list, literal};
 use crate::storage::{Storage, view_comment_prefix};
 
 #[derive(Default)]
@@ -15,6 +15,8 @@ pub(crate) struct Catalog {
     pub(crate) views: BTreeMap<String, Object>,
     /// The objects in the storage database, by name.
     pub(crate) tables: BTreeMap<String, Object>,
+    /// The views that read a storage as the sink's do, but have another comment.
+    recommented: BTreeSet<String>,
 }
 
 /// A table or a view.
@@ -64,7 +66,38 @@ impl Catalog {
             };
             objects.insert(object.name.clone(), object);
         }
+        catalog.recommented = catalog.find_recommented(client).await?;
         Ok(catalog)
+    }
+
+    async fn find_recommented(&self, client: &Client) -> Result<BTreeSet<String>, RequestError> {
+        let prefix = view_comment_prefix(client);
+        let others = self
+            .views
+            .values()
+            .filter(|view| view.engine == "View" && !view.comment.starts_with(&prefix));
+        let names = list(others.map(|view| literal(&view.name)));
+        if names.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+
+        let query = format!(
+            "SELECT name, as_select FROM system.tables WHERE database = {} AND name IN ({names})",
+            literal(&client.database)
+        );
+        let database = &client.storage_database;
+        let sources = [
+            format!(" FROM {database}."),
+            format!(" FROM {}.", identifier(database)),
+        ];
+        let is_own = |sql: &str| {
+            sql.contains(" AS _towpath FINAL ") && sources.iter().any(|source| sql.contains(source))
+        };
+        let views = client.query::<(String, String)>(&query).await?.into_iter();
+        Ok(views
+            .filter(|(_, sql)| is_own(sql))
+            .map(|(name, _)| name)
+            .collect())
     }
 
     /// Returns a storage's table, unless it was dropped, renamed or replaced.
@@ -78,7 +111,7 @@ impl Catalog {
     pub(crate) fn is_foreign(&self, client: &Client, name: &str) -> bool {
         let is_own =
             |view: &Object| view.engine == "View" && view.comment.starts_with(&view_comment_prefix(client));
-        !self.views.get(name).is_none_or(is_own)
+        !self.views.get(name).is_none_or(is_own) && !self.recommented.contains(name)
     }
 
     pub(crate) async fn dependents(

@@ -10,8 +10,9 @@ use towpath_copy::messages::LoadRows;
 use towpath_copy::sink::{Mark, Place, RowSet, TableFault};
 
 use crate::errors::{ForTable, MISSING_ROW, Result, diverged};
+use crate::history;
 use crate::inserts::{Change, Insert, Origin, encode_row};
-use crate::lookup::find_row_numbers;
+use crate::lookup::find_keyless_rows;
 use crate::session::Session;
 use crate::storage::Storage;
 
@@ -43,19 +44,33 @@ impl Session {
         for set in sets {
             let earlier = tables.entry(set.place.mark()).or_default();
             if set.truncates {
-                earlier.clear();
+                let earlier = std::mem::take(earlier);
+                if history::is_kept(&set.place) {
+                    self.write_tables(Vec::from_iter((!earlier.is_empty()).then_some(earlier)))
+                        .await?;
+                    self.keep_rows_where(&set.place, "true").await?;
+                }
                 self.create(&set.place).await?;
             }
             earlier.push(set);
         }
+        self.write_tables(tables.into_values().collect()).await
+    }
 
+    async fn write_tables(&mut self, tables: Vec<Vec<&RowSet>>) -> Result<()> {
         // Write the tables that need a mark last, so that a fault in another table does not force them to reload.
-        let (repeatable, others): (Vec<_>, Vec<_>) = tables.into_values().partition(|sets| {
+        let (repeatable, others): (Vec<_>, Vec<_>) = tables.into_iter().partition(|sets| {
             sets.iter()
                 .all(|set| !set.place.definition.key.is_empty() && set.moves.is_empty())
         });
         for sets in repeatable {
             self.write_keyed(&sets).await?;
+        }
+
+        let (appends, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|sets| self.is_append(sets));
+        self.mark_appends(&appends).await?;
+        for sets in appends {
+            self.write_keyless(&sets).await?;
         }
 
         let places: Vec<_> = others.iter().map(|sets| &sets[0].place).collect();
@@ -70,14 +85,67 @@ impl Session {
         Ok(())
     }
 
+    /// Whether the sets only add keyless rows whose numbers are their whole position, so that they can be undone.
+    fn is_append(&self, sets: &[&RowSet]) -> bool {
+        let storage = self.state.storage(sets[0].place.mark());
+        storage.is_some_and(|storage| storage.position().is_empty())
+            && sets.iter().all(|set| set.deletes.is_empty())
+    }
+
+    async fn mark_appends(&mut self, tables: &[Vec<&RowSet>]) -> Result<()> {
+        let mut marks: Vec<_> = tables.iter().map(|sets| sets[0].place.mark()).collect();
+        marks.retain(|mark| self.state.needs_mark(*mark));
+        if marks.is_empty() {
+            return Ok(());
+        }
+
+        // Each row takes a version as its number, and each insert takes one more.
+        let rows: usize = tables.iter().flatten().map(|set| set.inserts.len()).sum();
+        self.flush().await?;
+        self.state
+            .mark_appends(&marks, (rows + tables.len()) as u64)
+            .await
+    }
+
+    /// Deletes the keyless rows that an abandoned transaction may have added, and clears their tables' marks. The
+    /// tombstones also hide rows that have yet to arrive.
+    pub(crate) async fn undo_appends(&mut self) -> Result<()> {
+        for (mark, ranges) in self.state.take_appends() {
+            let Some(storage) = self.state.storage(mark).cloned() else {
+                continue;
+            };
+            let numbers = ranges.iter().map(|range| {
+                format!(
+                    "SELECT number AS _row FROM numbers({}, {})",
+                    range.start,
+                    range.end - range.start
+                )
+            });
+            let statement = self.tombstones_sql(
+                &storage,
+                &format!("({})", Vec::from_iter(numbers).join(" UNION ALL ")),
+            );
+
+            // If the server refuses, the mark stays, and the table is reloaded.
+            if self.client.attempt(statement).await?.is_none() {
+                self.state.unmark(mark);
+            }
+        }
+        Ok(())
+    }
+
     async fn write_keyed(&mut self, sets: &[&RowSet]) -> Result<()> {
         let place = &sets[0].place;
         let storage = self.storage(place)?;
-        let mut net = NetChanges::new(&storage);
+        let mut net = NetChanges::new(place, &storage);
         for set in sets {
             net.add(set)?;
         }
-        Insert::from_changes(self, place, &storage, &net.by_key)?
+
+        self.keep_rows(place, &storage, &net.deleted.unwrap_or_default())
+            .await?;
+        let vacated = self.find_vacated(place, &storage, &net.by_key).await?;
+        Insert::from_changes(self, place, &storage, &net.by_key, &vacated)?
             .start(self)
             .await
     }
@@ -102,6 +170,15 @@ impl Session {
             *deleted.entry(&deletion.key).or_default() += deletion.count;
         }
 
+        if history::is_kept(place) {
+            let copies = |(row, count): (&&Bytes, &u64)| {
+                let row = Change::Complete(Bytes::clone(row));
+                (0..*count).map(move |_| row.clone())
+            };
+            let rows: Vec<_> = deleted.iter().flat_map(copies).collect();
+            self.keep_rows(place, &storage, &rows).await?;
+        }
+
         let mut insert = Insert::new(self, place, &storage);
         for row in sets.iter().flat_map(|set| &set.inserts) {
             match deleted.get_mut(row) {
@@ -116,15 +193,16 @@ impl Session {
             encode_row(place, &storage.fields, &mut Cells::new(row), &mut encoded)?;
             *wanted.entry(encoded).or_default() += count;
         }
-        let numbers = find_row_numbers(&self.client, &storage, wanted)
+        let found = find_keyless_rows(&self.client, &storage, &mut wanted)
             .await
             .for_table(place)?;
-        let Some(numbers) = numbers else {
+        // With a TTL, a missing row may have expired.
+        if storage.layout.expiry.is_none() && wanted.values().any(|count| *count > 0) {
             return self.report_missing_row(place);
-        };
+        }
 
-        for number in numbers {
-            insert.push_keyless_tombstone(number);
+        for (number, row) in found {
+            insert.push_keyless_tombstone(number, &row);
         }
         insert.start(self).await
     }
@@ -135,14 +213,23 @@ struct NetChanges {
     /// The positions of the key's cells in a row.
     key: Vec<usize>,
     by_key: HashMap<Bytes, Change>,
+    /// Each row that the sets delete, if the table keeps its history.
+    deleted: Option<Vec<Change>>,
+    /// A row whose cells are all unchanged.
+    unchanged: Bytes,
+    /// Whether a stored row may have expired, so that its absence does not prove that a later change deletes it.
+    has_expiry: bool,
 }
 
 impl NetChanges {
-    fn new(storage: &Storage) -> Self {
+    fn new(place: &Place, storage: &Storage) -> Self {
         let position = |id: &u32| storage.fields.iter().position(|field| field.id == *id);
         Self {
             key: storage.key.iter().filter_map(position).collect(),
             by_key: HashMap::default(),
+            deleted: history::is_kept(place).then(Vec::new),
+            unchanged: cells::encode(storage.fields.iter().map(|_| Cell::Unchanged)),
+            has_expiry: storage.layout.expiry.is_some(),
         }
     }
 
@@ -155,12 +242,15 @@ impl NetChanges {
             .map(|deletion| &deletion.key)
             .chain(&set.transients)
         {
-            self.by_key.insert(key.clone(), Change::Delete);
+            self.delete(key);
         }
 
         for row in set.updates.iter().chain(&set.inserts) {
             let key = self.key_of(row);
-            let change = self.resolve(row, &key);
+            let mut change = self.resolve(row, &key);
+            if let Change::Partial(_, origin) = &mut change {
+                origin.is_required |= self.has_expiry && !set.is_tolerant;
+            }
             self.by_key.insert(key, change);
         }
 
@@ -171,10 +261,18 @@ impl NetChanges {
                 Change::Partial(_, origin) => origin.is_required = !set.is_tolerant,
                 Change::Delete | Change::Complete(_) => {}
             }
-            self.by_key.insert(moved.key.clone(), Change::Delete);
+            self.delete(&moved.key);
             self.by_key.insert(self.key_of(&moved.row), change);
         }
         Ok(())
+    }
+
+    fn delete(&mut self, key: &Bytes) {
+        let last = self.deleted.is_some().then(|| self.resolve(&self.unchanged, key));
+        if let Some(deleted) = &mut self.deleted {
+            deleted.extend(last.filter(|last| !matches!(last, Change::Delete)));
+        }
+        self.by_key.insert(key.clone(), Change::Delete);
     }
 
     /// Fills the unchanged cells of `row` from an earlier change of `old_key`. If there is none, the server fills them

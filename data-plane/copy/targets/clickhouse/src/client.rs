@@ -17,11 +17,14 @@ use towpath_http_client::{Credentials, Proxy, Tls, Verification, check_host, rea
 use crate::ClickHouseTarget;
 use crate::errors::RequestError;
 use crate::plugin::{PASSWORD, TLS_SCHEME, TRUST_STORE, USER};
+use crate::settings::Settings;
 use crate::sql::identifier;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The read timeout. It is longer than the two minutes for which the server waits for a table's lock.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
+/// The longest that the server may run an insert. It bounds how late a stale task's rows can arrive.
+pub(crate) const MAX_INSERT_TIME: Duration = READ_TIMEOUT;
 /// The idle timeout. It is below the server's `keep_alive_timeout`, so that no request meets a closing connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of bytes read from an error response. The limit is high because an error can quote its statement,
@@ -29,13 +32,17 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_ERROR_BYTES: usize = 16 << 20;
 const DEFAULT_MAX_QUERY_BYTES: usize = 256 << 10;
 /// The settings on which correctness depends, and which a user's profile could change.
-const SETTINGS: [(&str, &str); 22] = [
+const SETTINGS: [(&str, &str); 26] = [
+    ("aggregate_functions_null_for_empty", "0"),
     ("async_insert", "0"),
     ("data_type_default_nullable", "0"),
     ("final", "0"),
+    ("force_index_by_date", "0"),
+    ("force_primary_key", "0"),
     ("http_write_exception_in_output_format", "0"),
     ("join_use_nulls", "0"),
     ("limit", "0"),
+    ("max_partitions_per_insert_block", "0"),
     ("offset", "0"),
     ("output_format_json_quote_64bit_integers", "0"),
     ("use_query_cache", "0"),
@@ -67,18 +74,31 @@ pub(crate) struct Client {
     pub(crate) database: String,
     /// The database of the storages and the sink's state.
     pub(crate) storage_database: String,
+    pub(crate) settings: Settings,
 }
 
 /// A statement, followed by the rows if it is an insert.
 pub(crate) struct Request {
     pub(crate) body: Vec<u8>,
     statement_bytes: usize,
+    parameters: Vec<(&'static str, String)>,
 }
 
 impl Request {
     /// Starts an insert, to whose `body` the caller appends rows in RowBinary.
     pub(crate) fn with_rows(statement: &str) -> Self {
-        format!("{statement} FORMAT RowBinary\n").into()
+        let mut request = Self::from(format!("{statement} FORMAT RowBinary\n"));
+        request
+            .parameters
+            .push(("max_execution_time", MAX_INSERT_TIME.as_secs().to_string()));
+        request
+    }
+
+    /// Makes the server end any running query with the same `id` before it starts this one.
+    pub(crate) fn exclusive(mut self, id: &str) -> Self {
+        self.parameters.push(("query_id", format!("towpath-{id}")));
+        self.parameters.push(("replace_running_query", "1".to_owned()));
+        self
     }
 
     pub(crate) fn row_bytes(&self) -> usize {
@@ -91,6 +111,7 @@ impl From<String> for Request {
         Self {
             statement_bytes: statement.len(),
             body: statement.into_bytes(),
+            parameters: Vec::new(),
         }
     }
 }
@@ -132,6 +153,7 @@ impl Client {
             login: Credentials::new(get(USER).unwrap_or("default"), get(PASSWORD).unwrap_or_default()),
             storage_database: format!("{database}_towpath_{sink}"),
             database,
+            settings: Settings::from_config(config)?,
         }))
     }
 
@@ -151,6 +173,14 @@ impl Client {
         match self.text(request).await?.trim() {
             "" => Ok(()),
             error => Err(RequestError::from_response(200, error)),
+        }
+    }
+
+    /// Runs a statement that the copy can do without. Returns the server's refusal, if any.
+    pub(crate) async fn attempt(&self, statement: String) -> Result<Option<RequestError>, RequestError> {
+        match self.execute(statement).await {
+            Err(error) if error.is_outage() => Err(error),
+            outcome => Ok(outcome.err()),
         }
     }
 
@@ -176,6 +206,7 @@ impl Client {
             .http
             .post(self.url.clone())
             .query(&[("max_query_size", max_query_bytes)])
+            .query(&request.parameters)
             .header(AUTHORIZATION, self.login.basic_header());
         let mut response = post.body(request.body).send().await?;
         if response.status().is_success() {

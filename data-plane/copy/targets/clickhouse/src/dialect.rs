@@ -1,8 +1,11 @@
 //! Maps the source's names and types to ClickHouse's.
 
-use towpath_copy::messages::{Column, Name, Problem, Table, TypeKind};
+use towpath_copy::messages::{
+    Column, Conversion, Fallback, Name, Problem, Table, Translation, Type, TypeKind,
+};
 use towpath_copy::translation::{Dialect, Limits};
 
+use crate::layouts::Layouts;
 use crate::values::{ColumnType, Scalar};
 
 /// The limit for the [`file_name_bytes`] of a database and a table together.
@@ -13,15 +16,22 @@ const MAX_STEM_BYTES: usize = 64;
 /// Column names that the server stores without their quotes in a key or an index. It then misreads the table, or cannot
 /// load it.
 const UNQUOTED_KEYWORDS: [&str; 6] = ["false", "inf", "infinity", "nan", "not", "true"];
-const MAX_PRECISION: u8 = 76;
-/// The scale of a decimal whose precision is unconstrained, or above [`MAX_PRECISION`].
-const DEFAULT_SCALE: u8 = 30;
+pub(crate) const MAX_PRECISION: u8 = 76;
+/// The scale of an unconstrained decimal. ClickHouse does not check such wide decimals for overflow, but refuses a scale
+/// above 76. This is the smallest scale at which it refuses a product of three, which would overflow at small values. It
+/// leaves a product or quotient of two the most room, 24 digits.
+pub(crate) const DEFAULT_SCALE: u8 = 26;
+/// The scale of unconstrained and wide decimals before [`TYPES_FOR_QUERIES`].
+const FIRST_DEFAULT_SCALE: u8 = 30;
+/// The revision that keeps declared scales, unsigned integers, and `NOT NULL` on dates.
+const TYPES_FOR_QUERIES: u32 = 1;
 
 #[derive(Debug, Default)]
 pub(crate) struct ClickHouseDialect {
     pub(crate) date_years: Option<(u32, u32)>,
     pub(crate) timestamp_years: Option<(u32, u32)>,
     pub(crate) max_name_bytes: usize,
+    pub(crate) layouts: Layouts,
 }
 
 impl Dialect for ClickHouseDialect {
@@ -53,7 +63,7 @@ impl Dialect for ClickHouseDialect {
         Ok(name.to_owned())
     }
 
-    fn adapt(&self, table: &mut Table, engine: &str) -> Result<Vec<String>, Problem> {
+    fn adapt(&self, table: &mut Table, _engine: &str) -> Result<Vec<String>, Problem> {
         if table.columns.is_empty() {
             return Err(Problem::new(
                 "it has no columns",
@@ -63,28 +73,116 @@ impl Dialect for ClickHouseDialect {
         table.indexes.clear();
         for column in &mut table.columns {
             column.is_nullable &= !table.key.contains(&column.id);
-            let data_type = column.r#type.get_or_insert_default();
-            // MySQL's only decimals without a precision are `BIGINT UNSIGNED` and `BIT(64)`.
-            let is_unsigned = matches!(engine, "mysql" | "mariadb") && data_type.modifiers.is_empty();
-            if data_type.kind() != TypeKind::Decimal || is_unsigned {
-                data_type.modifiers.clear();
-            } else if decimal(&data_type.modifiers).is_none() {
-                data_type.modifiers = vec![MAX_PRECISION.to_string(), DEFAULT_SCALE.to_string()];
-            }
-            let name = scalar(data_type.kind(), &data_type.modifiers).to_string();
-            data_type.name = Some(Name::new("", name));
         }
         Ok(Vec::new())
+    }
+
+    fn refine(
+        &self,
+        engine: &str,
+        source: &Table,
+        table: &mut Table,
+        translation: &mut Translation,
+    ) -> Result<(), Problem> {
+        let is_mysql = matches!(engine, "mysql" | "mariadb");
+        for column in &mut table.columns {
+            let Some(original) = source.column(column.id) else {
+                continue;
+            };
+            let conversion = translation
+                .conversions
+                .get(&column.id)
+                .copied()
+                .unwrap_or_default();
+            let data_type = column.r#type.get_or_insert_default();
+            fit_modifiers(data_type, is_mysql, translation.revision);
+
+            let mut scalar = scalar(data_type.kind(), &data_type.modifiers);
+            if translation.revision >= TYPES_FOR_QUERIES {
+                scalar = as_unsigned(scalar, original);
+                // Only MySQL has invalid dates, which become NULL by default.
+                if !is_mysql && conversion.fallback() != Fallback::Null {
+                    column.is_nullable &= original.is_nullable;
+                }
+            }
+            data_type.name = Some(Name::new("", scalar.to_string()));
+        }
+
+        translation.keeps_expressions =
+            engine == "postgresql" && has_source_values(source, table, translation);
+        table.target_layout = self.layouts.resolve(source, table, self.max_name_bytes)?;
+        Ok(())
+    }
+
+    fn revision(&self) -> u32 {
+        TYPES_FOR_QUERIES
+    }
+
+    fn unmatched_rules(&self, sources: &[&Table]) -> Vec<String> {
+        self.layouts.unmatched(sources)
     }
 }
 
 /// Returns the type of a column that the dialect has adapted.
 pub(crate) fn column_type(column: &Column) -> ColumnType {
-    let data_type = column.r#type.as_ref();
+    let scalar = |own: &Type| match own.name.as_ref().map(|name| name.name.as_str()) {
+        Some("UInt8") => Scalar::UInt8,
+        Some("UInt16") => Scalar::UInt16,
+        Some("UInt32") => Scalar::UInt32,
+        _ => scalar(own.kind(), &own.modifiers),
+    };
     ColumnType {
-        scalar: data_type.map_or(Scalar::Text, |own| scalar(own.kind(), &own.modifiers)),
+        scalar: column.r#type.as_ref().map_or(Scalar::Text, scalar),
         is_nullable: column.is_nullable,
     }
+}
+
+/// Keeps only a decimal's modifiers, and replaces those that ClickHouse does not have.
+fn fit_modifiers(data_type: &mut Type, is_mysql: bool, revision: u32) {
+    // MySQL's only decimals without a precision are `BIGINT UNSIGNED` and `BIT(64)`.
+    if data_type.kind() != TypeKind::Decimal || (is_mysql && data_type.modifiers.is_empty()) {
+        data_type.modifiers.clear();
+        return;
+    }
+    if decimal(&data_type.modifiers).is_some() {
+        return;
+    }
+
+    let declared = data_type
+        .modifiers
+        .get(1)
+        .and_then(|scale| scale.parse::<u32>().ok());
+    let scale = match declared {
+        _ if revision < TYPES_FOR_QUERIES => FIRST_DEFAULT_SCALE.into(),
+        Some(scale) => scale.min(u32::from(MAX_PRECISION / 2)),
+        None => DEFAULT_SCALE.into(),
+    };
+    data_type.modifiers = vec![MAX_PRECISION.to_string(), scale.to_string()];
+}
+
+/// Returns the unsigned type for the signed `scalar` that holds one of MySQL's unsigned integers.
+fn as_unsigned(scalar: Scalar, original: &Column) -> Scalar {
+    let name = original.r#type.as_ref().and_then(|own| own.name.as_ref());
+    match (name.map(|name| name.name.as_str()), scalar) {
+        (Some("tinyint unsigned"), Scalar::Int16) => Scalar::UInt8,
+        (Some("smallint unsigned"), Scalar::Int32) => Scalar::UInt16,
+        (Some("mediumint unsigned"), Scalar::Int32) | (Some("int unsigned"), Scalar::Int64) => Scalar::UInt32,
+        _ => scalar,
+    }
+}
+
+/// Whether the columns have the source's names and compare as they do there, so that a partition's bounds select the same
+/// rows.
+fn has_source_values(source: &Table, table: &Table, translation: &Translation) -> bool {
+    let is_plain = |column: &Column| {
+        source
+            .column(column.id)
+            .is_some_and(|original| original.name == column.name && original.collation.is_none())
+    };
+    let is_exact = |own: &Conversion| {
+        own.fallback() != Fallback::Null && !own.rounds && (own.is_array || own.cast_kind == own.source_kind)
+    };
+    table.columns.iter().all(is_plain) && translation.conversions.values().all(is_exact)
 }
 
 fn scalar(kind: TypeKind, modifiers: &[String]) -> Scalar {

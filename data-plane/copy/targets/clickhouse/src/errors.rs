@@ -23,7 +23,7 @@ const LOGIN_ERRORS: [&str; 4] = [
     "WRONG_PASSWORD",
 ];
 /// The errors that concern the whole server, and therefore park no table.
-const OUTAGES: [&str; 17] = [
+const OUTAGES: [&str; 18] = [
     "ABORTED",
     "CANNOT_FSYNC",
     "CANNOT_OPEN_FILE",
@@ -33,6 +33,7 @@ const OUTAGES: [&str; 17] = [
     "NETWORK_ERROR",
     "NOT_ENOUGH_SPACE",
     "QUERY_WAS_CANCELLED",
+    "QUERY_WITH_SAME_ID_IS_ALREADY_RUNNING",
     "QUOTA_EXCEEDED",
     "READONLY",
     "SERVER_OVERLOADED",

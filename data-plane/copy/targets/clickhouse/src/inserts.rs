@@ -13,13 +13,15 @@ use towpath_copy::sink::{FaultKind, Place, TableFault};
 
 use crate::client::{Client, Request};
 use crate::errors::{EMPTIED, MISSING_ROW, Result, diverged, guard};
-use crate::lookup::matching_rows;
+use crate::history;
+use crate::lookup::key_condition;
 use crate::session::Session;
 use crate::sql::{list, literal};
 use crate::state::State;
 use crate::storage::{Field, Storage};
 
 /// What an insert does to one key.
+#[derive(Clone)]
 pub(crate) enum Change {
     Delete,
     Complete(Bytes),
@@ -67,26 +69,44 @@ impl<'a> Insert<'a> {
         Self {
             place,
             storage,
-            request: Statement::new(session, place, storage).into_request(&session.client, storage),
+            request: Statement::new(session, place, storage).into_request(&session.client, &storage.table),
             adds_rows: true,
         }
     }
 
+    /// `vacated` has the old positions of a [movable](Storage::is_movable) table's rows.
     pub(crate) fn from_changes(
         session: &mut Session,
         place: &'a Place,
         storage: &'a Storage,
         changes: &HashMap<Bytes, Change>,
+        vacated: &[Bytes],
     ) -> Result<Self, TableFault> {
         let mut statement = Statement::new(session, place, storage);
-        let join = Join::plan(place, storage, changes)?;
+        let join = Join::plan(place, storage, changes.values())?;
         if let Some(join) = &join {
-            join.extend(&mut statement, &session.client, storage);
+            // The stored row is not needed if the new one has expired.
+            let is_needed = storage.unexpired("_new").unwrap_or_else(|| "true".to_owned());
+            join.extend(
+                &mut statement,
+                &session.client,
+                storage,
+                &format!("_is_required AND {is_needed}"),
+            );
         }
-        let mut request = statement.into_request(&session.client, storage);
+        let mut request = statement.into_request(&session.client, &storage.table);
+        let is_movable = storage.is_movable();
+        if is_movable {
+            request = request.exclusive(&storage.uuid);
+        }
 
         let out = &mut request.body;
+        let mut adds_rows = false;
         for (key, change) in changes {
+            if is_movable && matches!(change, Change::Delete) {
+                continue;
+            }
+            adds_rows |= !matches!(change, Change::Partial(..));
             out.push(matches!(change, Change::Delete).into());
             match change {
                 Change::Delete => encode_tombstone(place, storage, key, out)?,
@@ -95,7 +115,15 @@ impl<'a> Insert<'a> {
                 }
             }
             if let Some(join) = &join {
-                join.encode(place, key, change, out)?;
+                join.encode(place, change, out)?;
+            }
+        }
+
+        let fields = storage.position_fields();
+        for position in vacated {
+            encode_tombstone_at(storage, &fields, position, out);
+            if let Some(join) = &join {
+                join.encode(place, &Change::Delete, out)?;
             }
         }
 
@@ -103,9 +131,7 @@ impl<'a> Insert<'a> {
             place,
             storage,
             request,
-            adds_rows: changes
-                .values()
-                .any(|change| !matches!(change, Change::Partial(..))),
+            adds_rows,
         })
     }
 
@@ -120,12 +146,10 @@ impl<'a> Insert<'a> {
         Ok(())
     }
 
-    pub(crate) fn push_keyless_tombstone(&mut self, number: u64) {
+    /// Appends the tombstone of a stored `row`, which is in RowBinary.
+    pub(crate) fn push_keyless_tombstone(&mut self, number: u64, row: &[u8]) {
         let out = &mut self.request.body;
-        out.push(1);
-        for field in &self.storage.fields {
-            field.data_type.encode_placeholder(out);
-        }
+        encode_tombstone_at(self.storage, &Vec::from_iter(&self.storage.fields), row, out);
         out.extend(number.to_le_bytes());
     }
 
@@ -138,13 +162,49 @@ impl<'a> Insert<'a> {
         if self.row_bytes() == 0 {
             return Ok(());
         }
-        if self.adds_rows && !self.storage.has_rows {
+        let may_become_empty =
+            self.storage.layout.expiry.is_some() || session.cleanup.is_cleaning(self.storage);
+        if self.adds_rows && !self.storage.has_rows && !may_become_empty {
             session
                 .state
                 .update(self.place.mark(), |storage| storage.has_rows = true);
         }
         session.start_insert(self.place, self.request).await
     }
+}
+
+/// Returns the insert that adds the `deleted` rows to the table's history.
+pub(crate) fn history_insert(
+    session: &mut Session,
+    place: &Place,
+    storage: &Storage,
+    deleted: &[Change],
+) -> Result<Request, TableFault> {
+    let mut statement = Statement::new(session, place, storage);
+    let join = Join::plan(place, storage, deleted)?;
+    if let Some(join) = &join {
+        join.extend(&mut statement, &session.client, storage, "false");
+    }
+    let values = statement.outputs.drain(..).take(storage.fields.len());
+    let values: Vec<_> = values.map(|(_, value)| value).collect();
+    statement.outputs = history::outputs(storage, values, "_new");
+    let mut request = statement.into_request(&session.client, &history::table_name(storage));
+
+    let out = &mut request.body;
+    for change in deleted {
+        let (Change::Complete(row) | Change::Partial(row, _)) = change else {
+            continue;
+        };
+        out.push(0);
+        encode_row(place, &storage.fields, &mut Cells::new(row), out)?;
+        if storage.key.is_empty() {
+            out.extend(session.state.next_version().to_le_bytes());
+        }
+        if let Some(join) = &join {
+            join.encode(place, change, out)?;
+        }
+    }
+    Ok(request)
 }
 
 impl Statement {
@@ -162,7 +222,13 @@ impl Statement {
             .iter()
             .map(|name| (name.clone(), format!("_new.{name}")))
             .collect();
-        outputs.push(("_version".to_owned(), session.state.next_version().to_string()));
+        let mut version = session.state.next_version().to_string();
+        if storage.is_movable() && !storage.key.is_empty() {
+            // Give tombstones the lower version, because a row with unchanged values may keep the position that it seems
+            // to vacate.
+            version = format!("{} - _new._deleted", session.state.next_version());
+        }
+        outputs.push(("_version".to_owned(), version));
 
         let mut conditions = vec![session.state.guard()];
         // Fail the insert if a storage that had rows is now empty. Otherwise the insert would hide a user's truncation
@@ -187,11 +253,11 @@ impl Statement {
         }
     }
 
-    fn into_request(self, client: &Client, storage: &Storage) -> Request {
+    fn into_request(self, client: &Client, table: &str) -> Request {
         let (names, values): (Vec<_>, Vec<_>) = self.outputs.into_iter().unzip();
         Request::with_rows(&format!(
             "INSERT INTO {} ({}) SELECT {} FROM input({}) AS _new {} WHERE {}",
-            client.table(&storage.table),
+            client.table(table),
             list(names),
             list(values),
             literal(&list(self.inputs)),
@@ -203,17 +269,17 @@ impl Statement {
 
 impl<'a> Join<'a> {
     /// Returns `None` if no change is partial.
-    fn plan(
+    fn plan<'c>(
         place: &Place,
         storage: &'a Storage,
-        changes: &HashMap<Bytes, Change>,
+        changes: impl IntoIterator<Item = &'c Change>,
     ) -> Result<Option<Self>, TableFault> {
         let mut join = Self {
             key: storage.fields_of(&storage.key),
             origins: Vec::new(),
             kept: BTreeSet::new(),
         };
-        for change in changes.values() {
+        for change in changes {
             if let Change::Partial(row, origin) = change {
                 encode_row(
                     place,
@@ -231,7 +297,8 @@ impl<'a> Join<'a> {
         Ok((!join.origins.is_empty()).then_some(join))
     }
 
-    fn extend(&self, statement: &mut Statement, client: &Client, storage: &Storage) {
+    /// `is_required` is the condition under which a missing origin fails the statement.
+    fn extend(&self, statement: &mut Statement, client: &Client, storage: &Storage, is_required: &str) {
         statement
             .inputs
             .push("_is_partial UInt8, _is_required UInt8".to_owned());
@@ -249,32 +316,26 @@ impl<'a> Join<'a> {
             *value = format!("if(_keeps_{at}, _old.{name}, {value})");
         }
 
-        let key = list(self.key.iter().map(|field| field.quoted()));
         statement.join = format!(
-            "LEFT JOIN (SELECT * FROM {}) AS _old ON {}",
-            matching_rows(client, storage, &key, &self.key, &self.origins),
+            "LEFT JOIN (SELECT * FROM {} AND {}) AS _old ON {}",
+            storage.current_rows(client),
+            key_condition(storage, &self.origins),
             equalities.join(" AND ")
         );
         // `_old._version` is 0 if no stored row matches. Combine the guard and the filter in one condition, so that the
         // server cannot filter before it evaluates the guard.
         statement.conditions.push(format!(
             "({}) = (NOT _is_partial OR _old._version != 0)",
-            guard("_is_required AND _old._version = 0", MISSING_ROW)
+            guard(&format!("{is_required} AND _old._version = 0"), MISSING_ROW)
         ));
     }
 
     /// Appends the input columns that [`Self::extend`] has added.
-    fn encode(
-        &self,
-        place: &Place,
-        key: &Bytes,
-        change: &Change,
-        out: &mut Vec<u8>,
-    ) -> Result<(), TableFault> {
+    fn encode(&self, place: &Place, change: &Change, out: &mut Vec<u8>) -> Result<(), TableFault> {
         let fields = self.key.iter().copied();
         let Change::Partial(row, origin) = change else {
             out.extend([0, 0]);
-            encode_row(place, fields, &mut Cells::new(key), out)?;
+            fields.for_each(|field| field.data_type.encode_placeholder(out));
             out.resize(out.len() + self.kept.len(), 0);
             return Ok(());
         };
@@ -329,6 +390,27 @@ fn encode_tombstone(
             .ok_or_else(|| unfit(place, field, cell, None))?;
     }
     Ok(())
+}
+
+/// Appends a tombstone with the position of `row`, which has `fields` in RowBinary. It keeps none of the other values.
+fn encode_tombstone_at(storage: &Storage, fields: &[&Field], mut row: &[u8], out: &mut Vec<u8>) {
+    let position = storage.position();
+    let mut values = Vec::new();
+    for field in fields {
+        let start = row;
+        field.data_type.split(&mut row);
+        if position.contains(&field.id) {
+            values.push((field.id, &start[..start.len() - row.len()]));
+        }
+    }
+
+    out.push(1);
+    for field in &storage.fields {
+        match values.iter().find(|(id, _)| *id == field.id) {
+            Some((_, value)) => out.extend_from_slice(value),
+            None => field.data_type.encode_placeholder(out),
+        }
+    }
 }
 
 #[cold]

@@ -1,13 +1,14 @@
 //! Detects outside changes to the copy, drops unused tables and columns, and adapts the pace to the server's merges.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::sink::{Inspection, Place, Role};
 
 use crate::catalog::{Catalog, Columns};
-use crate::errors::{EMPTIED, MISSING_ROW, RequestError, Result, diverged};
+use crate::errors::{EMPTIED, MISSING_ROW, Result, diverged};
 use crate::session::Session;
 use crate::sql::identifier;
 use crate::storage::{LOAD_PREFIX, Storage};
@@ -28,35 +29,42 @@ impl Session {
         // Check the fence after reading the catalog. That proves that the catalog has no table created by a newer task.
         self.state.check_fence().await?;
 
-        let mut inspection = Inspection::default();
+        self.prepared_histories.clear();
+        self.drop_history_views(&catalog).await?;
+
+        let mut faults = Vec::new();
+        let mut findings = Vec::new();
+        let mut visible = Vec::new();
         for place in tables {
             let Some(storage) = self.state.storage(place.mark()) else {
-                inspection.faults.push(diverged(place, STORAGE_LOST));
+                faults.push(diverged(place, STORAGE_LOST));
                 continue;
             };
-            let comment = catalog.views.get(&storage.view).map(|view| &view.comment);
-            if let Some(reason) = loss(storage, &catalog).or_else(|| damage(storage, &catalog, &columns)) {
-                inspection.faults.push(diverged(place, reason));
-            } else if place.role == Role::Visible && comment != Some(&storage.view_comment(&self.client)) {
-                inspection
-                    .faults
-                    .push(diverged(place, "its view was dropped or replaced in the target"));
-            } else {
-                inspection
-                    .findings
-                    .extend(self.drop_columns(storage, &columns).await?);
-                inspection
-                    .findings
-                    .extend(self.check_dependents(storage, &catalog).await?);
-                if place.role == Role::Visible {
-                    inspection.findings.extend(self.check_view(storage, &catalog));
-                }
+            let is_visible = place.role == Role::Visible;
+            let is_replaced = is_visible && catalog.is_foreign(&self.client, &storage.view);
+            let reason = loss(storage, &catalog).or_else(|| damage(storage, &catalog, &columns));
+            if let Some(reason) = reason.or(is_replaced.then_some("its view was replaced in the target")) {
+                faults.push(diverged(place, reason));
+                continue;
+            }
+
+            findings.extend(self.drop_columns(storage, &columns).await?);
+            findings.extend(self.check_dependents(storage, &catalog).await?);
+            if is_visible {
+                findings.extend(self.restore_view(storage, &catalog).await?);
+                findings.extend(self.check_view(storage, &catalog));
+                findings.extend(self.check_history(place, storage, &catalog, &columns).await?);
+                findings.extend(lost_additions(storage));
+                visible.push((place.number, Arc::clone(storage)));
             }
         }
 
-        inspection.findings.extend(self.drop_unused(&catalog).await?);
-        inspection.findings.extend(self.adapt_pace(&catalog));
-        Ok(inspection)
+        findings.extend(self.query_views(&visible, &catalog).await?);
+        findings.extend(self.find_stranded_views(&visible, &catalog));
+        findings.extend(self.drop_unused(&catalog).await?);
+        findings.extend(self.clean_up(&visible, &catalog).await?);
+        findings.extend(self.adapt_pace(&catalog).await?);
+        Ok(Inspection { faults, findings })
     }
 
     async fn drop_columns(&self, storage: &Storage, columns: &Columns) -> Result<Vec<Finding>> {
@@ -68,6 +76,7 @@ impl Session {
 
             let table = self.client.table(&storage.table);
             if let Some(error) = self
+                .client
                 .attempt(format!("ALTER TABLE {table} DROP COLUMN {}", identifier(name)))
                 .await?
             {
@@ -134,7 +143,7 @@ impl Session {
 
             let table = self.client.table(name);
             let statement = format!("DROP TABLE IF EXISTS {table} SETTINGS max_table_size_to_drop = 0");
-            if let Some(error) = self.attempt(statement).await? {
+            if let Some(error) = self.client.attempt(statement).await? {
                 let message = format!("the copy no longer uses {table}, but cannot drop it: {error}");
                 finding = Some(Finding::new(
                     FindingKind::Setting,
@@ -147,13 +156,21 @@ impl Session {
         Ok(finding)
     }
 
-    fn adapt_pace(&mut self, catalog: &Catalog) -> Option<Finding> {
-        let table = catalog.tables.values().max_by_key(|table| table.parts)?;
-        let parts = table.parts?;
-        let excess = parts.saturating_sub(HEALTHY_PARTS);
+    async fn adapt_pace(&mut self, catalog: &Catalog) -> Result<Option<Finding>> {
+        let mut fullest = None;
+        for table in catalog.tables.values() {
+            if let Some(parts) = table.parts.filter(|parts| *parts > HEALTHY_PARTS) {
+                let per_partition = parts / self.count_partitions(&table.name).await?;
+                fullest = fullest.max(Some((per_partition, parts, &table.name)));
+            }
+        }
+
+        let excess = fullest.map_or(0, |(per_partition, ..)| {
+            per_partition.saturating_sub(HEALTHY_PARTS)
+        });
         self.merge_delay = Duration::from_millis(excess * DELAY_PER_PART_MS).min(MAX_MERGE_DELAY);
-        (excess > 0).then(|| {
-            let table = self.client.table(&table.name);
+        Ok(fullest.filter(|_| excess > 0).map(|(_, parts, name)| {
+            let table = self.client.table(name);
             let message = format!("the sink writes less often, because {table} has {parts} parts");
             Finding::new(
                 FindingKind::NoProgress,
@@ -161,16 +178,34 @@ impl Session {
                 message,
                 "check the server's merges",
             )
-        })
+        }))
     }
 
-    /// Runs a statement that the copy can do without. Returns the server's refusal, if any.
-    async fn attempt(&self, statement: String) -> Result<Option<RequestError>> {
-        match self.client.execute(statement).await {
-            Err(error) if error.is_outage() => Err(error.into()),
-            outcome => Ok(outcome.err()),
+    /// Returns at least 1. Parts merge only within a partition.
+    async fn count_partitions(&self, table: &str) -> Result<u64> {
+        let is_partitioned =
+            |storage: &Arc<Storage>| storage.table == table && storage.layout.partitioning.is_some();
+        if !self.state.storages().any(is_partitioned) {
+            return Ok(1);
         }
+        let query = format!(
+            "SELECT count() FROM (SELECT count() FROM {} GROUP BY _partition_id)",
+            self.client.table(table)
+        );
+        let (count,): (u64,) = self.client.query_one(&query).await?;
+        Ok(count.max(1))
     }
+}
+
+fn lost_additions(storage: &Storage) -> impl Iterator<Item = Finding> {
+    storage.lost_additions.iter().map(|lost| {
+        let message = format!(
+            "a reload or truncation of \"{}\" has lost what was added to its storage: {lost}",
+            storage.view
+        );
+        let fix = "add it again in a form that fits; the next reload or truncation clears this notice";
+        Finding::new(FindingKind::Setting, Severity::Notice, message, fix)
+    })
 }
 
 /// Returns the reason why a committed storage no longer has its rows, if it has lost them.

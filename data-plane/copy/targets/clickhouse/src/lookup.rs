@@ -1,7 +1,7 @@
 //! Finds stored rows by other columns than the key: the children of a cascade, and the rows that a keyless table
 //! deletes. Both compare a *digest*, an expression that has a Bloom filter index.
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use foldhash::HashMap;
 use towpath_copy::cells::Cells;
 use towpath_copy::messages::Reference;
@@ -16,6 +16,10 @@ use crate::values::{ColumnType, Scalar};
 
 pub(crate) fn row_digest(storage: &Storage) -> String {
     digest(storage.fields.iter().map(Field::quoted))
+}
+
+pub(crate) fn key_digest(storage: &Storage) -> String {
+    digest(storage.fields_of(&storage.key).into_iter().map(Field::quoted))
 }
 
 pub(crate) fn reference_digest(storage: &Storage, reference: &Reference) -> String {
@@ -39,7 +43,7 @@ fn digest(values: impl Iterator<Item = String>) -> String {
 
 /// Returns the text after `FROM` that selects the current rows in which `expressions` are as in one of `samples`.
 /// `samples` are rows of `fields`, in RowBinary.
-pub(crate) fn matching_rows(
+fn matching_rows(
     client: &Client,
     storage: &Storage,
     expressions: &str,
@@ -47,8 +51,28 @@ pub(crate) fn matching_rows(
     samples: &[u8],
 ) -> String {
     format!(
-        "{} AND ({expressions}) IN (SELECT {expressions} FROM format(RowBinary, {}, {}))",
+        "{} AND {}",
         storage.current_rows(client),
+        is_among(expressions, fields, samples)
+    )
+}
+
+/// Returns the condition that a row has one of `keys`, which are in RowBinary.
+pub(crate) fn key_condition(storage: &Storage, keys: &[u8]) -> String {
+    let fields = storage.fields_of(&storage.key);
+    let condition = is_among(&list(fields.iter().map(|field| field.quoted())), &fields, keys);
+    if !storage.needs_key_index() {
+        return condition;
+    }
+    format!(
+        "{condition} AND {}",
+        is_among(&key_digest(storage), &fields, keys)
+    )
+}
+
+fn is_among(expressions: &str, fields: &[&Field], samples: &[u8]) -> String {
+    format!(
+        "({expressions}) IN (SELECT {expressions} FROM format(RowBinary, {}, {}))",
         literal(&list(fields.iter().map(|field| field.declaration()))),
         bytes_literal(samples)
     )
@@ -81,15 +105,16 @@ pub(crate) async fn find_children(
     Ok(())
 }
 
-/// Returns the `_row` numbers for `wanted`, which counts whole rows in RowBinary. Returns `None` if any is missing.
-pub(crate) async fn find_row_numbers(
+/// Returns the `_row` number and the values of each row that `wanted` counts, and lowers those counts. All rows are in
+/// RowBinary.
+pub(crate) async fn find_keyless_rows(
     client: &Client,
     storage: &Storage,
-    mut wanted: HashMap<Vec<u8>, u64>,
-) -> Result<Option<Vec<u64>>, RequestError> {
-    let mut numbers = Vec::new();
+    wanted: &mut HashMap<Vec<u8>, u64>,
+) -> Result<Vec<(u64, Bytes)>, RequestError> {
+    let mut found = Vec::new();
     let Some(most) = wanted.values().max() else {
-        return Ok(Some(numbers));
+        return Ok(found);
     };
 
     let fields: Vec<_> = storage.fields.iter().collect();
@@ -107,14 +132,14 @@ pub(crate) async fn find_row_numbers(
         let number = row.get_u64_le();
         if let Some(count @ 1..) = wanted.get_mut(&*row) {
             *count -= 1;
-            numbers.push(number);
+            found.push((number, row));
         }
     }
 
-    Ok(wanted.values().all(|count| *count == 0).then_some(numbers))
+    Ok(found)
 }
 
-fn selection(fields: &[&Field]) -> Vec<(String, ColumnType)> {
+pub(crate) fn selection(fields: &[&Field]) -> Vec<(String, ColumnType)> {
     fields
         .iter()
         .map(|field| (field.quoted(), field.data_type))

@@ -9,6 +9,7 @@ use towpath_copy::verify::TargetReader;
 
 use crate::client::Client;
 use crate::journal::Trim;
+use crate::settings::Settings;
 use crate::state::State;
 use crate::{ClickHouseTarget, validation, verify};
 
@@ -39,7 +40,7 @@ impl TargetPlugin for ClickHouseTarget {
     }
 
     fn keys() -> Vec<ConfigKey> {
-        vec![
+        let connection = vec![
             ConfigKey::string(USER)
                 .default("default")
                 .doc("The ClickHouse user."),
@@ -49,7 +50,8 @@ impl TargetPlugin for ClickHouseTarget {
             ConfigKey::string(TRUST_STORE).default_null().doc(
                 "With `clickhouse+https://`, a PEM file that replaces the default certificate authorities.",
             ),
-        ]
+        ];
+        [connection, Settings::keys()].concat()
     }
 
     async fn validate(config: &ConfigMap, results: &mut [KeyResult]) -> Vec<ConfigWarning> {

@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use reqwest::Response;
 use towpath_copy::cells::Cell;
 
-use crate::client::Client;
+use crate::client::{Client, Request};
 use crate::errors::RequestError;
 use crate::sql::list;
 use crate::values::ColumnType;
@@ -28,14 +28,26 @@ impl Rows {
         columns: &[(String, ColumnType)],
         source: &str,
     ) -> Result<Self, RequestError> {
+        Self::send(client, columns, Self::request(columns, source)).await
+    }
+
+    /// Returns the request that [`Self::select`] sends.
+    pub(crate) fn request(columns: &[(String, ColumnType)], source: &str) -> Request {
         // Cast each column, so that the result stays readable if someone has changed a column's type.
         let casts = columns
             .iter()
             .map(|(column, own)| format!("CAST({column} AS {own})"));
         let selected = list(std::iter::once(format!("toUInt8({ROW_START})")).chain(casts));
-        let query = format!("SELECT {selected} FROM {source} FORMAT RowBinary");
+        format!("SELECT {selected} FROM {source} FORMAT RowBinary").into()
+    }
+
+    pub(crate) async fn send(
+        client: &Client,
+        columns: &[(String, ColumnType)],
+        request: Request,
+    ) -> Result<Self, RequestError> {
         Ok(Self {
-            response: client.send(query.into()).await?,
+            response: client.send(request).await?,
             types: columns.iter().map(|(_, own)| *own).collect(),
             received: BytesMut::new(),
             cells: Vec::new(),

@@ -7,6 +7,7 @@ use towpath_connect::{ConnectorError, Result};
 
 use crate::client::Client;
 use crate::dialect::{ClickHouseDialect, MAX_NAMES_BYTES, MIN_TABLE_NAME_BYTES, file_name_bytes};
+use crate::settings::SINGLE_NODE;
 use crate::sql::{identifier, literal};
 
 /// The first long-term release in which `FINAL` is exact with skipping indexes.
@@ -46,7 +47,9 @@ pub(crate) async fn probe(client: &Client) -> Result<Arc<ClickHouseDialect>> {
             "the target is ClickHouse Cloud; {ONE_SERVER}"
         )));
     }
-    refuse_cluster(client).await?;
+    if !client.settings.is_single_node {
+        refuse_cluster(client).await?;
+    }
 
     if let Some((name, engine)) = databases(client)
         .await?
@@ -68,6 +71,7 @@ pub(crate) async fn probe(client: &Client) -> Result<Arc<ClickHouseDialect>> {
         date_years: (!has_all_dates).then_some(NARROW_YEARS),
         timestamp_years: (!has_all_timestamps).then_some(NARROW_YEARS),
         max_name_bytes: MAX_NAMES_BYTES - file_name_bytes(&client.database),
+        layouts: client.settings.layouts.clone(),
     }))
 }
 
@@ -80,7 +84,8 @@ async fn refuse_cluster(client: &Client) -> Result<()> {
         Ok(names) if names.is_empty() => return Ok(()),
         Ok(_) => {
             return Err(ConnectorError::config(format!(
-                "the target is part of a cluster; {ONE_SERVER}"
+                "the target is part of a cluster; {ONE_SERVER}; to copy to this server alone, without replication, \
+                 set `{SINGLE_NODE}=true`"
             )));
         }
     }
@@ -91,7 +96,7 @@ async fn refuse_cluster(client: &Client) -> Result<()> {
         Err(error) => Err(error.into()),
         Ok(_) => Err(ConnectorError::config(format!(
             "the target has the macro `replica`, so it may be part of a cluster; {ONE_SERVER}; if it is a single \
-             server, run in ClickHouse: GRANT SELECT ON system.clusters TO {};",
+             server, set `{SINGLE_NODE}=true`, or run in ClickHouse: GRANT SELECT ON system.clusters TO {};",
             identifier(&client.login.user)
         ))),
     }

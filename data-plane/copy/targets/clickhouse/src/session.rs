@@ -1,5 +1,6 @@
 //! Dispatches a transaction's actions, and runs its inserts concurrently.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,12 +10,14 @@ use towpath_copy::messages::Problem;
 use towpath_copy::sink::{Action, FaultKind, Mark, Place, TargetError};
 
 use crate::catalog::{Catalog, Columns};
+use crate::cleanup::Cleanup;
 use crate::client::{Client, Request};
 use crate::errors::{ForTable, Result, diverged};
 use crate::inspection::{STORAGE_LOST, damage};
 use crate::journal::{self, Trim};
 use crate::state::State;
 use crate::storage::Storage;
+use crate::views::ViewChecks;
 
 /// The most inserts in flight. The next insert is encoded meanwhile.
 const MAX_INSERTS: usize = 4;
@@ -25,6 +28,10 @@ pub(crate) struct Session {
     pub(crate) state: State,
     /// The extra time between inserts that lets the server's merges catch up.
     pub(crate) merge_delay: Duration,
+    pub(crate) cleanup: Cleanup,
+    pub(crate) view_checks: ViewChecks,
+    /// The statements that have prepared history tables since the last inspection.
+    pub(crate) prepared_histories: BTreeSet<String>,
     /// The catalog, if the open transaction has read it.
     catalog: Option<Arc<Catalog>>,
     inserts: JoinSet<Result<()>>,
@@ -39,11 +46,15 @@ impl Session {
             client: Arc::clone(client),
             state: State::take_over(client).await?,
             merge_delay: Duration::ZERO,
+            cleanup: Cleanup::new(),
+            view_checks: ViewChecks::default(),
+            prepared_histories: BTreeSet::new(),
             catalog: None,
             inserts: JoinSet::new(),
             trims: Vec::new(),
         };
         session.apply_switches().await?;
+        session.undo_appends().await?;
         Ok(session)
     }
 
@@ -53,7 +64,14 @@ impl Session {
             tokio::time::sleep(self.merge_delay).await;
         }
         for action in actions {
-            if !matches!(action, Action::Load(..) | Action::Index { .. }) {
+            if !matches!(
+                action,
+                Action::Load(..)
+                    | Action::Index {
+                        may_repeat_keys: false,
+                        ..
+                    }
+            ) {
                 self.flush().await?;
             }
             self.perform(action).await?;
@@ -70,9 +88,14 @@ impl Session {
             }
             Action::Create(place) => self.create(place).await?,
             Action::Load(place, loads) => self.load(place, loads).await?,
+            Action::Index {
+                staging,
+                may_repeat_keys: true,
+                ..
+            } => self.remove_repeated_keys(staging).await?,
             Action::Index { .. } | Action::NoWait => {}
             Action::Write(sets) => self.write(sets).await?,
-            Action::Prune(place, _) => return Err(diverged(place, "a partition was dropped").into()),
+            Action::Prune(place, bounds) => self.prune(place, bounds).await?,
             Action::Alter(alterations) => self.alter(alterations).await?,
             Action::Rename(place, name) => self.rename(place, &name.name).await?,
             Action::Publish(publication) => self.publish(&publication.staging).await?,
@@ -87,7 +110,7 @@ impl Session {
                     trim.apply(&self.client, &self.state).await?;
                 }
             }
-            Action::Rollback => self.state.roll_back(),
+            Action::Rollback => self.roll_back().await?,
         }
         Ok(())
     }
@@ -118,8 +141,13 @@ impl Session {
             }
         }
 
-        self.state.roll_back();
+        self.roll_back().await?;
         Err(fault.into())
+    }
+
+    async fn roll_back(&mut self) -> Result<()> {
+        self.state.roll_back();
+        self.undo_appends().await
     }
 
     pub(crate) fn storage(&self, place: &Place) -> Result<Arc<Storage>> {
@@ -160,7 +188,7 @@ impl Session {
         Ok(())
     }
 
-    async fn flush(&mut self) -> Result<()> {
+    pub(crate) async fn flush(&mut self) -> Result<()> {
         self.await_inserts(0).await
     }
 

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+use std::ops::Range;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -58,6 +59,9 @@ struct Head {
     source_time: i64,
     /// Each [`Mark`] as `(table number, is staging)`.
     marks: BTreeSet<(u64, bool)>,
+    /// The marked keyless tables to which rows have only been added, each with a range that has those rows' numbers.
+    #[serde(default)]
+    appends: Vec<((u64, bool), Range<u64>)>,
     switches: Vec<Switch>,
 }
 
@@ -264,25 +268,59 @@ impl State {
     }
 
     pub(crate) fn marks(&self) -> impl Iterator<Item = Mark> {
-        self.head.marks.iter().map(|&(number, is_staging)| Mark {
-            number,
-            role: if is_staging { Role::Staging } else { Role::Visible },
-        })
+        self.head.marks.iter().copied().map(from_stored_mark)
     }
 
     /// Whether the table needs a mark. A storage that the open transaction has created needs none, because a rollback
-    /// discards it.
+    /// discards it. A mark from [`Self::mark_appends`] does not count, because it covers only those rows.
     pub(crate) fn needs_mark(&self, table: Mark) -> bool {
-        self.committed_storage(table).is_some() && !self.marks().any(|mark| mark == table)
+        let stored = to_stored_mark(table);
+        let has_appends = self.head.appends.iter().any(|(mark, _)| *mark == stored);
+        self.committed_storage(table).is_some() && (has_appends || !self.head.marks.contains(&stored))
     }
 
     pub(crate) async fn mark(&mut self, tables: &[Mark]) -> Result<()> {
-        self.head.marks.extend(
-            tables
-                .iter()
-                .map(|table| (table.number, table.role == Role::Staging)),
-        );
+        self.head.marks.extend(tables.iter().copied().map(to_stored_mark));
+        self.head
+            .appends
+            .retain(|(mark, _)| !tables.contains(&from_stored_mark(*mark)));
         self.save(Vec::new()).await
+    }
+
+    /// Marks keyless tables that are about to get rows whose numbers are among the next `count` versions.
+    pub(crate) async fn mark_appends(&mut self, tables: &[Mark], count: u64) -> Result<()> {
+        // Saving the state takes one version.
+        let first = self.version + 2;
+        for mark in tables.iter().copied().map(to_stored_mark) {
+            self.head.marks.insert(mark);
+            self.head.appends.push((mark, first..first + count));
+        }
+        self.save(Vec::new()).await
+    }
+
+    /// Returns and forgets the ranges of [`Self::mark_appends`]. The marks stay.
+    pub(crate) fn take_appends(&mut self) -> BTreeMap<Mark, Vec<Range<u64>>> {
+        let mut tables = BTreeMap::<_, Vec<_>>::new();
+        for (mark, range) in take(&mut self.head.appends) {
+            tables.entry(from_stored_mark(mark)).or_default().push(range);
+        }
+        tables
+    }
+
+    pub(crate) fn unmark(&mut self, table: Mark) {
+        self.head.marks.remove(&to_stored_mark(table));
+    }
+
+    /// Stores whether a visible table has rows. Call it between transactions.
+    pub(crate) async fn store_has_rows(&mut self, number: u64, has_rows: bool) -> Result<()> {
+        let Some(entry) = self.committed.get_mut(&number) else {
+            return Ok(());
+        };
+        if let Some(storage) = &mut entry.visible {
+            Arc::make_mut(storage).has_rows = has_rows;
+        }
+        let changed = value(number, entry);
+        self.save(vec![changed]).await
     }
 
     pub(crate) fn switches(&self) -> &[Switch] {
@@ -355,6 +393,7 @@ impl State {
         self.head.next_offset = checkpoint.offset;
         self.head.source_time = checkpoint.time;
         self.head.marks.clear();
+        self.head.appends.clear();
         self.save(values).await
     }
 
@@ -396,6 +435,22 @@ impl Entry {
     fn storages(&self) -> impl Iterator<Item = &Arc<Storage>> {
         self.visible.iter().chain(&self.staging)
     }
+}
+
+fn to_stored_mark(mark: Mark) -> (u64, bool) {
+    (mark.number, mark.role == Role::Staging)
+}
+
+fn from_stored_mark((number, is_staging): (u64, bool)) -> Mark {
+    Mark {
+        number,
+        role: if is_staging { Role::Staging } else { Role::Visible },
+    }
+}
+
+/// Returns the approximate time, in milliseconds since 1970, at which the session that used `version` began.
+pub(crate) fn session_start_ms(version: u64) -> u64 {
+    version / VERSIONS_PER_MS
 }
 
 /// Returns a row's key and value.

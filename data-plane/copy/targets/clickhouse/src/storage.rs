@@ -5,14 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use serde_json::{Value, json};
 use towpath_copy::messages::{Column, Table};
 use uuid::Uuid;
 
 use crate::catalog::Dependent;
 use crate::client::Client;
 use crate::dialect::{column_type, unused_name, view_name};
-use crate::lookup::{reference_digest, row_digest};
+use crate::lookup::{key_digest, reference_digest, row_digest};
+use crate::positions::Layout;
 use crate::sql::{identifier, list, literal};
 use crate::values::ColumnType;
 
@@ -23,8 +25,14 @@ pub(crate) const STORAGE_COMMENT: &str = "Written by Towpath";
 /// position and lose rows.
 /// With synced merges, the server need not keep their inputs for minutes.
 pub(crate) const DURABILITY: &str = "fsync_after_insert = 1, fsync_part_directory = 1, min_rows_to_fsync_after_merge = 1, old_parts_lifetime = 10";
+/// The size of a granule, the least that a lookup reads. With the default of 10 MiB, a few updates that omit a large
+/// value would read a whole table.
+const GRANULE_BYTES: usize = 512 << 10;
+/// The JSON field around a storage with a layout. Older releases cannot read it, and so cannot write misplaced rows.
+const WITH_LAYOUT: &str = "with_layout";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub(crate) struct Storage {
     /// The table's current name.
     pub(crate) table: String,
@@ -47,6 +55,29 @@ pub(crate) struct Storage {
     pub(crate) lacks_rows: bool,
     /// The materialized views that existed when this table replaced another, and so have not seen its first rows.
     pub(crate) missed_by: Vec<Dependent>,
+    #[serde(default)]
+    pub(crate) layout: Layout,
+    /// What the user had added to the replaced table and this one lacks, each with the reason.
+    #[serde(default)]
+    pub(crate) lost_additions: Vec<String>,
+}
+
+impl Serialize for Storage {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let plain = Self::serialize(self, serde_json::value::Serializer).map_err(ser::Error::custom)?;
+        if self.layout == Layout::default() {
+            return plain.serialize(serializer);
+        }
+        json!({ WITH_LAYOUT: plain }).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Storage {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut value = Value::deserialize(deserializer)?;
+        let wrapped = value.get_mut(WITH_LAYOUT).map(Value::take);
+        Self::deserialize(wrapped.unwrap_or(value)).map_err(de::Error::custom)
+    }
 }
 
 /// A column of a storage.
@@ -104,6 +135,8 @@ impl Storage {
             has_rows: false,
             lacks_rows: false,
             missed_by: Vec::new(),
+            layout: Layout::from_definition(definition),
+            lost_additions: Vec::new(),
         }
     }
 
@@ -129,26 +162,47 @@ impl Storage {
         )
     }
 
-    /// Returns the definitions of the Bloom filter indexes for lookups, by name. A name changes with the expression.
+    /// Like [`Self::current_rows`], without the rows that have expired and that the server has yet to remove.
+    pub(crate) fn visible_rows(&self, client: &Client) -> String {
+        let rows = self.current_rows(client);
+        match self.unexpired("_towpath") {
+            Some(condition) => format!("{rows} AND {condition}"),
+            None => rows,
+        }
+    }
+
+    /// Returns the definitions of the indexes for lookups, by name. A name changes with the expression.
     pub(crate) fn indexes(&self, definition: &Table) -> BTreeMap<String, String> {
         let references = definition
             .references
             .iter()
             .map(|reference| reference_digest(self, reference));
         let digests = references.chain(self.key.is_empty().then(|| row_digest(self)));
+        let digests = digests.chain(self.needs_key_index().then(|| key_digest(self)));
         let index = |digest: String| {
             let name = format!("_towpath_{:08x}", crc32fast::hash(digest.as_bytes()));
             (name, format!("{digest} TYPE bloom_filter(0.001) GRANULARITY 1"))
         };
-        digests.map(index).collect()
+        let mut indexes: BTreeMap<_, _> = digests.map(index).collect();
+
+        // Many keys together defeat a Bloom filter, but not this index if they are recent and ascending.
+        if let Some(first) = self
+            .fields_of(&self.key)
+            .first()
+            .filter(|_| self.needs_key_index())
+        {
+            indexes.insert(
+                "_towpath_key".to_owned(),
+                format!("{} TYPE minmax GRANULARITY 1", first.quoted()),
+            );
+        }
+        indexes
     }
 
     pub(crate) fn create_table_sql(&self, client: &Client, definition: &Table) -> String {
         let mut elements: Vec<_> = self.fields.iter().map(Field::declaration).collect();
-        let mut order = list(self.fields_of(&self.key).into_iter().map(Field::quoted));
         if self.key.is_empty() {
             elements.push("_row UInt64 CODEC(Delta, LZ4)".to_owned());
-            order.push_str("_row");
         }
         elements.push("_version UInt64, _deleted UInt8".to_owned());
         elements.extend(
@@ -158,11 +212,12 @@ impl Storage {
         );
 
         format!(
-            "CREATE TABLE {} UUID {} ({}) ENGINE ReplacingMergeTree(_version, _deleted) ORDER BY ({order}) \
-             SETTINGS {DURABILITY} COMMENT {}",
+            "CREATE TABLE {} UUID {} ({}) ENGINE ReplacingMergeTree(_version, _deleted) {} \
+             SETTINGS {DURABILITY}, index_granularity_bytes = {GRANULE_BYTES}, allow_nullable_key = 1 COMMENT {}",
             client.table(&self.table),
             literal(&self.uuid),
             list(elements),
+            self.layout_sql(),
             literal(STORAGE_COMMENT)
         )
     }
@@ -174,7 +229,7 @@ impl Storage {
             "CREATE OR REPLACE VIEW {} DEFINER = CURRENT_USER SQL SECURITY DEFINER AS (SELECT {} FROM {}) COMMENT {}",
             client.view(&self.view),
             list(self.fields.iter().map(column)),
-            self.current_rows(client),
+            self.visible_rows(client),
             literal(&self.view_comment(client))
         )
     }

@@ -3,6 +3,7 @@
 use towpath_copy::messages::Problem;
 use towpath_copy::sink::{FaultKind, Place, Role};
 
+use crate::additions;
 use crate::dialect::{stem, unused_name, view_name};
 use crate::errors::{ForTable, Result, diverged};
 use crate::inspection::loss;
@@ -13,10 +14,15 @@ impl Session {
     /// Gives a table an empty storage, for a load or a truncation.
     pub(crate) async fn create(&mut self, place: &Place) -> Result<()> {
         let serial = self.state.next_version();
-        let replaced = self.state.storage(visible(place).mark());
-        let mut storage = Storage::new(&place.definition, serial, replaced.map(AsRef::as_ref));
+        let replaced = self.state.storage(visible(place).mark()).cloned();
+        let mut storage = Storage::new(&place.definition, serial, replaced.as_deref());
         let statement = storage.create_table_sql(&self.client, &place.definition);
         self.client.execute(statement).await.for_table(place)?;
+        if let Some(replaced) = &replaced {
+            storage.lost_additions = additions::carry_over(&self.client, replaced, &storage)
+                .await
+                .for_table(place)?;
+        }
         if place.role == Role::Visible {
             self.choose_destination(place, &mut storage).await?;
         }
@@ -33,6 +39,16 @@ impl Session {
         }
         view_name(&place.definition).clone_into(&mut storage.view);
         self.require_free_name(&place, &storage.view).await?;
+        if let Some(replaced) = self.state.storage(place.mark()).cloned()
+            && catalog.find(&replaced).is_some()
+        {
+            // Carry the additions over again, because the user may have made more during the load.
+            storage.lost_additions = additions::carry_over(&self.client, &replaced, &storage)
+                .await
+                .for_table(&place)?;
+            self.keep_replaced_rows(&place, &replaced, &storage).await?;
+        }
+
         self.choose_destination(&place, &mut storage).await?;
         self.state.set_storage(staging.mark(), None);
         self.state.set_storage(place.mark(), Some(storage));

@@ -17,15 +17,23 @@ use towpath_copy::translation::Checked;
 use crate::catalog::Catalog;
 use crate::client::Client;
 use crate::dialect::view_name;
+use crate::numbers;
 use crate::plugin::USER;
 use crate::server;
-use crate::sql::identifier;
+use crate::sql::{identifier, list, literal};
 use crate::state::State;
 
 /// The time limit for all checks, because a user is waiting.
 const DEADLINE: Duration = Duration::from_secs(11);
 /// The privileges needed on both databases. Replacing a view needs the privileges for tables too.
 const PRIVILEGES: &str = "SELECT, INSERT, ALTER TABLE, CREATE TABLE, CREATE VIEW, DROP TABLE, DROP VIEW";
+const READ_LIMITS: [&str; 5] = [
+    "max_bytes_to_read",
+    "max_columns_to_read",
+    "max_execution_time",
+    "max_partitions_to_read",
+    "max_rows_to_read",
+];
 
 pub(crate) async fn validate(config: &ConfigMap, results: &mut [KeyResult]) -> Vec<ConfigWarning> {
     let mut warnings = Vec::new();
@@ -64,6 +72,8 @@ async fn check(
     let dialect = server::probe(&client).await.map_err(unusable)?;
     let mut checked = settings.translator(dialect).check(config);
     warnings.append(&mut checked.warnings);
+    warnings.extend(numbers::warning(&checked));
+    warnings.extend(check_profile(&client).await.map_err(unusable)?);
 
     let grants = missing_grants(&client).await.map_err(unusable)?;
     if !grants.is_empty() {
@@ -76,6 +86,23 @@ async fn check(
     check_names(&client, config, settings, &checked, warnings)
         .await
         .map_err(unusable)
+}
+
+/// Warns about the limits in the user's profile. The views run as this user, so the limits apply to all readers.
+async fn check_profile(client: &Client) -> Result<Option<ConfigWarning>> {
+    let query = format!(
+        "SELECT name FROM system.settings WHERE name IN ({}) AND changed AND value NOT IN ('0', '-1') ORDER BY name",
+        list(READ_LIMITS.map(literal))
+    );
+    let limits = client.query::<(String,)>(&query).await?;
+    Ok((!limits.is_empty()).then(|| {
+        let message = format!(
+            "the user's profile sets {}, which also limits everyone who reads the copy's views; use a profile without \
+             such limits",
+            list(limits.into_iter().map(|(name,)| format!("`{name}`")))
+        );
+        ConfigWarning::new(USER, message)
+    }))
 }
 
 /// Returns the statements that grant what the user lacks.

@@ -25,6 +25,9 @@ pub(crate) enum Scalar {
     Int16,
     Int32,
     Int64,
+    UInt8,
+    UInt16,
+    UInt32,
     UInt64,
     Float32,
     Float64,
@@ -93,12 +96,16 @@ impl Scalar {
         }
     }
 
+    pub(crate) fn is_time(self) -> bool {
+        matches!(self, Self::Date | Self::Timestamp | Self::Instant)
+    }
+
     /// The size of a value in bytes, or `None` if a length precedes it.
     fn width(self) -> Option<usize> {
         match self {
-            Self::Bool => Some(1),
-            Self::Int16 => Some(2),
-            Self::Int32 | Self::Float32 | Self::Date => Some(4),
+            Self::Bool | Self::UInt8 => Some(1),
+            Self::Int16 | Self::UInt16 => Some(2),
+            Self::Int32 | Self::UInt32 | Self::Float32 | Self::Date => Some(4),
             Self::Int64 | Self::UInt64 | Self::Float64 | Self::Timestamp | Self::Instant => Some(8),
             Self::Uuid => Some(16),
             Self::Decimal { precision, .. } => Some(decimal::width(precision)),
@@ -112,6 +119,9 @@ impl Scalar {
             Self::Int16 => out.extend(parse::<i16>(text)?.to_le_bytes()),
             Self::Int32 => out.extend(parse::<i32>(text)?.to_le_bytes()),
             Self::Int64 => out.extend(parse::<i64>(text)?.to_le_bytes()),
+            Self::UInt8 => out.push(parse(text)?),
+            Self::UInt16 => out.extend(parse::<u16>(text)?.to_le_bytes()),
+            Self::UInt32 => out.extend(parse::<u32>(text)?.to_le_bytes()),
             Self::UInt64 => out.extend(parse::<u64>(text)?.to_le_bytes()),
             Self::Float32 => out.extend(parse::<f32>(text)?.to_le_bytes()),
             Self::Float64 => out.extend(parse::<f64>(text)?.to_le_bytes()),
@@ -140,6 +150,9 @@ impl Scalar {
             Self::Int16 => write!(out, "{}", i16::from_le_bytes(*value.first_chunk()?)),
             Self::Int32 => write!(out, "{}", i32::from_le_bytes(*value.first_chunk()?)),
             Self::Int64 => write!(out, "{}", i64::from_le_bytes(*value.first_chunk()?)),
+            Self::UInt8 => write!(out, "{}", value.first()?),
+            Self::UInt16 => write!(out, "{}", u16::from_le_bytes(*value.first_chunk()?)),
+            Self::UInt32 => write!(out, "{}", u32::from_le_bytes(*value.first_chunk()?)),
             Self::UInt64 => write!(out, "{}", u64::from_le_bytes(*value.first_chunk()?)),
             Self::Float32 => write_float(f32::from_le_bytes(*value.first_chunk()?), out),
             Self::Float64 => write_float(f64::from_le_bytes(*value.first_chunk()?), out),
@@ -190,6 +203,9 @@ impl fmt::Display for Scalar {
             Self::Int16 => "Int16",
             Self::Int32 => "Int32",
             Self::Int64 => "Int64",
+            Self::UInt8 => "UInt8",
+            Self::UInt16 => "UInt16",
+            Self::UInt32 => "UInt32",
             Self::UInt64 => "UInt64",
             Self::Float32 => "Float32",
             Self::Float64 => "Float64",

@@ -86,7 +86,13 @@ impl TargetReader for Reader {
         if !state.switches().is_empty() {
             return Ok(None);
         }
-        SinkState::from_stored(&state.to_stored()?)
+
+        let stored = state.to_stored()?;
+        self.translator = self
+            .translator
+            .clone()
+            .with_stored_revisions(&stored.decode()?.tables);
+        SinkState::from_stored(&stored)
     }
 
     async fn inspect(&mut self, tables: &[&Table]) -> Result<BTreeMap<u64, TargetTable>> {

@@ -9,10 +9,12 @@ use towpath_connect::copy::{TableReport, TableState};
 use towpath_copy::cells::{self, Cell};
 use towpath_copy::messages::entry::Kind;
 use towpath_copy::messages::{
-    Batch, Catalog, Change, Commit, LoadBegin, LoadEnd, LoadRows, Operation, Start, Table, Transaction,
+    Batch, Catalog, Change, Commit, LoadBegin, LoadEnd, LoadRows, Name, Operation, Problem, Start, Table,
+    TargetLayout, Transaction, Translation,
 };
 use towpath_copy::record;
 use towpath_copy::sink::{Action, Machine, Page, Settings, Step, Stored};
+use towpath_copy::translation::{Dialect, Limits};
 use towpath_copy_conformance::model::target::{Connection, Server};
 
 use super::{ENGINE, Strict, advised, table};
@@ -22,6 +24,8 @@ use super::{ENGINE, Strict, advised, table};
 struct Sink {
     source: Table,
     rules: String,
+    /// Replaces [`Strict`].
+    dialect: Option<Arc<dyn Dialect>>,
     topic: Vec<Bytes>,
     stored: Stored,
     states: BTreeMap<u64, Bytes>,
@@ -32,7 +36,13 @@ struct Sink {
 
 impl Sink {
     fn live() -> Self {
+        Self::live_with(None, "")
+    }
+
+    fn live_with(dialect: Option<Arc<dyn Dialect>>, rules: &str) -> Self {
         let mut sink = Self {
+            dialect,
+            rules: rules.to_owned(),
             source: table("Notes", &[("day", "date"), ("score", "float64")]),
             ..Self::default()
         };
@@ -124,7 +134,7 @@ impl Sink {
             ..Settings::default()
         };
         let server = Arc::<Mutex<Server>>::default();
-        server.lock().unwrap().dialect = Some(Arc::new(Strict));
+        server.lock().unwrap().dialect = Some(self.dialect.clone().unwrap_or(Arc::new(Strict)));
         Machine::new(settings, &Connection::new(&server), &self.stored, "", 1, now).unwrap()
     }
 
@@ -210,4 +220,119 @@ fn added_column_needs_a_load_only_if_its_fill_is_rejected() {
         sink.source.columns.push(column);
         assert_eq!(sink.send(vec![sink.catalog()]).state, state);
     }
+}
+
+/// A target whose server, release and settings can change.
+#[derive(Clone, Debug, Default)]
+struct Changing {
+    date_years: Option<(u32, u32)>,
+    revision: u32,
+    layout: TargetLayout,
+}
+
+impl Changing {
+    fn shared(self) -> Option<Arc<dyn Dialect>> {
+        Some(Arc::new(self))
+    }
+}
+
+impl Dialect for Changing {
+    fn is_native(&self, _: &str) -> bool {
+        false
+    }
+
+    fn limits(&self) -> Limits {
+        Limits {
+            date_years: self.date_years,
+            ..Limits::NONE
+        }
+    }
+
+    fn table_name(&self, schema: Option<&str>, name: &str) -> Result<Name, String> {
+        Strict.table_name(schema, name)
+    }
+
+    fn column_identity(&self, name: &str) -> Result<String, String> {
+        Strict.column_identity(name)
+    }
+
+    fn adapt(&self, _: &mut Table, _: &str) -> Result<Vec<String>, Problem> {
+        Ok(Vec::new())
+    }
+
+    fn refine(
+        &self,
+        _: &str,
+        _: &Table,
+        table: &mut Table,
+        translation: &mut Translation,
+    ) -> Result<(), Problem> {
+        table.columns[0].is_nullable = translation.revision == 0;
+        table.target_layout = Some(self.layout.clone());
+        Ok(())
+    }
+
+    fn revision(&self) -> u32 {
+        self.revision
+    }
+}
+
+#[test]
+fn other_years_reload_a_table_only_if_a_stored_value_could_differ() {
+    let narrow = Some((1900, 2299));
+    for (before, after, rules, state) in [
+        (narrow, None, "", TableState::Live),
+        (narrow, None, "date=null", TableState::Loading),
+        (None, narrow, "", TableState::Loading),
+    ] {
+        let server = |date_years| {
+            Changing {
+                date_years,
+                ..Changing::default()
+            }
+            .shared()
+        };
+        let mut sink = Sink::live_with(server(before), rules);
+        sink.dialect = server(after);
+        assert_eq!(sink.send(Vec::new()).state, state, "{before:?} {rules}");
+    }
+}
+
+#[test]
+fn a_new_revision_changes_a_table_only_with_its_resync() {
+    let is_nullable = |sink: &Sink| {
+        sink.stored.decode().unwrap().tables[0]
+            .visible
+            .as_ref()
+            .unwrap()
+            .columns[0]
+            .is_nullable
+    };
+    let mut sink = Sink::live_with(Changing::default().shared(), "");
+    sink.dialect = Changing {
+        revision: 1,
+        ..Changing::default()
+    }
+    .shared();
+    assert_eq!(sink.send(vec![sink.catalog()]).state, TableState::Live);
+    assert!(is_nullable(&sink));
+
+    sink.source.refresh += 1;
+    assert_eq!(sink.send(vec![sink.catalog()]).state, TableState::Loading);
+    assert!(is_nullable(&sink));
+    assert_eq!(sink.load("2024-01-01 1").state, TableState::Live);
+    assert!(!is_nullable(&sink));
+}
+
+#[test]
+fn another_sorting_key_reloads_a_table_but_history_does_not() {
+    let mut target = Changing::default();
+    let mut sink = Sink::live_with(target.clone().shared(), "");
+    target.layout.keeps_history = true;
+    sink.dialect = target.clone().shared();
+    assert_eq!(sink.send(Vec::new()).state, TableState::Live);
+
+    target.layout.order = vec![1];
+    sink.dialect = target.shared();
+    assert_eq!(sink.send(Vec::new()).state, TableState::Loading);
 }

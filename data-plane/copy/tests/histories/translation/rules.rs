@@ -23,7 +23,8 @@ fn rules_can_name_any_column_and_survive_printing() {
         let (target, _) = translator(&format!("blob=text, {rule} ,json=null")).translate(ENGINE, &source);
         assert_eq!(target.withheld, None, "seed {seed}: {rule}");
 
-        let text = noise(&mut dice) + dice.pick(&["", "=null", "=rename-table:\"x.y\""]);
+        let text =
+            noise(&mut dice) + dice.pick(&["", "=null", "=Decimal(9, 2)", "=float", "=rename-table:\"x.y\""]);
         if let Ok(rules) = text.parse::<Rules>() {
             assert_eq!(
                 rules.to_string().parse::<Rules>().unwrap(),
@@ -42,6 +43,10 @@ fn malformed_rules_are_named_in_the_error() {
         "blob",
         "blob=txt",
         "=text",
+        "a=decimal",
+        "a=decimal(5)",
+        "a=decimal(0,0)",
+        "a=decimal(5,6)",
         "a..b=text",
         "a.b.c.d=text",
         "\"a=text",

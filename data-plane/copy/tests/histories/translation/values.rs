@@ -7,7 +7,7 @@ use towpath_copy_conformance::model::Dice;
 use super::{ENGINE, advised, table, translator};
 
 /// A type, rules, a value, and its replacement.
-const CHANGED: [(&str, &str, &str, Option<&str>); 10] = [
+const CHANGED: [(&str, &str, &str, Option<&str>); 14] = [
     ("date", "", "0000-00-00", None),
     ("date", "", "0000-01-01", None),
     ("timestamp", "", "1900-02-29 00:00:00", None),
@@ -23,6 +23,10 @@ const CHANGED: [(&str, &str, &str, Option<&str>); 10] = [
     ("int", "int=boolean", "-2", Some("t")),
     ("int[]", "", "[0:1]={1,2}", Some("[1,2]")),
     ("float64", "float=null", "NaN", None),
+    ("numeric", "decimal=decimal(5,2)", "-99.995", Some("-100")),
+    ("numeric", "decimal=decimal(5,0)", "-0.4", Some("0")),
+    ("float64", "float=decimal(5,2)", "5e-3", Some("0.01")),
+    ("numeric", "decimal=float", "0.10000000000000000001", Some("0.1")),
 ];
 
 /// Returns the outcome, and the rule that a rejection would advise.
@@ -48,6 +52,15 @@ fn values_that_fit_are_only_respelled() {
         ("numeric:2:5", "", "0.00099", "0.00099"),
         ("float32", "", "1e+30", "1e30"),
         ("tinyint:1", "", "0", "f"),
+        (
+            "numeric",
+            "numeric=decimal(30,4)",
+            "123456789.1230",
+            "123456789.123",
+        ),
+        ("numeric", "numeric=float", "2500.50", "2500.5"),
+        ("int", "int=decimal(5,2)", "-7", "-7"),
+        ("money", "money=decimal(19,2)", "-$1,234.50", "-1234.5"),
         (
             "instant",
             "",
@@ -171,5 +184,24 @@ fn canonical_texts_are_equal_only_for_equal_values() {
             expected.as_bytes(),
             "{text}"
         );
+    }
+}
+
+#[test]
+fn number_casts_reject_overflows_and_other_types() {
+    for value in ["999.995", "1000", "NaN"] {
+        assert_eq!(
+            convert("numeric", "numeric=decimal(5,2)", &[], value).0,
+            Converted::Rejected,
+            "{value}"
+        );
+    }
+    assert_eq!(
+        convert("numeric", "numeric=float", &[], "1e400").0,
+        Converted::Rejected
+    );
+    for (spelling, rule) in [("text", "t.c=float"), ("int[]", "t.c=decimal(5,2)")] {
+        let (target, _) = translator(rule).translate(ENGINE, &table("t", &[("c", spelling)]));
+        assert!(target.withheld.unwrap().reason.contains("no number"), "{rule}");
     }
 }

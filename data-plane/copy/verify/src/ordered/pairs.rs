@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use chrono::DateTime;
 use towpath_copy::messages::{Column, Conversion, Table, Translation, Type, TypeKind};
 use towpath_copy::translation::{Converted, Embeddings, Translator, canonical};
 use towpath_copy::verify::{SinkState, SourceTable};
@@ -14,6 +15,9 @@ use crate::host::Side;
 /// Tables that the sink does not know yet get provisional IDs, starting at this value.
 pub(super) const FIRST_PROVISIONAL_ID: u64 = 1 << 63;
 
+/// How long before its expiry a row may be missing. This covers the length of a round, and differences between clocks.
+const EXPIRY_MARGIN_SECONDS: i64 = 15 * 60;
+
 /// A table's definitions in the source and in the target. Both use the same column IDs.
 pub(super) struct Pair {
     /// The source's definition, limited to the copied columns.
@@ -22,6 +26,8 @@ pub(super) struct Pair {
     pub(super) translation: Translation,
     /// Whether `copy.embed.only` omits the table from the target.
     pub(super) is_omitted: bool,
+    /// The column of the target's TTL, and the time, as text, before which its rows may have expired.
+    pub(super) expiry: Option<(u32, String)>,
     respells_native: bool,
 }
 
@@ -48,6 +54,7 @@ impl Pair {
         Self {
             is_omitted: embeddings.omits(&source),
             source,
+            expiry: expiry(&target),
             target,
             translation,
             respells_native: translator.limits().respells_native,
@@ -81,6 +88,15 @@ impl Spelling {
             Cow::Owned(value) => canonical(self.kind, &value).into_owned().into(),
         })
     }
+}
+
+fn expiry(target: &Table) -> Option<(u32, String)> {
+    let expiry = target.target_layout.as_ref()?.expiry?;
+    let seconds = towpath_clock::now_ms() / 1000 - i64::from(expiry.seconds) + EXPIRY_MARGIN_SECONDS;
+    Some((
+        expiry.column,
+        DateTime::from_timestamp(seconds, 0)?.naive_utc().to_string(),
+    ))
 }
 
 /// Copies IDs, keys and foreign keys from the sink's definitions to `tables`, matching tables and columns by name.

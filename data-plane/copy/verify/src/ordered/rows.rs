@@ -18,6 +18,8 @@ use crate::spill::{BUCKETS, Spill};
 
 /// The digest of a column that a row lacks, such as a generated column in a change. It matches any digest.
 const ABSENT: u64 = 2;
+/// The digest of a time that has outlived the target's TTL. The target may lack such a row.
+const EXPIRED: u64 = 3;
 const MAX_KEY_BYTES: usize = 200;
 /// The maximum number of digests (about 16 MB) kept in memory for key changes. See [`Rows::moves`].
 const MAX_MOVED_CELLS: usize = 2 << 20;
@@ -52,6 +54,8 @@ pub(super) struct Shape<'t> {
     key: Vec<(&'t str, usize)>,
     /// The positions whose values are normalized before the comparison.
     spellings: Vec<(usize, Spelling)>,
+    /// The position of the TTL's column, and the time before which its values have expired.
+    expiry: Option<(usize, &'t [u8])>,
 }
 
 pub(super) struct Rows {
@@ -136,8 +140,10 @@ impl<'t> Shape<'t> {
             .columns
             .iter()
             .filter_map(|column| position(column.id).zip(pair.spelling(column, side)));
+        let expiry = pair.expiry.as_ref();
         Some(Self {
             spellings: spellings.collect(),
+            expiry: expiry.and_then(|(id, time)| Some((position(*id)?, time.as_bytes()))),
             table,
             positions: table.columns.iter().map(|column| position(column.id)).collect(),
             key: key.collect::<Option<_>>()?,
@@ -189,6 +195,12 @@ impl<'t> Shape<'t> {
             })
     }
 
+    /// Compares times as text, which has the same order within the years that a target with a TTL holds.
+    fn is_expired(&self, position: Option<usize>, value: &[u8]) -> bool {
+        self.expiry
+            .is_some_and(|(at, time)| position == Some(at) && value < time)
+    }
+
     fn push<'c>(
         &self,
         spill: &mut Spill,
@@ -207,7 +219,8 @@ impl<'t> Shape<'t> {
 
             for position in &self.positions {
                 out.put_u64_le(match position.map(&cell) {
-                    Some(Cell::Value(value)) => XxHash3_64::oneshot(value).max(ABSENT + 1),
+                    Some(Cell::Value(value)) if self.is_expired(*position, value) => EXPIRED,
+                    Some(Cell::Value(value)) => XxHash3_64::oneshot(value).max(EXPIRED + 1),
                     Some(Cell::Null) => NULL,
                     Some(Cell::Unchanged) => UNKNOWN,
                     None => ABSENT,
@@ -381,7 +394,9 @@ impl Rows {
             })?;
 
             for slot in slots.values() {
-                (0..slot.fewest).for_each(|_| report(slot.table, &slot.key, Finding::Missing));
+                if !slot.may_have_expired() {
+                    (0..slot.fewest).for_each(|_| report(slot.table, &slot.key, Finding::Missing));
+                }
                 if slot.is_unexplained {
                     report(slot.table, &slot.key, Finding::Unexplained);
                 }
@@ -433,6 +448,11 @@ impl Slot {
             (UPDATE_IF_EXISTS | REMOVE_IF_EXISTS, false) => None,
             _ => Some(step),
         }
+    }
+
+    fn may_have_expired(&self) -> bool {
+        let mut versions = self.earlier.iter().chain([&self.row]);
+        versions.any(|row| row.cells.contains(&EXPIRED))
     }
 
     fn apply(&mut self, entry: &Entry<'_>) {

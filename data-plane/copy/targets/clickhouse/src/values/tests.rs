@@ -48,6 +48,9 @@ fn mutated_values_are_kept_exactly_or_refused() {
         (decimal(18, 0), TypeKind::Decimal, "-4294967296"),
         (decimal(38, 4), TypeKind::Decimal, "18446744073709551616.05"),
         (decimal(76, 30), TypeKind::Decimal, &widest),
+        (Scalar::UInt8, TypeKind::Int16, "255"),
+        (Scalar::UInt16, TypeKind::Int32, "65535"),
+        (Scalar::UInt32, TypeKind::Int64, "4294967295"),
         (Scalar::Int16, TypeKind::Int16, "-32768"),
         (Scalar::Date, TypeKind::Date, "2000-02-29"),
         (

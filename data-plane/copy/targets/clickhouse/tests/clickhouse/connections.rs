@@ -112,6 +112,46 @@ async fn a_single_server_with_a_replica_macro_is_accepted_after_the_advised_gran
 }
 
 #[tokio::test]
+async fn a_node_of_a_cluster_is_accepted_with_the_advised_setting() {
+    let database = Database::new("node").await;
+    let server = database.url.clone();
+    let proxy = Mock::start(move |mut request: Request| {
+        let clusters = "values('cluster String, is_local UInt8', ('two', 0), ('two', 1))";
+        if let Ok(query) = str::from_utf8(&request.body) {
+            request.body = query.replace("system.clusters", clusters).into();
+        }
+        forward(server.clone(), request)
+    });
+    let mut config = through(&proxy, &database);
+    assert!(
+        errors(&config)
+            .await
+            .contains("set `clickhouse.single.node=true`")
+    );
+
+    config.insert("clickhouse.single.node", "true");
+    assert_eq!(errors(&config).await, "");
+    Driver::with_rows(&config, &["1,0,a"]).await;
+    assert_eq!(database.sql(ORDERS).await, "1\t0\ta");
+}
+
+#[tokio::test]
+async fn limits_in_the_profile_get_a_warning_and_do_not_stop_the_sink() {
+    let database = Database::new("profile").await;
+    let config = database.config_with("connection.user", "restricted");
+    let mut results = (plugins()[0].config_def)().validate(&config);
+    let warnings = ClickHouseTarget::validate(&config, &mut results).await;
+    assert!(warnings[0].message.contains("`max_rows_to_read`"), "{warnings:?}");
+
+    let mut driver = Driver::with_rows(&config, &["1,0,a"]).await;
+    driver.commit(driver.put(&["1,1,="])).await.unwrap();
+    assert_eq!(
+        database.sql("SELECT n FROM $views.orders WHERE id = 1").await,
+        "1"
+    );
+}
+
+#[tokio::test]
 async fn tls_needs_a_trusted_certificate() {
     let database = Database::new("tls").await;
     let (certificate, tls) = self_signed(Some("127.0.0.1"));

@@ -28,6 +28,23 @@ impl Database {
         ])
     }
 
+    pub(crate) fn config_with(&self, key: &str, value: &str) -> ConfigMap {
+        let mut config = self.config();
+        config.insert(key, value);
+        config
+    }
+
+    pub(crate) fn with_layout(&self, clauses: &str) -> ConfigMap {
+        self.config_with("clickhouse.layouts", &format!("orders: {clauses}"))
+    }
+
+    /// Returns the number of rows that the server reads for a query.
+    pub(crate) async fn rows_read(&self, query: &str) -> u64 {
+        let result = self.sql(&format!("{query} FORMAT JSON")).await;
+        let result: serde_json::Value = serde_json::from_str(&result).unwrap();
+        result["statistics"]["rows_read"].as_u64().unwrap()
+    }
+
     /// Runs a statement, in which `$views` and `$storage` stand for the databases. Returns tab-separated rows.
     pub(crate) async fn sql(&self, statement: &str) -> String {
         self.sql_as("app", statement).await.unwrap()

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use towpath_clickhouse_target::ClickHouseTarget;
 use towpath_connect::ConfigMap;
 use towpath_copy::cells::{self, Cell};
-use towpath_copy::messages::{Column, LoadRows, Name, Table, Type, TypeKind};
+use towpath_copy::messages::{Column, LoadRows, Name, Table, Translation, Type, TypeKind};
 use towpath_copy::sink::{
     Action, Alteration, Checkpoint, Deletion, Inspection, Place, Publication, Role, RowSet, Status,
     StoredTable, TableFault, Target, TargetError,
@@ -23,6 +23,11 @@ pub(crate) struct Driver {
 impl Driver {
     /// Opens a target. The table has the key `id`, an integer `n` and a text `body`.
     pub(crate) async fn open(config: &ConfigMap) -> Self {
+        Self::open_with(config, |_| {}).await
+    }
+
+    /// Like [`Self::open`], with a changed definition.
+    pub(crate) async fn open_with(config: &ConfigMap, change: impl FnOnce(&mut Table)) -> Self {
         let mut target = ClickHouseTarget::from_config("sink", config).unwrap();
         let token = target.open().await.unwrap().token;
         let mut table = Table {
@@ -35,7 +40,8 @@ impl Driver {
             key: vec![1],
             ..Table::default()
         };
-        target.dialect().adapt(&mut table, "postgresql").unwrap();
+        change(&mut table);
+        adapt(&target, &mut table);
         let place = Place {
             number: 1,
             role: Role::Visible,
@@ -131,6 +137,12 @@ impl Driver {
         ])
     }
 
+    pub(crate) fn insert(&self, rows: &[&str]) -> Action {
+        Action::Write(vec![
+            self.set(|set| set.inserts = rows.iter().map(|text| row(text)).collect()),
+        ])
+    }
+
     pub(crate) fn delete(&self, key: &str) -> Action {
         Action::Write(vec![self.set(|set| {
             set.deletes.push(Deletion {
@@ -145,7 +157,7 @@ impl Driver {
         let place = self.place.clone();
         let table = Arc::make_mut(&mut self.place.definition);
         change(table);
-        self.target.dialect().adapt(table, "postgresql").unwrap();
+        adapt(&self.target, table);
         let definition = Arc::clone(&self.place.definition);
         Action::Alter(vec![Alteration { place, definition }])
     }
@@ -168,6 +180,25 @@ impl Driver {
         assert_eq!(inspection.faults, []);
         inspection.findings.iter().map(ToString::to_string).collect()
     }
+}
+
+/// Chooses the table's types and layout, as if the source had this definition.
+fn adapt(target: &ClickHouseTarget, table: &mut Table) {
+    let dialect = target.dialect();
+    let source = table.clone();
+    let mut translation = Translation {
+        revision: dialect.revision(),
+        ..Translation::default()
+    };
+    dialect.adapt(table, "postgresql").unwrap();
+    dialect
+        .refine("postgresql", &source, table, &mut translation)
+        .unwrap();
+}
+
+/// Makes `n` the timestamp `at`.
+pub(crate) fn with_time(table: &mut Table) {
+    table.columns[1] = column(2, "at", TypeKind::Timestamp);
 }
 
 pub(crate) fn column(id: u32, name: &str, kind: TypeKind) -> Column {

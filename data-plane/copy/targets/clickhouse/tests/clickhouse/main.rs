@@ -1,11 +1,15 @@
 //! Tests the target on a real server, as a user with the least privileges.
 #![cfg(test)]
 
+mod cleanup;
 mod connections;
 mod database;
 mod driver;
+mod history;
+mod layouts;
 mod neighbors;
 mod rows;
+mod types;
 
 use towpath_clickhouse_target::ClickHouseTarget;
 

@@ -4,7 +4,7 @@ use towpath_copy::messages::Name;
 use towpath_copy::sink::{Action, FaultKind, Target};
 
 use crate::database::Database;
-use crate::driver::{Driver, ORDERS, fault};
+use crate::driver::{Driver, ORDERS, fault, row};
 
 const CREATE_LOG: &str = "CREATE MATERIALIZED VIEW $views.log ENGINE Memory AS \
     SELECT id, intDiv(10, assumeNotNull(n)) AS share FROM $storage.orders";
@@ -106,13 +106,10 @@ async fn manual_changes_are_detected_and_a_reload_repairs_them() {
         "TRUNCATE TABLE $storage.orders",
         "ALTER TABLE $storage.orders DROP COLUMN n",
         "DROP TABLE $storage.orders",
-        "DROP VIEW $views.orders",
     ] {
         database.sql(statement).await;
-        if statement.contains("$storage") {
-            let fault = fault(driver.commit(driver.put(&["2,0,b"])).await);
-            assert_eq!(fault.kind, FaultKind::Diverged, "{statement}: {fault:?}");
-        }
+        let fault = fault(driver.commit(driver.put(&["2,0,b"])).await);
+        assert_eq!(fault.kind, FaultKind::Diverged, "{statement}: {fault:?}");
         assert_eq!(driver.inspect().await.faults.len(), 1, "{statement}");
         driver.load(&["1,0,a"]).await.unwrap();
         assert_eq!(database.sql(ORDERS).await, "1\t0\ta");
@@ -151,4 +148,115 @@ async fn commits_slow_down_while_parts_accumulate() {
     database.sql("OPTIMIZE TABLE $storage.orders FINAL").await;
     assert_eq!(driver.findings().await, "");
     assert_eq!(driver.target.commit_interval(), usual);
+}
+
+#[tokio::test]
+async fn a_damaged_view_is_recreated_without_a_reload() {
+    let database = Database::new("views").await;
+    let mut driver = Driver::with_rows(&database.config(), &["1,0,a"]).await;
+    for statement in [
+        "DROP VIEW $views.orders",
+        "ALTER TABLE $views.orders MODIFY COMMENT 'mine'",
+    ] {
+        database.sql(statement).await;
+        assert_eq!(driver.findings().await, "", "{statement}");
+        assert_eq!(database.sql(ORDERS).await, "1\t0\ta");
+    }
+
+    let mut driver = Driver::open(&database.config_with("connection.user", "informed")).await;
+    assert_eq!(driver.findings().await, "");
+    assert!(
+        database
+            .sql("SHOW CREATE $views.orders")
+            .await
+            .contains("DEFINER = informed")
+    );
+}
+
+#[tokio::test]
+async fn a_view_that_cannot_be_read_is_reported() {
+    let database = Database::new("unreadable").await;
+    let mut driver = Driver::with_rows(&database.config(), &["1,0,a"]).await;
+    let definition = database.sql("SHOW CREATE $views.orders FORMAT TSVRaw").await;
+    database
+        .sql("CREATE TABLE $storage.gone AS $storage.orders")
+        .await;
+    let broken = definition
+        .replace("CREATE VIEW", "CREATE OR REPLACE VIEW")
+        .replace("sink.orders", "sink.gone");
+    database.sql_as("limited", &broken).await.unwrap();
+    database.sql("DROP TABLE $storage.gone").await;
+    assert!(driver.findings().await.contains("\"orders\" cannot be read"));
+
+    database.sql("DROP VIEW $views.orders").await;
+    assert_eq!(driver.findings().await, "");
+}
+
+#[tokio::test]
+async fn a_materialized_view_that_a_swap_has_stranded_is_reported() {
+    let database = Database::new("swap").await;
+    let mut driver = Driver::with_rows(&database.config(), &["1,1,a"]).await;
+    database.sql(CREATE_LOG).await;
+    let old = driver.place.clone();
+    driver
+        .commit(Action::Rename(old.clone(), Name::new("", "old")))
+        .await
+        .unwrap();
+    assert_eq!(driver.findings().await, "");
+
+    driver.place.number = 2;
+    driver.load(&["2,2,b"]).await.unwrap();
+    assert!(
+        driver
+            .findings()
+            .await
+            .contains("log\" no longer receives the rows of \"orders\"")
+    );
+    driver.commit(Action::Drop(old)).await.unwrap();
+    assert!(driver.findings().await.contains("log\" no longer receives"));
+
+    database.sql("DROP VIEW $views.log").await;
+    database.sql(&CREATE_LOG.replace(".orders", ".orders_2")).await;
+    assert_eq!(driver.findings().await, "");
+}
+
+#[tokio::test]
+async fn additions_survive_a_reload_and_a_truncation_or_are_reported() {
+    let database = Database::new("additions").await;
+    let mut driver = Driver::with_rows(&database.config(), &["1,1,a"]).await;
+    for clause in [
+        "MODIFY SETTING deduplicate_merge_projection_mode = 'rebuild', old_parts_lifetime = 20",
+        "ADD COLUMN `a, b` String MATERIALIZED concat(ifNull(body, ''), ', \\')')",
+        "MODIFY COLUMN body CODEC(ZSTD(3))",
+        "ADD INDEX by_n n TYPE minmax",
+        "ADD PROJECTION total (SELECT body, count() GROUP BY body)",
+    ] {
+        database
+            .sql(&format!("ALTER TABLE $storage.orders {clause}"))
+            .await;
+    }
+    let definition = async || {
+        let text = database.sql("SHOW CREATE $storage.orders FORMAT TSVRaw").await;
+        let mut parts: Vec<_> = text
+            .split([',', '\n'])
+            .map(|part| part.trim().to_owned())
+            .collect();
+        parts.sort();
+        parts
+    };
+    let before = definition().await;
+
+    driver.load(&["2,2,b"]).await.unwrap();
+    assert_eq!(definition().await, before);
+    let mut set = driver.set(|set| set.truncates = true);
+    set.inserts.push(row("3,3,c"));
+    driver.commit(Action::Write(vec![set])).await.unwrap();
+    assert_eq!(definition().await, before);
+    assert_eq!(driver.findings().await, "");
+    assert_eq!(database.sql(ORDERS).await, "3\t3\tc");
+
+    driver.redefine(|table| drop(table.columns.remove(1)));
+    driver.load(&["4,d"]).await.unwrap();
+    assert!(driver.findings().await.contains("ADD INDEX by_n"));
+    assert!(definition().await.concat().contains("PROJECTION total"));
 }

@@ -246,3 +246,57 @@ async fn the_server_can_load_a_table_whose_key_has_the_names_of_keywords() {
     database.sql("ATTACH TABLE $storage.orders").await;
     assert_eq!(database.sql("SELECT * FROM $views.orders").await, "1\t0\ta");
 }
+
+#[tokio::test]
+async fn interrupted_keyless_inserts_are_undone_without_a_reload() {
+    let database = Database::new("appends").await;
+    let config = database.config();
+    let open = async || Driver::open_with(&config, |table| table.key.clear()).await;
+    let mut driver = open().await;
+    driver.load(&["1,0,a"]).await.unwrap();
+    for crashes in [true, false] {
+        driver.begin(driver.insert(&["1,0,a", "2,0,b"])).await.unwrap();
+        driver.target.execute(&[driver.insert(&["3,0,c"])]).await.unwrap();
+        if crashes {
+            driver = open().await;
+        } else {
+            driver.target.execute(&[Action::Rollback]).await.unwrap();
+        }
+        assert_eq!(driver.target.marks(), []);
+        assert_eq!(database.sql(ORDERS).await, "1\t0\ta");
+    }
+
+    // A delete cannot be undone, even between inserts.
+    driver.begin(driver.insert(&["2,0,b"])).await.unwrap();
+    let actions = [driver.delete("1,0,a"), driver.insert(&["3,0,c"])];
+    driver.target.execute(&actions).await.unwrap();
+    assert_eq!(open().await.target.marks(), [driver.place.mark()]);
+}
+
+#[tokio::test]
+async fn a_dropped_partition_deletes_its_range_or_else_reloads() {
+    let database = Database::new("prune").await;
+    let mut driver = Driver::with_rows(&database.config(), &["1,9,a", "2,10,b", "3,NULL,c", "4,1,d"]).await;
+    driver.commit(driver.put(&["4,11,d"])).await.unwrap();
+    let prune = |bounds: &str| Action::Prune(driver.place.clone(), bounds.to_owned());
+    let [known, unknown] = [
+        "((n IS NOT NULL) AND (n >= 0) AND (n < 10))",
+        "(body < 'c'::text)",
+    ]
+    .map(prune);
+
+    driver.commit(known).await.unwrap();
+    assert_eq!(database.sql(ORDERS).await, "2\t10\tb\n3\t\\N\tc\n4\t11\td");
+    assert_eq!(fault(driver.commit(unknown).await).kind, FaultKind::Diverged);
+}
+
+#[tokio::test]
+async fn a_lookup_of_a_large_row_reads_few_others() {
+    let database = Database::new("granules").await;
+    Driver::with_rows(&database.config(), &[]).await;
+    let fill = "INSERT INTO $storage.orders SELECT number, 0, repeat('x', 3000), 1e19, 0 FROM numbers(20000)";
+    database.sql(fill).await;
+    let query =
+        "SELECT length(body) FROM $views.orders WHERE id IN (SELECT number * 2000 + 7 FROM numbers(10))";
+    assert!(database.rows_read(query).await < 4000);
+}

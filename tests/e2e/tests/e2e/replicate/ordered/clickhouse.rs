@@ -76,3 +76,107 @@ async fn clickhouse_copy_follows_changes_is_verified_and_can_be_adopted() {
     assert_eq!(clickhouse(&query).await, expected);
     succeeds(&cluster, &delete).await;
 }
+
+const EVENTS: &str =
+    "CREATE TABLE events (id int, at timestamptz NOT NULL, price numeric, PRIMARY KEY (id, at))
+        PARTITION BY RANGE (at);
+    CREATE TABLE events_old PARTITION OF events FOR VALUES FROM (MINVALUE) TO ('2020-01-01 00:00+00');
+    CREATE TABLE events_new PARTITION OF events FOR VALUES FROM ('2020-01-01 00:00+00') TO (MAXVALUE);
+    INSERT INTO events VALUES (1, '2019-06-01', 1), (2, '2021-06-01', 19.994);
+    CREATE TABLE sessions (id int PRIMARY KEY, seen timestamptz NOT NULL);
+    INSERT INTO sessions VALUES (1, now()), (2, now()), (3, '2001-01-01')";
+/// The first transaction has rows that exist only within it.
+const EVENT_CHANGES: [&str; 2] = [
+    "INSERT INTO events VALUES (3, '2022-01-01', 3); UPDATE events SET price = 4 WHERE id = 3;
+    DELETE FROM events WHERE id = 3; INSERT INTO events VALUES (3, '2022-01-01', 5);
+    UPDATE sessions SET seen = '2002-01-01' WHERE id = 2; UPDATE sessions SET seen = now() - interval '1 hour' WHERE id = 1",
+    "DROP TABLE events_old",
+];
+const LAYOUTS: &str = "--sink-config=clickhouse.layouts=events: ORDER BY at PARTITION BY toYear(at) KEEP HISTORY; \
+    sessions: ORDER BY seen TTL seen + INTERVAL 30 DAY";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clickhouse_copy_has_the_chosen_layout_keeps_history_and_is_verified() {
+    let services = Services::require(&[Service::Kafka, Service::Postgres, Service::ClickHouse])
+        .await
+        .unwrap();
+    let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), NO_COMMITS.to_owned()).await;
+    let source = Postgres::create(&services, "layouts").await;
+    source.run(EVENTS).await;
+    let name = source.name.as_str();
+    let from = source.url();
+    let server = services
+        .clickhouse_url()
+        .replace("http://", "clickhouse://limited:secret@");
+    let to = format!("{server}/limited_{name}");
+    let cast = "--cast=events.price=decimal(10,2)";
+    let replicate = |layouts| {
+        [
+            "replicate",
+            name,
+            "--ordered",
+            "--wait",
+            cast,
+            layouts,
+            "--from",
+            &from,
+            "--to",
+            &to,
+        ]
+    };
+    let clickhouse = async |sql: String| {
+        services
+            .tool(Service::ClickHouse, &[&sql])
+            .await
+            .unwrap_or_default()
+    };
+    let storage = format!("`limited_{name}_towpath_{name}-sink`");
+
+    let refusal = fails(
+        &cluster,
+        &replicate("--sink-config=clickhouse.layouts=events: ORDER BY when"),
+    )
+    .await;
+    assert!(refusal.contains("\"when\", which is not copied"), "{refusal}");
+    succeeds(&cluster, &replicate(LAYOUTS)).await;
+    let uuid = format!(
+        "SELECT uuid FROM system.tables WHERE database LIKE 'limited_{name}_towpath%' AND name = 'events'"
+    );
+    let loaded = clickhouse(uuid.clone()).await;
+
+    for changes in EVENT_CHANGES {
+        source.run(changes).await;
+    }
+    let history = format!(
+        "SELECT id, price, _towpath_deleted_at IS NOT NULL FROM limited_{name}.events__history ORDER BY ALL FORMAT Values"
+    );
+    let expected = "(1,1,1),(2,19.99,0),(3,4,1),(3,5,0)";
+    wait_until_eq("the history", TIMEOUT, expected.to_owned(), || {
+        clickhouse(history.clone())
+    })
+    .await
+    .unwrap();
+    assert_eq!(
+        clickhouse(uuid.clone()).await,
+        loaded,
+        "the dropped partition has caused a reload"
+    );
+    assert_eq!(
+        clickhouse(format!("SELECT id FROM limited_{name}.sessions")).await,
+        "1\n"
+    );
+    succeeds(&cluster, &["verify", name]).await;
+
+    succeeds(&cluster, &["resync", name, "events", "--wait"]).await;
+    assert_ne!(clickhouse(uuid).await, loaded);
+    assert_eq!(clickhouse(history).await, expected);
+
+    // Only expired rows may be missing.
+    clickhouse(format!("TRUNCATE TABLE {storage}.sessions")).await;
+    let differences = fails(&cluster, &["verify", name]).await;
+    assert!(
+        differences.contains("id=1") && !differences.contains("id=2"),
+        "{differences}"
+    );
+    succeeds(&cluster, &["delete", "pipeline", name, "--yes"]).await;
+}

@@ -1,0 +1,131 @@
+//! Carries what a user has added to a storage over to its replacement: settings, columns, codecs, indexes, projections
+//! and constraints. It compares the two definitions as the server prints them.
+
+use crate::client::Client;
+use crate::errors::RequestError;
+use crate::settings::LAYOUTS;
+use crate::sql::{identifier, literal};
+use crate::storage::Storage;
+
+/// The settings that are fixed at a table's creation, and that the sink has therefore chosen.
+const FIXED_SETTINGS: [&str; 3] = [
+    "allow_nullable_key",
+    "index_granularity",
+    "index_granularity_bytes",
+];
+const OWN_COLUMNS: [&str; 3] = ["_row", "_version", "_deleted"];
+
+/// The parts of a `CREATE TABLE` statement.
+#[derive(Default)]
+struct Definition {
+    /// The columns, indexes, projections and constraints.
+    elements: Vec<String>,
+    settings: Vec<String>,
+    has_ttl: bool,
+}
+
+/// Adds to `new` what only `old` has. Returns a description of each addition that does not fit.
+pub(crate) async fn carry_over(
+    client: &Client,
+    old: &Storage,
+    new: &Storage,
+) -> Result<Vec<String>, RequestError> {
+    let before = Definition::read(client, old).await?;
+    let after = Definition::read(client, new).await?;
+
+    // Settings come first, because a projection needs one.
+    let settings = before.settings.iter().filter(|setting| {
+        let name = setting.split(' ').next().unwrap_or_default();
+        !after.settings.contains(setting) && !FIXED_SETTINGS.contains(&name)
+    });
+    let mut clauses: Vec<_> = settings
+        .map(|setting| format!("MODIFY SETTING {setting}"))
+        .collect();
+    let elements = before
+        .elements
+        .iter()
+        .filter(|element| !after.elements.contains(element));
+    clauses.extend(elements.filter_map(|element| clause(element, old, new)));
+
+    let mut lost = Vec::new();
+    for clause in clauses {
+        let statement = format!("ALTER TABLE {} {clause}", client.table(&new.table));
+        if let Some(error) = client.attempt(statement).await? {
+            lost.push(format!("`{}` failed: {error}", clause.replace('`', "")));
+        }
+    }
+    if before.has_ttl && old.layout.expiry.is_none() {
+        lost.push(format!("its TTL was not set in `{LAYOUTS}`"));
+    }
+    Ok(lost)
+}
+
+/// Returns the `ALTER TABLE` clause that gives `new` the user's part of one of `old`'s elements.
+fn clause(element: &str, old: &Storage, new: &Storage) -> Option<String> {
+    let words = split(element, ' ');
+    let first = *words.first()?;
+    if !first.starts_with('`') {
+        let is_own = words.get(1)?.starts_with("_towpath");
+        return (!is_own).then(|| format!("ADD {element}"));
+    }
+
+    let fields = old.fields.iter().map(|field| &field.name).chain(&old.dropped);
+    let mut own = fields.map(String::as_str).chain(OWN_COLUMNS);
+    if !own.any(|name| identifier(name) == first) {
+        return Some(format!("ADD COLUMN {element}"));
+    }
+
+    let codec = words.iter().find(|word| word.starts_with("CODEC("))?;
+    let remains = new.fields.iter().any(|field| field.quoted() == first)
+        || ["`_version`", "`_deleted`"].contains(&first);
+    remains.then(|| format!("MODIFY COLUMN {first} {codec}"))
+}
+
+impl Definition {
+    /// Returns an empty definition if the table no longer exists.
+    async fn read(client: &Client, storage: &Storage) -> Result<Self, RequestError> {
+        let query = format!(
+            "SELECT create_table_query FROM system.tables WHERE database = {} AND name = {}",
+            literal(&client.storage_database),
+            literal(&storage.table)
+        );
+        let statement = client.query::<(String,)>(&query).await?.pop();
+        Ok(statement.map(|(text,)| Self::parse(&text)).unwrap_or_default())
+    }
+
+    fn parse(statement: &str) -> Self {
+        let words = split(statement, ' ');
+        let elements = words
+            .iter()
+            .find_map(|word| word.strip_prefix('(')?.strip_suffix(')'));
+        let settings = words.iter().skip_while(|word| **word != "SETTINGS").skip(1);
+        let settings: Vec<_> = settings.take_while(|word| **word != "COMMENT").copied().collect();
+
+        let items = |text: &str| split(text, ',').into_iter().map(str::to_owned).collect();
+        Self {
+            elements: items(elements.unwrap_or_default()),
+            settings: items(&settings.join(" ")),
+            has_ttl: words.contains(&"TTL"),
+        }
+    }
+}
+
+/// Splits SQL at the separators outside quotes and brackets. Trims the parts, and omits empty ones.
+fn split(text: &str, separator: char) -> Vec<&str> {
+    let mut quote = None;
+    let mut is_escaped = false;
+    let mut depth = 0_i64;
+    let parts = text.split(|character: char| {
+        match (quote, character) {
+            _ if is_escaped => is_escaped = false,
+            (Some(_), '\\') => is_escaped = true,
+            (Some(open), _) if open == character => quote = None,
+            (None, '\'' | '`' | '"') => quote = Some(character),
+            (None, '(' | '[') => depth += 1,
+            (None, ')' | ']') => depth -= 1,
+            _ => {}
+        }
+        character == separator && quote.is_none() && depth == 0
+    });
+    parts.map(str::trim).filter(|part| !part.is_empty()).collect()
+}

@@ -1,0 +1,220 @@
+//! Removes tombstones, and the deleted keys in them. Inspections start one forced merge at a time, which runs
+//! concurrently with the stream.
+//!
+//! A tombstone must outlive every insert with a lower version. Only an earlier session can still have one in flight, and
+//! the server ends it within [`MAX_INSERT_TIME`](crate::client::MAX_INSERT_TIME). A session therefore waits longer than
+//! that before its first cleanup.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use towpath_connect::{Finding, FindingKind, Severity};
+use towpath_copy::sink::{Mark, Role};
+
+use crate::catalog::Catalog;
+use crate::client::Client;
+use crate::errors::{RequestError, Result};
+use crate::session::Session;
+use crate::sql::{identifier, literal};
+use crate::state::session_start_ms;
+use crate::storage::Storage;
+
+/// A partition is cleaned once one in this many of its stored rows is a tombstone. A cleanup rewrites the partition, so
+/// this bounds the rows that are rewritten for each deleted one.
+const ROWS_PER_TOMBSTONE: u64 = 10;
+/// How long fewer tombstones stay.
+const MAX_TOMBSTONE_AGE: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+const MAX_SURVEYS_PER_INSPECTION: usize = 10;
+
+pub(crate) struct Cleanup {
+    opened_at: Instant,
+    /// By the storage's UUID.
+    tables: BTreeMap<String, Record>,
+    /// The table number and UUID of the storage that `merge` cleans.
+    running: Option<(u64, String)>,
+    merge: JoinSet<Result<(), RequestError>>,
+}
+
+/// What is known about one storage's tombstones.
+#[derive(Default)]
+struct Record {
+    surveyed_at: Option<Instant>,
+    /// When all partitions were last cleaned because of their tombstones' age.
+    swept_at: Option<Instant>,
+    failure: Option<Finding>,
+}
+
+impl Cleanup {
+    pub(crate) fn new() -> Self {
+        Self {
+            opened_at: Instant::now(),
+            tables: BTreeMap::new(),
+            running: None,
+            merge: JoinSet::new(),
+        }
+    }
+
+    pub(crate) fn is_cleaning(&self, storage: &Storage) -> bool {
+        self.running
+            .as_ref()
+            .is_some_and(|(_, uuid)| *uuid == storage.uuid)
+    }
+}
+
+impl Session {
+    /// Finishes or starts a cleanup of one of the visible `tables`. Returns the failures of earlier ones.
+    pub(crate) async fn clean_up(
+        &mut self,
+        tables: &[(u64, Arc<Storage>)],
+        catalog: &Catalog,
+    ) -> Result<Vec<Finding>> {
+        let records = &mut self.cleanup.tables;
+        let uuids: foldhash::HashSet<_> = self.state.storages().map(|storage| &storage.uuid).collect();
+        records.retain(|uuid, _| uuids.contains(uuid));
+
+        if self.cleanup.running.is_none() {
+            self.start_cleanup(tables, catalog).await?;
+        } else if let Some(joined) = self.cleanup.merge.try_join_next() {
+            self.finish_cleanup(joined.ok().and_then(Result::err)).await?;
+        }
+
+        let records = self.cleanup.tables.values();
+        Ok(records.filter_map(|record| record.failure.clone()).collect())
+    }
+
+    async fn start_cleanup(&mut self, tables: &[(u64, Arc<Storage>)], catalog: &Catalog) -> Result<()> {
+        let surveyed_at = |storage: &Storage| {
+            let record = self.cleanup.tables.get(&storage.uuid);
+            record
+                .and_then(|record| record.surveyed_at)
+                .unwrap_or(self.cleanup.opened_at)
+        };
+        let mut due: Vec<_> = tables
+            .iter()
+            .filter(|(_, storage)| catalog.find(storage).is_some_and(|table| table.rows != Some(0)))
+            .filter(|(_, storage)| surveyed_at(storage).elapsed() >= self.client.settings.cleanup_delay)
+            .collect();
+        due.sort_by_key(|(_, storage)| surveyed_at(storage));
+
+        for (number, storage) in due.into_iter().take(MAX_SURVEYS_PER_INSPECTION) {
+            let record = self.cleanup.tables.entry(storage.uuid.clone()).or_default();
+            let partitions = match record.survey(&self.client, storage).await {
+                Ok(partitions) if partitions.is_empty() => continue,
+                Ok(partitions) => partitions,
+                Err(error) if error.is_outage() => return Err(error.into()),
+                Err(error) => {
+                    record.failure = Some(failure(&self.client, storage, &error));
+                    continue;
+                }
+            };
+
+            // The cleanup may empty the table, which must not look like a user's truncation.
+            self.state.store_has_rows(*number, false).await?;
+            self.cleanup.running = Some((*number, storage.uuid.clone()));
+            self.cleanup
+                .merge
+                .spawn(merge(Arc::clone(&self.client), storage.table.clone(), partitions));
+            break;
+        }
+        Ok(())
+    }
+
+    async fn finish_cleanup(&mut self, error: Option<RequestError>) -> Result<()> {
+        let Some((number, uuid)) = self.cleanup.running.take() else {
+            return Ok(());
+        };
+        let table = Mark {
+            number,
+            role: Role::Visible,
+        };
+        let Some(storage) = self
+            .state
+            .storage(table)
+            .filter(|storage| storage.uuid == uuid)
+            .cloned()
+        else {
+            return Ok(());
+        };
+        // Without a response, the merge may still be running. The next survey shows whether it has worked.
+        if error.as_ref().is_some_and(RequestError::is_outage) {
+            return Ok(());
+        }
+
+        let record = self.cleanup.tables.entry(uuid).or_default();
+        record.failure = error.map(|error| failure(&self.client, &storage, &error));
+
+        let catalog = Catalog::read(&self.client).await?;
+        if storage.layout.expiry.is_none() && catalog.find(&storage).is_some_and(|table| table.rows > Some(0))
+        {
+            self.state.store_has_rows(number, true).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Record {
+    /// Returns the IDs of the partitions that need a cleanup.
+    async fn survey(&mut self, client: &Client, storage: &Storage) -> Result<Vec<String>, RequestError> {
+        self.surveyed_at = Some(Instant::now());
+        let table = client.table(&storage.table);
+        let query = format!(
+            "SELECT _id, _dead, _stored, _oldest FROM \
+             (SELECT _partition_id AS _id, count() AS _stored FROM {table} GROUP BY _partition_id) AS _all JOIN \
+             (SELECT _partition_id AS _id, count() AS _dead, min(_version) AS _oldest FROM {table} \
+             WHERE _deleted = 1 GROUP BY _partition_id) AS _tombstones USING _id"
+        );
+        let mut partitions: Vec<(String, u64, u64, u64)> = client.query(&query).await?;
+
+        // A version shows only when its session began, so its age alone would cause a cleanup at each survey.
+        let now = towpath_clock::now_ms().unsigned_abs();
+        let is_old = |version| {
+            Duration::from_millis(now.saturating_sub(session_start_ms(version))) > MAX_TOMBSTONE_AGE
+        };
+        let may_sweep = self.swept_at.is_none_or(|at| at.elapsed() > MAX_TOMBSTONE_AGE);
+        if may_sweep && partitions.iter().any(|(.., oldest)| is_old(*oldest)) {
+            self.swept_at = Some(Instant::now());
+        } else {
+            partitions.retain(|(_, tombstones, stored, _)| tombstones * ROWS_PER_TOMBSTONE >= *stored);
+        }
+        Ok(partitions.into_iter().map(|(id, ..)| id).collect())
+    }
+}
+
+/// Merges all parts of each partition into one without tombstones. Readers see the old parts or the new one.
+async fn merge(client: Arc<Client>, table: String, partitions: Vec<String>) -> Result<(), RequestError> {
+    let table = client.table(&table);
+    client
+        .execute(format!(
+            "ALTER TABLE {table} MODIFY SETTING allow_experimental_replacing_merge_with_cleanup = 1"
+        ))
+        .await?;
+    for id in partitions {
+        let statement = format!(
+            "OPTIMIZE TABLE {table} PARTITION ID {} FINAL CLEANUP SETTINGS optimize_throw_if_noop = 1, \
+             optimize_skip_merged_partitions = 0",
+            literal(&id)
+        );
+        client.execute(statement).await?;
+    }
+    Ok(())
+}
+
+fn failure(client: &Client, storage: &Storage, error: &RequestError) -> Finding {
+    let message = format!(
+        "the keys of deleted rows remain in {}: {error}",
+        client.table(&storage.table)
+    );
+    let fix = if error.is_any(&["ACCESS_DENIED"]) {
+        format!(
+            "run in ClickHouse: GRANT OPTIMIZE ON {}.* TO {};",
+            identifier(&client.storage_database),
+            identifier(&client.login.user)
+        )
+    } else {
+        "fix the cause in ClickHouse, or resync the table".to_owned()
+    };
+    Finding::new(FindingKind::Setting, Severity::Notice, message, fix)
+}
