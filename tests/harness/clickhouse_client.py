@@ -16,7 +16,9 @@ KINDS = {
     "Float32": Kind.FLOAT32,
     "Float64": Kind.FLOAT64,
 }
-COLUMNS = "SELECT table, name, type FROM system.columns WHERE database = currentDatabase()"
+HISTORY_SUFFIX = "__history"
+COLUMNS = f"""SELECT table, name, type FROM system.columns
+    WHERE database = currentDatabase() AND NOT endsWith(table, '{HISTORY_SUFFIX}')"""
 
 
 class ClickHouseClient:

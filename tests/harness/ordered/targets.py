@@ -8,7 +8,7 @@ from random import Random
 
 from .. import marker
 from ..backups import end_mysql_sessions
-from ..clickhouse_client import ClickHouseClient
+from ..clickhouse_client import HISTORY_SUFFIX, ClickHouseClient
 from ..comparison import SqlClient, connect_sql
 from ..engines import CLICKHOUSE, MYSQL, POSTGRES, SEARCH, family, quote
 from ..json_http import HttpError, request
@@ -178,7 +178,7 @@ class ClickHouseTarget(Target):
         return f"{schema}_{table}" if schema else table
 
     def names(self) -> list[str]:
-        return [name for (name,) in self.client.query("SHOW TABLES")]
+        return [name for (name,) in self.client.query("SHOW TABLES") if not name.endswith(HISTORY_SUFFIX)]
 
     def read(self) -> dict[str, Contents]:
         return self.client.read_all()

@@ -68,8 +68,8 @@ struct PipelineArgs {
     #[arg(long, requires = "ordered")]
     lockstep: bool,
     /// With --ordered, a rule for a type, column or table, as in 'tinyint(1)=boolean' or 'pages.body=text'. RULE is a type
-    /// (text, binary, boolean, keep), what to do with values that the target cannot hold (null, park), rename:NAME for a
-    /// column, or rename-table:NAME. Can be repeated; to add a rule to a pipeline, also repeat its existing ones
+    /// (text, binary, boolean, float, decimal(P,S), keep), what to do with values that the target cannot hold (null,
+    /// park), rename:NAME for a column, or rename-table:NAME. Can be repeated; to add a rule to a pipeline, also repeat its existing ones
     #[arg(long = "cast", value_name = "SELECTOR=RULE", requires = "ordered")]
     casts: Vec<String>,
     /// With --ordered, copy only the rows of a table that match, as in "articles: status = 'published'". Can be repeated

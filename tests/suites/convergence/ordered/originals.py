@@ -21,6 +21,15 @@ GENERATED = """
 SHOWN_DIFFERENCES = 4
 
 
+def read_copied(source: SqlClient) -> dict[TableName, Contents]:
+    """Reads the tables and columns that a copy in another engine has."""
+    tables = read_all(source)
+    for schema, name, column in source.query(GENERATED) if family(source.engine) == POSTGRES else ():
+        if (contents := tables.get(TableName(schema, name))) and contents.columns:
+            del contents.columns[column]
+    return {table: contents for table, contents in tables.items() if not table.name.startswith(EXCLUDED)}
+
+
 class Original:
     """Reads the source when it is first needed, so the source must not change while this is in use."""
 
@@ -39,11 +48,7 @@ class Original:
 
     @cached_property
     def _tables(self) -> dict[TableName, Contents]:
-        tables = read_all(self._source)
-        for schema, name, column in self._source.query(GENERATED) if self._family == POSTGRES else ():
-            if (contents := tables.get(TableName(schema, name))) and contents.columns:
-                del contents.columns[column]
-        return {table: contents for table, contents in tables.items() if not table.name.startswith(EXCLUDED)}
+        return read_copied(self._source)
 
     @cached_property
     def _definitions(self) -> defaultdict[str, Definition]:

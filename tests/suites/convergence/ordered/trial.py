@@ -4,7 +4,7 @@ import re
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing
-from functools import partial
+from functools import cached_property, partial
 from random import Random
 from typing import Protocol
 
@@ -24,7 +24,7 @@ from ..cases import Action, Change
 from ..recovery import MAX_SILENT_SECONDS, RecoveryTrial
 from ..trial import Environment, Result, disputed
 from ..verdicts import Outcome, Verdict, VerdictError, judge_refusal
-from . import self_check
+from . import layouts, self_check
 from .foreign_keys import EXCLUDED, RELATED
 from .model import EXTENSIONS, SCHEMAS, SEARCH_PATH
 from .originals import Original
@@ -75,7 +75,15 @@ class OrderedTrial(RecoveryTrial):
             tables if self.case.source == POSTGRES else f"--exclude-tables={self.schema}.{EXCLUDED}*",
             *(f"--to={target.url}" for target in self._targets[1:]),
             *(f"--cast={rule}" for rule in self.case.casts),
+            *self._layouts,
         ]
+
+    @cached_property
+    def _layouts(self) -> list[str]:
+        options = layouts.options(self.case, self.source)
+        for option in options:
+            self._note(option)
+        return options
 
     def actions(self) -> dict[Action, Callable[[], None]]:
         return super().actions() | {

@@ -72,7 +72,12 @@ fn clause(element: &str, old: &Storage, new: &Storage) -> Option<String> {
     let fields = old.fields.iter().map(|field| &field.name).chain(&old.dropped);
     let mut own = fields.map(String::as_str).chain(OWN_COLUMNS);
     if !own.any(|name| identifier(name) == first) {
-        return Some(format!("ADD COLUMN {element}"));
+        // An interrupted `ALTER TABLE` of the sink also leaves a column that `old` does not list.
+        let is_copied = new
+            .fields
+            .iter()
+            .any(|field| element.starts_with(&field.declaration()));
+        return (!is_copied).then(|| format!("ADD COLUMN {element}"));
     }
 
     let codec = words.iter().find(|word| word.starts_with("CODEC("))?;

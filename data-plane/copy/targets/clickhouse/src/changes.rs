@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use towpath_copy::cells::{self, Cell, Cells};
 use towpath_copy::messages::LoadRows;
 use towpath_copy::sink::{Mark, Place, RowSet, TableFault};
@@ -236,11 +236,19 @@ impl NetChanges {
     fn add(&mut self, set: &RowSet) -> Result<(), TableFault> {
         self.by_key
             .reserve(set.deletes.len() + set.updates.len() + set.inserts.len());
+
+        // A tolerant set also deletes the keys that it only overwrites, which are no history.
+        let inserts = set
+            .inserts
+            .iter()
+            .filter(|_| set.is_tolerant && self.deleted.is_some());
+        let overwritten: HashSet<_> = inserts.map(|row| self.key_of(row)).collect();
         for key in set
             .deletes
             .iter()
             .map(|deletion| &deletion.key)
             .chain(&set.transients)
+            .filter(|key| !overwritten.contains(*key))
         {
             self.delete(key);
         }

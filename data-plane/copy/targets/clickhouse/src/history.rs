@@ -113,10 +113,23 @@ impl Session {
             compared = old.fields.iter().filter(is_common).collect();
         }
         let identity = digest(compared.into_iter().map(Field::quoted));
-        let condition = format!(
+        let mut condition = format!(
             "{identity} NOT IN (SELECT {identity} FROM {})",
             new.current_rows(&self.client)
         );
+
+        // The rows that a new TTL has removed were not deleted.
+        let ttl_field = new.layout.expiry.and_then(|(id, _)| new.field(id));
+        let is_in_old = |field: &Field| {
+            let mut fields = old.fields.iter();
+            fields.any(|other| other.name == field.name && other.data_type.scalar.is_time())
+        };
+        if let Some(unexpired) = new
+            .unexpired("_towpath")
+            .filter(|_| ttl_field.is_some_and(is_in_old))
+        {
+            condition = format!("{condition} AND {unexpired}");
+        }
         self.keep_rows_where(place, &condition).await
     }
 

@@ -1,10 +1,10 @@
 //! The deleted rows that `KEEP HISTORY` keeps.
 
 use towpath_copy::messages::{Name, TypeKind};
-use towpath_copy::sink::Action;
+use towpath_copy::sink::{Action, Deletion};
 
 use crate::database::Database;
-use crate::driver::{Driver, ORDERS, column};
+use crate::driver::{Driver, ORDERS, column, row, with_time};
 
 const DELETED: &str = "SELECT * EXCEPT _towpath_deleted_at FROM $views.orders__history \
     WHERE _towpath_deleted_at BETWEEN now() - 600 AND now() + 1 ORDER BY ALL FORMAT CSV";
@@ -113,4 +113,36 @@ async fn a_keyless_table_keeps_each_of_its_equal_rows() {
         .unwrap();
     driver.load(&["3,0,c"]).await.unwrap();
     assert_eq!(deleted(&database, &mut driver).await, "1,0,a 1,0,a 2,0,b");
+}
+
+#[tokio::test]
+async fn rows_that_a_new_ttl_removes_are_no_history() {
+    let database = Database::new("history_ttl").await;
+    let rows = ["1,2000-01-01 00:00:00,a", "2,NULL,b"];
+    let mut driver = Driver::open_with(&database.config(), with_time).await;
+    driver.load(&rows).await.unwrap();
+
+    let config = database.with_layout("TTL at + 1 DAY KEEP HISTORY");
+    let mut driver = Driver::open_with(&config, with_time).await;
+    driver.load(&rows[..1]).await.unwrap();
+    assert_eq!(deleted(&database, &mut driver).await, r"2,\N,b");
+}
+
+#[tokio::test]
+async fn an_overwritten_row_is_no_history() {
+    let database = Database::new("history_tolerant").await;
+    let mut driver = Driver::with_rows(&database.with_layout("KEEP HISTORY"), &["1,0,a", "2,0,b"]).await;
+    let set = driver.set(|set| {
+        set.is_tolerant = true;
+        set.deletes = ["1", "2"]
+            .map(|key| Deletion {
+                key: row(key),
+                count: 1,
+            })
+            .into();
+        set.inserts.push(row("1,1,a"));
+    });
+    driver.commit(Action::Write(vec![set])).await.unwrap();
+    assert_eq!(deleted(&database, &mut driver).await, "2,0,b");
+    assert_eq!(database.sql(ORDERS).await, "1\t1\ta");
 }
