@@ -155,8 +155,10 @@ impl Storage {
 
     /// Returns the text after `FROM` that selects the current rows. More conditions can follow with `AND`.
     pub(crate) fn current_rows(&self, client: &Client) -> String {
+        // Hide the comparison from the planner. On 26.7 it otherwise has no row estimates for some views, and can order
+        // their joins as cross joins.
         format!(
-            "{} AS _towpath FINAL WHERE _towpath._version >= {}",
+            "{} AS _towpath FINAL WHERE identity(_towpath._version >= {})",
             client.table(&self.table),
             self.serial
         )
