@@ -1,5 +1,7 @@
 //! A PostgreSQL database copied to ClickHouse with the least privileges, from the checks to the removal.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
+use towpath_testkit::http::{Mock, Request, self_signed};
 use towpath_testkit::{Service, Services, wait_until_eq};
 
 use crate::cluster::Cluster;
@@ -178,5 +180,51 @@ async fn clickhouse_copy_has_the_chosen_layout_keeps_history_and_is_verified() {
         differences.contains("id=1") && !differences.contains("id=2"),
         "{differences}"
     );
+    succeeds(&cluster, &["delete", "pipeline", name, "--yes"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clickhouse_copy_uses_tls_with_a_trusted_certificate() {
+    let services = Services::require(&[Service::Kafka, Service::Postgres, Service::ClickHouse])
+        .await
+        .unwrap();
+    let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), NO_COMMITS.to_owned()).await;
+    let source = Postgres::create(&services, "clickhouse_tls").await;
+    source.run(TABLES).await;
+    let name = source.name.as_str();
+    let from = source.url();
+
+    // The test server has no TLS of its own.
+    let (certificate, tls) = self_signed(Some("127.0.0.1"));
+    let server = services.clickhouse_url().to_owned();
+    let proxy = Mock::with_tls(Some(tls), move |request: Request| request.forward(server.clone()));
+    let authority = tempfile::NamedTempFile::new().unwrap();
+    let encoded = BASE64_STANDARD.encode(&*certificate);
+    let pem = format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n");
+    std::fs::write(&authority, pem).unwrap();
+
+    let untrusted = format!(
+        "clickhouse+https://limited:secret@{}/limited_{name}",
+        proxy.address
+    );
+    let trusted = format!("{untrusted}?ssl-ca={}", authority.path().display());
+    let replicate = |to| {
+        [
+            "replicate",
+            name,
+            "--ordered",
+            "--wait",
+            "--from",
+            &from,
+            "--to",
+            to,
+        ]
+    };
+    let refusal = fails(&cluster, &replicate(&untrusted)).await;
+    assert!(refusal.contains("not trusted"), "{refusal}");
+
+    succeeds(&cluster, &replicate(&trusted)).await;
+    source.run(CHANGES).await;
+    succeeds(&cluster, &["verify", name]).await;
     succeeds(&cluster, &["delete", "pipeline", name, "--yes"]).await;
 }
