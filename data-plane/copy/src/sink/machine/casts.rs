@@ -152,10 +152,15 @@ impl TableCopy {
         self.source().map_or(self.name(), name_of)
     }
 
-    pub(in crate::sink) fn keeps_expressions(&self) -> bool {
-        self.translation
-            .as_ref()
-            .is_none_or(|translation| translation.keeps_expressions)
+    /// Whether the bounds of a partition select the same rows in the target.
+    pub(in crate::sink) fn can_evaluate(&self, bounds: &str) -> bool {
+        let is_punctuation = |character: char| !character.is_alphanumeric() && character != '_';
+        let is_named = |name: &String| {
+            name.contains(is_punctuation) || bounds.split(is_punctuation).any(|word| word == name)
+        };
+        self.translation.as_ref().is_none_or(|translation| {
+            translation.keeps_expressions && !translation.incomparable_columns.iter().any(is_named)
+        })
     }
 
     /// Stores a new definition's translation. Forces a reload if the existing rows would now be converted differently.

@@ -244,7 +244,7 @@ pub(super) fn prune(prune: &Prune, ledger: &mut Ledger, open: &mut OpenTransacti
 
     for place in ledger.tables().places(TableSet::Following, prune.table) {
         let table = ledger.tables().get(place.number);
-        if table.is_some_and(TableCopy::keeps_expressions) {
+        if table.is_some_and(|table| table.can_evaluate(&prune.predicate)) {
             open.push_prune(place, prune.predicate.clone(), ledger);
         } else {
             ledger.update(place.number, |table| match place.role {

@@ -109,8 +109,10 @@ impl Dialect for ClickHouseDialect {
             data_type.name = Some(Name::new("", scalar.to_string()));
         }
 
-        translation.keeps_expressions =
-            engine == "postgresql" && has_source_values(source, table, translation);
+        if engine == "postgresql" {
+            translation.keeps_expressions = true;
+            translation.incomparable_columns = incomparable_columns(source, table, translation);
+        }
         table.target_layout = self.layouts.resolve(source, table, self.max_name_bytes)?;
         Ok(())
     }
@@ -176,18 +178,20 @@ fn as_unsigned(scalar: Scalar, original: &Column) -> Scalar {
     }
 }
 
-/// Whether the columns have the source's names and compare as they do there, so that a partition's bounds select the same
-/// rows.
-fn has_source_values(source: &Table, table: &Table, translation: &Translation) -> bool {
-    let is_plain = |column: &Column| {
-        source
-            .column(column.id)
-            .is_some_and(|original| original.name == column.name && original.collation.is_none())
-    };
+/// Returns the source's names of the columns whose names, values or comparisons differ in the copy.
+fn incomparable_columns(source: &Table, table: &Table, translation: &Translation) -> Vec<String> {
     let is_exact = |own: &Conversion| {
         own.fallback() != Fallback::Null && !own.rounds && (own.is_array || own.cast_kind == own.source_kind)
     };
-    table.columns.iter().all(is_plain) && translation.conversions.values().all(is_exact)
+    let is_comparable = |original: &Column| {
+        original.collation.is_none()
+            && table
+                .column(original.id)
+                .is_some_and(|column| column.name == original.name)
+            && translation.conversions.get(&original.id).is_none_or(is_exact)
+    };
+    let others = source.columns.iter().filter(|original| !is_comparable(original));
+    others.map(|original| original.name.clone()).collect()
 }
 
 fn scalar(kind: TypeKind, modifiers: &[String]) -> Scalar {

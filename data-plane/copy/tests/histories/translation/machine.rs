@@ -9,8 +9,8 @@ use towpath_connect::copy::{TableReport, TableState};
 use towpath_copy::cells::{self, Cell};
 use towpath_copy::messages::entry::Kind;
 use towpath_copy::messages::{
-    Batch, Catalog, Change, Commit, LoadBegin, LoadEnd, LoadRows, Name, Operation, Problem, Start, Table,
-    TargetLayout, Transaction, Translation,
+    Batch, Catalog, Change, Commit, LoadBegin, LoadEnd, LoadRows, Name, Operation, Problem, Prune, Start,
+    Table, TargetLayout, Transaction, Translation,
 };
 use towpath_copy::record;
 use towpath_copy::sink::{Action, Machine, Page, Settings, Step, Stored};
@@ -268,6 +268,8 @@ impl Dialect for Changing {
         translation: &mut Translation,
     ) -> Result<(), Problem> {
         table.columns[0].is_nullable = translation.revision == 0;
+        translation.keeps_expressions = true;
+        translation.incomparable_columns = vec!["score".to_owned()];
         table.target_layout = Some(self.layout.clone());
         Ok(())
     }
@@ -335,4 +337,20 @@ fn another_sorting_key_reloads_a_table_but_history_does_not() {
     target.layout.order = vec![1];
     sink.dialect = target.shared();
     assert_eq!(sink.send(Vec::new()).state, TableState::Loading);
+}
+
+#[test]
+fn a_dropped_partition_reloads_its_table_only_if_its_bounds_name_an_incomparable_column() {
+    for (bounds, state) in [
+        ("(day < '2020-01-01')", TableState::Live),
+        ("(score = 1)", TableState::Loading),
+    ] {
+        let mut sink = Sink::live_with(Changing::default().shared(), "");
+        let prune = Prune {
+            table: 1,
+            position: 100,
+            predicate: bounds.to_owned(),
+        };
+        assert_eq!(sink.send(vec![Kind::Prune(prune)]).state, state, "{bounds}");
+    }
 }
