@@ -324,7 +324,7 @@ pub(crate) fn shaping_key(config: &ConnectorConfig) -> Option<&'static str> {
 impl Plugin {
     /// The keys of an ordered copy that must not be ignored. A worker runs a connector that uses one only if its plugin
     /// declares that key.
-    pub const COPY_KEYS: &[&str] = &[LOCKSTEP, EMBED_ONLY];
+    pub const COPY_KEYS: &[&str] = &[LOCKSTEP, EMBED_ONLY, "clickhouse.layouts"];
 
     pub fn is_called(&self, name: &str) -> bool {
         self.class == name || self.aliases.iter().any(|alias| alias == name)

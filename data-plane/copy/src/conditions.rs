@@ -10,7 +10,7 @@ mod syntax;
 use towpath_connect::{ConfigMap, Finding, FindingKind, Severity};
 use towpath_connector_kit::SettingError;
 
-pub use self::filter::{Dialect, Filter, Operand, OperandType, Test};
+pub use self::filter::{Dialect, Filter, Operand, OperandType, Test, ToSql};
 pub use self::probes::{PROBE_TIMEOUT, PROBES_DEADLINE, Probe};
 use self::syntax::Rule;
 use crate::keys::{ORDERED, WHERE};

@@ -58,8 +58,8 @@ fn general_keys() -> [ConfigKey; 10] {
             .shown("Error Handling", 9, Width::Short, "Restart policy")
             .doc(
                 "`on-failure`: a failed connector or task is restarted automatically with backoff, unless its \
-                 configuration or a record must be fixed first. `none`: it stays FAILED until it is restarted, as in \
-                 Kafka Connect.",
+                 configuration or a record must be fixed first. An ordered copy is restarted after any failure. \
+                 `none`: it stays FAILED until it is restarted, as in Kafka Connect.",
             ),
         ConfigKey::string(JAVA_HOST)
             .default("shared")
