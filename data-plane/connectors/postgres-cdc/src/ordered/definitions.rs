@@ -60,6 +60,8 @@ pub(crate) struct Definition {
     discards_generated: bool,
     /// For each of the survey's attributes, what happens to its cells, and the size of its type.
     pub(super) attributes: Vec<(Treatment, i16)>,
+    /// The IDs of the columns that a truncation matches, but leaves whole because of their types.
+    left_whole: Vec<u32>,
 }
 
 impl Definitions {
@@ -190,6 +192,7 @@ impl Definition {
             .collect();
 
         let mut attributes = Vec::new();
+        let mut left_whole = Vec::new();
         for (member, attribute) in columns
             .get(&oid)
             .into_iter()
@@ -209,10 +212,12 @@ impl Definition {
                 fill: fills.get(&member.name).map(|&fill| fill.clone()),
                 ..types.column(member)
             };
-            let mask = settings
-                .common
-                .text_mask(id, &member.name)
-                .and_then(|mask| mask_column(&mut column, mask));
+            let rule = settings.common.text_mask(id, &member.name);
+            let has_rule = rule.is_some();
+            let mask = rule.and_then(|mask| mask_column(&mut column, mask));
+            if has_rule && mask.is_none() {
+                left_whole.push(member.id);
+            }
             attribute.column.treatment = digest(mask.iter().map(|mask| hash(mask.signature().bytes())));
             if mask.is_none() {
                 types.collect(member.type_oid, &mut table.types);
@@ -232,6 +237,7 @@ impl Definition {
             is_managed: false,
             discards_generated: false,
             attributes,
+            left_whole,
         }
     }
 
@@ -324,7 +330,7 @@ impl Definition {
                         "its generated column `{}` is masked, or uses a masked or excluded column",
                         member.name
                     ),
-                    "exclude the generated column with `column.exclude.list`",
+                    "exclude the generated column with `--exclude-columns`, or a connector's `column.exclude.list`",
                 )),
             }
         }
@@ -388,6 +394,17 @@ impl Definition {
     /// Whether the copy has the column's original values.
     pub(super) fn is_verbatim(&self, id: u32) -> bool {
         matches!(self.attribute(id), Some((_, Treatment::Keep)))
+    }
+
+    /// Whether the column is copied, and no mask matches its name.
+    pub(super) fn lacks_rule(&self, id: u32) -> bool {
+        self.is_verbatim(id) && !self.left_whole.contains(&id)
+    }
+
+    pub(super) fn truncated_columns(&self) -> impl Iterator<Item = u32> {
+        (1..).zip(&self.attributes).filter_map(|(id, (treatment, _))| {
+            matches!(treatment, Treatment::Mask(TextMask::Truncate(_))).then_some(id)
+        })
     }
 
     /// The IDs of the columns that are excluded, hashed or replaced by asterisks.

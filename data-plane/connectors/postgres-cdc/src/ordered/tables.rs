@@ -18,6 +18,9 @@ use crate::auto_backfill::fingerprint::{EXCLUDED, Fingerprint, Storage, pack, un
 use crate::database::joined;
 use crate::on_demand::visibility::Horizon;
 
+/// Marks a truncated column's ID in an offset. Earlier releases ignore such numbers, which do not fit a `u32`.
+const TRUNCATED: u64 = 1 << 32;
+
 #[derive(Default)]
 pub(super) struct Tracked {
     pub(super) generation: u64,
@@ -27,6 +30,9 @@ pub(super) struct Tracked {
     /// The IDs of the columns that a filter or mask has ever hidden. Filters and masks match column names, which a
     /// migration can change.
     hidden: BTreeSet<u32>,
+    /// The IDs of the columns that have ever been truncated. Any mask may cover these, but a truncation must not cover
+    /// those in `hidden`.
+    truncated: BTreeSet<u32>,
     /// The row condition, which protects the rows even after a rename.
     condition: Option<Mark>,
     /// Why the table is withheld. Not stored.
@@ -69,6 +75,7 @@ impl Tables {
             }
             if table.print.modes != column_rules {
                 table.hidden.clear();
+                table.truncated.clear();
             }
         }
         Self {
@@ -138,7 +145,8 @@ impl Tables {
     pub(super) fn apply(&mut self, reading: &Arc<Reading>, empty: &BTreeSet<u64>, conditions: &Conditions) {
         let is_first = self.version == 0;
         self.reading = Arc::clone(reading);
-        self.hide_in_detached_partitions();
+        self.hide_in_detached_partitions(|tracked| &mut tracked.hidden);
+        self.hide_in_detached_partitions(|tracked| &mut tracked.truncated);
         let marks = self.marks_by_relation();
         self.version += 1;
         self.tracked
@@ -157,6 +165,7 @@ impl Tables {
 
             let was_withheld = tracked.withheld.is_some();
             tracked.hidden.extend(definition.hidden_columns());
+            tracked.truncated.extend(definition.truncated_columns());
             let previous = tracked.condition;
             let mut relations = definition.surveyed.relations();
             tracked.condition = relations.find_map(|one| marks.get(&one.storage.oid).copied());
@@ -194,15 +203,14 @@ impl Tables {
 
     /// Marks the parent's hidden columns as hidden in each detached partition. A detached partition is a new table that
     /// holds its parent's rows, but the parent's masks no longer match it.
-    fn hide_in_detached_partitions(&mut self) {
+    fn hide_in_detached_partitions(&mut self, hidden: fn(&mut Tracked) -> &mut BTreeSet<u32>) {
         let definitions = &self.reading.definitions.tables;
         let mut found = Vec::new();
-        for (oid, tracked) in &self.tracked {
+        for (oid, tracked) in &mut self.tracked {
             let Some(parent) = definitions.get(oid) else {
                 continue;
             };
-            let names: Vec<_> = tracked
-                .hidden
+            let names: Vec<_> = hidden(tracked)
                 .iter()
                 .filter_map(|id| Some(&parent.attribute(*id)?.0.name))
                 .collect();
@@ -219,7 +227,7 @@ impl Tables {
         }
 
         for (oid, column) in found {
-            self.tracked.entry(oid).or_default().hidden.insert(column);
+            hidden(self.tracked.entry(oid).or_default()).insert(column);
         }
     }
 
@@ -302,7 +310,8 @@ impl Tracked {
 
     /// Describes the hidden columns whose values the definition would send.
     fn exposure(&self, definition: &Definition) -> Option<Problem> {
-        let exposed = &self.hidden - &definition.hidden_columns().collect();
+        let mut exposed = &self.hidden - &definition.hidden_columns().collect();
+        exposed.extend(self.truncated.iter().filter(|id| definition.lacks_rule(**id)));
         let columns = exposed.into_iter().filter_map(|id| definition.table.column(id));
         let names = joined(columns.map(|column| format!("`{}.{}`", definition.surveyed.name, column.name)));
         let fix = format!(
@@ -387,6 +396,8 @@ impl Tracked {
             .collect();
         let mut print = self.print.clone();
         print.retired.extend(self.hidden.iter().copied().map(u64::from));
+        let truncated = self.truncated.iter().map(|id| u64::from(*id) | TRUNCATED);
+        print.retired.extend(truncated);
         print.evidence.partitions.extend(&self.lost);
         let header = pack(&[[self.refresh, self.settled.is_some().into()]], |header| header);
         let condition = self.condition.map_or_else(String::new, |mark| {
@@ -410,6 +421,8 @@ impl Tracked {
         let (generation, mut print) = Fingerprint::decode(parts.next()?)?;
         let oid = print.oid.try_into().ok()?;
         let lost = print.evidence.partitions.drain(..).collect();
+        let marked = print.retired.iter().filter_map(|id| id.checked_sub(TRUNCATED));
+        let truncated = marked.filter_map(|id| id.try_into().ok()).collect();
         let hidden = print
             .retired
             .drain(..)
@@ -428,6 +441,7 @@ impl Tracked {
                 settled,
                 lost,
                 hidden,
+                truncated,
                 condition,
                 ..Self::default()
             },

@@ -360,6 +360,26 @@ async fn rename_or_detach_does_not_reveal_a_hidden_column() {
 }
 
 #[tokio::test]
+async fn rename_does_not_reveal_a_truncated_column() {
+    let mut database =
+        Database::create("CREATE TABLE t (id int PRIMARY KEY, zip text); INSERT INTO t VALUES (1, '12345')")
+            .await;
+    database.set(&[("column.truncate.to.3.chars", "public.t.zip")]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+
+    database.sql("ALTER TABLE t RENAME zip TO postcode").await;
+    follower.catch_up(&mut database).await;
+    follower.restart(&mut database).await;
+    follower.catch_up(&mut database).await;
+
+    let replica = follower.replica("t");
+    assert_eq!(replica.lines(), ["1 123"]);
+    let problem = replica.table.withheld.as_ref().unwrap();
+    assert!(problem.fix.contains("`public.t.postcode`"), "{problem:?}");
+}
+
+#[tokio::test]
 async fn table_that_becomes_a_partition_loses_its_own_copy() {
     let mut database = Database::create(
         "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p VALUES (1), (2)",
