@@ -261,5 +261,7 @@ fn keep_handwritten_filters(pipeline: &mut Pipeline, stored: &ConnectorConfig) {
 fn kept_rule(option: &str, removal: &str) -> Finding {
     Finding::general(format!("the earlier `{option}` still applies"))
         .with_code(Code::KeptRule)
-        .with_fix(format!("to remove it, {removal}"))
+        .with_fix(format!(
+            "keep giving it, because a recreated pipeline would lack it; to remove it, {removal}"
+        ))
 }

@@ -13,6 +13,7 @@ use crate::pipeline::{Connector, Pipeline};
 use crate::report::Finding;
 use crate::shaping::RuleKind;
 use crate::tables::{EXCLUDE_LIST, INCLUDE_LIST, Selection, Table};
+use crate::targets::sinks_of;
 
 /// The keys that a repeated request may change in a stored sink.
 pub(crate) const KEYS: [&str; 2] = [EMBED_ONLY, SEARCHABLE];
@@ -23,6 +24,7 @@ pub(crate) fn choose(pipeline: &mut Pipeline, stored: &StoredConnectors) -> Vec<
     let mut warnings = Vec::new();
     let named = named_tables(pipeline);
     let added = added_tables(pipeline, stored);
+    let inherited = restricted_list(stored, &pipeline.source.name);
 
     let is_search = |sink: &Connector| Engine::from_sink(&sink.config).is_some_and(Engine::is_search);
     let has_search = pipeline.sinks.iter().any(is_search);
@@ -41,6 +43,22 @@ pub(crate) fn choose(pipeline: &mut Pipeline, stored: &StoredConnectors) -> Vec<
             if let Some(value) = old.and_then(|old| old.get(key)) {
                 sink.config.insert(key, value);
             }
+        }
+
+        // Without `--embed`, an added target would expose the tables that the other targets only join.
+        let is_unrestricted = !sink.config.contains_key(EMBED) && !sink.config.contains_key(EMBED_ONLY);
+        if let Some(list) = &inherited
+            && old.is_none()
+            && is_search(sink)
+            && is_unrestricted
+        {
+            sink.config.insert(EMBED_ONLY, "true");
+            if !sink.custom.contains(SEARCHABLE) {
+                sink.config.insert(SEARCHABLE, list.as_str());
+                extend_list(sink, None, &added);
+            }
+            warnings.push(lacks_embeds(sink));
+            continue;
         }
 
         if sink.config.contains_key(EMBED) && !sink.config.contains_key(EMBED_ONLY) {
@@ -71,6 +89,27 @@ pub(crate) fn keeps_index(sink: &ConnectorConfig, table: &Table) -> bool {
     let names = [entry(&[&table.schema, &table.name]), entry(&[&table.name])];
     let mut listed = sink.get(SEARCHABLE).unwrap_or_default().split(',');
     !copy::is_enabled(sink.get(EMBED_ONLY)) || listed.any(|one| names.iter().any(|name| name == one.trim()))
+}
+
+/// Lists the tables that are searchable in the stored sinks with `copy.embed.only`. `None` without such a sink.
+fn restricted_list(stored: &StoredConnectors, source: &str) -> Option<String> {
+    let mut sinks: Vec<_> = sinks_of(stored, source).map(|(_, config)| config).collect();
+    sinks.retain(|config| copy::is_enabled(config.get(EMBED_ONLY)));
+
+    let mut entries = BTreeSet::new();
+    for config in &sinks {
+        let listed = config.get(SEARCHABLE).unwrap_or_default();
+        let listed = listed.trim().trim_end_matches(',');
+        entries.extend((!listed.is_empty()).then(|| listed.to_owned()));
+        entries.extend(roots(config));
+    }
+    (!sinks.is_empty()).then(|| Vec::from_iter(entries).join(","))
+}
+
+fn lacks_embeds(sink: &Connector) -> Finding {
+    let message =
+        "the added target gets only the tables that are searchable in the others, and no embedded fields";
+    Finding::new(&sink.name, message).with_fix("to embed rows there too, repeat `--embed`")
 }
 
 fn all_searchable(sink: &Connector) -> Finding {

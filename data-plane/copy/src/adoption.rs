@@ -8,7 +8,7 @@ use std::time::Duration;
 use towpath_connect::copy::target_check;
 use towpath_connect::{ConfigMap, ConfigWarning};
 
-use crate::keys::{CHECK_FINGERPRINT, CHECK_TABLES};
+use crate::keys::{CHECK_FINGERPRINT, CHECK_TABLES, ORDERED};
 use crate::messages::{Name, Table};
 use crate::sink::{Stored, TableCopy};
 
@@ -69,6 +69,22 @@ pub async fn find_own<E>(
             let message = "another process runs a pipeline of this name into this target; stop it first";
             warnings.push(ConfigWarning::new(CHECK_TABLES, message));
             return Ok(own);
+        }
+    }
+
+    // The earlier pipeline's rules are gone, so only the copy shows that a condition was forgotten.
+    let filtered = state.tables.iter().filter_map(|table| table.visible.as_deref());
+    let filtered: BTreeSet<_> = filtered
+        .filter(|visible| visible.condition != 0)
+        .map(|visible| &visible.name)
+        .collect();
+    for (source, table) in tables {
+        if own.contains(source) && table.condition == 0 && filtered.contains(&table.name) {
+            let message = format!(
+                "the earlier copy of table \"{source}\" has a row condition, but this pipeline would copy all rows; \
+                 repeat its `--where`, or give it a condition that all rows meet, such as `id IS NOT NULL`"
+            );
+            warnings.push(ConfigWarning::new(ORDERED, message));
         }
     }
 

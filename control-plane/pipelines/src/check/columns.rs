@@ -78,6 +78,11 @@ impl Checker<'_> {
                                  wildcard into the table's name, as in 'users*.ssn'"
                         .to_owned()
                 }
+                (false, false) if is_changed => format!(
+                    "if a column was renamed, add a rule for its new name; then remove this one with `{}`. If it \
+                     is meant for a future column, add it again afterwards",
+                    rule.removal()
+                ),
                 (_, false) => {
                     "check the spelling and the case, unless the column will be added later".to_owned()
                 }
@@ -93,7 +98,7 @@ impl Checker<'_> {
             .with_code(Code::NoColumn)
             .with_key(rule.field().0)
             .with_fix(fix);
-            if is_changed && rule.glob.names_table() {
+            if is_changed && (rule.glob.names_table() || !is_new) {
                 self.report.error(finding);
             } else {
                 self.report.warning(finding);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use towpath_types::copy::check::{CopyCheck, SourcePreparation, TargetCheck};
-use towpath_types::copy::{EMBED, EMBED_ONLY, LOCKSTEP, ORDERED, REPLACES, WHERE};
+use towpath_types::copy::{EMBED, EMBED_ONLY, LOCKSTEP, ORDERED, REPLACES, SEARCHABLE, WHERE, is_enabled};
 use towpath_types::debezium::topics::CHECK_OVERRIDES;
 use towpath_types::{ConnectorConfig, references};
 
@@ -95,6 +95,18 @@ impl Checker<'_> {
             let message = format!("{adoption}. {ADOPTION_LOSS}");
             self.report
                 .warning(Finding::new(&sink.name, message).with_code(Code::Adopted));
+        }
+
+        // A default must not delete the indexes of an earlier copy, because applications may still search them.
+        if is_enabled(sink.config.get(EMBED_ONLY)) && !sink.custom.contains(EMBED_ONLY) {
+            let fix = format!(
+                "to keep every table searchable, add `--sink-config {EMBED_ONLY}=false`, and `--tables '*'` unless the \
+                 command selects tables; to delete those indexes, add `--sink-config {EMBED_ONLY}=true`"
+            );
+            for warning in infos.warnings.extract_if(.., |warning| warning.key == SEARCHABLE) {
+                self.report
+                    .error(Finding::new(&sink.name, warning.message).with_fix(fix.as_str()));
+            }
         }
 
         let fix = match self.stage {

@@ -171,10 +171,18 @@ fn other_source(pipeline: &Pipeline, old: &ConnectorConfig, doubt: &str) -> Find
         address(new)
     );
     let setting = format!("{HOSTNAME}={}", new.get(HOSTNAME).unwrap_or_default());
+    // Another database of the same server cannot use the slot, and the checks would then advise dropping it.
+    let remedy = if old.get("database.dbname") == new.get("database.dbname") {
+        format!(
+            "if it is the same server, or has replaced it in a failover, add `--source-config {}` once",
+            shell_word(&setting)
+        )
+    } else {
+        "check the database's name in `--from`".to_owned()
+    };
     let fix = format!(
-        "if it is the same server, or has replaced it in a failover, add `--source-config {}` once. To copy it as a \
-         new source, run with `--remove`, drop the copied tables or choose an empty target, and repeat this command",
-        shell_word(&setting)
+        "{remedy}. To copy it as a new source, run with `--remove`, drop the copied tables or choose an empty \
+         target, and repeat this command"
     );
     Finding::general(message)
         .with_code(Code::OtherSource)

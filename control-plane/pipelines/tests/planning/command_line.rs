@@ -69,6 +69,15 @@ fn setting_is_changed_and_removed_only_by_the_command() {
 }
 
 #[test]
+fn source_with_another_database_name_is_not_taken_for_a_failover() {
+    let request = json!({"ordered": true, "source_url": "postgresql://cdc@other/shop2"});
+    assert_refused(
+        &pipeline(json!({})).create(request),
+        &["check the database's name in `--from`"],
+    );
+}
+
+#[test]
 fn source_moves_only_to_the_same_database_and_without_its_stored_password() {
     let cluster = pipeline(json!({}));
     let before = cluster.config(SOURCE);

@@ -220,6 +220,17 @@ fn rule_for_a_renamed_column_prevents_only_changes_of_the_column_rules() {
 }
 
 #[test]
+fn wildcard_rule_for_a_renamed_column_prevents_changes_of_the_column_rules() {
+    let request = ordered(json!({"exclude_columns": ["*.password_hash"]}));
+    let cluster = cluster().with_pipeline(request).on(SOURCE, |answer| {
+        describe(answer, &["public.users.email", "public.users.digest"]);
+    });
+
+    let advice = "--remove-exclude-columns '*.password_hash'";
+    assert_refused(&cluster.change(json!({"masks": ["users.email"]})), &[advice]);
+}
+
+#[test]
 fn sink_that_embeds_rows_checks_a_new_column_rule() {
     let cluster = cluster().with_pipeline(search(json!({"embeds": [AUTHOR]})));
     cluster.change(json!({"exclude_columns": ["users.email"]}));
@@ -339,6 +350,18 @@ fn search_pipeline_selects_the_tables_of_its_rules() {
         cluster.config(SINK)["copy.searchable.tables"],
         "articles,public.tags"
     );
+}
+
+#[test]
+fn added_search_target_without_rules_does_not_expose_joined_tables() {
+    let cluster = cluster().with_pipeline(search(json!({"embeds": [AUTHOR]})));
+    let request = local(json!({"target_urls": ["opensearch://other/shop-"]}));
+    assert_valid(&cluster.create(request.clone()), &["no embedded fields"]);
+
+    let added = cluster.config("shop-sink-2");
+    assert_eq!(added["copy.embed.only"], "true");
+    assert_eq!(added["copy.searchable.tables"], "articles");
+    assert_eq!(actions(&cluster.create(request)), ["KEEP"; 2]);
 }
 
 #[test]

@@ -202,6 +202,18 @@ fn new_search_sink_exposes_only_roots_and_named_tables_that_no_rule_joins() {
 }
 
 #[test]
+fn new_search_sink_deletes_earlier_indexes_only_on_request() {
+    let cluster = cluster().on(SINK, |answer| {
+        answer.warn("copy.searchable.tables", "deletes 1 searchable index(es)");
+    });
+    let unchanged = search_request(&json!({}));
+    assert_refused(&cluster.create(unchanged), &["copy.embed.only=false"]);
+
+    let confirmed = search_request(&json!({"sink_config": {"copy.embed.only": "true"}}));
+    assert_valid(&cluster.create(confirmed), &["deletes 1 searchable index(es)"]);
+}
+
+#[test]
 fn earlier_search_sink_keeps_its_indexes_until_the_advice_is_followed() {
     let tables = json!({"tables": ["*"]});
     let cluster = cluster().with_pipeline(json!({"ordered": true, "target_urls": [INDEXES]}));

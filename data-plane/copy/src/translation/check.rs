@@ -25,6 +25,9 @@ type Outline = (String, String, Vec<u32>, Vec<(u32, String, usize)>);
 struct ColumnKeys {
     #[prost(message, repeated, tag = "1000")]
     foreign_keys: Vec<ForeignKey>,
+    /// The table's `condition`.
+    #[prost(fixed32, tag = "1001")]
+    condition: u32,
 }
 
 #[derive(Debug, Default)]
@@ -59,6 +62,7 @@ pub fn encode_definitions<'a>(engine: &str, tables: impl IntoIterator<Item = &'a
             });
             let keys = ColumnKeys {
                 foreign_keys: keys.cloned().collect(),
+                condition: table.condition,
             };
             let properties = [column.encode_to_vec(), keys.encode_to_vec()].concat();
             (id, name, *shared.entry(to_hex(&properties)).or_insert(next))
@@ -82,10 +86,7 @@ fn decode_definitions(text: &str) -> Option<(String, Vec<Table>)> {
     for (hex, number) in encoded {
         let properties = from_hex(hex.as_bytes())?;
         shared.insert(number, Column::decode(properties.as_slice()).ok()?);
-        shared_keys.insert(
-            number,
-            ColumnKeys::decode(properties.as_slice()).ok()?.foreign_keys,
-        );
+        shared_keys.insert(number, ColumnKeys::decode(properties.as_slice()).ok()?);
     }
 
     for (id, (schema, name, key, columns)) in (1..).zip(outlines) {
@@ -96,14 +97,16 @@ fn decode_definitions(text: &str) -> Option<(String, Vec<Table>)> {
                 ..shared.get(&number)?.clone()
             })
         };
-        let foreign_keys = columns
+        let keys: Vec<_> = columns
             .iter()
-            .filter_map(|(_, _, number)| shared_keys.get(number));
+            .filter_map(|(_, _, number)| shared_keys.get(number))
+            .collect();
         tables.push(Table {
             id,
             name: Some(Name { schema, name }),
             key,
-            foreign_keys: foreign_keys.flatten().cloned().collect(),
+            condition: keys.first().map_or(0, |first| first.condition),
+            foreign_keys: keys.iter().flat_map(|one| &one.foreign_keys).cloned().collect(),
             columns: columns.into_iter().map(column).collect::<Option<_>>()?,
             ..Table::default()
         });

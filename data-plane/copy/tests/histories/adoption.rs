@@ -2,7 +2,7 @@
 
 use prost::Message;
 use towpath_copy::adoption::{find_own, fingerprint};
-use towpath_copy::keys::{CHECK_FINGERPRINT, CHECK_TABLES};
+use towpath_copy::keys::{CHECK_FINGERPRINT, CHECK_TABLES, ORDERED};
 use towpath_copy::messages::{Name, StreamState, Table, TableProgress, TableState, Translation};
 use towpath_copy::sink::Stored;
 
@@ -119,4 +119,27 @@ async fn warning_names_the_copies_that_are_not_adopted() {
         .unwrap();
     let message = &warnings[0].message;
     assert!(message.ends_with("without updates: old.orders"), "{message}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn filtered_copy_is_refused_without_a_condition() {
+    let with_condition = |condition| Table {
+        condition,
+        ..orders("public")
+    };
+    let mut state = stored(Some(1));
+    let mut table = TableState::decode(state.tables.remove(0)).unwrap();
+    table.visible = Some(with_condition(7));
+    state.tables.push(table.encode_to_vec().into());
+
+    for condition in [0, 8] {
+        let tables = [(Name::new("shop", "orders"), with_condition(condition))];
+        let later = async { Ok::<_, ()>(state.clone()) };
+        let mut warnings = Vec::new();
+        find_own(fingerprint(&1, &"db"), &tables, &state, later, &mut warnings)
+            .await
+            .unwrap();
+        let is_refused = warnings.iter().any(|warning| warning.key == ORDERED);
+        assert_eq!(is_refused, condition == 0);
+    }
 }

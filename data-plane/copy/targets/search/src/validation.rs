@@ -9,9 +9,9 @@ use serde_json::{Value as Json, json};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConfigWarning, Result};
 use towpath_copy::adoption;
-use towpath_copy::keys::{CHECK_TABLES, EMBED, EMBED_ONLY, ORDERED, REPLACES};
+use towpath_copy::keys::{CHECK_TABLES, EMBED, EMBED_ONLY, ORDERED, REPLACES, SEARCHABLE};
 use towpath_copy::messages::{Name, Problem};
-use towpath_copy::sink::Settings;
+use towpath_copy::sink::{Settings, Stored};
 use towpath_copy::translation::{Checked, Embeddings};
 use towpath_search_client::admin::encoded;
 use towpath_search_client::client::{Body, HttpResponse};
@@ -83,14 +83,14 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
         &checked.definitions,
         !cluster.names.embed_rules.is_empty(),
     ));
-    for (_, Problem { reason, fix }) in embeddings.problems {
+    for (_, Problem { reason, fix }) in &embeddings.problems {
         warnings.push(ConfigWarning::new(ORDERED, format!("{reason}; {fix}")));
     }
     warnings.extend(
         embeddings
             .warnings
-            .into_iter()
-            .map(|message| ConfigWarning::new(EMBED, message)),
+            .iter()
+            .map(|message| ConfigWarning::new(EMBED, message.clone())),
     );
 
     check_permissions(&cluster, warnings).await;
@@ -103,7 +103,9 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
             .zip(checked.tables.clone())
             .collect();
         let read = || Box::pin(async { State::read(&cluster).await?.to_stored().await });
-        adopted = adoption::find_own(source, &tables, &read().await?, read(), warnings).await?;
+        let stored = read().await?;
+        adopted = adoption::find_own(source, &tables, &stored, read(), warnings).await?;
+        warnings.extend(deletion_warning(&embeddings, &stored));
     }
 
     let new_indexes = check_indexes(&cluster, &settings, &checked, &adopted, warnings).await?;
@@ -111,6 +113,24 @@ async fn check(config: &ConfigMap, warnings: &mut Vec<ConfigWarning>) -> Result<
     let url = config.get("connection.url").unwrap_or_default();
     warnings.extend(check_shards(&cluster, url, new_indexes + new_hidden).await?);
     Ok(())
+}
+
+/// Names the searchable indexes of an earlier copy that `copy.embed.only` would delete.
+fn deletion_warning(embeddings: &Embeddings, stored: &Stored) -> Option<ConfigWarning> {
+    let state = stored.decode().ok()?;
+    let aliases = state.tables.iter().filter_map(|table| {
+        let visible = table.visible.as_deref().filter(|visible| !visible.is_hidden)?;
+        let is_deleted = !embeddings.is_searchable(table.source()?);
+        is_deleted.then(|| format!("\"{}\"", alias_of(visible)))
+    });
+    let aliases: Vec<_> = aliases.collect();
+
+    let message = format!(
+        "`{EMBED_ONLY}` deletes {} searchable index(es) of the earlier copy, such as {}",
+        aliases.len(),
+        aliases.first()?
+    );
+    Some(ConfigWarning::new(SEARCHABLE, message))
 }
 
 /// Removes the tables that get no alias from `checked`. Returns how many of them get a hidden index.
