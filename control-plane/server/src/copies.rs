@@ -247,6 +247,15 @@ impl SinkReport {
         Some(self.progress.commit_time / 1000).filter(|time| *time > 0)
     }
 
+    /// The source's time as of which readers see the copy. If no table is live, as with `copy.lockstep`, the sink's
+    /// position runs ahead of its tables, so this is when the last of them fell behind.
+    pub(crate) fn visible_time_ms(&self) -> Option<i64> {
+        let has_live_table = self.tables.iter().any(|table| table.state() == State::Live);
+        let times = self.tables.iter().map(|table| table.behind_since / 1000);
+        let behind_since = times.max().filter(|time| *time > 0 && !has_live_table);
+        behind_since.or_else(|| self.source_time_ms())
+    }
+
     /// Whether the copy stays incomplete until its source runs.
     pub(crate) fn needs_source(&self) -> bool {
         !self.has_all_tables() || self.loading().any(|table| table.load() != Load::Unspecified)

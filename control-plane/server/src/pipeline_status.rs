@@ -76,7 +76,7 @@ impl Link {
         let (source_name, source) = named(&ends[0].name)?;
         let (sink_name, sink) = named(&ends[1].name)?;
         let report = directory.copies.get(state, sink_name.as_str());
-        let source_time = report.and_then(|report| report.source_time_ms());
+        let source_time = report.and_then(|report| report.visible_time_ms());
 
         Some(Self {
             pipeline: pipeline.to_owned(),

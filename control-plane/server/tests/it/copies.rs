@@ -456,6 +456,19 @@ async fn pipeline_status_does_not_trust_an_outdated_report() {
     assert_eq!(listed().await["is_complete"], false);
     complete(3, accepted.body["id"].as_u64().unwrap()).await;
 
+    // The sink's position is current, but its only table has been parked since 1970.
+    let mut waiting = report(&worker, 2, Some(State::Parked));
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap();
+    waiting.progress.as_mut().unwrap().commit_time = i64::try_from(now.as_micros()).unwrap();
+    waiting.tables.as_mut().unwrap().tables[0].behind_since = 1000;
+    worker.say(FromWorker::CopyReport(waiting)).await;
+    cluster
+        .wait_for("/pipelines/db", |status| status.body["is_complete"] == false)
+        .await;
+    let waiting = listed().await;
+    assert!(waiting["lag_ms"].as_u64() > Some(3_600_000), "{waiting}");
+    complete(3, accepted.body["id"].as_u64().unwrap()).await;
+
     cluster.send(Method::PUT, "/connectors/out/stop").await;
     let stopped = listed().await;
     assert!(
