@@ -61,6 +61,10 @@ pub use security::WorkerSecurity;
 pub use session::Identity;
 pub use settings::{SettingsError, WorkerSettings, read_properties};
 pub use thread::task_runtime;
+/// Finds and drops the slots of a pipeline whose files are lost, for `towpath replicate --remove`.
+#[cfg(feature = "postgres-cdc")]
+#[doc(hidden)]
+pub use towpath_postgres_cdc::leftovers as postgres_leftovers;
 
 use crate::answers::{Answering, Answers};
 use crate::kafka::KafkaWatch;

@@ -109,8 +109,8 @@ fn choose(
 
 #[cfg(feature = "postgres-cdc")]
 mod postgres {
-    use towpath_postgres_cdc::leftovers::Leftover;
-    pub(super) use towpath_postgres_cdc::leftovers::list;
+    use towpath_worker::postgres_leftovers::Leftover;
+    pub(super) use towpath_worker::postgres_leftovers::list;
 
     use super::{ConfigMap, Printer, RemovalError};
 
