@@ -115,6 +115,7 @@ class Trial:
         pipeline = f"{self._name(case)}_copy"
         source = self._servers.url(case.keys["test.input"], self._tag)
         options = [f"--from={source}", f"--to={target.address}", *case.keys["test.replicate"].split()]
+        options.append(f"--sink-config=behavior.version={STORED['behavior.version']}")
         result = self._cluster.kcctl("replicate", pipeline, "--ordered", "--wait", *options)
         if result.returncode:
             self.errors[case.name] = result.stdout

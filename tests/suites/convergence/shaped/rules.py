@@ -80,8 +80,7 @@ class Rules:
 
     def options(self) -> list[str]:
         conditions = (
-            f"--where={table}: {' AND '.join(map(str, tests))}"
-            for table, tests in self.conditions.items()
+            f"--where={table}: {' AND '.join(map(str, tests))}" for table, tests in self.conditions.items()
         )
         return [*conditions, *(f"--embed={each}" for each in self.embeddings)]
 
