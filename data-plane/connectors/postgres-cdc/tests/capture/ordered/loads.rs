@@ -48,14 +48,13 @@ async fn load_takes_no_rows_from_a_table_that_took_its_name() {
         // Check the catalog rarely, because a check that sees the new names would end the loads early.
         database.set(&[("copy.catalog.interval.ms", "2000")]);
         follower.restart(&mut database).await;
-        let receiving = |follower: &Follower| {
-            follower
-                .replicas
-                .values()
-                .filter(|one| one.load == LoadState::Receiving)
-                .count()
-        };
-        follower.until(|follower| receiving(follower) == 2).await;
+        // Wait until both loads have begun. One can end before the other begins, so they may never overlap.
+        follower
+            .until(|follower| {
+                let replicas = follower.replicas.values();
+                replicas.filter(|one| one.load != LoadState::Wanted).count() == 2
+            })
+            .await;
 
         // A session notices the new names only once it processes the catalog's invalidations, which a backlog forces.
         database
