@@ -6,8 +6,8 @@ use std::sync::Arc;
 use futures::join;
 use towpath_cdc::TableId;
 use towpath_connect::Result;
-use towpath_postgres_types::{Catalog, ListedTable, list_tables};
-use towpath_postgres_wire::{Connection, Tuple, quote_identifier};
+use towpath_postgres_types::{Catalog, Described, ListedTable, list_tables};
+use towpath_postgres_wire::{Connection, Relation, Tuple, quote_identifier};
 
 use crate::settings::Settings;
 
@@ -83,6 +83,12 @@ impl Database {
             .await?
             .first()
             .and_then(|row| parsed(row, 0)))
+    }
+
+    pub(crate) async fn describe(&mut self, relation: &Relation) -> Result<Described> {
+        self.catalog
+            .describe_relation(&mut self.connection, relation)
+            .await
     }
 
     /// The tables that the filters select, by name.

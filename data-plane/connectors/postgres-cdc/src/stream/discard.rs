@@ -2,6 +2,7 @@
 //! stream sees what the server would send without `publish_generated_columns`.
 
 use towpath_connect::{ConnectorError, Result};
+use towpath_postgres_types::Described;
 use towpath_postgres_wire::{Relation, Tuple};
 
 use crate::database::Database;
@@ -15,6 +16,7 @@ impl Discarded {
     /// rows would share a key.
     pub(super) async fn take_from(
         relation: &mut Relation,
+        described: &Described,
         xid: Option<i64>,
         database: &mut Database,
     ) -> Result<Option<Self>> {
@@ -24,10 +26,6 @@ impl Discarded {
             return Ok(None);
         }
 
-        let described = database
-            .catalog
-            .describe_relation(&mut database.connection, relation)
-            .await?;
         let key = database.settings.common.filters.key_of(&described.table);
         let is_discarded =
             |index: &usize| names.contains(&relation.columns[*index].name) && !key.contains(index);

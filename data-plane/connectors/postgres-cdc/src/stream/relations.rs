@@ -56,15 +56,17 @@ impl Announced {
         let is_copied = settings.common.auto_backfill.is_some() && !settings.common.signals.is_table(id);
 
         let mut complete = relation.clone();
-        let discarded = Discarded::take_from(&mut complete, xid, database).await?;
-        if is_copied {
-            complete = with_generated_columns(complete, database).await?;
+        let mut described = database.describe(&complete).await?;
+        let mut discarded = None;
+        if described.has_generated_column {
+            discarded = Discarded::take_from(&mut complete, &described, xid, database).await?;
+            if is_copied {
+                complete = with_generated_columns(complete, database).await?;
+            }
         }
-
-        let described = database
-            .catalog
-            .describe_relation(&mut database.connection, &complete)
-            .await?;
+        if complete != relation {
+            described = database.describe(&complete).await?;
+        }
         let key_guard = KeyGuard::new(&described, &complete, database).await?;
 
         let kept = is_copied.then(|| described.clone());

@@ -17,6 +17,8 @@ pub struct Described {
     pub key_flaw: Option<KeyFlaw>,
     /// For a relation, the table's current columns that the message lacks.
     pub omitted: Vec<OmittedColumn>,
+    /// Whether the table has a generated column now, even one that a relation's message lacks.
+    pub has_generated_column: bool,
 }
 
 /// A column that is not published, or that was added or renamed after a change was logged.
@@ -103,6 +105,7 @@ impl Catalog {
             namespace: relation.schema.clone(),
             name: relation.name.clone(),
         };
+        let has_generated_column = current.iter().any(|column| column.is_generated);
         let omitted = current
             .into_iter()
             .filter(|column| attributes.iter().all(|sent| sent.name != column.name))
@@ -112,6 +115,7 @@ impl Catalog {
             });
         Ok(Described {
             omitted: omitted.collect(),
+            has_generated_column,
             ..self.describe(id, &attributes, Origin::Stream)?
         })
     }
@@ -157,6 +161,7 @@ impl Catalog {
             converters,
             key_flaw: attributes.iter().find_map(|attribute| attribute.key_flaw),
             omitted: Vec::new(),
+            has_generated_column: attributes.iter().any(|attribute| attribute.is_generated),
         })
     }
 }
@@ -197,6 +202,7 @@ fn merge(relation: &Relation, current: &[Attribute]) -> Vec<Attribute> {
             dimensions: known.map_or(most_dimensions, |known| known.dimensions),
             most_dimensions,
             is_required: known.map_or(uses_identity && column.is_identity, |known| known.is_required),
+            is_generated: known.is_some_and(|known| known.is_generated),
             default: known.and_then(|known| known.default.clone()),
             key_position: if uses_identity {
                 column.is_identity.then_some(position)

@@ -64,6 +64,7 @@ pub(crate) struct Attribute {
     /// The most dimensions that any column of the table declares, including the dropped ones.
     pub(crate) most_dimensions: u16,
     pub(crate) is_required: bool,
+    pub(crate) is_generated: bool,
     /// The expression of the default or of the generated value.
     pub(crate) default: Option<String>,
     /// The position in the table's key.
@@ -124,12 +125,12 @@ pub(crate) async fn attributes(
     tables: &[u32],
     choice: KeyChoice,
 ) -> Result<HashMap<u32, Vec<Attribute>>, Error> {
-    attributes_where(
+    let sql = select_attributes(
         connection,
         &format!("c.oid = ANY ({})", oid_array(tables)),
         choice,
-    )
-    .await
+    );
+    Ok(attributes_by_table(&connection.query(&sql).await?))
 }
 
 /// Reads the current columns of a relation, or of the table that has replaced it under the same name.
@@ -138,40 +139,43 @@ pub(crate) async fn attributes_of_relation(
     relation: &Relation,
     choice: KeyChoice,
 ) -> Result<Vec<Attribute>, Error> {
-    if let Some(found) = attributes(connection, &[relation.oid], choice)
-        .await?
-        .into_values()
-        .next()
-    {
+    // Prepare the query, because a stream runs it for each table, and planning it takes longer than running it.
+    let sql = select_attributes(connection, "c.oid = $1", choice);
+    let rows = connection.query_prepared(&sql, &relation.oid.to_string()).await?;
+    if let Some(found) = attributes_by_table(&rows).remove(&relation.oid) {
         return Ok(found);
     }
+
     let condition = format!(
         "c.relname = {} AND c.relnamespace = (SELECT oid FROM pg_catalog.pg_namespace WHERE nspname = {})",
         quote_literal(&relation.name),
         quote_literal(&relation.schema)
     );
-    let found = attributes_where(connection, &condition, choice).await?;
+    let sql = select_attributes(connection, &condition, choice);
+    let found = attributes_by_table(&connection.query(&sql).await?);
     Ok(found.into_values().next().unwrap_or_default())
 }
 
-async fn attributes_where(
-    connection: &mut Connection,
-    condition: &str,
-    choice: KeyChoice,
-) -> Result<HashMap<u32, Vec<Attribute>>, Error> {
+/// Returns a query for the columns of the tables that match `condition`. See [`attributes_by_table`].
+fn select_attributes(connection: &Connection, condition: &str, choice: KeyChoice) -> String {
     // Debezium counts the INCLUDE columns of a unique index, but not those of a primary key.
     let is_identity = match choice {
         KeyChoice::FirstIndex => "i.indisprimary",
         KeyChoice::Identity => "(i.indisprimary OR i.indisreplident)",
     };
+    let is_generated = match connection.server_version() {
+        ..120_000 => "false",
+        120_000.. => "a.attgenerated <> ''",
+    };
+
     // Ignore a `NOT VALID` constraint, which allows existing nulls but also sets `attnotnull` from PostgreSQL 18 on.
-    let sql = format!(
+    format!(
         "SELECT c.oid, a.attname, a.atttypid, a.atttypmod, \
          a.attnotnull AND NOT EXISTS (SELECT FROM pg_catalog.pg_constraint n WHERE n.conrelid = a.attrelid \
            AND n.contype = 'n' AND NOT n.convalidated AND n.conkey = ARRAY[a.attnum]) \
            OR (t.typtype = 'd' AND t.typnotnull), \
          pg_catalog.pg_get_expr(d.adbin, d.adrelid), pg_catalog.array_position(k.columns, a.attnum), k.flaw, \
-         a.attndims, (SELECT max(attndims) FROM pg_catalog.pg_attribute WHERE attrelid = c.oid) \
+         a.attndims, (SELECT max(attndims) FROM pg_catalog.pg_attribute WHERE attrelid = c.oid), {is_generated} \
          FROM pg_catalog.pg_class c \
          LEFT JOIN LATERAL (SELECT (i.indkey::int2[])[0:CASE WHEN {is_identity} THEN i.indnkeyatts ELSE i.indnatts END - 1] \
            AS columns, CASE WHEN i.indpred IS NOT NULL THEN 'p' WHEN NOT i.indimmediate THEN 'd' END AS flaw \
@@ -182,10 +186,12 @@ async fn attributes_where(
          LEFT JOIN pg_catalog.pg_type t ON t.oid = a.atttypid \
          LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = c.oid AND d.adnum = a.attnum \
          WHERE c.relkind IN ('r', 'p') AND {condition} ORDER BY c.oid, a.attnum"
-    );
+    )
+}
 
+fn attributes_by_table(rows: &[Tuple]) -> HashMap<u32, Vec<Attribute>> {
     let mut tables: HashMap<u32, Vec<Attribute>> = HashMap::new();
-    for row in &connection.query(&sql).await? {
+    for row in rows {
         let attributes = tables.entry(number(row, 0)).or_default();
         // A table without columns has one row of nulls.
         attributes.extend(row.text(1).map(|name| Attribute {
@@ -195,6 +201,7 @@ async fn attributes_where(
             dimensions: number(row, 8),
             most_dimensions: number(row, 9),
             is_required: letter(row, 4) == b't',
+            is_generated: letter(row, 10) == b't',
             default: row.text(5).map(str::to_owned),
             key_position: row.text(6).map(|_| number(row, 6)),
             key_flaw: match letter(row, 7) {
@@ -204,7 +211,7 @@ async fn attributes_where(
             },
         }));
     }
-    Ok(tables)
+    tables
 }
 
 pub(crate) async fn types(connection: &mut Connection, oids: &[u32]) -> Result<Vec<(u32, TypeRow)>, Error> {

@@ -1,6 +1,7 @@
 //! A session that runs statements and returns their rows as text.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::pin;
@@ -20,6 +21,7 @@ use towpath_database::tls::{self, TlsMode};
 use crate::error::{self, Error};
 use crate::exchange::{Exchange, Fetched, Recipient};
 use crate::login::{self, Session};
+use crate::quote::quote_literal;
 use crate::replication::{self, ReplicationReader, StatusWriter};
 use crate::settings::{Host, Settings};
 use crate::transport::{self, Route, Transport};
@@ -73,6 +75,16 @@ pub struct Connection {
     is_next_verbatim: bool,
     /// See [`Self::tag_queries`].
     tag: Option<Box<str>>,
+    prepared: Prepared,
+}
+
+/// The statements that [`Connection::query_prepared`] has prepared.
+#[derive(Default)]
+struct Prepared {
+    /// The names of the statements, by their text.
+    names: HashMap<String, String>,
+    /// Each attempt uses a new name, because a query that fails or is dropped may still have prepared its statement.
+    attempts: u64,
 }
 
 /// A pipelined query's use of the socket. However it ends, the other queries continue.
@@ -192,6 +204,7 @@ impl Connection {
             local_settings: None,
             is_next_verbatim: false,
             tag: None,
+            prepared: Prepared::default(),
         }
     }
 
@@ -393,6 +406,26 @@ impl Connection {
         }
         self.cancel().await;
         Err(timed_out(limit))
+    }
+
+    /// Like [`Self::query`], for one statement that runs often, with `argument` as its `$1`. The session keeps the
+    /// statement's plan, unless a pooler shares the session.
+    pub async fn query_prepared(&mut self, sql: &str, argument: &str) -> Result<Vec<Tuple>, Error> {
+        let argument = quote_literal(argument);
+        if self.shares_session() {
+            return self.query(&sql.replace("$1", &argument)).await;
+        }
+        if let Some(name) = self.prepared.names.get(sql) {
+            return self.query(&format!("EXECUTE {name}({argument})")).await;
+        }
+
+        self.prepared.attempts += 1;
+        let name = format!("towpath_{}", self.prepared.attempts);
+        let rows = self
+            .query(&format!("PREPARE {name} AS {sql}; EXECUTE {name}({argument})"))
+            .await?;
+        self.prepared.names.insert(sql.to_owned(), name);
+        Ok(rows)
     }
 
     /// Like [`Self::query`], but sends the query without waiting for earlier ones, so that queries whose futures are joined

@@ -266,3 +266,29 @@ async fn pooled_and_trial_connections_keep_their_settings_within_transactions() 
     let pooled = async { check(Connection::open(&settings).await.unwrap()).await };
     tokio::join!(relay_as_pooler(listener), pooled);
 }
+
+#[tokio::test]
+async fn prepared_query_survives_a_failure_and_leaves_nothing_behind_a_pooler() {
+    const SQL: &str = "SELECT 12 / $1::text::int";
+    let check = async |mut connection: Connection| {
+        connection.query_prepared(SQL, "0").await.unwrap_err();
+        connection.query_prepared(SQL, "1') --").await.unwrap_err();
+        for (divisor, quotient) in [("2", "6"), ("3", "4"), ("4", "3")] {
+            let rows = connection.query_prepared(SQL, divisor).await.unwrap();
+            assert_eq!(rows[0].text(0), Some(quotient));
+        }
+
+        let sql = "SELECT coalesce(max(generic_plans + custom_plans), 0) FROM pg_prepared_statements";
+        let most_runs = value(&mut connection, sql).await;
+        connection.close().await;
+        most_runs
+    };
+    assert_eq!(check(open(&[]).await).await, "3");
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let settings = database::settings("127.0.0.1", port, &[("sslmode", "disable")]);
+    let pooled = async { check(Connection::open(&settings).await.unwrap()).await };
+    let ((), most_runs) = tokio::join!(relay_as_pooler(listener), pooled);
+    assert_eq!(most_runs, "0");
+}
