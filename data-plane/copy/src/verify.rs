@@ -74,6 +74,19 @@ pub fn recycle(mut cells: Vec<Option<&[u8]>>) -> Vec<Option<&'static [u8]>> {
     cells.into_iter().map(|_| None).collect()
 }
 
+/// Returns PostgreSQL statements that fetch `rows` rows from a cursor. The server collects all rows of a `FETCH` before
+/// it sends any, so several small ones let it work while the reader hashes the earlier rows.
+pub fn fetch_statements(cursor: &str, rows: usize) -> String {
+    const ROWS_PER_FETCH: usize = 512;
+    let counts = (0..rows)
+        .step_by(ROWS_PER_FETCH)
+        .map(|fetched| ROWS_PER_FETCH.min(rows - fetched));
+    let statements: Vec<_> = counts
+        .map(|count| format!("FETCH {count} FROM {cursor}"))
+        .collect();
+    statements.join("; ")
+}
+
 /// Reads tables within one snapshot of a database.
 #[async_trait]
 pub trait SnapshotReader: Send {

@@ -10,7 +10,9 @@ use towpath_connect::copy::CopyReader;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_copy::cells::{Cell, Cells};
 use towpath_copy::messages::Table;
-use towpath_copy::verify::{RowConsumer, SnapshotReader, SourceReader, SourceSnapshot, SourceTable, recycle};
+use towpath_copy::verify::{
+    RowConsumer, SnapshotReader, SourceReader, SourceSnapshot, SourceTable, fetch_statements, recycle,
+};
 use towpath_postgres_wire::{Connection, Fetched, Guard, quote_identifier};
 
 use super::definitions::{Definition, Definitions};
@@ -102,7 +104,7 @@ impl SnapshotReader for Reader {
     async fn read(&mut self, limit: usize, consumer: &mut dyn RowConsumer) -> Result<usize> {
         self.database()
             .connection
-            .start_query(&format!("FETCH {limit} FROM verified"))
+            .start_query(&fetch_statements("verified", limit))
             .await?;
 
         let mut count = 0;

@@ -11,7 +11,8 @@ use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_copy::messages::{Column, Name, Table};
 use towpath_copy::translation::Translator;
 use towpath_copy::verify::{
-    ColumnMismatch, RowConsumer, SinkState, SnapshotReader, TargetReader, TargetTable, recycle,
+    ColumnMismatch, RowConsumer, SinkState, SnapshotReader, TargetReader, TargetTable, fetch_statements,
+    recycle,
 };
 use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::read_error;
@@ -72,7 +73,7 @@ impl Reader {
 
     async fn fetch(&self, limit: usize, consumer: &mut dyn RowConsumer) -> Result<usize, DbError> {
         let link = self.link();
-        let sql = format!("FETCH {limit} FROM verified");
+        let sql = fetch_statements("verified", limit);
 
         let mut count = 0;
         let mut spare = Vec::new();
