@@ -38,21 +38,21 @@ pub(super) fn into_bytes(text: Cow<'_, str>) -> Cow<'_, [u8]> {
 /// Formats a finite number without an exponent or needless zeros.
 pub(super) fn decimal(text: &str) -> Option<Cow<'_, str>> {
     let (sign, unsigned) = text.strip_prefix('-').map_or(("", text), |rest| ("-", rest));
-    let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    if whole.is_empty()
-        || !whole
-            .bytes()
-            .chain(fraction.bytes())
-            .all(|byte| byte.is_ascii_digit())
-    {
+    let (whole, rest) = split_digits(unsigned);
+    let (fraction, rest) = rest.strip_prefix('.').map_or(("", rest), split_digits);
+    if whole.is_empty() {
         return None;
     }
 
-    if mantissa.len() == unsigned.len() && (!whole.starts_with('0') || (whole == "0" && sign.is_empty())) {
+    if rest.is_empty() && (!whole.starts_with('0') || (whole == "0" && sign.is_empty())) {
         return Some(without_trailing_zeros(text).into());
     }
 
+    let exponent = if rest.is_empty() {
+        "0"
+    } else {
+        rest.strip_prefix(['e', 'E'])?
+    };
     let exponent = exponent
         .parse::<i32>()
         .ok()
@@ -75,6 +75,11 @@ pub(super) fn decimal(text: &str) -> Option<Cow<'_, str>> {
     )
 }
 
+/// Splits the text after its leading digits.
+pub(super) fn split_digits(text: &str) -> (&str, &str) {
+    text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
+}
+
 /// Formats a finite float with the fewest digits.
 /// Adding `0.0` turns `-0.0` into `0.0`, because not every engine keeps that sign.
 pub(super) fn float(kind: TypeKind, text: &str) -> Option<Cow<'static, str>> {
@@ -93,14 +98,16 @@ fn timestamp<'a>(text: &'a str, zone: &str) -> Cow<'a, str> {
         .unwrap_or(text);
     let local = without_trailing_zeros(local);
     let is_special = !local.ends_with(|last: char| last.is_ascii_digit());
-    if is_special || (text.strip_prefix(local) == Some(zone) && !local.contains('T')) {
+    // Compare byte by byte, because `memcmp` is very slow for an empty string on processors with AVX-512.
+    let has_zone = text[local.len()..].bytes().eq(zone.bytes());
+    if is_special || (has_zone && !local.contains('T')) {
         return text.into();
     }
     (local.replace('T', " ") + zone).into()
 }
 
 fn without_trailing_zeros(text: &str) -> &str {
-    if text.contains('.') {
+    if text.ends_with(['0', '.']) && text.contains('.') {
         text.trim_end_matches('0').trim_end_matches('.')
     } else {
         text

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::json;
 use super::rules::{Action, Rule, Rules};
-use super::spelling::{canonical, decimal, float, into_bytes};
+use super::spelling::{canonical, decimal, float, into_bytes, split_digits};
 use crate::messages::{Conversion, Fallback, Problem, Translation, TypeKind};
 
 pub(super) const REPLACEMENT: &str = "\u{fffd}";
@@ -152,7 +152,8 @@ impl Conversion {
 
     pub(super) fn holds_digits(&self, number: &str) -> bool {
         let digits = number.trim_start_matches(['-', '0']);
-        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        let (whole, rest) = split_digits(digits);
+        let fraction = rest.strip_prefix('.').unwrap_or(rest);
         let precision = self.precision as usize;
         let scale = self.scale as usize;
         precision == 0 || (whole.len() + scale <= precision && fraction.len() <= scale)
