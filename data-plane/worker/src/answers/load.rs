@@ -109,17 +109,19 @@ fn memory_bytes_of(status: &str) -> Option<u64> {
 /// Returns the CPU time of all threads, including finished ones, or `None` on systems without `/proc`.
 pub(super) fn cpu_time(pid: u32) -> Option<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    cpu_time_of(&stat, rustix::param::clock_ticks_per_second())
+    cpu_time_of(&stat)
 }
 
-fn cpu_time_of(stat: &str, ticks_per_second: u64) -> Option<Duration> {
+fn cpu_time_of(stat: &str) -> Option<Duration> {
+    // Linux reports 100 ticks per second on every supported architecture. Asking rustix for that number would crash
+    // the worker under Valgrind, because rustix then reads the vDSO that Valgrind has unmapped.
+    const TICK_MS: u64 = 10;
+
     // The program name, in parentheses, may itself contain spaces and parentheses.
     let (_, fields) = stat.rsplit_once(") ")?;
     let mut fields = fields.split(' ').skip(11);
     let ticks = fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?;
-    Some(Duration::from_millis(
-        ticks.checked_mul(1_000)?.checked_div(ticks_per_second)?,
-    ))
+    Some(Duration::from_millis(ticks.checked_mul(TICK_MS)?))
 }
 
 #[cfg(test)]
@@ -129,8 +131,8 @@ mod tests {
     #[test]
     fn cpu_time_sums_user_and_system_time_for_any_process_name() {
         let stat = "17 (a) b) S 1 17 17 0 -1 4194560 900 0 0 0 250 50 7 7 20 0 12 0 100 1 1\n";
-        assert_eq!(cpu_time_of(stat, 100), Some(Duration::from_secs(3)));
-        assert_eq!(cpu_time_of("17 (a", 100), None);
+        assert_eq!(cpu_time_of(stat), Some(Duration::from_secs(3)));
+        assert_eq!(cpu_time_of("17 (a"), None);
     }
 
     #[test]
