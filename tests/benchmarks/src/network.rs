@@ -78,10 +78,11 @@ async fn measure(site: &mut Site, case: &Case, args: &Args) -> Outcome<Vec<Measu
 
     let name = case.name();
     site.prepare(case).await?;
-    if args.systems.contains(&System::KafkaConnect) {
-        note(&format!("{name}: warming kafka-connect up"));
-        for _ in 0..WARM_UP_RUNS {
-            site.throughput(System::KafkaConnect, case).await?;
+    // Warm up with every system, because the broker's JVM compiles again for another client's requests.
+    note(&format!("{name}: warming up"));
+    for _ in 0..WARM_UP_RUNS {
+        for measured in &all {
+            site.throughput(measured.system, case).await?;
         }
     }
 
