@@ -99,6 +99,7 @@ fn timestamp<'a>(text: &'a str, zone: &str) -> Cow<'a, str> {
     let local = without_trailing_zeros(local);
     let is_special = !local.ends_with(|last: char| last.is_ascii_digit());
     // Compare byte by byte, because `memcmp` is very slow for an empty string on processors with AVX-512.
+    #[expect(clippy::string_slice, reason = "`local` is a prefix of the text")]
     let has_zone = text[local.len()..].bytes().eq(zone.bytes());
     if is_special || (has_zone && !local.contains('T')) {
         return text.into();
