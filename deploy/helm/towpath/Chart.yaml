@@ -1,6 +1,6 @@
 apiVersion: v2
 name: towpath
 description: A native runtime for Kafka Connect connectors
-version: 0.1.7
-appVersion: 0.1.7
+version: 0.1.8
+appVersion: 0.1.8
 kubeVersion: ">=1.25.0-0"
