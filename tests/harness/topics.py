@@ -1,15 +1,25 @@
 """Creates, measures and deletes the topics of a pipeline."""
 
 import re
+from contextlib import closing
+from dataclasses import dataclass
 
-from confluent_kafka import KafkaError, KafkaException, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec  # type: ignore[attr-defined]
-from confluent_kafka.cimpl import NewTopic
+from confluent_kafka.cimpl import NewPartitions, NewTopic
 
 TIMEOUT = 60
 # What `kcctl replicate` gives its topics.
 MAX_RECORD_BYTES = 8 * 1024 * 1024
 Offsets = dict[tuple[str, int], int]
+
+
+@dataclass(frozen=True)
+class Record:
+    topic: str
+    partition: int
+    key: bytes | None
+    value: bytes | None
 
 
 def topic_name(pipeline: str, schema: str, table: str) -> str:
@@ -25,7 +35,8 @@ def topic_name(pipeline: str, schema: str, table: str) -> str:
 
 class Topics:
     def __init__(self, bootstrap: str) -> None:
-        self._admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
+        self._client: dict[str, str | int | float | bool] = {"bootstrap.servers": bootstrap, "log_level": 0}
+        self._admin = AdminClient(self._client)
 
     def create(self, name: str, partitions: int, config: dict[str, str] | None = None) -> None:
         try:
@@ -61,6 +72,49 @@ class Topics:
             for partition, answer in answers.items()
             if not answer.exception() and answer.result().offset > 0
         }
+
+    def add_partitions(self, prefix: str, count: int) -> None:
+        for name in self.names(prefix):
+            total = sum(topic == name for topic, _ in self._partitions(name)) + count
+            self._admin.create_partitions([NewPartitions(name, total)])[name].result(TIMEOUT)
+
+    def records(self, prefix: str) -> list[Record]:
+        """Returns the committed records, in the order of each partition."""
+        unread = set(self.end_offsets(prefix))
+        found = []
+        settings = self._client | {
+            "group.id": prefix,
+            "enable.auto.commit": False,
+            "enable.partition.eof": True,
+        }
+        with closing(Consumer(settings)) as consumer:
+            consumer.assign([TopicPartition(*partition, OFFSET_BEGINNING) for partition in unread])
+            while unread:
+                message = consumer.poll(TIMEOUT)
+                if message is None:
+                    raise TimeoutError(f"cannot read the partitions {sorted(unread)}")
+
+                partition = message.topic() or "", message.partition() or 0
+                if not (error := message.error()):
+                    found.append(Record(*partition, message.key(), message.value()))
+                elif error.code() == KafkaError._PARTITION_EOF:
+                    unread.discard(partition)
+                else:
+                    raise KafkaException(error)
+        return found
+
+    def replay_oldest_and_abort(self, prefix: str) -> None:
+        """Produces the first record of each key again, in a transaction that is aborted."""
+        oldest = {(record.topic, record.key): record for record in reversed(self.records(prefix))}
+
+        producer = Producer(self._client | {"transactional.id": prefix})
+        producer.init_transactions(TIMEOUT)
+        producer.begin_transaction()
+        for record in oldest.values():
+            producer.produce(record.topic, record.value, record.key, record.partition)
+        # An abort discards the records that have not been sent.
+        producer.flush(TIMEOUT)
+        producer.abort_transaction(TIMEOUT)
 
     def delete_records(self, prefix: str) -> None:
         """Empties the topics, as their retention would."""

@@ -90,6 +90,7 @@ KINDS: dict[str, Callable[[Session, int], bool]] = {
     "cluster": partial(try_program, "cluster --seed {seed}"),
     "replicated": partial(try_program, "cluster --seed {seed} --replicated"),
     "convergence": partial(try_program, "convergence --seed {seed} --cases 60"),
+    "defaults": partial(try_program, "convergence --defaults --seed {seed} --cases 60"),
     "ordered": partial(try_program, "convergence --ordered --seed {seed} --cases 60"),
     "pairs": partial(try_program, "convergence --ordered --all-pairs --seed {seed} --cases 20"),
     "shaped": partial(try_program, "convergence --shaped --seed {seed} --cases 20"),

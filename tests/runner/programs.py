@@ -103,6 +103,8 @@ def convergence_needs(arguments: Sequence[str]) -> list[str]:
         needs += ["mysql", "mariadb", "elasticsearch", "opensearch"]
     if "--no-kafka" not in arguments:
         needs.append("kafka")
+    if "--defaults" in arguments:
+        needs.append("apicurio")
     if has_option(arguments, "--target", "clickhouse"):
         needs.append("clickhouse")
     return needs

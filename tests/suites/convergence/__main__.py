@@ -21,6 +21,9 @@ from tests.harness.topics import Topics
 
 from . import report, self_check
 from .cases import Case, engines_of, generate
+from .defaults import cases as defaults_cases
+from .defaults.cases import DefaultsCase
+from .defaults.trial import REGISTRY, DefaultsTrial
 from .observer import cases as observed_cases
 from .observer.cases import ObservedCase
 from .observer.sources import Sources
@@ -65,6 +68,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--ordered", action="store_true", help="test ordered copies; every third seed has a disaster")
     add("--all-pairs", action="store_true", help="with --ordered: any source, and three targets in each case")
     add("--shaped", action="store_true", help="test ordered copies with random --where and --embed rules")
+    add("--defaults", action="store_true", help="test connectors that have only their required keys")
     add("--no-kafka", action="store_true", help="with --ordered or --shaped: use the local log")
     add("--scans", action="store_true", help="with --ordered: load in many scans, with faults and locks")
     add(
@@ -114,8 +118,8 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def check_arguments(parser: argparse.ArgumentParser, arguments: argparse.Namespace) -> None:
-    if arguments.observer + arguments.ordered + arguments.shaped > 1:
-        parser.error("choose only one of --observer, --ordered and --shaped")
+    if arguments.observer + arguments.ordered + arguments.shaped + arguments.defaults > 1:
+        parser.error("choose only one of --defaults, --observer, --ordered and --shaped")
     if arguments.observer and (arguments.target or arguments.jobs):
         parser.error("--observer cannot be combined with --target or --jobs")
     if (arguments.all_pairs or arguments.scans) and not arguments.ordered:
@@ -151,6 +155,8 @@ def choose_cases(arguments: argparse.Namespace) -> tuple[list[Case], str]:
     seeds, targets = choose_seeds(arguments), arguments.target or ()
     if arguments.observer:
         return list(map(observed_cases.generate, seeds)), " --observer"
+    if arguments.defaults:
+        return list(map(defaults_cases.generate, seeds)), " --defaults"
     if arguments.shaped:
         options = " --target ".join([" --shaped" + " --no-kafka" * arguments.no_kafka, *targets])
         return [shaped_cases.generate(seed, targets, arguments.no_kafka) for seed in seeds], options
@@ -164,6 +170,8 @@ def choose_cases(arguments: argparse.Namespace) -> tuple[list[Case], str]:
 
 
 def trial_for(case: Case) -> type[Trial]:
+    if isinstance(case, DefaultsCase):
+        return DefaultsTrial
     if isinstance(case, ShapedCase):
         return ShapedTrial
     if isinstance(case, LoadCase):
@@ -263,9 +271,9 @@ def main() -> int:
     source_engines = [] if arguments.observer else [case.source for case in cases]
     target_engines = [engine for case in cases for engine in case.targets]
     proxies = [links.SERVICE for case in cases if isinstance(case, LoadCase)]
-    servers = Servers(
-        [*source_engines, *target_engines, *proxies, *([] if arguments.no_kafka else ["kafka"])]
-    )
+    registry = [REGISTRY] if arguments.defaults else []
+    kafka = [] if arguments.no_kafka else ["kafka"]
+    servers = Servers([*source_engines, *target_engines, *proxies, *registry, *kafka])
     started = time.monotonic()
     run = run_without_kafka if arguments.no_kafka else run_on_kafka
     results = report_each(run(arguments, cases, servers, logs, tag), len(cases), logs, options)

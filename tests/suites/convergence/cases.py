@@ -87,6 +87,10 @@ class Action(Enum):
     TAKE_TARGET_DOWN = "take the target down"
     OVERFLOW_LOG = "write several times the log's limit"
     BRING_TARGET_UP = "bring the target up"
+    # Only the cases of `--defaults` have the following actions.
+    COMMIT_LATE = "commit the open transaction"
+    ADD_PARTITIONS = "add partitions to the topics"
+    ABORT_REPLAY = "produce the oldest records again, and abort"
 
 
 # With seven entries, any 105 consecutive seeds give each disaster to each of the 15 pairs of engines.
@@ -143,16 +147,21 @@ class Case:
         ordered = " --cast ".join([" --ordered", *self.casts])
         lines.append(f"-- kcctl replicate{ordered if self.is_ordered else settings}")
         lines += [f"-- create a topic with six partitions for {name}" for name in self.partitioned_after]
+        lines += self.script_of_steps()
+        lines += [f"-- before following any advice, {action.value}" for action in self.distractions]
+        if Action.START_WRITERS in self.steps:
+            lines += [f"-- the concurrent writer repeats: {each}" for each in self.concurrent_statements]
+        return "\n".join(lines)
+
+    def script_of_steps(self) -> list[str]:
+        lines = []
         for step in self.steps:
             if isinstance(step, Action):
                 lines.append(f"-- {step.value}")
             else:
                 lines.append(f"-- {step.kind}, with pauses of {step.pause} s")
                 lines += [f"{statement};" for statement in step.statements]
-        lines += [f"-- before following any advice, {action.value}" for action in self.distractions]
-        if Action.START_WRITERS in self.steps:
-            lines += [f"-- the concurrent writer repeats: {each}" for each in self.concurrent_statements]
-        return "\n".join(lines)
+        return lines
 
 
 def engines_of(seed: int) -> tuple[str, str]:

@@ -69,6 +69,10 @@ def summary(results: list[Result], seconds: float) -> str:
         lines.append(f"equal after a failure and a restart: seeds {' '.join(map(str, recovered))}")
     if inconclusive := sorted(each.case.seed for each in equal if each.is_inconclusive):
         lines.append(f"equal, but kcctl verify was inconclusive: seeds {' '.join(map(str, inconclusive))}")
+    if stops := sorted(each.case.seed for each in results if each.verdict.outcome is Outcome.REPORTED):
+        lines.append(
+            f"{len(stops)} cases ended in a stop that names its cause: seeds {' '.join(map(str, stops))}"
+        )
     if disasters := [each for each in results if each.case.disaster]:
         worst = max(disasters, key=lambda each: each.silent_seconds)
         lines.append(

@@ -1,0 +1,1 @@
+"""Pipelines that are configured as tutorials do it, with only the required keys."""
