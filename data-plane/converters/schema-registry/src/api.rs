@@ -24,9 +24,9 @@ const REFERENCE_CACHE_SIZE: usize = 1000;
 #[derive(Debug)]
 pub(crate) struct Api {
     client: Client,
-    /// Referenced schemas by subject and version. A version never changes, so entries do not expire. A std mutex is
-    /// sufficient, because it is never held across an await.
-    referenced: Mutex<Cache<(String, i32), Arc<SchemaText>>>,
+    /// Referenced schemas by qualified subject and version. A version never changes, so entries do not expire. A std
+    /// mutex is sufficient, because it is never held across an await.
+    referenced: Mutex<Cache<(String, i32), Referenced>>,
     /// Rule sets by subject and version, cached in the same way as `referenced`.
     rules: Mutex<Cache<(String, i32), RuleSet>>,
 }
@@ -59,6 +59,13 @@ struct SchemaRequest<'a> {
 #[derive(Deserialize)]
 struct Association {
     subject: String,
+}
+
+#[derive(Clone, Debug)]
+struct Referenced {
+    schema: Arc<SchemaText>,
+    /// The schema's own references, qualified with its context.
+    references: Vec<Reference>,
 }
 
 /// A reference name and the schema it resolves to.
@@ -214,11 +221,17 @@ impl Api {
         Ok(found.into_iter().map(|association| association.subject).collect())
     }
 
-    /// Fetches all transitively referenced schemas, with their reference names, dependencies first.
-    pub(crate) async fn resolve(&self, references: &[Reference]) -> Result<Vec<Named>, RegistryError> {
+    /// Fetches all transitively referenced schemas, with their reference names, dependencies first. `subject` is that of
+    /// the schema that has the references.
+    pub(crate) async fn resolve(
+        &self,
+        references: &[Reference],
+        subject: Option<&str>,
+    ) -> Result<Vec<Named>, RegistryError> {
+        let references = qualified(references, subject);
         let mut known = HashSet::new();
-        let mut levels: Vec<Vec<(Reference, Arc<SchemaText>)>> = Vec::new();
-        let mut open = references.to_vec();
+        let mut levels: Vec<Vec<(Reference, Referenced)>> = Vec::new();
+        let mut open = references.clone();
         loop {
             open.retain(|reference| known.insert(reference.clone()));
             if open.is_empty() {
@@ -235,14 +248,14 @@ impl Api {
             levels.push(open.into_iter().zip(found).collect());
             open = next;
         }
-        Ok(deepest_first(references, levels.into_iter().flatten().collect()))
+        Ok(deepest_first(&references, levels.into_iter().flatten().collect()))
     }
 
-    async fn version(&self, reference: &Reference) -> Result<Arc<SchemaText>, RegistryError> {
+    async fn version(&self, reference: &Reference) -> Result<Referenced, RegistryError> {
         let key = (reference.subject.clone(), reference.version);
         let cache = || self.referenced.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(schema) = cache().get(&key) {
-            return Ok(Arc::clone(schema));
+        if let Some(found) = cache().get(&key) {
+            return Ok(found.clone());
         }
 
         let version = reference.version.to_string();
@@ -263,10 +276,35 @@ impl Api {
                 other => other,
             })?;
         let schema = described.text()?;
+        let subject = described.subject.as_deref().unwrap_or(&reference.subject);
+        let found = Referenced {
+            references: qualified(&schema.references, Some(subject)),
+            schema,
+        };
 
-        cache().insert(key, Arc::clone(&schema));
-        Ok(schema)
+        cache().insert(key, found.clone());
+        Ok(found)
     }
+}
+
+/// Gives each reference without a context that of its parent's subject. The registry would search the default context
+/// first, where the same name may belong to another schema.
+fn qualified(references: &[Reference], parent: Option<&str>) -> Vec<Reference> {
+    let mut references = references.to_vec();
+    if let Some(prefix) = parent.and_then(context_prefix) {
+        for reference in &mut references {
+            if context_prefix(&reference.subject).is_none() {
+                reference.subject.insert_str(0, prefix);
+            }
+        }
+    }
+    references
+}
+
+/// Returns the `:.CONTEXT:` with which a qualified subject begins.
+fn context_prefix(subject: &str) -> Option<&str> {
+    let (_, name) = subject.strip_prefix(":.")?.split_once(':')?;
+    subject.strip_suffix(name)
 }
 
 fn text(flag: bool) -> &'static str {
@@ -275,7 +313,7 @@ fn text(flag: bool) -> &'static str {
 
 /// Sorts schemas topologically, so that each follows the schemas it references. If a reference name is repeated, the
 /// first schema wins.
-fn deepest_first(references: &[Reference], mut found: Vec<(Reference, Arc<SchemaText>)>) -> Vec<Named> {
+fn deepest_first(references: &[Reference], mut found: Vec<(Reference, Referenced)>) -> Vec<Named> {
     let mut ordered = Vec::with_capacity(found.len());
     let mut names = HashSet::new();
     // A stack of schemas that wait for their references to be output. Pushing one removes it from `found`, so a cycle
@@ -285,9 +323,9 @@ fn deepest_first(references: &[Reference], mut found: Vec<(Reference, Arc<Schema
     while let Some((open, _)) = waiting.last_mut() {
         if let Some(reference) = open.pop() {
             if let Some(index) = found.iter().position(|(known, _)| *known == reference) {
-                let (reference, schema) = found.swap_remove(index);
-                let inner = schema.references.iter().rev().cloned().collect();
-                waiting.push((inner, Some((reference.name, schema))));
+                let (reference, referenced) = found.swap_remove(index);
+                let inner = referenced.references.into_iter().rev().collect();
+                waiting.push((inner, Some((reference.name, referenced.schema))));
             }
         } else if let Some((_, Some((name, schema)))) = waiting.pop()
             && names.insert(name.clone())

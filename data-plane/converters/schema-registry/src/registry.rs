@@ -222,7 +222,7 @@ impl Registry {
         own: &Arc<SchemaText>,
     ) -> Result<Arc<KnownSchema>, RegistryError> {
         let normalize = self.settings.normalize;
-        let (described, text, strict) = match &self.settings.write_with {
+        let (mut described, text, strict) = match &self.settings.write_with {
             WriteWith::Registered => {
                 let described = self.api.register(subject, own, normalize).await?;
                 // Use the registry's normalized text. It may reorder the definitions, and messages must follow the new
@@ -262,6 +262,7 @@ impl Registry {
         };
 
         described.refuse_rules(Mode::Write)?;
+        described.subject.get_or_insert_with(|| subject.to_owned());
         let known = self.known(&described, text).await?;
         if self.settings.id_in_header && known.guid.is_none() {
             return Err(RegistryError::Unusable(format!(
@@ -385,6 +386,7 @@ impl Registry {
             Ok(found) => {
                 described.version = found.version;
                 described.id = described.id.or(found.id);
+                described.subject = described.subject.take().or(found.subject);
                 Ok(())
             }
             Err(error) if error.is_transient() => Err(error),
@@ -426,7 +428,10 @@ impl Registry {
         let known = KnownSchema {
             id: described.id.unwrap_or(-1),
             guid: described.guid(),
-            referenced: self.api.resolve(&text.references).await?,
+            referenced: self
+                .api
+                .resolve(&text.references, described.subject.as_deref())
+                .await?,
             schema: text,
             version: described.version,
         };

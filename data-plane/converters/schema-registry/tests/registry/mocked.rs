@@ -359,3 +359,37 @@ async fn failed_schema_lookup_does_not_block_other_schemas() {
     );
     assert_eq!(kind, ErrorKind::Retriable);
 }
+
+#[tokio::test]
+async fn references_are_resolved_in_the_context_of_their_parent() {
+    let mock = mock::start(|line| match line.replace("%3A", ":").split('?').next().unwrap() {
+        "GET /schemas/ids/2" => (
+            200,
+            r#"{"subject":":.west:t-value","version":1,"schema":"order","references":[
+                {"name":"Address","subject":"address","version":1},
+                {"name":"Money","subject":":.shared:money","version":1}]}"#,
+        ),
+        "GET /subjects/:.west:address/versions/1" => (
+            200,
+            r#"{"schema":"west address","references":[{"name":"Unit","subject":"unit","version":1}]}"#,
+        ),
+        "GET /subjects/:.shared:money/versions/1" => (
+            200,
+            r#"{"schema":"shared money","references":[{"name":"Coin","subject":"unit","version":1}]}"#,
+        ),
+        "GET /subjects/:.west:unit/versions/1" => (200, r#"{"schema":"west unit"}"#),
+        "GET /subjects/:.shared:unit/versions/1" => (200, r#"{"schema":"shared unit"}"#),
+        _ => (200, r#"{"schema":"default context"}"#),
+    });
+    let mut serde = serde(&mock.url, &[STRATEGY]);
+
+    let message = Bytes::from_static(b"\0\0\0\0\x02payload");
+    let payload = reader(&mut serde, "t", &[], &message).await.unwrap();
+
+    let referenced = payload.schema.referenced.iter();
+    let texts: Vec<&str> = referenced.map(|(_, schema)| &*schema.text).collect();
+    assert_eq!(
+        texts,
+        ["west unit", "west address", "shared unit", "shared money"]
+    );
+}
