@@ -2,6 +2,9 @@
 
 mod cache;
 mod instance;
+mod outage;
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use reqsign_aws_v4 as aws;
 use reqsign_core::{
@@ -11,14 +14,19 @@ use reqsign_core::{
 
 pub use cache::Cache;
 pub use instance::InstanceRole;
+use outage::OutageWatch;
+pub use outage::{TRANSIENT_CODES, error_code};
 
 /// The default provider chain, in the Java SDK's order: environment, web identity, profile, container, EC2 instance.
+/// It never skips a provider whose service is unavailable, because the next one may have another identity.
 #[derive(Debug)]
 pub struct DefaultChain {
     configured: aws::DefaultCredentialProvider,
     /// The EC2 provider. It is wrapped in its own chain, which turns the lookup error outside EC2 into a log line and a
     /// "no credentials" result.
     instance: ProvideCredentialChain<aws::Credential>,
+    /// Whether `configured` has ever had credentials. If so, the instance role is never used.
+    is_configured: AtomicBool,
 }
 
 /// Reads the files and runs the `credential_process` programs that the worker's AWS profile refers to.
@@ -46,6 +54,7 @@ impl Default for DefaultChain {
                 .push_front(aws::AssumeRoleWithWebIdentityCredentialProvider::new())
                 .push_front(aws::EnvCredentialProvider::new()),
             instance: ProvideCredentialChain::new().push(InstanceRole),
+            is_configured: AtomicBool::new(false),
         }
     }
 }
@@ -54,10 +63,22 @@ impl ProvideCredential for DefaultChain {
     type Credential = aws::Credential;
 
     async fn provide_credential(&self, context: &Context) -> reqsign_core::Result<Option<aws::Credential>> {
-        match self.configured.provide_credential(context).await? {
-            None => self.instance.provide_credential(context).await,
-            found => Ok(found),
+        let watch = OutageWatch::new(context);
+        let watched = context.clone().with_http_send(watch.clone());
+        let found = self.configured.provide_credential(&watched).await?;
+        if let Some(failure) = watch.failure() {
+            return Err(Error::unexpected(format!(
+                "the credentials service is unavailable: {failure}"
+            )));
         }
+
+        if found.is_some() {
+            self.is_configured.store(true, Ordering::Relaxed);
+        }
+        if self.is_configured.load(Ordering::Relaxed) {
+            return Ok(found);
+        }
+        self.instance.provide_credential(context).await
     }
 }
 

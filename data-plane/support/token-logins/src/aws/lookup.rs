@@ -91,9 +91,6 @@ impl Lookup {
     ) -> Result<aws::Credential, LoginError> {
         let found = provider.provide_credential(&self.context).await;
         let cause = match (found, self.transport.take_failure()) {
-            // Reject credentials that were found after a transient failure. A chain skips a provider whose service is
-            // down, and the next provider may have another identity.
-            (Ok(Some(_)), Some(failure)) if failure.is_transient => failure,
             (Ok(Some(credential)), _) => return Ok(credential),
             (_, Some(failure)) => failure,
             (Ok(None), None) => LoginError::permanent("none are configured"),

@@ -6,13 +6,11 @@ use bytes::Bytes;
 use http::{Method, Request, Response};
 use reqsign_core::{Context, HttpSend};
 use reqwest::Url;
+use towpath_aws_credentials::{TRANSIENT_CODES, error_code};
 use towpath_http_client::oauth;
 
 use crate::endpoint::http_url;
 use crate::{LoginError, requests};
-
-/// STS error codes that come with status 400, although a retry can succeed.
-const TRANSIENT_CODES: [&str; 3] = ["Throttling", "IDPCommunicationError", "ExpiredTokenException"];
 
 #[derive(Clone, Debug)]
 pub(super) struct Transport {
@@ -57,9 +55,7 @@ impl Transport {
 
         // Use only the error code, because the rest of the response may quote the request, including its session token.
         let text = String::from_utf8_lossy(&body);
-        let code = text
-            .split_once("<Code>")
-            .and_then(|(_, rest)| rest.split('<').next());
+        let code = error_code(&text);
         let mut error = requests::rejection(&url, status, code);
         error.is_transient |= code.is_some_and(|code| TRANSIENT_CODES.contains(&code));
         Err(error)
@@ -75,7 +71,11 @@ impl HttpSend for Transport {
                 let mut first = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
                 first.get_or_insert_with(|| error.clone());
             }
-            reqsign_core::Error::unexpected(error.message)
+            if error.is_transient {
+                reqsign_core::Error::unexpected(error.message)
+            } else {
+                reqsign_core::Error::permission_denied(error.message)
+            }
         })
     }
 }
