@@ -27,7 +27,7 @@ jobs:
           apt-get install --yes --no-install-recommends build-essential ca-certificates cmake curl docker-buildx \
             docker.io git jq libsasl2-dev maven openjdk-17-jdk-headless pkg-config unzip
           curl --proto '=https' --tlsv1.2 --silent --show-error --fail --output /tmp/rustup.sh https://sh.rustup.rs
-          sh /tmp/rustup.sh -y --profile minimal --default-toolchain 1.95
+          sh /tmp/rustup.sh -y --profile minimal --default-toolchain 1.100
           echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
       - uses: actions/checkout@v5
       - name: Build

@@ -16,7 +16,7 @@ jobs:
     timeout-minutes: ${{ github.event_name == 'schedule' && 240 || 120 }}
     # tests/run installs Debian's packages as root. The fault runs create network namespaces and mounts.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --init --privileged --shm-size 2g
     steps:
       - uses: actions/checkout@v5

@@ -7,6 +7,7 @@
   <version>1</version>
 
   <properties>
+    <!-- The oldest Java that Kafka Connect 4 runs on, so that a worker can replace it on the same machine. -->
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <kafka.version>4.3.1</kafka.version>

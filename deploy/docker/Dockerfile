@@ -2,7 +2,7 @@
 #   docker build -f deploy/docker/Dockerfile -t towpath .
 # It uses no BuildKit feature, because Debian 12's Docker defaults to the classic builder.
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # The image has a C and C++ compiler, make and perl; TLS and compression are built from source.
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends cmake jq libsasl2-dev maven unzip default-jdk-headless \
@@ -23,10 +23,10 @@ ARG DEBEZIUM=""
 ARG DEBEZIUM_VERSION=""
 RUN deploy/docker/stage-debezium /staged $DEBEZIUM
 
-# Debian 13 has Java 21. Programs built on Debian 12 run on it.
+# Debian 13 has Java 25. Programs built on Debian 12 run on it.
 FROM debian:trixie-slim
 # Set it to nothing for a smaller image that cannot run Java plugins.
-ARG JAVA=default-jre-headless
+ARG JAVA=openjdk-25-jre-headless
 # The certificates are for public brokers and token servers. Java's package needs the folder for manual pages.
 # Strimzi's `spec.build` runs curl and unzip in this image.
 # A new volume inherits the permissions of /var/lib/towpath, and OpenShift runs any UID in group 0.

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Self, Any
 
 from .json_http import HttpError, request
 from .ports import free_addresses, release
@@ -40,7 +40,7 @@ class Cluster:
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._lock = threading.Lock()
 
-    def __enter__(self) -> "Cluster":  # noqa: PYI034 (Python 3.10 has no Self)
+    def __enter__(self) -> Self:
         try:
             self._start(
                 "control-plane",

@@ -4,6 +4,7 @@ import errno
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
+from typing import Self
 
 from .cluster import LEASE_MS, Cluster
 from .waiting import wait_until
@@ -22,7 +23,7 @@ class LocalProcess(Cluster):
         # The path of the disk from outside the process's mount namespace.
         self._visible_disk = self._disk
 
-    def __enter__(self) -> "LocalProcess":  # noqa: PYI034 (Python 3.10 has no Self)
+    def __enter__(self) -> Self:
         return self
 
     def spawn(self) -> None:

@@ -17,11 +17,12 @@ print_options() { choose_build && echo "${options[*]}"; }
 # Runs a function of build.sh with the options that `print_options` chose at the start of the run.
 with_options() { read -r -a options <<<"$1" && "${@:2}"; } # OPTIONS FUNCTION ARG...
 
-# The run's folders do not exist yet, and the installation needs a place for its log and its lock.
-install_python() {
+# Prints a PATH whose Python is new enough. The run's folders do not exist yet, and an installation needs one for its log.
+path_with_python() {
     TOWPATH_SERVICES_DIR=$(mktemp -d) || return
     trap 'rm -rf "$TOWPATH_SERVICES_DIR"' EXIT
-    TOWPATH_CACHE=$TOWPATH_SERVICES_DIR install_packages python3
+    TOWPATH_CACHE=${TOWPATH_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/towpath}
+    mkdir -p "$TOWPATH_CACHE" && need_python && echo "$PATH"
 }
 
 "$@"

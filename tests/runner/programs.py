@@ -171,10 +171,10 @@ def image(_session: Session, arguments: Sequence[str]) -> bool:
         return False
 
     with processes.environment():
-        jdk = shell.call_and_export("need_maven") and shell.output("need_jdk", "21")
+        jdk = shell.call_and_export("need_maven") and shell.output("need_jdk", "25")
         if not jdk:
             return False
-        os.environ["TOWPATH_JDK_21"] = jdk
+        os.environ["TOWPATH_JDK_25"] = jdk
         return run_python("image", [*options, *arguments])
 
 

@@ -4,11 +4,12 @@
 # Installs what the build needs, and the programs that tests call. Each server installs its own.
 install_tools() {
     local tool missing=()
-    for tool in cmake curl g++ git jq make openssl perl pkg-config python3; do
+    for tool in cmake curl g++ git jq make openssl perl pkg-config; do
         command -v "$tool" >/dev/null || missing+=("$tool")
     done
     command -v pgrep >/dev/null || missing+=(procps)
     if ((${#missing[@]} > 0)); then (install_packages ca-certificates "${missing[@]}") || return; fi
+    need_python || return
 
     if [[ ${TOWPATH_SYSTEM_LIBRARIES:-1} != 0 ]] && ! pkg-config --exists openssl libzstd; then
         (install_packages libssl-dev libzstd-dev) || say "building OpenSSL and zstd from source"

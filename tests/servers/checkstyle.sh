@@ -7,7 +7,7 @@ checkstyle_home=$(cache_folder checkstyle "$files/checkstyle/pom.xml")
 
 fetch() {
     need_maven
-    JAVA_HOME=$(need_jdk 17)
+    JAVA_HOME=$(need_jdk 25)
     export JAVA_HOME
     build_once "$checkstyle_home" checkstyle_jars
 }

@@ -17,7 +17,7 @@ fetch() { fetch_connectors file; }
 fetch_connectors() { # NAME...
     local name
     need_maven
-    JAVA_HOME=$(need_jdk 17)
+    JAVA_HOME=$(need_jdk 25)
     export JAVA_HOME
     for name in "$@"; do build_once "$java_connectors/$name" download_connector "$name"; done
 }

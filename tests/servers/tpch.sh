@@ -1,5 +1,6 @@
 # shellcheck shell=bash
 # No server: DuckDB's generator of TPC-H's tables and queries, for tests/suites/applications.
+# The extension requires DuckDB 1.5.5, which has no build for Python 3.15. That is why `.python-version` says 3.14.
 
 about="a generator of TPC-H data (no server)"
 

@@ -198,7 +198,7 @@ async fn join(dir: &Path, args: &JoinArgs) -> Result<(), CertsError> {
     }
     .load(ClientAuth::None)?;
     let client = reqwest::Client::builder()
-        .use_preconfigured_tls(tls.client_config())
+        .tls_backend_preconfigured(tls.client_config())
         .https_only(true)
         .no_proxy()
         .timeout(JOIN_TIMEOUT)

@@ -81,7 +81,7 @@ fn zip_with(name: &str, content: &str) -> Vec<u8> {
 }
 
 fn sha256(bytes: &[u8]) -> Vec<u8> {
-    format!("{:x}", Sha256::digest(bytes)).into_bytes()
+    hex::encode(Sha256::digest(bytes)).into_bytes()
 }
 
 /// Returns a server with these files, and its URL with credentials.
@@ -197,7 +197,7 @@ async fn plugin_install_from_maven_prefers_a_self_contained_file() {
 #[tokio::test]
 async fn plugin_install_from_maven_tolerates_403_for_missing_files() {
     let jar = zip_with("Sink.class", "");
-    let checksum = format!("--checksum={:x}", Sha256::digest(&jar));
+    let checksum = format!("--checksum={}", hex::encode(Sha256::digest(&jar)));
     let server = Mock::start(move |request| match request.uri.path() {
         "/g/a/1/a-1-all.jar" => reply(200, &jar),
         _ => reply(403, ""),

@@ -10,6 +10,11 @@
 //!                            peers (gRPC)│ └─▶ machine ─▶ ClusterState in memory, snapshots on disk
 //! ```
 
+#![expect(
+    clippy::result_large_err,
+    reason = "openraft's traits require its error types"
+)]
+
 mod channels;
 mod config;
 mod disk;

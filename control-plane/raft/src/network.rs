@@ -191,7 +191,6 @@ async fn heartbeat(peer: &Peer, rpc: &Append, expected: Option<LogId>, option: &
 }
 
 /// Converts the response to a heartbeat into a response to `rpc`, whose entries after `expected` are not acknowledged.
-#[expect(clippy::result_large_err, reason = "the error that openraft asks for")]
 fn as_progress(response: AppendEntriesResponse<u64>, rpc: &Append, expected: Option<LogId>) -> AppendResult {
     let reason = match response {
         // Return an error, because openraft does not accept progress without a log ID.

@@ -53,7 +53,6 @@ impl Peer {
         }
     }
 
-    #[expect(clippy::result_large_err, reason = "the error that openraft asks for")]
     fn client<E: std::error::Error>(&self) -> Result<RaftPeersClient<Channel>, PeerError<E>> {
         match &self.channel {
             Ok(channel) => Ok(RaftPeersClient::new(channel.clone())

@@ -36,7 +36,7 @@ pub struct OffsetMap {
 
 #[derive(Clone)]
 enum Entries {
-    Owned(SmallVec<[(Key, OffsetValue); 2]>),
+    Owned(SmallVec<(Key, OffsetValue), 2>),
     /// Entries that are shared between clones and copied on write.
     Shared(Arc<[(Key, OffsetValue)]>),
 }

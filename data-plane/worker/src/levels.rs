@@ -258,7 +258,7 @@ fn level_at_start(levels: &LogLevels, name: &str) -> LevelFilter {
     let fitting = parts.filter_map(|part| {
         let (module, level) = part.rsplit_once('=').unwrap_or(("", part));
         let fits = module.is_empty() || (name != ROOT && name.starts_with(module));
-        Some((module.len(), level.parse().ok()?)).filter(|_| fits)
+        fits.then_some((module.len(), level.parse().ok()?))
     });
     fitting
         .max_by_key(|(length, _)| *length)

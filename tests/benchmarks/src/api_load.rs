@@ -89,7 +89,7 @@ async fn rate_during<T>(
 /// Runs one client and returns the latencies of its valid requests. A fifth of its requests are malformed, two never
 /// finish, and one is too large.
 async fn client(base: String, number: u32) -> Result<Vec<Duration>, BoxError> {
-    let http = reqwest::Client::new();
+    let http = towpath_testkit::http::client();
     let mut paths = PATHS.iter().cycle();
     let mut times = Vec::new();
     let mut stalled = Vec::new();

@@ -105,7 +105,10 @@ async fn print_balance(group: &Group, rest: &Rest) -> Outcome<()> {
 }
 
 async fn planned_moves(group: &Group) -> Outcome<u64> {
-    let metrics = reqwest::get(group.node_metrics_url(0)).await?.text().await?;
+    let metrics = towpath_testkit::http::get(group.node_metrics_url(0))
+        .await?
+        .text()
+        .await?;
     let mut values = metrics
         .lines()
         .filter_map(|line| line.strip_prefix("towpath_planned_moves_total "));

@@ -1,9 +1,4 @@
 //! Collects and prints measurements. Progress goes to standard error and results to standard output.
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "the printer of the benchmarks"
-)]
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -234,7 +234,9 @@ async fn scraped(connectors: usize, kafka: &str, folder: &Path, printer: &Printe
     let mut bytes = 0;
     for _ in 0..SCRAPES {
         let begun = Instant::now();
-        let answer = reqwest::get(group.metrics_url(0)).await?.error_for_status()?;
+        let answer = towpath_testkit::http::get(group.metrics_url(0))
+            .await?
+            .error_for_status()?;
         bytes = u64::try_from(answer.bytes().await?.len())?;
         times.push(begun.elapsed().as_secs_f64() * 1e3);
     }

@@ -48,7 +48,7 @@ need_jdk() { # OLDEST_VERSION
     find_jdk "$1" && return
     # Debian's JDK is preferred, because Maven then trusts the machine's certificate authorities.
     if is_root && (install_packages default-jdk-headless) && find_jdk "$1"; then return; fi
-    conda_tool openjdk 21 && find_jdk "$1"
+    conda_tool openjdk 25 && find_jdk "$1"
 }
 
 need_maven() {
@@ -62,9 +62,10 @@ need_maven() {
 
 is_at_least() { printf '%s\n' "$@" | sort --version-sort --check=quiet; } # OLDEST_VERSION VERSION
 
-# Debian 12's Go and Node.js are too old.
-need_go() { is_at_least go1.26 "$(go env GOVERSION 2>/dev/null)" || conda_tool go-nocgo 1.26; }
-need_node() { { command -v npm >/dev/null && is_at_least v20 "$(node --version)"; } || conda_tool nodejs 22; }
+# Debian 12's Go, Node.js and Python are too old. Without micromamba, downloading a newer one takes any Python.
+need_go() { is_at_least go1.27 "$(go env GOVERSION 2>/dev/null)" || conda_tool go-nocgo 1.27; }
+need_node() { { command -v npm >/dev/null && is_at_least v26 "$(node --version)"; } || conda_tool nodejs 26; }
+need_python() { need_command python3 python3 && { is_at_least "Python 3.14" "$(python3 --version)" || conda_tool python 3.14; }; }
 
 # The cache folder for what is made out of these files; another content is another folder.
 cache_folder() { # NAME FILE...
@@ -114,7 +115,7 @@ pip_packages() { # FOLDER PIP_ARG...
 
 # Installs programs from conda-forge into FOLDER/env/bin. Without micromamba, it uses the conda project's library.
 conda_packages() { # FOLDER PACKAGE...
-    local rattler=$TOWPATH_CACHE/py-rattler-0.30.0
+    local rattler=$TOWPATH_CACHE/py-rattler-0.30.2
     if command -v micromamba >/dev/null; then
         micromamba create -y -p "$1/env" --override-channels -c conda-forge "${@:2}"
     else

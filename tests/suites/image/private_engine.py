@@ -1,6 +1,5 @@
 """Starts the Docker engine of tests/servers/docker.sh, for machines on which none runs."""
 
-import ctypes
 import os
 import re
 import subprocess
@@ -11,7 +10,6 @@ from tests.harness.servers import Servers
 from .debian import offline_archive
 from .engines import BASE_PATH, DOCKERFILE, base_image
 
-CLONE_NEWNET = 0x40000000
 
 
 def image_packages() -> list[str]:
@@ -47,6 +45,4 @@ class PrivateEngine:
     def join_network(self) -> None:
         """Moves this thread and its future children to the engine's network, which has no route out."""
         with open(self._namespace) as namespace:
-            # `os.setns` needs Python 3.12.
-            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
-                raise OSError(ctypes.get_errno(), f"cannot enter {self._namespace}")
+            os.setns(namespace, os.CLONE_NEWNET)

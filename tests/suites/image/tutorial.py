@@ -31,10 +31,10 @@ value.converter=org.apache.kafka.connect.storage.StringConverter
 
 
 def build_plugin(folder: Path) -> Path:
-    tools, classes = Path(os.environ["TOWPATH_JDK_21"], "bin"), str(folder / "classes")
+    tools, classes = Path(os.environ["TOWPATH_JDK_25"], "bin"), str(folder / "classes")
     host = run_program(SERVICES, "java-plugins-tool", "host").strip()
     source, jar = Path(__file__).with_name("DefaultCharset.java"), folder / "charset.jar"
-    run_program(tools / "javac", "--release=21", "-cp", f"{host}/lib/*", "-d", classes, str(source))
+    run_program(tools / "javac", "--release=25", "-cp", f"{host}/lib/*", "-d", classes, str(source))
     run_program(tools / "jar", "--create", f"--file={jar}", "-C", classes, ".")
     return jar
 
@@ -106,7 +106,7 @@ def check_tutorial(engine: Engine, image: str, servers: Servers, plugin: Path, f
             is_logged = "value.converter in /kafka/config" in container.log.read_text()
             expect("whether the overridden key is logged", is_logged, True)
         print(
-            "ok: the tutorial runs with a mounted file and a Java 21 plugin, and stops on SIGTERM", flush=True
+            "ok: the tutorial runs with a mounted file and a Java 25 plugin, and stops on SIGTERM", flush=True
         )
         insert(3)
         with engine.run("tutorial-after-stop", spec) as container:

@@ -2,7 +2,7 @@
 
 import subprocess
 from pathlib import Path
-from typing import Any
+from typing import Self, Any
 
 from tests.harness.checks import CheckError, eventually
 from tests.harness.json_http import OPENER, HttpError, request
@@ -33,7 +33,7 @@ class Group:
         self._peer = {name: next(addresses) for name in NODES}
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
 
-    def __enter__(self) -> "Group":  # noqa: PYI034 (Python 3.10 has no Self)
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

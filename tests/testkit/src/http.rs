@@ -1,6 +1,8 @@
 //! A mock HTTP/1 server on a loopback port. It runs on its own thread until it is dropped, so it also serves tests that
 //! block or pause their clock. If a handler panics, dropping the server resumes the panic and so fails the test.
 
+mod client;
+
 use std::any::Any;
 use std::fmt;
 use std::future::{Ready, poll_fn, ready};
@@ -24,6 +26,8 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+pub use client::{client, client_builder, get};
 
 type Panic = Box<dyn Any + Send>;
 
@@ -157,7 +161,7 @@ impl Request {
 
     /// Sends the request to the server at `origin`, with its `Host` header unchanged so that signatures stay valid.
     pub async fn forward(self, origin: String) -> Response {
-        let onward = reqwest::Client::new().request(self.method, format!("{origin}{}", self.uri));
+        let onward = client().request(self.method, format!("{origin}{}", self.uri));
         let response = onward.headers(self.headers).body(self.body).send().await;
         let mut response = response.expect("the server responds");
         response.headers_mut().remove("transfer-encoding");
@@ -246,7 +250,10 @@ pub fn tls_from_pem(path: &Path) -> ServerConfig {
 }
 
 fn tls_config(chain: Vec<CertificateDer<'static>>, key: PrivateKeyDer<'static>) -> ServerConfig {
-    let builder = ServerConfig::builder().with_no_client_auth();
+    let builder = ServerConfig::builder_with_provider(Arc::new(towpath_tls_roots::crypto_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("the default versions are supported")
+        .with_no_client_auth();
     builder.with_single_cert(chain, key).expect("the key matches")
 }
 
@@ -367,7 +374,7 @@ mod tests {
             assert_eq!(request.line(), "GET /expected", "the handler failed");
             reply(200, "")
         });
-        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let client = client_builder().no_proxy().build().unwrap();
         // The panic closes the connection. Ignore the error, as a client that retries would.
         client.get(&mock.url).send().await.ok();
         mock

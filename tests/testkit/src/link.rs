@@ -19,7 +19,7 @@ pub struct Link {
 impl Link {
     /// A link to `server`, as `host:port`. The services must include [`crate::services::Service::Toxiproxy`].
     pub async fn to(server: &str, services: &Services) -> Result<Self, reqwest::Error> {
-        let http = Client::new();
+        let http = crate::http::client();
         let proxies = format!("{}/proxies", services.toxiproxy_url());
         let name = format!("link-{:016x}", rand::random::<u64>());
         let wanted = json!({"name": name, "listen": "127.0.0.1:0", "upstream": server, "enabled": true});

@@ -62,15 +62,12 @@ pub enum ProcessError {
     TimedOut(#[from] TimedOut),
 }
 
-/// Returns the path of a workspace binary, which Cargo puts next to the running test or one directory above it.
+/// Returns the path of a workspace binary, or of `examples/NAME`. Cargo puts them in the profile's folder, and tests in
+/// its subfolder `build`.
 pub fn binary(name: &str) -> Result<PathBuf, ProcessError> {
-    let test = std::env::current_exe().map_err(ProcessError::TestFolder)?;
-    let folder = match test.parent() {
-        Some(folder) if folder.ends_with("deps") => folder.parent().unwrap_or(folder),
-        Some(folder) => folder,
-        None => Path::new("."),
-    };
-    let path = folder.join(name);
+    let program = std::env::current_exe().map_err(ProcessError::TestFolder)?;
+    let profile = program.ancestors().find(|folder| folder.join("build").is_dir());
+    let path = profile.unwrap_or(Path::new(".")).join(name);
     if path.is_file() {
         Ok(path)
     } else {

@@ -165,7 +165,7 @@ impl Replay {
         Self {
             base_url,
             folder,
-            client: reqwest::Client::new(),
+            client: crate::http::client(),
             normalizer,
         }
     }

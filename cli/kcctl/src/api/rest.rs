@@ -54,7 +54,7 @@ impl Rest {
         };
         // Ignore proxy settings: like the Java kcctl, always connect to the cluster directly.
         let client = Client::builder()
-            .use_preconfigured_tls(tls)
+            .tls_backend_preconfigured(tls)
             .no_proxy()
             .user_agent(USER_AGENT)
             .connect_timeout(CONNECT_TIMEOUT);

@@ -6,7 +6,7 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::Path;
 
 use sha1::{Digest as _, Sha1};
-use sha2::{Digest as _, Sha256, Sha512};
+use sha2::{Sha256, Sha512};
 
 use super::error::{InstallError, OnPath as _};
 
@@ -67,12 +67,11 @@ impl Checksum {
     pub(super) fn from_file(algorithm: Algorithm, file: &Path) -> Result<Self, InstallError> {
         let digits = match algorithm {
             Algorithm::Sha512 => digest(file, Sha512::new(), |hash, bytes| hash.update(bytes))
-                .map(|hash| hex(&hash.finalize())),
+                .map(|hash| hex::encode(hash.finalize())),
             Algorithm::Sha256 => digest(file, Sha256::new(), |hash, bytes| hash.update(bytes))
-                .map(|hash| hex(&hash.finalize())),
-            Algorithm::Sha1 => {
-                digest(file, Sha1::new(), |hash, bytes| hash.update(bytes)).map(|hash| hex(&hash.finalize()))
-            }
+                .map(|hash| hex::encode(hash.finalize())),
+            Algorithm::Sha1 => digest(file, Sha1::new(), |hash, bytes| hash.update(bytes))
+                .map(|hash| hex::encode(hash.finalize())),
         };
         let digits = digits.on_path("read", file)?;
         Ok(Self { algorithm, digits })
@@ -80,7 +79,7 @@ impl Checksum {
 
     /// A few digits that identify the content.
     pub(super) fn abbreviate(content: impl AsRef<[u8]>) -> String {
-        hex(&Sha256::digest(content)[..6])
+        hex::encode(&Sha256::digest(content)[..6])
     }
 
     pub(super) fn algorithm(&self) -> Algorithm {
@@ -129,10 +128,6 @@ fn digest<H>(file: &Path, mut hash: H, update: fn(&mut H, &[u8])) -> io::Result<
         update(&mut hash, bytes);
         reader.consume(count);
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ impl Downloader {
     pub(super) fn new() -> Result<Self, InstallError> {
         let tls = PemFiles::default().load(ClientAuth::None)?;
         let builder = Client::builder()
-            .use_preconfigured_tls(tls.client_config())
+            .tls_backend_preconfigured(tls.client_config())
             .user_agent(concat!("towpath/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(READ_TIMEOUT)

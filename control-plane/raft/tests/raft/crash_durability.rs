@@ -16,7 +16,8 @@ use crate::support::{must_put, open};
 /// test.
 fn writer() -> PathBuf {
     let this = std::env::current_exe().unwrap();
-    let path = this.parent().unwrap().parent().unwrap().join("examples/writer");
+    let profile = this.ancestors().find(|folder| folder.join("build").is_dir());
+    let path = profile.unwrap().join("examples/writer");
     assert!(
         path.exists(),
         "{} is missing: run `cargo build -p towpath-raft --examples`",

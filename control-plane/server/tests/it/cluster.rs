@@ -77,7 +77,7 @@ impl Cluster {
             rest,
             grpc,
             lease,
-            client: reqwest::Client::new(),
+            client: towpath_testkit::http::client(),
             shutdown,
             node,
         }

@@ -126,7 +126,7 @@ async fn events_can_be_followed_and_filtered() {
 async fn event_long_poll_does_not_delay_shutdown() {
     let cluster = Cluster::in_memory().await;
     let url = cluster.url("/events?wait_ms=30000");
-    let waiting = reqwest::Client::new().get(url).send();
+    let waiting = towpath_testkit::http::client().get(url).send();
     let begun = tokio::time::Instant::now();
     let (answered, ()) = tokio::join!(waiting, async {
         tokio::time::sleep(Duration::from_millis(200)).await;

@@ -247,7 +247,10 @@ async fn shutdown_closes_watch_streams_and_worker_sessions() {
     cluster.stop().await;
     worker.ended().await;
     assert!(matches!(events.message().await, Ok(None) | Err(_)));
-    assert!(reqwest::get(rest).await.is_err(), "nobody listens any more");
+    assert!(
+        towpath_testkit::http::get(rest).await.is_err(),
+        "nobody listens any more"
+    );
 }
 
 #[tokio::test]

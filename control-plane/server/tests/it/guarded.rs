@@ -177,7 +177,7 @@ impl Guarded {
     fn client(&self, certificate: Option<&str>, authorization: Option<String>) -> Client {
         let tls = self.files.tls(certificate);
         let rest = reqwest::Client::builder()
-            .use_preconfigured_tls(tls.client_config())
+            .tls_backend_preconfigured(tls.client_config())
             .no_proxy()
             .build()
             .unwrap();

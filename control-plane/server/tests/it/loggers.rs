@@ -89,7 +89,7 @@ async fn log_levels_are_set_and_listed_over_grpc() {
 async fn logger_request_via_a_worker_targets_it_unless_scope_is_cluster() {
     let (cluster, _first) = Cluster::with_worker().await;
     let _second = cluster.join("worker-2:8083").await;
-    let client = reqwest::Client::new();
+    let client = towpath_testkit::http::client();
     let root = cluster.url("/admin/loggers/root");
     let by =
         |request: reqwest::RequestBuilder, worker: &str| request.header("towpath-worker", worker.to_owned());

@@ -114,7 +114,7 @@ impl Trio {
 
     async fn get(&self, node: usize, path: &str) -> Answer {
         let url = format!("http://{}{path}", self.nodes[node].rest);
-        Answer::from_response(reqwest::get(url).await.unwrap()).await
+        Answer::from_response(towpath_testkit::http::get(url).await.unwrap()).await
     }
 
     /// Sends a GET over a raw socket and returns the whole response, because HTTP clients reject very long paths.
@@ -130,7 +130,7 @@ impl Trio {
     async fn create(&self, node: usize, name: &str) -> Answer {
         let url = format!("http://{}/connectors", self.nodes[node].rest);
         let document = json!({ "name": name, "config": source_config() });
-        let request = reqwest::Client::new().post(url).json(&document);
+        let request = towpath_testkit::http::client().post(url).json(&document);
         Answer::from_response(request.send().await.unwrap()).await
     }
 
@@ -242,7 +242,7 @@ async fn event_names_the_caller_not_the_forwarding_node() {
     let trio = Trio::start().await;
     let options = WorkerOptions::named("worker-1:8083");
     let _worker = ScriptedWorker::start(trio.nodes[LEADER].grpc, options).await;
-    let client = reqwest::Client::builder()
+    let client = towpath_testkit::http::client_builder()
         .local_address(Some([127, 0, 0, 2].into()))
         .build()
         .unwrap();

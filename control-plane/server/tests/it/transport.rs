@@ -375,14 +375,17 @@ async fn health_returns_503_until_the_host_process_has_started() {
     let shutdown = CancellationToken::new();
     let node = ControlPlane::start(config, shutdown.clone()).await.unwrap();
     let url = format!("http://{}/health", node.rest_address);
-    let starting = Answer::from_response(reqwest::get(&url).await.unwrap()).await;
+    let starting = Answer::from_response(towpath_testkit::http::get(&url).await.unwrap()).await;
     assert_eq!(starting.status.as_u16(), 503);
     assert_eq!(
         starting.message(),
         "Worker is still starting up. Connectors are still being created."
     );
     node.started();
-    assert_eq!(reqwest::get(&url).await.unwrap().status().as_u16(), 200);
+    assert_eq!(
+        towpath_testkit::http::get(&url).await.unwrap().status().as_u16(),
+        200
+    );
     shutdown.cancel();
     node.join().await.unwrap();
 }

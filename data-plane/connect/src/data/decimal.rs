@@ -41,7 +41,7 @@ impl Decimal {
 
     /// Returns the shortest big-endian two's complement encoding of the unscaled value. Does not allocate if the value
     /// fits in 128 bits.
-    pub fn unscaled_bytes(&self) -> SmallVec<[u8; 16]> {
+    pub fn unscaled_bytes(&self) -> SmallVec<u8, 16> {
         let Some(number) = self.unscaled.to_i128() else {
             return SmallVec::from_vec(self.unscaled.to_signed_bytes_be());
         };
@@ -52,7 +52,7 @@ impl Decimal {
             .windows(2)
             .take_while(|pair| pair[0] == sign && (pair[1] ^ sign) & 0x80 == 0)
             .count();
-        SmallVec::from_slice(&bytes[spare..])
+        SmallVec::from(&bytes[spare..])
     }
 
     /// The unscaled value.

@@ -63,7 +63,7 @@ pub fn decimal_scale(schema: &Schema) -> Result<i32> {
 ///
 /// # Errors
 /// `Data` if the value's scale differs from the schema's.
-pub fn decimal_to_bytes(schema: &Schema, value: &Decimal) -> Result<SmallVec<[u8; 16]>> {
+pub fn decimal_to_bytes(schema: &Schema, value: &Decimal) -> Result<SmallVec<u8, 16>> {
     let scale = decimal_scale(schema)?;
     if value.scale() != scale {
         return Err(ConnectorError::data(format!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep, sleep_until};
 use towpath_connect::{
     ConfigMap, ConnectRecord, ConnectorError, OffsetMap, Result, Schema, SourceRecord, SourceTask,

@@ -4,7 +4,7 @@ mod judgement;
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use reqwest::Method;
 use towpath_connect::{ConnectorError, Result, SinkTaskContext};
 use towpath_http_client::RequestTrace;

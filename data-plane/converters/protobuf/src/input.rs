@@ -125,7 +125,7 @@ impl<'b> Input<'b> {
     /// Skips an unknown field.
     pub(crate) fn skip(&mut self, number: u32, wire: Wire) -> Result<()> {
         // The field numbers of the currently open groups.
-        let mut groups: SmallVec<[u32; 4]> = SmallVec::new();
+        let mut groups: SmallVec<u32, 4> = SmallVec::new();
         let mut number = number;
         let mut wire = wire;
 

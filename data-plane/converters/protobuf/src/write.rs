@@ -30,7 +30,7 @@ impl Writer<'_> {
         }
 
         let ignore_defaults = self.ignore_defaults;
-        let mut unions: SmallVec<[Option<(usize, &Value)>; 2]> = SmallVec::new();
+        let mut unions: SmallVec<Option<(usize, &Value)>, 2> = SmallVec::new();
         for &index in &plan.unions {
             unions.push(chosen_union_member(
                 get(value, index, ignore_defaults),

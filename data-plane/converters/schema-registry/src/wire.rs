@@ -132,7 +132,7 @@ fn read_number(bytes: &mut &[u8]) -> Result<i32, &'static str> {
 #[cfg(test)]
 mod tests {
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

@@ -376,7 +376,8 @@ impl<T: Backend> History<T> {
                 "the producer repeats records"
             }
             3 => {
-                self.stale_sink = Some(pipeline.restart_sink()).filter(|_| dice.one_in(2));
+                let stale = pipeline.restart_sink();
+                self.stale_sink = dice.one_in(2).then_some(stale);
                 "the sink is replaced, and may keep running"
             }
             _ => {

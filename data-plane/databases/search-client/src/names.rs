@@ -43,7 +43,7 @@ pub fn valid_index_name(name: &str) -> String {
 
 pub fn usable_id(text: String) -> String {
     if text.is_empty() || text.len() > MAX_ID_BYTES || text.starts_with(HASHED) {
-        return format!("{HASHED}{:x}", Sha256::digest(text));
+        return format!("{HASHED}{}", hex::encode(Sha256::digest(text)));
     }
     text
 }

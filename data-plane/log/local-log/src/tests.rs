@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rand::rngs::SmallRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use tempfile::tempdir;
 use tokio::time::timeout;
 use towpath_connect::{ConfigMap, TopicPartitionOffsets};

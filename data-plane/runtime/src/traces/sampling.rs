@@ -1,7 +1,7 @@
 //! Chooses which records start a trace. The distance to the next sampled record is drawn in advance, so an unsampled
 //! record costs only a subtraction.
 
-use rand::Rng;
+use rand::RngExt;
 
 #[derive(Debug)]
 pub(super) struct Sampling {

@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use reqsign_aws_v4 as aws;
 use reqsign_core::{
-    CommandExecute, CommandOutput, Context, Error, FileRead, HttpSend, OsEnv, ProvideCredential,
+    CommandExecute, CommandOutput, Context, Error, FileRead, HttpSend, ProvideCredential,
     ProvideCredentialChain,
 };
+use reqsign_crypto_rustcrypto::RustCryptoProvider;
 
 pub use cache::Cache;
 pub use instance::InstanceRole;
@@ -31,12 +32,13 @@ pub struct DefaultChain {
 
 /// Reads the files and runs the `credential_process` programs that the worker's AWS profile refers to.
 #[derive(Debug)]
-pub struct LocalSystem;
+struct LocalSystem;
 
-/// Returns the context in which providers see the worker's environment and files, and send requests with `transport`.
-pub fn context(transport: impl HttpSend) -> Context {
-    Context::new()
-        .with_env(OsEnv)
+/// Returns the context in which providers see the variables of `environment` and the worker's files, and send requests
+/// with `transport`.
+pub fn context(environment: Context, transport: impl HttpSend) -> Context {
+    environment
+        .with_crypto(RustCryptoProvider)
         .with_file_read(LocalSystem)
         .with_command_execute(LocalSystem)
         .with_http_send(transport)

@@ -54,7 +54,7 @@ pub fn builder(tls: &Tls, proxy: &Proxy) -> Result<ClientBuilder, SettingError> 
     let builder = reqwest::Client::builder()
         .user_agent(concat!("towpath/", env!("CARGO_PKG_VERSION")))
         .redirect(reqwest::redirect::Policy::none())
-        .use_preconfigured_tls(tls.client_config());
+        .tls_backend_preconfigured(tls.client_config());
     proxy.apply(builder)
 }
 

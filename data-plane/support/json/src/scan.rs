@@ -29,16 +29,16 @@ impl Ends {
     /// Returns one bit for each byte, which is set if the byte ends a run.
     #[inline(always)]
     fn mask(self, block: &[u8; BLOCK]) -> u32 {
-        let bytes = u8x16::new(*block);
+        let bytes = u8x16::from_array(*block);
         let all = u8x16::splat;
 
-        let control = bytes.min(all(0x1f)).cmp_eq(bytes);
-        let in_json = control | bytes.cmp_eq(all(b'"')) | bytes.cmp_eq(all(b'\\'));
+        let control = bytes.min(all(0x1f)).simd_eq(bytes);
+        let in_json = control | bytes.simd_eq(all(b'"')) | bytes.simd_eq(all(b'\\'));
         let found = match self {
             Self::InJson => in_json,
-            Self::ForJackson => in_json | bytes.max(all(0xf0)).cmp_eq(bytes),
+            Self::ForJackson => in_json | bytes.max(all(0xf0)).simd_eq(bytes),
         };
-        found.move_mask().cast_unsigned()
+        found.to_bitmask()
     }
 
     /// Like [`Self::mask`], for two blocks.

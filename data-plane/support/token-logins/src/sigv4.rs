@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderValue, Method};
 use percent_encoding::utf8_percent_encode;
-use reqsign_core::hash::hex_sha256;
 use url::{Position, Url};
 
 use crate::LoginError;
-use crate::aws::sigv4::RESERVED;
+use crate::aws::sigv4::{RESERVED, hex_sha256};
 use crate::aws::{Credential, Timestamp, signature};
 
 #[derive(Debug)]

@@ -74,7 +74,7 @@ mod tests {
             assert_eq!(request.process_id, "first", "not the next process");
             self.asked.send(request.name).await.unwrap();
             let take = |left: usize| left.checked_sub(1);
-            match self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take) {
+            match self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take) {
                 Ok(_) => Err(Status::unavailable("no leader")),
                 Err(_) => Ok(Response::new(v1::DrainWorkerResponse {})),
             }

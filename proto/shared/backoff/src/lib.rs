@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 /// How a delay is randomized, so that clients do not all retry at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -284,6 +284,6 @@ fn http_client(target: &Target, verifier: Verifier) -> Result<reqwest::Client, r
         .user_agent(USER_AGENT)
         .timeout(target.timeout)
         .redirect(redirects)
-        .use_preconfigured_tls(verifier.into_client_builder().with_no_client_auth())
+        .tls_backend_preconfigured(verifier.into_client_builder().with_no_client_auth())
         .build()
 }

@@ -7,6 +7,7 @@ mod verifier;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
@@ -30,9 +31,18 @@ pub fn default_root_store() -> Arc<RootCertStore> {
     }))
 }
 
+/// Returns the cryptography that all of Towpath's rustls clients and servers use.
+#[expect(
+    deprecated,
+    reason = "rustls's other provider would build a third cryptography library, beside ring and OpenSSL"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 /// Returns the configuration of a client that trusts [`default_roots`] and has no certificate of its own.
 pub fn default_client_config() -> ClientConfig {
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    ClientConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
         .with_root_certificates(default_root_store())

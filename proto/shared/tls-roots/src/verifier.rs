@@ -63,7 +63,7 @@ impl Verifier {
             roots,
             has_trust_store,
             verification,
-            algorithms: crypto::ring::default_provider().signature_verification_algorithms,
+            algorithms: crate::crypto_provider().signature_verification_algorithms,
         })
     }
 
@@ -81,7 +81,7 @@ impl Verifier {
 
     /// Starts the configuration of a client that uses this verifier.
     pub fn into_client_builder(self) -> ConfigBuilder<ClientConfig, WantsClientCert> {
-        ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+        ClientConfig::builder_with_provider(Arc::new(crate::crypto_provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")
             .dangerous()

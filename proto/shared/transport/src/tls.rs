@@ -240,7 +240,7 @@ impl Configs {
     }
 
     fn new(settings: TlsSettings) -> Result<Self, Box<dyn std::error::Error>> {
-        let mut provider = rustls::crypto::ring::default_provider();
+        let mut provider = towpath_tls_roots::crypto_provider();
         if !settings.cipher_suites.is_empty() {
             provider.cipher_suites.clone_from(&settings.cipher_suites);
         }

@@ -1,5 +1,4 @@
 //! Prints the results as two tables, or as one JSON object per line.
-#![expect(clippy::print_stdout, reason = "the printer of the benchmarks")]
 
 use std::time::Duration;
 

@@ -60,7 +60,7 @@ impl<'t> Search<'t> {
 
     /// Sends bulk requests, each given as an index and a body. A rejected document fails the later verification.
     pub(super) async fn write(&self, batches: Vec<(&str, String)>) -> Outcome<()> {
-        let client = reqwest::Client::new();
+        let client = towpath_testkit::http::client();
         let mut requests: JoinSet<reqwest::Result<reqwest::Response>> = JoinSet::new();
         for (index, body) in batches {
             if requests.len() >= REQUESTS_IN_FLIGHT

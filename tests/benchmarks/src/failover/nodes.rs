@@ -183,7 +183,7 @@ pub(super) async fn kill_follower(
 
 /// Alternates between reads and writes.
 async fn request_steadily(rest: Rest, client: usize, stream: Arc<Stream>) {
-    for number in 0.. {
+    for number in 0..usize::MAX {
         let begun = Instant::now();
         let failure = request(&rest, number, client).await.err();
         let micros = usize::try_from(begun.elapsed().as_micros()).unwrap_or(usize::MAX);

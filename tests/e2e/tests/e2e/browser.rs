@@ -38,7 +38,7 @@ impl Browser {
             .await
             .unwrap();
         let mut browser = Self {
-            client: reqwest::Client::new(),
+            client: towpath_testkit::http::client(),
             session: format!("http://127.0.0.1:{port}/session"),
             _driver: driver,
             _folder: folder,

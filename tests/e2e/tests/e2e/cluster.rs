@@ -219,7 +219,9 @@ impl Cluster {
     async fn wait_plugins(&self) {
         let wanted = self.workers.len();
         let ready = || async {
-            let Ok(answer) = reqwest::get(format!("{}/connector-plugins", self.rest.base)).await else {
+            let Ok(answer) =
+                towpath_testkit::http::get(format!("{}/connector-plugins", self.rest.base)).await
+            else {
                 return false;
             };
             let plugins: serde_json::Value = answer.json().await.unwrap_or_default();

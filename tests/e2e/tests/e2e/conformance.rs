@@ -43,7 +43,7 @@ impl Destinations {
         let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
         let topic = unique_name(name);
         let index = format!("{}/{topic}", services.opensearch_url());
-        let client = reqwest::Client::new();
+        let client = towpath_testkit::http::client();
         for request in [client.put(&index), client.post(format!("{index}/_close"))] {
             request.send().await.unwrap().error_for_status().unwrap();
         }

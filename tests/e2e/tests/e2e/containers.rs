@@ -189,7 +189,12 @@ async fn debezium_tutorial_connector_resumes_in_a_new_container() {
         "http://{}/metrics",
         container.variables["CONNECT_WORKER_ADMIN_LISTENER"]
     );
-    let metrics = reqwest::get(metrics).await.unwrap().text().await.unwrap();
+    let metrics = towpath_testkit::http::get(metrics)
+        .await
+        .unwrap()
+        .text()
+        .await
+        .unwrap();
     assert!(metrics.contains("source_record_poll_total{connector=\"inventory-connector\""));
     sql("INSERT INTO inventory.customers VALUES (2, 'George')").await;
     wait_until_eq("the change", TIMEOUT, json!(["Sally", "George"]), names)
@@ -396,7 +401,7 @@ async fn rest_login_of_the_server_cannot_be_bypassed() {
     let mut server = container.start(READY).await;
 
     let (client, url) = (
-        reqwest::Client::new(),
+        towpath_testkit::http::client(),
         format!("{}/connectors", container.rest.base),
     );
     assert_eq!(client.get(&url).send().await.unwrap().status(), 401);

@@ -155,7 +155,7 @@ async fn dev_listens_at_the_address_variable_and_reports_the_release_of_its_prog
         .await
         .unwrap();
 
-    let response = reqwest::get(line.split_whitespace().last().unwrap())
+    let response = towpath_testkit::http::get(line.split_whitespace().last().unwrap())
         .await
         .unwrap();
     let info: serde_json::Value = response.json().await.unwrap();

@@ -137,7 +137,11 @@ impl Standalone {
         );
         // `None` while the API is unavailable, does not know the connector, or has no offset for it.
         let shown = || async {
-            let answer = reqwest::get(&url).await.ok()?.error_for_status().ok()?;
+            let answer = towpath_testkit::http::get(&url)
+                .await
+                .ok()?
+                .error_for_status()
+                .ok()?;
             let mut shown = answer.json::<serde_json::Value>().await.ok()?;
             let offset = shown.pointer_mut("/offsets/0/offset")?.as_object_mut()?;
             offset.retain(|field, _| field == "position");
@@ -161,7 +165,8 @@ async fn standalone_accepts_connect_standalone_files_and_resumes_after_a_restart
     let mut towpath = standalone.start(&connectors, "first.log");
     standalone.wait_for_output("one\n").await;
     let list = || async {
-        let answer = reqwest::get(format!("http://127.0.0.1:{}/connectors", standalone.port)).await;
+        let answer =
+            towpath_testkit::http::get(format!("http://127.0.0.1:{}/connectors", standalone.port)).await;
         let mut names: Vec<String> = answer.unwrap().json().await.unwrap();
         names.sort();
         names

@@ -179,7 +179,9 @@ struct Worker {
 
 impl Worker {
     async fn scrape(&self, query: &str) -> Scrape {
-        let answer = reqwest::get(format!("{}{query}", self.address)).await.unwrap();
+        let answer = towpath_testkit::http::get(format!("{}{query}", self.address))
+            .await
+            .unwrap();
         assert_eq!(answer.status(), 200);
         assert_eq!(
             answer.headers()["content-type"],
@@ -300,7 +302,7 @@ async fn worker_serves_the_metrics_that_kafka_connect_dashboards_query() {
 
     let [strimzi, _] = served;
     assert_counts(&strimzi);
-    let refused = reqwest::get(format!("{}?names=dd", worker.address))
+    let refused = towpath_testkit::http::get(format!("{}?names=dd", worker.address))
         .await
         .unwrap();
     assert_eq!(refused.status(), 400);

@@ -102,7 +102,7 @@ impl Machine {
     /// Polls `/health`, as a readiness probe does.
     async fn wait_ready(&self) {
         let healthy = || async {
-            let answer = reqwest::get(format!("{}/health", self.rest.base)).await;
+            let answer = towpath_testkit::http::get(format!("{}/health", self.rest.base)).await;
             answer.is_ok_and(|answer| answer.status().is_success())
         };
         if let Err(error) = wait_until("the worker's port to be healthy", TIMEOUT, healthy).await {

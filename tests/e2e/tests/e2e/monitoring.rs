@@ -52,7 +52,7 @@ impl Watch {
             .join(format!("rules/{}.yml", self.cluster));
         std::fs::write(&file, rules).unwrap();
         self.files.push(file);
-        let reload = reqwest::Client::new().post(format!("{}/-/reload", self.url));
+        let reload = towpath_testkit::http::client().post(format!("{}/-/reload", self.url));
         let answer = reload.send().await.unwrap();
         assert!(answer.status().is_success(), "{}", answer.text().await.unwrap());
     }
@@ -60,7 +60,12 @@ impl Watch {
     async fn get(&self, path: &str, parameters: &[(&str, &str)]) -> Value {
         let url =
             reqwest::Url::parse_with_params(&format!("{}/api/v1/{path}", self.url), parameters).unwrap();
-        let body: Value = reqwest::get(url).await.unwrap().json().await.unwrap();
+        let body: Value = towpath_testkit::http::get(url)
+            .await
+            .unwrap()
+            .json()
+            .await
+            .unwrap();
         assert_eq!(body["status"], "success", "{parameters:?}: {body}");
         body["data"].clone()
     }

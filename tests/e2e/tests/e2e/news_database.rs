@@ -122,11 +122,11 @@ impl Index {
 
     /// The number of searchable documents, or 0 if the index or the engine is unavailable.
     pub(crate) async fn count(&self) -> u64 {
-        let _refreshed = reqwest::Client::new()
+        let _refreshed = towpath_testkit::http::client()
             .post(format!("{}/_refresh", self.url))
             .send()
             .await;
-        let Ok(answer) = reqwest::get(format!("{}/_count", self.url)).await else {
+        let Ok(answer) = towpath_testkit::http::get(format!("{}/_count", self.url)).await else {
             return 0;
         };
         answer
@@ -159,7 +159,7 @@ impl Index {
     /// Sends the lines of a bulk request, all of which must succeed.
     pub(crate) async fn bulk(&self, lines: &[Value]) {
         let lines: Vec<String> = lines.iter().map(Value::to_string).collect();
-        let request = reqwest::Client::new()
+        let request = towpath_testkit::http::client()
             .post(format!("{}/_bulk", self.url))
             .header("Content-Type", "application/x-ndjson")
             .body(lines.join("\n") + "\n");
@@ -168,12 +168,12 @@ impl Index {
     }
 
     pub(crate) async fn delete(&self) {
-        let answer = reqwest::Client::new().delete(&self.url).send().await;
+        let answer = towpath_testkit::http::client().delete(&self.url).send().await;
         answer.unwrap().error_for_status().unwrap();
     }
 
     pub(crate) async fn search(&self, query: &Value) -> Value {
-        let request = reqwest::Client::new()
+        let request = towpath_testkit::http::client()
             .post(format!("{}/_search", self.url))
             .json(query);
         request

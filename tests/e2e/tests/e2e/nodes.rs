@@ -162,7 +162,9 @@ impl Group {
 impl Node {
     pub(crate) async fn wait_plugins(&self) {
         let ready = || async {
-            let Ok(answer) = reqwest::get(format!("{}/connector-plugins", self.rest.base)).await else {
+            let Ok(answer) =
+                towpath_testkit::http::get(format!("{}/connector-plugins", self.rest.base)).await
+            else {
                 return false;
             };
             let plugins: Value = answer.json().await.unwrap_or_default();
@@ -173,7 +175,7 @@ impl Node {
     }
 
     async fn applied_index(&self) -> u64 {
-        let response = reqwest::get(format!("{}/metrics", self.rest.base)).await;
+        let response = towpath_testkit::http::get(format!("{}/metrics", self.rest.base)).await;
         let metrics = response.unwrap().text().await.unwrap();
         let index = metrics
             .lines()

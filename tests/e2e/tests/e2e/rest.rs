@@ -18,7 +18,7 @@ pub(crate) struct Rest {
 impl Rest {
     pub(crate) fn new(base: String) -> Self {
         Self {
-            client: reqwest::Client::new(),
+            client: towpath_testkit::http::client(),
             base,
         }
     }

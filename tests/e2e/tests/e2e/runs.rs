@@ -94,7 +94,9 @@ async fn a_sink_catches_up_with_a_topic_that_ends_with_a_transaction_marker() {
         failed["reason"].as_str().unwrap().starts_with("task 0 failed: "),
         "{failed}"
     );
-    let metrics = reqwest::get(format!("{}/metrics", rest.base)).await.unwrap();
+    let metrics = towpath_testkit::http::get(format!("{}/metrics", rest.base))
+        .await
+        .unwrap();
     let metrics = metrics.text().await.unwrap();
     for (name, value) in [(&broken, 1), (&to, 0)] {
         let line = format!("towpath_run_last_failed{{connector=\"{name}\"}} {value}");

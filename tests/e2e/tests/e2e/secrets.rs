@@ -120,7 +120,8 @@ async fn database_connectors(cluster: &Cluster, services: &Services, topic: &str
 /// wrong user.
 async fn search_answers(cluster: &Cluster, name: &str, config: &Value) {
     for path in ["status", "diagnostics", "events", "logs", "offsets"] {
-        let answer = reqwest::get(format!("{}/connectors/{name}/{path}", cluster.rest.base)).await;
+        let answer =
+            towpath_testkit::http::get(format!("{}/connectors/{name}/{path}", cluster.rest.base)).await;
         let answer = answer.unwrap().error_for_status().unwrap().text().await.unwrap();
         assert_absent(&[PROVIDED, CLEAR], path, &answer);
     }

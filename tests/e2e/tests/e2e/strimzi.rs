@@ -111,7 +111,7 @@ async fn the_start_script_runs_a_worker_for_a_tls_and_scram_cluster() {
 
     let rest = Rest::new(format!("http://127.0.0.1:{rest_port}"));
     let is_healthy = || async {
-        let response = reqwest::get(format!("{}/health", rest.base)).await;
+        let response = towpath_testkit::http::get(format!("{}/health", rest.base)).await;
         response.is_ok_and(|response| response.status() == 200)
     };
     wait_until("the probe to succeed", TIMEOUT, is_healthy)
@@ -120,7 +120,7 @@ async fn the_start_script_runs_a_worker_for_a_tls_and_scram_cluster() {
     copy_line(&rest, &home).await;
 
     let metrics_server = Rest::new(format!("http://127.0.0.1:{metrics_port}"));
-    let metrics = reqwest::get(format!("{}/metrics", metrics_server.base))
+    let metrics = towpath_testkit::http::get(format!("{}/metrics", metrics_server.base))
         .await
         .unwrap();
     let metrics = metrics.text().await.unwrap();

@@ -206,7 +206,7 @@ async fn connector_update_continues_the_trace_of_the_http_client() {
         "b7ad6b7169203331",
     );
 
-    let answer = reqwest::Client::new()
+    let answer = towpath_testkit::http::client()
         .put(format!("{}/connectors/traced-put/config", cluster.rest.base))
         .header("traceparent", format!("00-{trace}-{parent}-01"))
         .json(&config);

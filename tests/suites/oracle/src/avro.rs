@@ -108,7 +108,7 @@ impl<'r> Schemas<'r> {
     fn new(registry: &'r str) -> Self {
         Self {
             registry,
-            client: reqwest::Client::new(),
+            client: towpath_testkit::http::client(),
             known: HashMap::new(),
         }
     }

@@ -1,6 +1,6 @@
 //! Injects and repairs faults.
 
-use rand::Rng;
+use rand::RngExt;
 
 use crate::agenda::{Actor, Event, Millis};
 use crate::group::{NODES, lock};

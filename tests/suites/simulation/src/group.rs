@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::{oneshot, watch};
 use towpath_raft::{Leader, Role, StoreError, StoreMetrics, Timing};
 use towpath_state::{ClusterState, Command, Outcome};

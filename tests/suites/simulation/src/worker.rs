@@ -10,7 +10,7 @@ mod session;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use towpath_types::{Epoch, UnitId};
 use towpath_wire::v1;

@@ -1,6 +1,6 @@
 //! Tests unpacking with well-formed, damaged and malicious archives.
 
-use std::io::{Cursor, Write as _};
+use std::io::Cursor;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;

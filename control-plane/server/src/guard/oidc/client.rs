@@ -34,7 +34,7 @@ pub(super) fn build(url: &Url, ca_file: Option<PathBuf>, redirects: Policy) -> R
     }
     .load(ClientAuth::None)?;
     let mut client = Client::builder()
-        .use_preconfigured_tls(tls.client_config())
+        .tls_backend_preconfigured(tls.client_config())
         .redirect(redirects)
         .timeout(REQUEST_TIMEOUT);
     if !is_https(url) {

@@ -54,7 +54,7 @@ impl Guarded {
         let started = self.client(None, None).start_sso().await;
         assert_eq!(started.status, 200, "{}", started.text);
         let browser = reqwest::Client::builder()
-            .use_preconfigured_tls(self.files.tls(None).client_config())
+            .tls_backend_preconfigured(self.files.tls(None).client_config())
             .redirect(reqwest::redirect::Policy::none())
             .no_proxy();
         let request = browser

@@ -55,7 +55,7 @@ impl Search {
             url: url.to_owned(),
             // The name is random because the server may still have indexes from earlier runs.
             index: format!("{test}-{:08x}", rand::random::<u32>()),
-            http: reqwest::Client::new(),
+            http: towpath_testkit::http::client(),
         }
     }
 

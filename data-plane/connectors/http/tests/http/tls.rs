@@ -73,12 +73,17 @@ async fn send_to_script(steps: Vec<Step>, max_retries: &str) -> (SinkRun, JoinSe
     roots.add(own.cert.der().clone()).unwrap();
     let acceptor = |verifier| {
         let key = rustls::pki_types::PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
-        let config = rustls::ServerConfig::builder_with_protocol_versions(&[&rustls::version::TLS13])
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(vec![own.cert.der().clone()], key.into());
+        let config =
+            rustls::ServerConfig::builder_with_provider(Arc::new(towpath_tls_roots::crypto_provider()))
+                .with_protocol_versions(&[&rustls::version::TLS13])
+                .unwrap()
+                .with_client_cert_verifier(verifier)
+                .with_single_cert(vec![own.cert.der().clone()], key.into());
         tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()))
     };
-    let demanding = acceptor(WebPkiClientVerifier::builder(Arc::new(roots)).build().unwrap());
+    let provider = Arc::new(towpath_tls_roots::crypto_provider());
+    let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+    let demanding = acceptor(clients.build().unwrap());
     let lenient = acceptor(WebPkiClientVerifier::no_client_auth());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());

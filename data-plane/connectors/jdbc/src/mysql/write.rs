@@ -266,7 +266,7 @@ impl MySqlStore {
         }
         let table = request.table.filter(|_| !request.has_other_tables);
         self.write_text(request.sql).await.map_err(|error| WriteError {
-            table: table.cloned(),
+            table: table.cloned().map(Box::new),
             error,
         })
     }

@@ -61,7 +61,7 @@ impl Guard {
                 ),
                 _ => {}
             }
-            return pending().await;
+            pending::<()>().await;
         }
     }
 

@@ -158,7 +158,7 @@ fn fill(template: &str, arguments: &[&str]) -> Option<String> {
 mod tests {
     use rand::rngs::SmallRng;
     use rand::seq::IndexedRandom;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

@@ -7,7 +7,7 @@ use towpath_connect::Decimal;
 use towpath_java_time::moment::{Moment, Wall};
 
 /// The values of a key as bytes. One number or UUID needs no allocation.
-pub(crate) type EncodedKey = SmallVec<[u8; 48]>;
+pub(crate) type EncodedKey = SmallVec<u8, 48>;
 
 /// A value for a column. Times are already converted to the configured zone and calendar.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -39,8 +39,8 @@ impl Cell {
     pub(crate) fn identify(&self, out: &mut EncodedKey) {
         let mut sized = |tag: u8, bytes: &[u8]| {
             out.push(tag);
-            out.extend_from_slice(&(bytes.len() as u64).to_be_bytes());
-            out.extend_from_slice(bytes);
+            out.extend_from_slice_copy(&(bytes.len() as u64).to_be_bytes());
+            out.extend_from_slice_copy(bytes);
         };
 
         match self {

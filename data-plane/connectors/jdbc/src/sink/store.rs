@@ -255,7 +255,7 @@ pub(crate) struct Part {
 impl Part {
     pub(crate) fn error(&self, error: DbError) -> WriteError {
         WriteError {
-            table: Some(self.step.target.table.clone()),
+            table: Some(Box::new(self.step.target.table.clone())),
             error,
         }
     }
@@ -265,7 +265,7 @@ impl Part {
 #[derive(Debug)]
 pub(crate) struct WriteError {
     /// The table being written, or `None` if it is unknown or the error is not specific to one.
-    pub(crate) table: Option<TableId>,
+    pub(crate) table: Option<Box<TableId>>,
     pub(crate) error: DbError,
 }
 

@@ -48,27 +48,23 @@ pub(super) fn table_columns(db: &Db, table: &str) -> rusqlite::Result<Vec<Column
 /// the first row is used.
 pub(super) fn columns(first: &Row<'_>) -> Vec<Column> {
     let statement: &Statement<'_> = first.as_ref();
-    let described = statement
-        .columns()
-        .into_iter()
-        .enumerate()
-        .map(|(index, column)| {
-            let value = first.get_ref(index).map_or(Type::Null, |value| value.data_type());
-            let sql_type = match column.decl_type() {
-                Some(declaration) => {
-                    type_from_declaration(declaration).unwrap_or_else(|| infer_type(declaration, value))
-                }
-                None => stored(value),
-            };
-            let origin = statement.column_metadata(index).ok().flatten();
-            Column {
-                name: column.name().to_owned(),
-                sql_type,
-                dimensions: 0,
-                optional: !origin.is_some_and(|(.., not_null, _, _)| not_null),
-                grows: sql_type == SqlType::Integer { unsigned: false },
+    let described = statement.columns().enumerate().map(|(index, column)| {
+        let value = first.get_ref(index).map_or(Type::Null, |value| value.data_type());
+        let sql_type = match column.decl_type() {
+            Some(declaration) => {
+                type_from_declaration(declaration).unwrap_or_else(|| infer_type(declaration, value))
             }
-        });
+            None => stored(value),
+        };
+        let origin = statement.column_metadata(index).ok().flatten();
+        Column {
+            name: column.name().to_owned(),
+            sql_type,
+            dimensions: 0,
+            optional: !origin.is_some_and(|(.., not_null, _, _)| not_null),
+            grows: sql_type == SqlType::Integer { unsigned: false },
+        }
+    });
     described.collect()
 }
 

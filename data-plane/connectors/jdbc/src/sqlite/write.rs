@@ -129,7 +129,7 @@ fn while_writing(error: rusqlite::Error, display_url: &str) -> DbError {
     }
 
     let message = error.to_string();
-    let cause = error.sqlite_error().map(|error| error.extended_code);
+    let cause = error.sqlite_error().map(|error| error.extended_code.get());
     let column = message.rsplit_once('.').map(|(_, column)| column);
     let column = column.filter(|_| cause == Some(ffi::SQLITE_CONSTRAINT_NOTNULL));
     let advice = match cause {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::{ObjectStore, TagSet};
+use reqsign_core::{Context, OsEnv};
 use towpath_connect::ConfigKey;
 use towpath_connector_kit::SettingError;
 use towpath_connector_kit::key::{choice, flag, list, secret, text};
@@ -65,7 +66,8 @@ pub(super) fn store(
     connection: Connection<'_>,
 ) -> Result<Box<dyn ObjectStore>, SettingError> {
     let region = label(values, values.flavour.pick("s3.region", "aws.s3.region"))?;
-    let context = towpath_aws_credentials::context(connection.transport.clone());
+    let environment = Context::new().with_env(OsEnv);
+    let context = towpath_aws_credentials::context(environment, connection.transport.clone());
     let credentials = Arc::new(Credentials::read(values, region, context)?);
 
     let mut builder = AmazonS3Builder::new()

@@ -286,7 +286,7 @@ mod tests {
         let values = Values::parse(Flavour::Aiven, &config).unwrap();
         for (store, expected) in [(None, "direct"), (Url::parse(&server.url).ok(), "proxied")] {
             // A test cannot set `HTTP_PROXY`, so this client stands in for one that obeys it.
-            let client = Client::builder().proxy(Proxy::http(&server.url).unwrap());
+            let client = towpath_testkit::http::client_builder().proxy(Proxy::http(&server.url).unwrap());
             let transport = Transport {
                 client: client.build().unwrap(),
                 ..Transport::read(&values, store.as_ref()).unwrap()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use towpath_connect::SourceRecord;
 
 use crate::support::{DEADLINE, Database, connect, lines, offset_after, resume_position, to_json};

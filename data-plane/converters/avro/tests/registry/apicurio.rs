@@ -76,7 +76,10 @@ impl Registry {
 }
 
 fn client() -> reqwest::Client {
-    reqwest::Client::builder().no_proxy().build().unwrap()
+    towpath_testkit::http::client_builder()
+        .no_proxy()
+        .build()
+        .unwrap()
 }
 
 fn parse(envelope: &str) -> SchemaAndValue {

@@ -129,7 +129,7 @@ fn read_long(bytes: &[u8]) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

@@ -124,7 +124,7 @@ async fn incompatible_schema_error_names_the_subject_and_affects_no_other_schema
 
     // Follow the advice, and restart.
     let (url, level) = (services.schema_registry_url(), message.split('`').nth(1).unwrap());
-    let request = reqwest::Client::new().put(format!("{url}/config/{topic}-value"));
+    let request = towpath_testkit::http::client().put(format!("{url}/config/{topic}-value"));
     let request = request
         .header("content-type", "application/json")
         .body(serde_json::json!({"compatibility": level}).to_string());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::rules::{JoinClause, Literal, On, Test};
 use super::*;
@@ -57,7 +57,7 @@ struct Generator {
 impl Generator {
     fn name(&mut self, after: &str) -> String {
         let count = self.random.random_range(1..4);
-        let name: String = PIECES.choose_multiple(&mut self.random, count).copied().collect();
+        let name: String = PIECES.sample(&mut self.random, count).copied().collect();
         self.text += after;
         self.text += ["", " ", "\n"].choose(&mut self.random).unwrap();
         let is_literal = ["1", "true"].contains(&name.as_str());
@@ -82,7 +82,7 @@ impl Generator {
         let (text, literal) = match self.random.random_range(0..3) {
             0 => {
                 let count = self.random.random_range(0..4);
-                let text: String = PIECES.choose_multiple(&mut self.random, count).copied().collect();
+                let text: String = PIECES.sample(&mut self.random, count).copied().collect();
                 (format!("'{}'", text.replace('\'', "''")), Literal::Text(text))
             }
             1 => {

@@ -349,7 +349,7 @@ impl Shape {
         let hash = Sha256::new_with_prefix(self.checksum_salt.as_ref()?)
             .chain_update(field.column.to_be_bytes())
             .chain_update(field.canonical(cell.value()?));
-        Some(format!("{}:{:.12x}", field.column, hash.finalize()))
+        Some(format!("{}:{}", field.column, hex::encode(&hash.finalize()[..6])))
     }
 
     /// Whether a foreign key can be searched without a digest: it is numeric, and no template or pipeline affects it.
@@ -387,7 +387,7 @@ impl Shape {
             digest.update((value.len() as u64).to_be_bytes());
             digest.update(value);
         }
-        format!("{:.32x}", digest.finalize())
+        hex::encode(&digest.finalize()[..16])
     }
 }
 

@@ -397,10 +397,8 @@ fn template_fields(mappings: &Json, table: &Table) -> BTreeMap<String, String> {
 pub(crate) fn template_digest(definition: &Json) -> String {
     let keys = ["analysis", "mapping"].into_iter().chain(PIPELINE_KEYS);
     let settings: Vec<_> = keys.map(|key| &definition["settings"]["index"][key]).collect();
-    format!(
-        "{:.16x}",
-        Sha256::digest(json!([definition["mappings"], settings]).to_string())
-    )
+    let digest = Sha256::digest(json!([definition["mappings"], settings]).to_string());
+    hex::encode(&digest[..8])
 }
 
 fn visible(place: &Place) -> Place {

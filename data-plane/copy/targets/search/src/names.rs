@@ -29,7 +29,7 @@ impl Names {
         let mut prefix = valid_index_name(&format!("{prefix}x"));
         prefix.pop();
         let state = stem(&valid_index_name(&format!("{prefix}towpath-{connector}"))).to_owned();
-        let tag = format!("{:.8x}", Sha256::digest(&state));
+        let tag = hex::encode(&Sha256::digest(&state)[..4]);
         Self {
             prefix,
             connector: connector.to_owned(),
@@ -53,7 +53,8 @@ impl Names {
 
     fn index_name(&self, separator: char, alias: &str, serial: i64) -> String {
         let name = format!("{}{separator}{serial:x}", stem(alias));
-        format!("{name}{separator}{:.6x}{}", Sha256::digest(&name), self.tag)
+        let hash = hex::encode(&Sha256::digest(&name)[..3]);
+        format!("{name}{separator}{hash}{}", self.tag)
     }
 
     /// Parses the serial number in an index name. Returns `None` if this sink did not generate the name.

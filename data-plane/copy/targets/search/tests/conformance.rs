@@ -36,7 +36,7 @@ async fn check(url: &str) {
 
 /// Elasticsearch refuses to delete indexes by a wildcard.
 async fn delete_indexes(url: &str, prefix: &str) {
-    let http = reqwest::Client::new();
+    let http = towpath_testkit::http::client();
     let listing = http.get(format!("{url}/{prefix}*/_alias?expand_wildcards=all"));
     let indexes: Map<String, Json> = listing.send().await.unwrap().json().await.unwrap();
     let names = Vec::from_iter(indexes.keys().cloned()).join(",");

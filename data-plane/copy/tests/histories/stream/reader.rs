@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use towpath_copy::cells::{self, Cells};
 use towpath_copy::messages::entry::Kind;
 use towpath_copy::messages::{Batch, Change, Entry, LoadRows, Prune, Record, Table};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use towpath_connect::copy::{CopyReport, LoadState};
 use towpath_copy::messages::{Catalog, Commit, Problem, Table};
 use towpath_copy::source::Settings;

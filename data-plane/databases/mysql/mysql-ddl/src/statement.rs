@@ -267,7 +267,8 @@ fn drop(cursor: &mut Cursor<'_>) -> Option<Statement> {
         let list = cursor.at;
         let is_complete = table_list(cursor, &mut tables);
         cursor.skip_wait();
-        let behavior = Some(cursor.at).filter(|_| cursor.eat_any(&["RESTRICT", "CASCADE"]));
+        let at = cursor.at;
+        let behavior = cursor.eat_any(&["RESTRICT", "CASCADE"]).then_some(at);
         let is_understood = is_complete && cursor.is_at_end();
         Some(if is_understood {
             Statement::DropTables {

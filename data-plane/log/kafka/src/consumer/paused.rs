@@ -74,7 +74,7 @@ impl Paused {
     /// Queries the end offsets periodically. Cancel safe.
     pub(super) async fn follow(&mut self, consumer: &BatchConsumer) -> Infallible {
         if self.partitions.is_empty() {
-            return std::future::pending().await;
+            std::future::pending::<()>().await;
         }
         loop {
             let query = || consumer.ends(self.partitions.iter().cloned().collect(), QUERY_TIMEOUT);

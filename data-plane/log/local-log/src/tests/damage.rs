@@ -1,6 +1,6 @@
 //! Crashes and damaged files: the log always opens, never returns a wrong record, and accepts new ones.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::*;
 

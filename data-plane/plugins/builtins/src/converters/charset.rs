@@ -85,13 +85,12 @@ impl Charset {
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> ByteString {
-    let pairs = bytes.chunks_exact(2);
-    let odd = !pairs.remainder().is_empty();
-    let units = pairs.map(|pair| unit([pair[0], pair[1]]));
+    let (pairs, odd_byte) = bytes.as_chunks();
+    let units = pairs.iter().copied().map(unit);
     let mut text: String = char::decode_utf16(units)
         .map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER))
         .collect();
-    if odd {
+    if !odd_byte.is_empty() {
         text.push(char::REPLACEMENT_CHARACTER);
     }
     text.into()

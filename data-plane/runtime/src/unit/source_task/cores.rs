@@ -25,7 +25,7 @@ impl Core {
 
     pub(super) fn spare() -> Option<Self> {
         let add = |occupied: usize| (occupied < *CORES).then_some(occupied + 1);
-        let taken = OCCUPIED.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let taken = OCCUPIED.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
         taken.is_ok().then(|| Self(()))
     }
 }

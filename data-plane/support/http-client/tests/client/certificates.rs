@@ -134,8 +134,12 @@ async fn the_client_presents_its_certificate() {
     let (ca, client) = Identity::issued(&leaf("client", &[]));
     let mut roots = RootCertStore::empty();
     roots.add(ca.certificate).unwrap();
-    let config = ServerConfig::builder()
-        .with_client_cert_verifier(WebPkiClientVerifier::builder(Arc::new(roots)).build().unwrap())
+    let provider = Arc::new(towpath_tls_roots::crypto_provider());
+    let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
+    let config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(clients.build().unwrap())
         .with_cert_resolver(version_1().resolver());
     let server = Mock::with_tls(Some(config), |_| reply(200, ""));
     let with_key = |key| {

@@ -12,7 +12,10 @@ fn start(status: u16, body: &str, refresh: Refresh) -> (Mock, TokenSource, Clien
     let server = Mock::start(move |_| response.clone());
     let url = format!("http://{}/token", server.address).parse().unwrap();
     let request = TokenRequest::new(url, &Credentials::new("me", "pass"), Some("a b"));
-    let client = Client::builder().no_proxy().build().unwrap();
+    let client = towpath_testkit::http::client_builder()
+        .no_proxy()
+        .build()
+        .unwrap();
     (
         server,
         TokenSource::new(TokenRequest { refresh, ..request }),

@@ -66,7 +66,10 @@ impl Identity {
     }
 
     pub(crate) fn serve(&self, version: &'static rustls::SupportedProtocolVersion) -> Mock {
-        let config = ServerConfig::builder_with_protocol_versions(&[version]).with_no_client_auth();
+        let config = ServerConfig::builder_with_provider(Arc::new(towpath_tls_roots::crypto_provider()))
+            .with_protocol_versions(&[version])
+            .unwrap()
+            .with_no_client_auth();
         let config = config.with_cert_resolver(self.resolver());
         Mock::with_tls(Some(config), |_| reply(200, ""))
     }

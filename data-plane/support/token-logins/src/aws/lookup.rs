@@ -3,7 +3,7 @@
 use reqsign_aws_v4 as aws;
 use reqsign_core::{Context, ProvideCredential, Signer};
 use serde::{Deserialize, Serialize};
-use towpath_aws_credentials::{DefaultChain, LocalSystem};
+use towpath_aws_credentials::DefaultChain;
 use towpath_connect::error::Chain;
 
 use super::transport::Transport;
@@ -65,11 +65,7 @@ impl Lookup {
     /// Creates a lookup. `environment` supplies the variables and the home directory.
     pub(crate) fn new(environment: &Context) -> Self {
         let transport = Transport::new(environment);
-        let context = environment
-            .clone()
-            .with_file_read(LocalSystem)
-            .with_command_execute(LocalSystem)
-            .with_http_send(transport.clone());
+        let context = towpath_aws_credentials::context(environment.clone(), transport.clone());
         Self { context, transport }
     }
 

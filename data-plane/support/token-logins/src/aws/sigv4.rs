@@ -3,8 +3,9 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqsign_aws_v4::{Credential, EMPTY_STRING_SHA256};
-use reqsign_core::hash::{hex_hmac_sha256, hex_sha256, hmac_sha256};
+use reqsign_core::hash;
 use reqsign_core::time::Timestamp;
+use reqsign_crypto_rustcrypto::RustCryptoProvider;
 
 pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// How long a presigned token is valid.
@@ -16,15 +17,24 @@ pub(crate) const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
+const INFALLIBLE: &str = "RustCrypto hashes any input with any key";
+
+pub(crate) fn hex_sha256(bytes: &[u8]) -> String {
+    hash::hex_sha256(&RustCryptoProvider, bytes).expect(INFALLIBLE)
+}
+
 /// Returns the signature in hexadecimal. `scope` is `DATE/REGION/SERVICE/aws4_request`.
 pub fn signature(credential: &Credential, scope: &str, now: Timestamp, canonical_request: &str) -> String {
     let time = now.format_iso8601();
     let digest = hex_sha256(canonical_request.as_bytes());
     let secret = format!("AWS4{}", credential.secret_access_key).into_bytes();
-    let key = scope
-        .split('/')
-        .fold(secret, |key, part| hmac_sha256(&key, part.as_bytes()));
-    hex_hmac_sha256(&key, format!("{ALGORITHM}\n{time}\n{scope}\n{digest}").as_bytes())
+    let key = scope.split('/').fold(secret, |key, part| {
+        hash::hmac_sha256(&RustCryptoProvider, &key, part.as_bytes())
+            .expect(INFALLIBLE)
+            .to_vec()
+    });
+    let signed = format!("{ALGORITHM}\n{time}\n{scope}\n{digest}");
+    hash::hex_hmac_sha256(&RustCryptoProvider, &key, signed.as_bytes()).expect(INFALLIBLE)
 }
 
 /// Returns the query string of a presigned `GET /`: the parameters that have a value, in order, and the signature.

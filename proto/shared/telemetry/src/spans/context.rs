@@ -6,7 +6,7 @@
 use std::num::{NonZeroU64, NonZeroU128};
 use std::sync::Arc;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 /// The length of `00-TRACE-SPAN-FLAGS`, where the parts have 32, 16 and 2 hexadecimal digits.
 const TRACEPARENT_LENGTH: usize = 55;
@@ -130,7 +130,7 @@ fn from_hex<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
         _ => None,
     };
     let mut bytes = [0; N];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, pair) in bytes.iter_mut().zip(digits.as_chunks::<2>().0) {
         *byte = value(pair[0])? << 4 | value(pair[1])?;
     }
     Some(bytes)
@@ -139,7 +139,7 @@ fn from_hex<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
 #[inline]
 fn to_hex(bytes: &[u8], digits: &mut [u8]) {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    for (byte, pair) in bytes.iter().zip(digits.chunks_exact_mut(2)) {
+    for (byte, pair) in bytes.iter().zip(digits.as_chunks_mut::<2>().0) {
         pair[0] = DIGITS[usize::from(byte >> 4)];
         pair[1] = DIGITS[usize::from(byte & 0xf)];
     }

@@ -75,7 +75,7 @@ impl<'r> Run<'r> {
             bench,
             workload,
             source: workload.open_source(&bench.source, System::Ordered).await?,
-            client: reqwest::Client::new(),
+            client: towpath_testkit::http::client(),
             url,
         };
         run.drop_databases().await?;

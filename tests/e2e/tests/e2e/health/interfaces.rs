@@ -83,7 +83,7 @@ async fn compare(pipeline: &Pipeline<'_>, verdict: &str, in_grpc: Verdict, in_me
 
     let sample = format!("towpath_connector_health{{connector=\"{name}\"}} {in_metric}\n");
     let has_sample = || async {
-        let response = reqwest::get(format!("{}/metrics", rest.base)).await;
+        let response = towpath_testkit::http::get(format!("{}/metrics", rest.base)).await;
         response.unwrap().text().await.unwrap().contains(&sample)
     };
     wait_until(&sample, TIMEOUT, has_sample).await.unwrap();

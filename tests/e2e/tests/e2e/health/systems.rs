@@ -142,7 +142,9 @@ impl System {
             panic!("the pipeline has no index");
         };
         let body: Value = serde_json::from_str(body).unwrap();
-        let request = reqwest::Client::new().put(format!("{url}/{path}")).json(&body);
+        let request = towpath_testkit::http::client()
+            .put(format!("{url}/{path}"))
+            .json(&body);
         request.send().await.unwrap().error_for_status().unwrap();
     }
 
@@ -167,7 +169,7 @@ impl System {
                 rows.iter().filter_map(|row| row.text(0)).collect()
             }
             Server::Search(url) => {
-                let found = reqwest::get(format!("{url}/{index}/_search?size=100")).await;
+                let found = towpath_testkit::http::get(format!("{url}/{index}/_search?size=100")).await;
                 found.unwrap().text().await.unwrap()
             }
             Server::Store(directory) => json!(directory.read(None).await.unwrap()).to_string(),

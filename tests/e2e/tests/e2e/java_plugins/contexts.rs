@@ -65,7 +65,9 @@ async fn connectors_and_tasks_can_use_their_contexts() {
         source.name
     );
     let is_served = || async {
-        let answer = reqwest::get(format!("http://{admin}/metrics")).await.unwrap();
+        let answer = towpath_testkit::http::get(format!("http://{admin}/metrics"))
+            .await
+            .unwrap();
         answer.text().await.unwrap().contains(&sample)
     };
     until(&cluster, &sample, is_served).await;

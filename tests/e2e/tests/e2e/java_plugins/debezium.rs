@@ -160,7 +160,9 @@ async fn the_dashboards_have_data(cluster: &Cluster, admin: &str, prefix: &str) 
         ),
     ] {
         let is_served = || async {
-            let answer = reqwest::get(format!("http://{admin}/metrics")).await.unwrap();
+            let answer = towpath_testkit::http::get(format!("http://{admin}/metrics"))
+                .await
+                .unwrap();
             answer.text().await.unwrap().contains(&sample)
         };
         until(cluster, &sample, is_served).await;

@@ -15,7 +15,12 @@ async fn versions(services: &Services, topic: &str) -> Value {
         "{}/subjects/{topic}-value/versions",
         services.schema_registry_url()
     );
-    reqwest::get(url).await.unwrap().json().await.unwrap()
+    towpath_testkit::http::get(url)
+        .await
+        .unwrap()
+        .json()
+        .await
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +81,11 @@ async fn schema_changes_under_load_lose_no_records_and_rejections_are_reported()
     // An operator allows the schema change and restarts the task.
     let config = format!("{registry}/config/{}-value", strict.topic);
     let none = json!({ "compatibility": "NONE" });
-    let allowed = reqwest::Client::new().put(config).json(&none).send().await;
+    let allowed = towpath_testkit::http::client()
+        .put(config)
+        .json(&none)
+        .send()
+        .await;
     assert!(allowed.unwrap().status().is_success());
     let restart = format!("/connectors/{}/tasks/0/restart", strict.source);
     assert_eq!(rest.call(Method::POST, &restart, None).await.0, 204);

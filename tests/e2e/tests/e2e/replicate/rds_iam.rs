@@ -91,7 +91,9 @@ async fn rds_iam_logins_outlive_their_credentials_and_explain_a_rejection() {
     mysql(&services, &setup).await;
     let table = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)";
     assert_eq!(source.sql(table).await, "");
-    reqwest::get(format!("http://{sts}/deny-once")).await.unwrap();
+    towpath_testkit::http::get(format!("http://{sts}/deny-once"))
+        .await
+        .unwrap();
     assert_jdbc_source_logs_in(&cluster, &postgres_front, &user).await;
 
     // The rows travel from PostgreSQL to MySQL, and from there to PostgreSQL in an ordered copy.
@@ -105,11 +107,15 @@ async fn rds_iam_logins_outlive_their_credentials_and_explain_a_rejection() {
             copy.name
         ),
     ] {
-        reqwest::get(format!("http://{sts}/deny-once")).await.unwrap();
+        towpath_testkit::http::get(format!("http://{sts}/deny-once"))
+            .await
+            .unwrap();
         succeeds(&cluster, &Vec::from_iter(command.split(' '))).await;
     }
 
-    reqwest::get(format!("http://{sts}/disconnect")).await.unwrap();
+    towpath_testkit::http::get(format!("http://{sts}/disconnect"))
+        .await
+        .unwrap();
     assert_eq!(source.sql("INSERT INTO t VALUES (2)").await, "");
     let count = || copy.sql("SELECT count(*) FROM t");
     wait_until_eq("the copy", TIMEOUT, "2\n".to_owned(), count)
@@ -120,7 +126,9 @@ async fn rds_iam_logins_outlive_their_credentials_and_explain_a_rejection() {
         succeeds(&cluster, &["verify", &from, "--sink", &to]).await;
     }
 
-    reqwest::get(format!("http://{sts}/deny")).await.unwrap();
+    towpath_testkit::http::get(format!("http://{sts}/deny"))
+        .await
+        .unwrap();
     for pipeline in [name, &copy.name] {
         await_rejection(&cluster, &format!("{pipeline}-source")).await;
         let sink = cluster

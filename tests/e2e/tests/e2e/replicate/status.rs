@@ -16,7 +16,7 @@ async fn states(cluster: &Cluster, name: &str) -> (Value, Value) {
 }
 
 async fn lag_seconds(cluster: &Cluster, name: &str) -> Option<f64> {
-    let response = reqwest::get(format!("{}/metrics", cluster.rest.base)).await;
+    let response = towpath_testkit::http::get(format!("{}/metrics", cluster.rest.base)).await;
     let text = response.unwrap().text().await.unwrap();
     let series = format!("towpath_pipeline_lag_seconds{{pipeline=\"{name}\",sink=\"{name}-sink\"}} ");
     text.lines()

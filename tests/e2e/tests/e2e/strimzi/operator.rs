@@ -31,7 +31,9 @@ async fn wait_for_states(rest: &Rest, connector: &str, tasks: &[&str]) {
 }
 
 async fn sample(server: &Rest, series: &str) -> Option<u32> {
-    let response = reqwest::get(format!("{}/metrics", server.base)).await.unwrap();
+    let response = towpath_testkit::http::get(format!("{}/metrics", server.base))
+        .await
+        .unwrap();
     let text = response.text().await.unwrap();
     text.lines()
         .find_map(|line| line.strip_prefix(series)?.trim().parse().ok())

@@ -15,7 +15,7 @@ pub struct Rest {
 impl Rest {
     pub fn new(base: String) -> Self {
         Self {
-            client: reqwest::Client::new(),
+            client: towpath_testkit::http::client(),
             base,
         }
     }

@@ -1,7 +1,7 @@
 //! Generates record schemas. Field names come from the same list that the generated transforms use, so that the
 //! transforms find their fields.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use serde_json::{Value as Json, json};
 

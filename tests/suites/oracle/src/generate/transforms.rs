@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
@@ -133,7 +133,7 @@ fn one(rng: &mut StdRng, from: &[&str]) -> String {
 /// Picks one to three items and joins them with commas.
 fn some(rng: &mut StdRng, from: &[&str]) -> String {
     let count = rng.random_range(1..4);
-    let picked: Vec<&str> = from.choose_multiple(rng, count).copied().collect();
+    let picked: Vec<&str> = from.sample(rng, count).copied().collect();
     picked.join(",")
 }
 

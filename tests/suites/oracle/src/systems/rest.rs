@@ -43,7 +43,7 @@ pub(crate) struct Rest {
 impl Rest {
     pub(super) fn new(port: u16) -> Self {
         Self {
-            client: reqwest::Client::new(),
+            client: towpath_testkit::http::client(),
             base: format!("http://127.0.0.1:{port}"),
         }
     }

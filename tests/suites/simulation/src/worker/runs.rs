@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::Rng;
+use rand::RngExt;
 use towpath_types::{ConnectorName, Epoch, UnitId};
 use towpath_wire::convert::required_unit;
 use towpath_wire::v1;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rand::Rng;
+use rand::RngExt;
 use towpath_types::{Epoch, UnitId};
 use towpath_wire::v1;
 use towpath_wire::v1::control_message::Message as Inbound;

@@ -2,7 +2,7 @@
 //! Messages in flight are lost when a connection breaks.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use towpath_wire::v1;
 
 use super::World;

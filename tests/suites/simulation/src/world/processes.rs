@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use towpath_raft::StoreError;
 use towpath_state::{Command, Outcome};
 use towpath_types::{Epoch, UnitId, WorkerId};

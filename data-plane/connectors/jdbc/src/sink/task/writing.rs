@@ -148,7 +148,7 @@ impl Started {
             self.confirm_positions(store, records).await?;
             for (target, index) in narrow {
                 if let Err(error) = self.widen(store, &target, index).await {
-                    let table = locks::is_timeout(&error).then(|| target.table.clone());
+                    let table = locks::is_timeout(&error).then(|| Box::new(target.table.clone()));
                     return Err(with_locked_topics(
                         WriteError { table, error }.into(),
                         records,
@@ -515,11 +515,14 @@ fn with_locked_topics(failure: BatchError, records: &[SinkRecord], plans: &Plann
             error,
         }) if locks::is_timeout(&error) => {
             let planned = records.iter().zip(plans);
-            let waiting = planned.filter(|(_, plan)| plan.as_ref().is_ok_and(|plan| plan.table == table));
+            let waiting = planned.filter(|(_, plan)| plan.as_ref().is_ok_and(|plan| plan.table == *table));
             let topics: BTreeSet<Topic> = waiting
                 .map(|(record, _)| record.original_topic().clone())
                 .collect();
-            BatchError::Locked { table, topics }
+            BatchError::Locked {
+                table: *table,
+                topics,
+            }
         }
         other => other,
     }

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use reqsign_core::time::Timestamp;
 use reqsign_core::{Error, HttpSend, StaticEnv};
 use tokio::sync::Mutex;
-use towpath_aws_credentials::LocalSystem;
 use towpath_connect::ConfigMap;
 
 use super::*;
@@ -44,10 +43,7 @@ async fn role_is_assumed_with_profile_credentials_and_renewed_before_expiry() {
         envs: [("AWS_PROFILE".to_owned(), "lake".to_owned())].into(),
     };
     let sts = Sts::default();
-    let context = Context::new()
-        .with_env(environment)
-        .with_file_read(LocalSystem)
-        .with_http_send(sts.clone());
+    let context = towpath_aws_credentials::context(Context::new().with_env(environment), sts.clone());
     let config = ConfigMap::from_iter([
         ("aws.s3.bucket.name", "lake"),
         ("aws.sts.role.arn", "arn:aws:iam::123456789012:role/writer"),
@@ -108,10 +104,7 @@ fn mocked(keys: &[(&str, &str)], variables: &[(&str, &str)], answer: Box<Answer>
             .collect(),
     };
 
-    let context = Context::new()
-        .with_env(environment)
-        .with_file_read(LocalSystem)
-        .with_http_send(Mock(answer));
+    let context = towpath_aws_credentials::context(Context::new().with_env(environment), Mock(answer));
 
     let required = [
         ("s3.bucket.name", "lake"),

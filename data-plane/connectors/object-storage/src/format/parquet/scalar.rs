@@ -34,7 +34,7 @@ impl Scalar {
                     .parameter(PRECISION)
                     .and_then(|text| text.parse::<i32>().ok());
                 let precision = match declared.filter(|digits| *digits > 0) {
-                    Some(digits) => Some(digits.max(scale)).filter(|_| scale <= digits.max(WIDE_PRECISION)),
+                    Some(digits) => (scale <= digits.max(WIDE_PRECISION)).then_some(digits.max(scale)),
                     // The schema has no precision, so choose one that leaves digits before the decimal point.
                     None => [default_precision, WIDE_PRECISION]
                         .into_iter()

@@ -1,7 +1,7 @@
 //! Rewrites bounds as PostgreSQL prints them.
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::rewrite;
 use crate::storage::Field;

@@ -14,7 +14,7 @@ use crate::database::Database;
 use crate::driver::{Driver, ORDERS};
 
 async fn forward(server: String, request: Request) -> Response {
-    let post = reqwest::Client::new().post(format!("{server}{}", request.uri));
+    let post = towpath_testkit::http::client().post(format!("{server}{}", request.uri));
     let post = post.header("authorization", &request.headers["authorization"]);
     let answer = post.body(request.body).send().await.unwrap();
     let mut response = Response::default();

@@ -55,7 +55,7 @@ impl Database {
         let statement = statement
             .replace("$storage", "$views_towpath_sink")
             .replace("$views", &self.name);
-        let request = reqwest::Client::new()
+        let request = towpath_testkit::http::client()
             .post(&self.url)
             .basic_auth(user, Some("secret"));
         let response = request.body(statement).send().await.unwrap();

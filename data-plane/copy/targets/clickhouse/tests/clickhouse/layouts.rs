@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use towpath_copy::messages::{LoadRows, Name};
 use towpath_copy::sink::{Action, Deletion, FaultKind, Move, Place, Publication, Role, RowSet, Target};
 

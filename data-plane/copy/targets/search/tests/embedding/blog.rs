@@ -55,7 +55,7 @@ impl Blog {
             activities: Arc::default(),
             notices: String::new(),
             url: url.to_owned(),
-            http: reqwest::Client::new(),
+            http: towpath_testkit::http::client(),
             tables: (0..).zip(tables).map(|(id, text)| table(id, text)).collect(),
             rows: vec![Vec::new(); tables.len()],
             records: Vec::new(),

@@ -84,7 +84,7 @@ async fn a_late_request_cannot_restore_a_reverted_row() {
     blog.recover().await;
 
     let name = index_name(&blog).await;
-    let late = reqwest::Client::new().put(format!(
+    let late = towpath_testkit::http::client().put(format!(
         "{url}/{name}/_doc/1?version_type=external&version={version}"
     ));
     let answer = late

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use towpath_copy::cells::{self, Cell};
 use towpath_copy::messages::entry::Kind;
 use towpath_copy::messages::{

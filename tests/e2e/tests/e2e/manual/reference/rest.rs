@@ -162,7 +162,7 @@ async fn openapi_document() -> Value {
     let _node = Process::spawn(command, folder.path().join("node.log")).unwrap();
     let url = format!("http://{address}/openapi.json");
     let is_served = || async {
-        reqwest::get(&url)
+        towpath_testkit::http::get(&url)
             .await
             .is_ok_and(|response| response.status().is_success())
     };

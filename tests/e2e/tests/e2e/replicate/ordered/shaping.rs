@@ -49,7 +49,7 @@ fn search_url(services: &Services, prefix: &str) -> String {
 
 /// The document with the ID 1, or null.
 async fn first_document(services: &Services, index: &str) -> Value {
-    let response = reqwest::get(format!("{}/{index}/_doc/1", services.opensearch_url())).await;
+    let response = towpath_testkit::http::get(format!("{}/{index}/_doc/1", services.opensearch_url())).await;
     let found: Value = serde_json::from_str(&response.unwrap().text().await.unwrap()).unwrap();
     found["_source"].clone()
 }

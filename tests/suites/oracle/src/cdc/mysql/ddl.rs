@@ -1,6 +1,6 @@
 //! Generates the DDL that follows a table's creation.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::tables::Generator;

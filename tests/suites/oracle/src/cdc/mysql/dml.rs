@@ -1,6 +1,6 @@
 //! Generates the statements that change a table's rows.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 

@@ -1,6 +1,6 @@
 //! The column types of generated tables, from `cases/cdc-mysql-types.jsonl`, and their values as SQL expressions.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde::Deserialize;

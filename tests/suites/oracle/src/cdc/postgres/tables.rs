@@ -1,6 +1,6 @@
 //! Generates a case: a random table, its rows, and the DML and DDL that follow.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 

@@ -1,6 +1,6 @@
 //! The column types of generated tables, from `cases/cdc-postgres-types.jsonl`, and their values in PostgreSQL's text format.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde::Deserialize;

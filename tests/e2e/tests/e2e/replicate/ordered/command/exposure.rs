@@ -92,7 +92,12 @@ fn search_url(services: &Services, prefix: &str) -> String {
 async fn documents(services: &Services, prefix: &str) -> String {
     let server = services.opensearch_url();
     let url = format!("{server}/{prefix}-*/_search?size=100&expand_wildcards=all");
-    reqwest::get(url).await.unwrap().text().await.unwrap()
+    towpath_testkit::http::get(url)
+        .await
+        .unwrap()
+        .text()
+        .await
+        .unwrap()
 }
 
 async fn hide_columns_later(services: &Services, from: &str) {
@@ -218,7 +223,7 @@ async fn search_gets_only_what_its_rules_name_even_if_they_are_forgotten() {
         .split('\'')
         .find(|text| text.contains("_delete_by_query"))
         .unwrap();
-    let response = reqwest::Client::new().post(url).send().await.unwrap();
+    let response = towpath_testkit::http::client().post(url).send().await.unwrap();
     assert!(response.status().is_success(), "{response:?}");
     await_documents("Bridges", "hidden-code").await;
 }

@@ -16,7 +16,9 @@ impl Port {
     }
 
     async fn get(&self, path: &str) -> (u16, String) {
-        let response = reqwest::get(format!("{}{path}", self.0)).await.unwrap();
+        let response = towpath_testkit::http::get(format!("{}{path}", self.0))
+            .await
+            .unwrap();
         (response.status().as_u16(), response.text().await.unwrap())
     }
 
