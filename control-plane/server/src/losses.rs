@@ -6,8 +6,8 @@ mod reports;
 mod tests;
 mod verified;
 
-use towpath_state::{Connector, Gap, GapScope, Loss, Run, RunOutcome};
-use towpath_types::{BEHAVIOR_VERSION, ConnectorName, TaskNumber};
+use towpath_state::{Connector, GapScope, Loss};
+use towpath_types::{ConnectorName, TaskNumber};
 
 pub(crate) use self::advice::Pipelines;
 pub(crate) use self::reports::origins_for_report;
@@ -17,40 +17,14 @@ pub(crate) use self::verified::cleared_by_verification;
 const MAX_NAMED: usize = 5;
 const RECORDS_LOST: &str = "records-lost";
 
-/// Returns why a run fails although it has caught up. In behavior version 1, records that Kafka has deleted fail only
-/// one run.
+/// Returns why a run fails although it has caught up.
 pub(crate) fn run_failure(name: &ConnectorName, connector: &Connector) -> Option<String> {
-    let config = connector.config_for_workers();
-    let version = config
-        .get(BEHAVIOR_VERSION)
-        .and_then(|text| text.trim().parse::<u32>().ok());
-
-    let fails_once = |loss: &Loss| version.unwrap_or(1) < 2 && loss.text.code == RECORDS_LOST;
-    let runs = || connector.runs().into_iter().flat_map(|runs| &runs.recent);
-    let is_new = |gap: &Gap| !runs().any(|run| was_reported_by(run, gap));
-    let fails_run = |loss: &&Loss| !fails_once(loss) || loss.open_gaps().any(|(_, gap)| is_new(gap));
-    let lines: Vec<_> = connector.losses.open().filter(fails_run).map(summary).collect();
-
-    let effect = if connector.losses.open().all(fails_once) {
-        "The connector is degraded"
-    } else {
-        "Runs fail"
-    };
+    let lines: Vec<_> = connector.losses.open().map(summary).collect();
     (!lines.is_empty()).then(|| {
         let lines = lines.join("\n");
         let command = advice::acknowledge_command(name);
-        format!("{lines}. {effect} until the data is repaired, or you run {command}")
+        format!("{lines}. Runs fail until the data is repaired, or you run {command}")
     })
-}
-
-/// Whether this run or an earlier one failed while the gap existed. Only recent runs are kept, but a later success
-/// implies such a failure.
-fn was_reported_by(run: &Run, gap: &Gap) -> bool {
-    match run.result.as_ref().map(|result| result.outcome) {
-        Some(RunOutcome::Failed) => run.ended_ms >= Some(gap.since_ms),
-        Some(RunOutcome::Succeeded) => run.started_ms > gap.since_ms,
-        Some(RunOutcome::TimedOut | RunOutcome::Cancelled) | None => false,
-    }
 }
 
 /// Returns the trace of a task whose copy is incomplete. Records that Kafka has deleted are omitted, because the task

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use towpath_types::copy::{EMBED, EMBED_ONLY, LOCKSTEP, WHERE};
+use towpath_types::previous_release::BEHAVIOR_VERSION;
 use towpath_types::{
-    BEHAVIOR_VERSION, ConnectorConfig, ConnectorKind, Epoch, Implementation, PluginKind, ProcessId,
-    RateLimit, Revision, SessionId, TargetState, UnitState, UnknownWord, WorkerId,
+    ConnectorConfig, ConnectorKind, Epoch, Implementation, PluginKind, ProcessId, RateLimit, Revision,
+    SessionId, TargetState, UnitState, UnknownWord, WorkerId,
 };
 
 use crate::history::History;
@@ -58,7 +59,7 @@ pub struct Connector {
     pub(crate) history: Option<Arc<History>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) runs: Option<Arc<Runs>>,
-    /// The behavior version, set at creation. `None` for a connector of an earlier release, which has version 1.
+    /// `None` for a connector that release 0.1.4 or earlier created. See [`Self::notes_for_workers`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behavior_version: Option<u32>,
     #[serde(default, skip_serializing_if = "Losses::is_empty")]
@@ -103,7 +104,7 @@ impl Connector {
         self.implementation == Some(Implementation::Java)
     }
 
-    /// Returns the configuration with its behavior version, and with `java.host` if it runs in Java. `config` itself
+    /// Returns the configuration with [`BEHAVIOR_VERSION`], and with `java.host` if it runs in Java. `config` itself
     /// stays as submitted, because tools that compare it with their own copy would otherwise resubmit it forever.
     ///
     /// Rate limits are removed, so that they never enter a task configuration. Workers get their shares separately.

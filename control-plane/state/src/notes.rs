@@ -5,9 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use towpath_types::debezium::{VERSION_NOTE, native_connector};
+use towpath_types::previous_release::BEHAVIOR_VERSION;
+
+use crate::Connector;
 
 /// The maximum total size of the keys and values of a connector's notes. Further notes are dropped.
 const MAX_BYTES: usize = 4 << 20;
+/// The Debezium release whose format a CDC source of behavior version 1 had, unless it named another.
+const FORMAT_OF_VERSION_1: &str = "3.7";
 
 /// A connector's notes by key. They are in an `Arc` because the state is cloned for each snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +51,27 @@ impl Notes {
                 notes.insert(key.clone(), value.clone());
             }
         }
+    }
+}
+
+impl Connector {
+    /// Returns the notes that a task reads.
+    ///
+    /// A native CDC source of behavior version 1 has stored no note of its record format, and its offset can look like
+    /// Debezium's. Its task gets that note here, and stores it once it has started.
+    pub fn notes_for_workers(&self) -> impl Iterator<Item = (&str, &str)> {
+        let is_version_1 = match self.config.get(BEHAVIOR_VERSION) {
+            Some(version) => version.trim() == "1",
+            None => self.behavior_version.is_none(),
+        };
+        let is_native_cdc = native_connector(self.class()).is_some() && !self.runs_in_java();
+        let lacks_format = is_version_1 && is_native_cdc && self.notes.get(VERSION_NOTE).is_empty();
+
+        let stored = self
+            .notes
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str()));
+        stored.chain(lacks_format.then_some((VERSION_NOTE, FORMAT_OF_VERSION_1)))
     }
 }
 

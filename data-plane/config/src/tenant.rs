@@ -25,8 +25,6 @@ pub struct Allowlists {
     pub hosts: Vec<String>,
     pub client_overrides: Vec<String>,
     pub identities: Vec<String>,
-    /// Whether `identities` is enforced for all object storage logins.
-    pub strict_identities: bool,
 }
 
 /// A group of connectors that may use only what its allowlists name.

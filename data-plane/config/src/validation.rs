@@ -337,7 +337,7 @@ impl Context<'_> {
         warnings::refuse_blocking(
             &mut validation.infos,
             &validation.warnings,
-            choice::accepted_keys(self),
+            self.options.accepted_keys,
         );
         Ok(validation)
     }

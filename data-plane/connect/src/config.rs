@@ -3,7 +3,6 @@
 use std::fmt;
 
 use indexmap::IndexMap;
-pub use towpath_types::BEHAVIOR_VERSION;
 
 /// The keys and values of a plugin's configuration, in the order they were submitted. Resolved values may contain
 /// secrets, so `Debug` prints only the keys.
@@ -21,16 +20,6 @@ impl ConfigMap {
     /// The value of a key; `None` when it is absent or null.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.entries.get(key).and_then(Option::as_deref)
-    }
-
-    /// Returns the behavior version in a connector's or task's configuration. When a release changes a default, the new
-    /// default applies only to that release's behavior version and later ones. Returns 1 if [`BEHAVIOR_VERSION`] is
-    /// absent; the runtime adds that key for newer connectors.
-    pub fn behavior_version(&self) -> u32 {
-        let version = self.get(BEHAVIOR_VERSION);
-        version
-            .and_then(|version| version.trim().parse().ok())
-            .unwrap_or(1)
     }
 
     /// Whether the connector is one end of an [ordered copy](crate::copy).

@@ -4,6 +4,7 @@ pub mod decimal;
 pub mod java_text;
 pub mod logical;
 pub mod map;
+mod null_defaults;
 pub mod schema;
 pub mod structs;
 pub mod validate;
@@ -11,6 +12,7 @@ pub mod value;
 
 pub use decimal::Decimal;
 pub use map::Map;
+pub use null_defaults::NullDefaults;
 pub use schema::{Field, Schema, SchemaBuilder, SchemaRef, Type};
 pub use structs::Struct;
 pub use value::Value;

@@ -2,14 +2,7 @@
 
 use std::sync::OnceLock;
 
-pub type TenantCheck = fn(&str, Enforcement) -> Result<(), String>;
-
-/// The tenants to which a check applies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Enforcement {
-    AllTenants,
-    StrictTenants,
-}
+pub type TenantCheck = fn(&str) -> Result<(), String>;
 
 static TENANT_CHECK: OnceLock<TenantCheck> = OnceLock::new();
 
@@ -19,19 +12,7 @@ static TENANT_CHECK: OnceLock<TenantCheck> = OnceLock::new();
 /// # Errors
 /// If the connector's tenant may not use the identity. The message is meant to be prefixed with the configuration key.
 pub fn check(name: &str) -> Result<(), String> {
-    TENANT_CHECK
-        .get()
-        .map_or(Ok(()), |check| check(name, Enforcement::AllTenants))
-}
-
-/// Like [`check`], for a login that earlier releases allowed to every tenant.
-///
-/// # Errors
-/// Only if the tenant has `strict_identities`.
-pub fn check_if_strict(name: &str) -> Result<(), String> {
-    TENANT_CHECK
-        .get()
-        .map_or(Ok(()), |check| check(name, Enforcement::StrictTenants))
+    TENANT_CHECK.get().map_or(Ok(()), |check| check(name))
 }
 
 /// Makes [`check`] apply `tenant_check`. Only the first call has an effect.

@@ -39,7 +39,7 @@ pub use config_def::{
 };
 pub use connector::ConnectorContext;
 pub use converter::{Converter, ConverterRole, HeaderConverter, Lookup, RawHeader, SchemaAndValue};
-pub use data::{Decimal, Field, Map, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value};
+pub use data::{Decimal, Field, Map, NullDefaults, Schema, SchemaBuilder, SchemaRef, Struct, Type, Value};
 pub use error::{ConnectorError, ErrorKind, Result};
 pub use finding::{Finding, FindingKind, Gap, GapScope, GapState, Gaps, Severity};
 pub use offset::{OffsetMap, OffsetValue};

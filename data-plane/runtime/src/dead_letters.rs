@@ -60,7 +60,7 @@ impl DeadLetterTopic {
         Some(Self {
             topic: text("topic.name")?.into(),
             replication_factor: text("topic.replication.factor").and_then(|text| text.parse().ok()),
-            has_context: text("context.headers.enable").is_some_and(|text| text.eq_ignore_ascii_case("true")),
+            has_context: text("context.headers.enable").is_none_or(|text| text.eq_ignore_ascii_case("true")),
             connector: Arc::clone(&start.connector),
             task: start.number,
         })

@@ -11,14 +11,11 @@ use towpath_types::debezium::{DEBEZIUM_VERSION, VERSION_FIELD, native_connector}
 pub use self::records::version_in_topics;
 use crate::unit::Environment;
 
-/// Whether the connector is a native CDC source that keeps its earlier format. Connectors that a cluster had before
-/// behavior version 2 are excluded, because their offsets can be mistaken for Debezium's.
+/// Whether the connector is a native CDC source that keeps its earlier format.
 pub(crate) fn keeps_format(environment: &Environment, config: &ConfigMap) -> bool {
-    let is_standalone = environment.offsets_in_kafka.is_none();
     let plugin = environment.plugins.set.connector(config);
     plugin.is_ok_and(|plugin| !plugin.is_hosted() && native_connector(plugin.class).is_some())
         && !Handling::from_config(config).has_encoded_batches
-        && (is_standalone || config.behavior_version() >= 2)
 }
 
 /// Returns the source partition whose offset determines the format, or `None` if the configuration determines it.

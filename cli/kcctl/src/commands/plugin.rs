@@ -23,13 +23,13 @@ pub(crate) struct DescribePluginArgs {
     #[arg(value_name = "PLUGIN NAME")]
     pub(crate) name: String,
     /// Only keys whose name or documentation matches a regular expression
-    #[arg(long, value_name = "REGEX", value_parser = SearchPattern::compile_lenient, conflicts_with_all = ["search_name", "search_description"])]
+    #[arg(long, value_name = "REGEX", value_parser = SearchPattern::compile, conflicts_with_all = ["search_name", "search_description"])]
     pub(crate) search: Option<SearchPattern>,
     /// Only keys whose name matches a regular expression; prefix it with (?i) to ignore case
-    #[arg(long, value_name = "REGEX", value_parser = SearchPattern::compile_lenient, conflicts_with = "search_description")]
+    #[arg(long, value_name = "REGEX", value_parser = SearchPattern::compile, conflicts_with = "search_description")]
     pub(crate) search_name: Option<SearchPattern>,
     /// Only keys whose documentation matches a regular expression
-    #[arg(long, value_name = "REGEX", value_parser = SearchPattern::compile_lenient)]
+    #[arg(long, value_name = "REGEX", value_parser = SearchPattern::compile)]
     pub(crate) search_description: Option<SearchPattern>,
     #[command(flatten)]
     pub(crate) output: OutputArgs,

@@ -47,7 +47,7 @@ pub(super) fn deduplicated(names: &[String]) -> Vec<String> {
 }
 
 fn whole(pattern: &str) -> Result<Pattern, CommandError> {
-    Pattern::compile_lenient(pattern).map_err(|source| CommandError::Pattern {
+    Pattern::compile(pattern).map_err(|source| CommandError::Pattern {
         pattern: pattern.to_owned(),
         source,
     })

@@ -100,8 +100,7 @@ impl App {
         requested: TargetState,
     ) -> Result<Option<ReservationId>, ApiError> {
         let claims = valid.claims.as_deref().unwrap_or_default();
-        // `towpath standalone` creates the connectors from its files on every start, so they count as stored.
-        if claims.is_empty() || !self.node.embedding.is_started() {
+        if claims.is_empty() {
             return Ok(None);
         }
         let reserved = self.node.store.read_local(|state| {

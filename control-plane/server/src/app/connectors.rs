@@ -6,6 +6,7 @@ use std::sync::Arc;
 use towpath_raft::Reads as _;
 use towpath_rest::events::{COPY_RETAINED, SLOT_RETAINED};
 use towpath_state::{ApplyError, Command, ConfigRevision, Connector, Detail, Expect, Notice, Origin};
+use towpath_types::previous_release::LATEST_BEHAVIOR_VERSION;
 use towpath_types::{ConnectorConfig, ConnectorName, TargetState};
 use towpath_wire::v1;
 
@@ -239,7 +240,7 @@ impl App {
         };
         let origin = Origin {
             keeps_history: true,
-            behavior_version: self.behavior_version(&name),
+            behavior_version: Some(LATEST_BEHAVIOR_VERSION),
             user_state: initial.user_state,
             ..self.origin(difference)
         };

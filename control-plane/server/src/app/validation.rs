@@ -7,10 +7,8 @@ use serde_json::{Value, json};
 use towpath_raft::Reads as _;
 use towpath_state::ClusterState;
 use towpath_types::copy::check::CopyCheck;
-use towpath_types::{
-    BEHAVIOR_VERSION, ConnectorConfig, ConnectorKind, ConnectorName, ErrorCode, Implementation,
-    LATEST_BEHAVIOR_VERSION,
-};
+use towpath_types::previous_release::{BEHAVIOR_VERSION, LATEST_BEHAVIOR_VERSION};
+use towpath_types::{ConnectorConfig, ConnectorKind, ConnectorName, ErrorCode, Implementation};
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
 use towpath_wire::v1::{ConfigWarningKind, ResourceClaim, ValidateConfig, ValidationAnswer, ValidationCause};
@@ -151,14 +149,7 @@ impl App {
             return Ok(answer);
         }
 
-        let accepted = if self.node.embedding.is_started() {
-            self.accepted_keys(name, config).await?
-        } else {
-            // `towpath standalone` creates the connectors from its files on every start, so treat them as already
-            // stored.
-            let blocking = answer.warnings.iter().filter(|warning| is_blocking(warning));
-            blocking.map(|warning| warning.key.clone()).collect()
-        };
+        let accepted = self.accepted_keys(name, config).await?;
         if !accepted.is_empty() {
             answer = self.validate_accepting(name, config, check, &accepted).await?;
         }
@@ -167,16 +158,6 @@ impl App {
             .warnings
             .retain(|warning| !is_blocking(warning) || accepted.contains(&warning.key));
         Ok(answer)
-    }
-
-    /// Returns the behavior version that the connector has, or would be created with. The connectors of `towpath
-    /// standalone` get no version: it creates them from its files on every start, and an upgrade must not change their
-    /// behavior.
-    pub(super) fn behavior_version(&self, name: &str) -> Option<u32> {
-        let store = &self.node.store;
-        let stored = store.read_local(|state| Some(state.connector(name)?.behavior_version));
-        let gets_latest = self.node.embedding.is_started() && store.keeps_losses();
-        stored.unwrap_or(gets_latest.then_some(LATEST_BEHAVIOR_VERSION))
     }
 
     async fn validate_accepting(
@@ -196,10 +177,8 @@ impl App {
             .store
             .read_local(|state| kept_implementation(state, name, class, config));
         let mut versioned = config.clone();
-        if let Some(version) = self.behavior_version(name)
-            && config.get(BEHAVIOR_VERSION).is_none()
-        {
-            versioned.insert(BEHAVIOR_VERSION, version.to_string());
+        if config.get(BEHAVIOR_VERSION).is_none() {
+            versioned.insert(BEHAVIOR_VERSION, LATEST_BEHAVIOR_VERSION.to_string());
         }
         let question = ValidateConfig {
             config: Some((&versioned).into()),

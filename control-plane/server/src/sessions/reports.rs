@@ -249,11 +249,11 @@ fn notes_of(state: &ClusterState, connector: &str) -> Vec<v1::Note> {
     let notes = state
         .connector(connector)
         .into_iter()
-        .flat_map(|connector| connector.notes.iter());
+        .flat_map(towpath_state::Connector::notes_for_workers);
     notes
         .map(|(key, value)| v1::Note {
-            key: key.clone(),
-            value: value.clone(),
+            key: key.to_owned(),
+            value: value.to_owned(),
         })
         .collect()
 }

@@ -9,7 +9,8 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use towpath_raft::Reads as _;
 use towpath_state::{Command, UnitReport};
-use towpath_types::{BEHAVIOR_VERSION, ConnectorConfig, ConnectorName, Epoch, UnitId, UnitState};
+use towpath_types::previous_release::BEHAVIOR_VERSION;
+use towpath_types::{ConnectorConfig, ConnectorName, Epoch, UnitId, UnitState};
 use towpath_wire::convert::required_unit;
 use towpath_wire::v1;
 
@@ -115,8 +116,7 @@ impl TaskSet {
     fn extend(&mut self, configs: Vec<v1::Config>) {
         self.count += configs.len();
         for mut config in configs.into_iter().map(ConnectorConfig::from) {
-            // Remove the key, so that it does not appear in the task configurations that the REST API shows. Workers
-            // add it when a task starts.
+            // Remove the key, so that it does not appear in the task configurations that the REST API shows.
             config.remove(BEHAVIOR_VERSION);
             self.bytes += text_bytes(&config);
             if self.is_too_large() {

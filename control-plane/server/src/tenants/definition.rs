@@ -47,7 +47,9 @@ struct Allowlists {
     hosts: Vec<String>,
     client_overrides: Vec<String>,
     identities: Vec<String>,
-    strict_identities: bool,
+    /// Accepted and ignored: `identities` is always enforced.
+    #[serde(rename = "strict_identities")]
+    _strict_identities: bool,
 }
 
 fn present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Allowlists>, D::Error> {
@@ -124,7 +126,8 @@ impl Tenant {
                 hosts: allow.hosts,
                 client_overrides: allow.client_overrides,
                 identities: allow.identities,
-                strict_identities: allow.strict_identities,
+                // Workers of release 0.1.7 enforce `identities` for object storage only if this is set.
+                strict_identities: true,
             }),
         })
     }

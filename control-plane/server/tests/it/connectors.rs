@@ -323,7 +323,7 @@ async fn active_topics_reset_is_forwarded_to_workers() {
 }
 
 #[tokio::test]
-async fn behavior_version_reaches_workers_but_not_the_api_and_a_users_value_takes_precedence() {
+async fn behavior_version_for_the_previous_release_reaches_workers_but_not_the_api() {
     use towpath_raft::Reads as _;
     let store = std::sync::Arc::new(towpath_raft::MemoryStore::default());
     let cluster = Cluster::on(store.clone()).await;

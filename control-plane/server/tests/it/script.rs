@@ -74,7 +74,7 @@ pub(crate) fn validate(config: &ConnectorConfig) -> v1::ValidationAnswer {
     };
     let class = config.get("connector.class").unwrap_or_default().to_owned();
     let mut submitted = config.clone();
-    submitted.remove(towpath_types::BEHAVIOR_VERSION);
+    submitted.remove(towpath_types::previous_release::BEHAVIOR_VERSION);
     let same = |line: &&Line| {
         let body = line.request_body.as_deref().unwrap_or_default();
         line.request.ends_with("/config/validate")

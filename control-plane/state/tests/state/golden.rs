@@ -269,6 +269,40 @@ fn losses_backfills_and_behavior_versions_match_golden_files_after_an_edit_and_a
 }
 
 #[test]
+fn cdc_source_of_behavior_version_1_keeps_its_record_format_through_a_restore() {
+    const POSTGRES: &str = "io.debezium.connector.postgresql.PostgresConnector";
+    for (class, configured, logged, is_noted) in [
+        (POSTGRES, None, None, true),
+        (POSTGRES, Some("1"), Some(2), true),
+        (POSTGRES, Some("2"), None, false),
+        (POSTGRES, None, Some(2), false),
+        ("FileStreamSource", None, None, false),
+    ] {
+        let written = serde_json::json!({
+            "version": 1,
+            "body": {"put_connector": {
+                "name": "orders",
+                "config": {"connector.class": class, "behavior.version": configured},
+                "kind": "source",
+                "expect": "any",
+                "initial_state": "RUNNING",
+            }},
+            "origin": {"at_ms": 1000, "behavior_version": logged},
+        });
+        let written: Written = serde_json::from_str(&written.to_string()).unwrap();
+        let mut state = ClusterState::new();
+        state.apply_from(&written.body, Some(&written.origin)).unwrap();
+
+        let restored = ClusterState::from_backup(&state.to_backup())
+            .unwrap()
+            .into_restored();
+        let notes = Vec::from_iter(restored.connector("orders").unwrap().notes_for_workers());
+        let expected = Vec::from_iter(is_noted.then_some(("debezium/version", "3.7")));
+        assert_eq!(notes, expected, "{class} {configured:?} {logged:?}");
+    }
+}
+
+#[test]
 fn user_state_matches_the_golden_file_and_older_nodes_can_skip_it() {
     let (mut state, mut older) = (ClusterState::new(), ClusterState::new());
     let mut recorded = Vec::new();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use towpath_connect::hosts::{self, ForbiddenHost};
-use towpath_connect::identities::{self, Enforcement};
+use towpath_connect::identities;
 
 use crate::tenant::Tenant;
 
@@ -81,9 +81,7 @@ fn check_host(host: &str, port: u16) -> Result<(), ForbiddenHost> {
     tenant.map_or(Ok(()), |tenant| tenant.check_host(host, port))
 }
 
-fn check_identity(name: &str, enforcement: Enforcement) -> Result<(), String> {
+fn check_identity(name: &str) -> Result<(), String> {
     let tenant = SecretScope::current().and_then(|scope| scope.1);
-    tenant
-        .filter(|tenant| enforcement == Enforcement::AllTenants || tenant.allow.strict_identities)
-        .map_or(Ok(()), |tenant| tenant.check_identity(name))
+    tenant.map_or(Ok(()), |tenant| tenant.check_identity(name))
 }

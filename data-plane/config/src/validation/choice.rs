@@ -175,17 +175,6 @@ fn is_other_release(jar: &InstalledPlugin) -> bool {
     jar.implementation == Some(Implementation::Java) && release_of(jar.version) != Some(native)
 }
 
-/// Returns the keys whose blocking warnings do not fail validation. Standalone mode accepts all such keys, because its
-/// files may have worked with an earlier release. The exception is a native Debezium connector, because no release has
-/// run one with a blocking warning.
-pub(super) fn accepted_keys<'a>(context: &Context<'a>) -> &'a [String] {
-    let is_native_debezium = is_debezium(context.plugin) && !context.plugin.is_hosted();
-    if is_native_debezium && !context.worker.is_distributed() {
-        return &[];
-    }
-    context.options.accepted_keys
-}
-
 /// Returns the Java class that could run in place of the native one.
 ///
 /// # Errors

@@ -176,7 +176,7 @@ fn sink() -> [ConfigKey; 5] {
             )
             .doc("The replication factor of the dead letter topic, if it has to be created."),
         ConfigKey::boolean("errors.deadletterqueue.context.headers.enable")
-            .default("false")
+            .default("true")
             .shown(ERRORS, 8, Width::Medium, "Enable Error Context Headers")
             .doc("Whether dead letters carry headers that describe the error and where it occurred."),
     ]

@@ -5,9 +5,7 @@ use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigKey, ConfigMap, Width};
 use towpath_plugin_catalog::debezium::{DEBEZIUM_VERSION, release_of};
 use towpath_plugin_catalog::{JAVA_HOST, JAVA_OPTIONS, NO_JAVA, POLL_AHEAD};
-use towpath_types::{
-    BEHAVIOR_VERSION, BYTE_RATE_LIMIT, LATEST_BEHAVIOR_VERSION, RECORD_RATE_LIMIT, Selector,
-};
+use towpath_types::{BYTE_RATE_LIMIT, RECORD_RATE_LIMIT, Selector};
 
 use super::report::{Checked, Report, evaluate};
 
@@ -24,18 +22,14 @@ const WORKER_SELECTOR: &str = "worker.selector";
 pub(super) fn check(report: &mut Report, raw: &ConfigMap) {
     for key in keys().into_iter().filter(|key| raw.contains_key(&key.name)) {
         let found = evaluate(&key, raw);
-        // List the behavior version only if it is invalid. The control plane adds it, so it is present even if the user
-        // did not set it.
-        if key.name != BEHAVIOR_VERSION || !found.errors.is_empty() {
-            report.put(Checked::new(key, found));
-        }
+        report.put(Checked::new(key, found));
     }
 }
 
 pub(super) fn keys() -> Vec<ConfigKey> {
     general_keys()
         .into_iter()
-        .chain([poll_ahead(), behavior_version()])
+        .chain([poll_ahead()])
         .chain(super::run_keys::keys())
         .collect()
 }
@@ -119,23 +113,6 @@ fn poll_ahead() -> ConfigKey {
              discards that poll, so set `true` only if the source resumes from its offsets. By default, only known \
              classes are polled ahead.",
         )
-}
-
-fn behavior_version() -> ConfigKey {
-    let known = |name: &str, value: &ConfigValue| match value.to_text().map(|text| text.parse::<u32>()) {
-        None | Some(Ok(1..=LATEST_BEHAVIOR_VERSION)) => Ok(()),
-        Some(_) => Err(invalid(
-            name,
-            value,
-            &format!("Value must be between 1 and {LATEST_BEHAVIOR_VERSION}"),
-        )),
-    };
-    ConfigKey::int(BEHAVIOR_VERSION)
-        .default_null()
-        .valid(Validator::Custom(known))
-        .low()
-        .shown("Deployment", 2, Width::Short, "Behavior version")
-        .doc("Overrides the behavior version that the connector was created with.")
 }
 
 fn rate_limit(name: &'static str, order: i32, title: &'static str) -> ConfigKey {

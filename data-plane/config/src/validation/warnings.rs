@@ -19,7 +19,6 @@ use towpath_plugin_catalog::{
     CONNECTOR_CLASS, CONNECTOR_VERSION, ConfigValueInfo, InstalledPlugin, InstalledPlugins, find_connector,
     versions,
 };
-use towpath_types::LATEST_BEHAVIOR_VERSION;
 
 use super::infos::{ConfigInfo, ConfigInfos};
 use super::secrets;
@@ -159,34 +158,17 @@ impl SettingsCheck<'_> {
         self.resolved.unwrap_or(self.raw)
     }
 
-    /// Checks the worker's converters that the connector uses. A warning that only the connector's behavior version
-    /// causes is attributed to the connector, not to the worker.
+    /// Checks the worker's converters that the connector uses.
     fn inherited_converters(&self) -> Vec<Warning> {
         let (config, Some(worker)) = (self.config(), self.worker.config) else {
             return Vec::new();
         };
 
-        let check = |version| -> Vec<Warning> {
-            let inherited = CONVERTERS
-                .into_iter()
-                .filter(|(key, _)| config.get(key).is_none() && !config.is_ordered_copy());
-            inherited
-                .flat_map(|converter| keys::check_converter(worker, converter, self.plugins, version))
-                .collect()
-        };
-        let of_worker = check(LATEST_BEHAVIOR_VERSION);
-
-        let attribute = |mut warning: Warning| {
-            if of_worker.contains(&warning) {
-                return warning.inherited();
-            }
-            warning.message +=
-                " (this is the worker's converter; to change it, first copy its keys into the connector)";
-            warning
-        };
-        check(config.behavior_version())
+        CONVERTERS
             .into_iter()
-            .map(attribute)
+            .filter(|(key, _)| config.get(key).is_none() && !config.is_ordered_copy())
+            .flat_map(|converter| keys::check_converter(worker, converter, self.plugins))
+            .map(Warning::inherited)
             .collect()
     }
 
@@ -241,7 +223,7 @@ pub fn pipeline_warnings(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec<
 
 /// Warnings about the converters that a worker configuration names.
 pub(crate) fn converter_warnings(worker: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
-    let of_one = |converter| keys::check_converter(worker, converter, plugins, LATEST_BEHAVIOR_VERSION);
+    let of_one = |converter| keys::check_converter(worker, converter, plugins);
     CONVERTERS.into_iter().flat_map(of_one).collect()
 }
 

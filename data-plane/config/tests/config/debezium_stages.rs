@@ -46,7 +46,7 @@ fn warnings_on(worker: &Value, jar: &str, more: &Value) -> Vec<Warning> {
 
 #[test]
 fn native_transform_that_replaces_an_older_jar_gets_a_warning() {
-    let mut object = json!({"transforms": "t", "transforms.t.type": ZONE, "behavior.version": "2"});
+    let mut object = json!({"transforms": "t", "transforms.t.type": ZONE});
     assert_eq!(warnings("3.7.1.Final", &object), []);
     let expected = ("transforms.t.type".to_owned(), WarningKind::Advisory);
     assert_eq!(warnings("3.1.3.Final", &object), [expected]);
@@ -68,28 +68,4 @@ fn delegate_converter_has_its_class_and_keys_checked() {
         warnings("1", &object),
         [(DELEGATE.to_owned(), WarningKind::Blocking)]
     );
-}
-
-#[test]
-fn connector_that_may_have_run_the_jar_is_warned_until_either_advised_key_is_set() {
-    let (transform, converter) = (
-        json!({"transforms": "t", "transforms.t.type": ZONE}),
-        json!({"value.converter": BINARY}),
-    );
-    let none = json!({});
-    for (worker, own, advised) in [
-        (&none, &transform, &transform),
-        (&none, &converter, &converter),
-        (&converter, &none, &converter),
-    ] {
-        let [warning] = warnings_on(worker, "3.7.1.Final", own).try_into().unwrap();
-        assert_eq!(warning.kind, WarningKind::Advisory);
-        let settings = Vec::from_iter(warning.message.split('`').filter_map(|code| code.split_once('=')));
-        assert_eq!(settings.len(), 2, "{warning:?}");
-        for ((key, value), base) in settings.into_iter().zip([advised, own]) {
-            let mut settled = base.clone();
-            settled[key] = value.into();
-            assert_eq!(warnings_on(worker, "3.7.1.Final", &settled), [], "{key}");
-        }
-    }
 }

@@ -39,7 +39,7 @@ const SINK: [&str; 5] = [
     "topics.regex | STRING | = | HIGH | Common/4 | LONG | Topics regex",
     "errors.deadletterqueue.topic.name | STRING | = | MEDIUM | Error Handling/6 | MEDIUM | Dead Letter Queue Topic Name",
     "errors.deadletterqueue.topic.replication.factor | SHORT | =3 | MEDIUM | Error Handling/7 | MEDIUM | Dead Letter Queue Topic Replication Factor",
-    "errors.deadletterqueue.context.headers.enable | BOOLEAN | =false | MEDIUM | Error Handling/8 | MEDIUM | Enable Error Context Headers",
+    "errors.deadletterqueue.context.headers.enable | BOOLEAN | =true | MEDIUM | Error Handling/8 | MEDIUM | Enable Error Context Headers",
 ];
 
 /// Asserts that the response starts with these keys, and returns their number.
@@ -159,12 +159,9 @@ fn worker_selector_is_listed_and_validated_only_when_set() {
 }
 
 #[test]
-fn behavior_version_is_listed_only_if_it_is_invalid() {
-    const KEY: &str = "behavior.version";
-    for known in ["1", "2"] {
-        assert_eq!(source(json!({KEY: known})).names(), source(json!({})).names());
-    }
-    for unknown in ["0", "3", "latest"] {
-        assert_eq!(source(json!({KEY: unknown})).errors(KEY).len(), 1, "{unknown}");
+fn behavior_version_is_never_listed_and_never_an_error() {
+    for version in ["1", "2", "latest"] {
+        let answer = source(json!({"behavior.version": version}));
+        assert_eq!(answer.names(), source(json!({})).names(), "{version}");
     }
 }

@@ -29,7 +29,6 @@ fn orders() -> Tenant {
             hosts: list(&["db:5432"]),
             client_overrides: list(&["ssl.truststore.*"]),
             identities: list(&["arn:aws:iam::1:role/orders-*"]),
-            strict_identities: false,
         },
     }
 }

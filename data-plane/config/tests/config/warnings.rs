@@ -444,30 +444,18 @@ fn string_converter_rejects_an_encoding_that_only_java_would_apply() {
 }
 
 #[test]
-fn mirror_maker_defaults_for_isolation_and_compression_get_warnings() {
-    let (isolation, compression) = (
-        "source.consumer.isolation.level",
-        "producer.override.compression.type",
-    );
+fn mirror_maker_default_for_compression_gets_a_warning() {
+    let compression = "producer.override.compression.type";
     let none = json!({});
     for (more, worker, expected) in [
-        (&none, &none, &[isolation, compression][..]),
+        (&none, &none, &[compression][..]),
+        (&json!({compression: "none"}), &none, &[]),
+        (&none, &json!({"producer.compression.type": "lz4"}), &[]),
+        // This key does not reach the client that copies the records.
         (
-            &json!({isolation: "read_committed", compression: "none"}),
-            &none,
-            &[],
-        ),
-        (
-            &json!({"consumer.isolation.level": "read_uncommitted"}),
+            &json!({"producer.compression.type": "lz4"}),
             &none,
             &[compression],
-        ),
-        (&none, &json!({"producer.compression.type": "lz4"}), &[isolation]),
-        // Neither key reaches the client that copies the records.
-        (
-            &json!({"source.cluster.isolation.level": "read_committed", "producer.compression.type": "lz4"}),
-            &none,
-            &[isolation, compression],
         ),
     ] {
         let mut config = config(more);

@@ -2,12 +2,12 @@
 //! to the mapping that is derived from the schema.
 
 use towpath_connect::data::{Schema, Value};
-use towpath_connect::{Result, SchemaBuilder, Struct};
+use towpath_connect::{NullDefaults, Result, SchemaBuilder, Struct};
 use towpath_json::{DecimalFormat, Format, MapFormat, Nulls, Text};
 
 /// The format for records whose schema is ignored.
 pub(crate) const PLAIN: Format = Format {
-    nulls: Nulls::DefaultIfRequired,
+    nulls: Nulls::Checked(NullDefaults::Required),
     ..Format::LENIENT
 };
 

@@ -1,10 +1,9 @@
 //! Request bodies: serializes record values and joins them into batches.
 
 use bytes::Bytes;
-use towpath_connect::config::BEHAVIOR_VERSION;
 use towpath_connect::config_def::Default;
-use towpath_connect::pattern::{Replacement, SearchPattern, edits_for_former_meaning};
-use towpath_connect::{ConfigWarning, ConnectRecord, ConnectorError, Result, Value};
+use towpath_connect::pattern::{Replacement, SearchPattern};
+use towpath_connect::{ConnectRecord, ConnectorError, Result, Value};
 use towpath_connector_kit::{ConnectorClass, SettingError};
 use towpath_json::{DecimalFormat, Format, Text};
 
@@ -126,36 +125,6 @@ impl Framing {
     }
 }
 
-/// Warns about patterns that may not match what their author meant, and so may leave data unmasked.
-pub(crate) fn pattern_warnings(values: &Values<'_>, behavior_version: u32) -> Vec<ConfigWarning> {
-    if values.is("request.body.format", "json") {
-        return Vec::new();
-    }
-    let check = |(pattern, number): (&str, usize)| {
-        let edits = edits_for_former_meaning(pattern);
-        let problem = if SearchPattern::compile(pattern).is_err() {
-            SearchPattern::compile_lenient(pattern).ok()?;
-            "is not valid in Java, so it is read in the syntax of Rust's `fancy-regex`; check it for typos"
-                .to_owned()
-        } else if behavior_version < 2 && !edits.is_empty() {
-            format!(
-                "has Java's syntax, and matched other text in Towpath 688b69c and earlier, so it may now leave data \
-                 unmasked. For the earlier meaning, {}. Once the pattern is right, set `{BEHAVIOR_VERSION}=2`",
-                edits.join("; ")
-            )
-        } else {
-            return None;
-        };
-        Some(ConfigWarning::new(
-            PATTERNS,
-            format!("pattern {number} {problem}"),
-        ))
-    };
-
-    let patterns = split(values, PATTERNS, "regex.separator");
-    patterns.into_iter().zip(1..).filter_map(check).collect()
-}
-
 fn rewrites(values: &Values<'_>) -> Result<Vec<(SearchPattern, Replacement)>, SettingError> {
     const REPLACEMENTS: &str = "regex.replacements";
     if values.optional(PATTERNS).is_none() {
@@ -169,7 +138,7 @@ fn rewrites(values: &Values<'_>) -> Result<Vec<(SearchPattern, Replacement)>, Se
         ));
     }
     let compile = |(pattern, replacement)| {
-        let pattern = SearchPattern::compile_lenient(pattern)
+        let pattern = SearchPattern::compile(pattern)
             .map_err(|cause| SettingError::new(PATTERNS, format!("is not valid: {cause}")))?;
         let replacement = pattern.replacement(replacement, &["key", "topic"]).map_err(|_| {
             SettingError::new(REPLACEMENTS, r"refers to something other than a group, `${key}` or `${topic}`; write `\$` for `$` and `\\` for `\`")

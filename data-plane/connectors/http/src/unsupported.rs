@@ -167,6 +167,5 @@ fn confluent_warnings(config: &ConfigMap) -> Vec<ConfigWarning> {
         .filter(|(key, applies, _)| *applies && values.optional(key).is_some());
     found
         .map(|(key, _, message)| ConfigWarning::new(key, message))
-        .chain(crate::body::pattern_warnings(&values, config.behavior_version()))
         .collect()
 }

@@ -93,7 +93,7 @@ impl ReusedIds {
                 );
                 Finding::new(FindingKind::Setting, Severity::Notice, message, "")
             });
-        let finding = self.finding(table, settings.progress.reused_id_severity);
+        let finding = self.finding(table);
         finding.into_iter().chain(failure).collect()
     }
 
@@ -108,13 +108,13 @@ impl ReusedIds {
         self.last = Some(sample);
     }
 
-    fn finding(&self, table: &TableId, severity: Severity) -> Option<Finding> {
+    fn finding(&self, table: &TableId) -> Option<Finding> {
         if let Some(time) = self.skipped_at_ms {
             let message = format!(
                 "table \"{table}\" was refilled or reuses IDs, so its new rows up to the offset were skipped"
             );
             let gap = Gap::new(GapScope::Table(table.to_string()), time.to_string());
-            let finding = Finding::new(FindingKind::IncompleteCopy, severity, message, FIX);
+            let finding = Finding::new(FindingKind::IncompleteCopy, Severity::Degraded, message, FIX);
             return Some(finding.with_gaps("reused-ids", [gap]));
         }
         let last = self.last?;
@@ -173,9 +173,7 @@ mod tests {
             container: None,
             name: "t".to_owned(),
         };
-        checks
-            .finding(&table, Severity::Degraded)
-            .map(|finding| finding.severity)
+        checks.finding(&table).map(|finding| finding.severity)
     }
 
     #[test]

@@ -5,7 +5,7 @@ pub(crate) mod columns;
 
 use std::time::Duration;
 
-use towpath_connect::{ConfigMap, ParsedConfig, Password, Result, Severity};
+use towpath_connect::{ConfigMap, ParsedConfig, Password, Result};
 use towpath_java_time::moment::{Calendar, Moment};
 use towpath_java_time::zone::{UTC, Zone};
 use towpath_sql_client::connection::{Connection, checked_connection};
@@ -56,10 +56,6 @@ pub(crate) struct Progress {
     /// The maximum time to hold back rows while open transactions may add earlier ones.
     pub(crate) transaction_wait: Duration,
     pub(crate) validate_non_null: bool,
-    /// The severity of the findings about rows that a timestamp mode does not read.
-    pub(crate) unread_severity: Severity,
-    /// The severity of the finding about rows that were skipped because of reused IDs.
-    pub(crate) reused_id_severity: Severity,
     /// In `timestamp` mode, whether the offset advances to a timestamp only after all its rows were read.
     pub(crate) conservative: bool,
 }
@@ -212,16 +208,6 @@ fn progress(flavour: Flavour, parsed: &ParsedConfig, config: &ConfigMap) -> Prog
         delay: parsed.duration_ms(keys::DELAY),
         transaction_wait: parsed.duration_ms(keys::OPEN_TRANSACTIONS_WAIT),
         validate_non_null: parsed.boolean(keys::VALIDATE_NON_NULL),
-        unread_severity: if config.behavior_version() >= 2 || parsed.boolean(keys::VALIDATE_NON_NULL) {
-            Severity::Degraded
-        } else {
-            Severity::Notice
-        },
-        reused_id_severity: if config.behavior_version() >= 2 {
-            Severity::Degraded
-        } else {
-            Severity::Notice
-        },
         conservative: flavour == Flavour::Confluent,
     }
 }

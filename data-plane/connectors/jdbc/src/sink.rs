@@ -15,6 +15,7 @@ mod ddl;
 mod debezium;
 mod evolution;
 mod identity;
+mod isolation;
 mod json;
 mod key_mark;
 mod layout;

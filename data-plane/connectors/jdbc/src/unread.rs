@@ -30,7 +30,7 @@ impl Unread {
     }
 
     /// Describes the unread rows. The kind is `Setting`, so that a run does not fail for rows that a later run may read.
-    pub(crate) fn finding(self, source: &str, columns: &[String], severity: Severity) -> Finding {
+    pub(crate) fn finding(self, source: &str, columns: &[String]) -> Finding {
         let columns = columns.join("\", \"");
         let (message, fix) = match self {
             Self::WithoutTimestamp => (
@@ -46,7 +46,7 @@ impl Unread {
                  exclude them with a `query`",
             ),
         };
-        Finding::new(FindingKind::Setting, severity, message, fix)
+        Finding::new(FindingKind::Setting, Severity::Degraded, message, fix)
     }
 }
 
@@ -73,10 +73,5 @@ pub(crate) fn failure(settings: &Settings, source: &str, error: DbError) -> Find
         "{source} cannot be checked for rows with a NULL or future timestamp: {}",
         Chain(&error)
     );
-    Finding::new(
-        FindingKind::Setting,
-        settings.progress.unread_severity,
-        message,
-        "",
-    )
+    Finding::new(FindingKind::Setting, Severity::Degraded, message, "")
 }

@@ -321,11 +321,7 @@ impl Work {
             let (sink, result) = session.read(statement, sink.counting()).await;
             result?;
             if sink.has_counted_rows() {
-                findings.push(unread.finding(
-                    &route.source,
-                    &cursor.timestamps,
-                    settings.progress.unread_severity,
-                ));
+                findings.push(unread.finding(&route.source, &cursor.timestamps));
             }
         }
         Ok(findings)

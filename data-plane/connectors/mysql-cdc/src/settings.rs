@@ -30,7 +30,6 @@ const TABLE_FILTERS: [&str; 5] = [
 #[derive(Clone)]
 pub(crate) struct Settings {
     pub(crate) class: Class,
-    pub(crate) behavior_version: u32,
     pub(crate) common: CommonSettings,
     pub(crate) connection: towpath_mysql_wire::Settings,
     /// Set with `copy.ordered`.
@@ -104,7 +103,6 @@ impl Settings {
 
         Ok(Self {
             class: values.flavour,
-            behavior_version: values.given.behavior_version(),
             ordered: None,
             conditions,
             history: HistorySettings::read(values, &common)?,

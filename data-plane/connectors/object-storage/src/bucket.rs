@@ -138,7 +138,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
 impl Bucket {
     pub(crate) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         if let Some((key, name)) = worker_identity(values) {
-            identities::check_if_strict(name)
+            identities::check(name)
                 .map_err(|denial| SettingError::new(key, format!("selects a login that {denial}")))?;
         }
 
@@ -243,6 +243,9 @@ impl Bucket {
             (_, Some(RequestError::Tagging(_))) => ConnectorError::retriable(format!(
                 "{attempt}; check that the store accepts the object's tags"
             )),
+            (_, Some(RequestError::MissingChecksum(_))) => permanent(
+                "the bucket requires a checksum, as with Object Lock; set `s3.send.digest` to `true`",
+            ),
             (Error::PermissionDenied { .. } | Error::Unauthenticated { .. }, None) => {
                 permanent("check the credentials and their permissions")
             }
@@ -266,7 +269,7 @@ pub(crate) fn is_third_party(values: &Values<'_>) -> bool {
 }
 
 /// If the sink logs in with the worker's credentials, returns the key that decides this, and the identity's name.
-pub(crate) fn worker_identity<'a>(values: &'a Values<'_>) -> Option<(&'static str, &'a str)> {
+fn worker_identity<'a>(values: &'a Values<'_>) -> Option<(&'static str, &'a str)> {
     match values.flavour {
         Flavour::S3 | Flavour::Aiven => aws_credentials::worker_identity(values),
         Flavour::Gcs => gcs::worker_identity(values),

@@ -72,13 +72,6 @@ impl Naming {
         }
     }
 
-    pub(crate) fn has_time(&self) -> bool {
-        match &self.scheme {
-            Scheme::Confluent(partitioner) => partitioner.timestamps().is_some(),
-            Scheme::Aiven(template) => template.has_time(),
-        }
-    }
-
     /// Returns the name of the record's object, and the timestamp that time-based rotation uses for the record.
     pub(crate) fn place(&mut self, record: &SinkRecord, now: i64) -> Result<(Name, i64)> {
         match &mut self.scheme {
@@ -109,6 +102,11 @@ impl Naming {
 }
 
 impl Name {
+    /// Inserts `suffix` after the offset.
+    pub(crate) fn add_suffix(&mut self, suffix: &str) {
+        self.after.insert_str(0, suffix);
+    }
+
     pub(crate) fn path(&self, offset: i64, copy: usize, extension: &str) -> Result<Path> {
         let Self {
             before,
@@ -162,13 +160,8 @@ fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
     child(value, name).or_else(|| name.split('.').try_fold(value, child))
 }
 
-/// Builds the error for an unusable field: a configuration error if the schema rules it out, otherwise a data error.
-fn field_error(
-    record: &ConnectRecord,
-    name: &str,
-    message: String,
-    is_usable: fn(&Schema) -> bool,
-) -> ConnectorError {
+/// Returns the schemas that `name` may refer to, in the order in which [`field`] tries them.
+fn field_schemas<'a>(schema: &'a Schema, name: &str) -> impl Iterator<Item = &'a Schema> + use<'a> {
     fn child<'a>(schema: &'a Schema, name: &str) -> Option<&'a Schema> {
         match schema.kind() {
             Type::Struct => Some(&schema.field(name)?.schema),
@@ -177,12 +170,22 @@ fn field_error(
         }
     }
 
+    let declared = [child(schema, name), name.split('.').try_fold(schema, child)];
+    declared.into_iter().flatten()
+}
+
+/// Builds the error for an unusable field: a configuration error if the schema rules it out, otherwise a data error.
+fn field_error(
+    record: &ConnectRecord,
+    name: &str,
+    message: String,
+    is_usable: fn(&Schema) -> bool,
+) -> ConnectorError {
     let Some(schema) = record.value_schema.as_deref() else {
         return ConnectorError::data(message);
     };
 
-    let declared = [child(schema, name), name.split('.').try_fold(schema, child)];
-    if declared.into_iter().flatten().any(is_usable) {
+    if field_schemas(schema, name).any(is_usable) {
         ConnectorError::data(message)
     } else if schema.kind().is_primitive() {
         ConnectorError::config(format!(

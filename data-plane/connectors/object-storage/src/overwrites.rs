@@ -1,12 +1,12 @@
-//! Reports when a recreated topic's objects get the same names as those of the deleted topic, because the offsets start
-//! at 0 again.
+//! Keeps a recreated topic's objects from replacing those of the deleted topic. The offsets start at 0 again, so the new
+//! objects get a short form of the topic's ID in their names.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use towpath_connect::sink::TopicChange;
-use towpath_connect::{Finding, FindingKind, Severity, SinkTaskContext, TopicPartition};
+use towpath_connect::{SinkTaskContext, TopicPartition};
+use tracing::info;
 
-use crate::naming::Naming;
 use crate::settings::Values;
 
 /// The keys that choose where objects go, in all connector classes.
@@ -20,61 +20,52 @@ const DESTINATION_KEYS: [&str; 7] = [
     "file.name.template",
 ];
 
+/// Replaces the topic ID in a note once the names without a suffix belong to a deleted topic.
+const RECREATED: &str = "recreated";
+
 pub(crate) struct Overwrites {
-    /// A checksum of the destination's settings. It is a checksum because the settings may come from secrets. `None` if
-    /// object names contain a time, and so rarely repeat.
-    destination: Option<String>,
-    /// The configuration key that changes the destination.
-    key: &'static str,
-    affected: BTreeSet<TopicPartition>,
+    /// A checksum of the destination's settings. It is a checksum because the settings may come from secrets.
+    destination: String,
+    suffixes: BTreeMap<TopicPartition, String>,
 }
 
 impl Overwrites {
-    pub(crate) fn new(values: &Values<'_>, naming: &Naming) -> Self {
+    pub(crate) fn new(values: &Values<'_>) -> Self {
         let settings = DESTINATION_KEYS
             .map(|key| values.optional(key).unwrap_or_default())
             .join("\n");
-        let template = values
-            .optional("aws.s3.prefix")
-            .map_or("file.name.template", |_| "aws.s3.prefix");
         Self {
-            destination: (!naming.has_time()).then(|| crc32fast::hash(settings.as_bytes()).to_string()),
-            key: values.flavour.pick("topics.dir", template),
-            affected: BTreeSet::new(),
+            destination: crc32fast::hash(settings.as_bytes()).to_string(),
+            suffixes: BTreeMap::new(),
         }
     }
 
     pub(crate) fn open(&mut self, context: &SinkTaskContext, partition: &TopicPartition) {
         if let Some(note) = context.target_note(partition)
             && let Some((destination, stored)) = note.split_once(' ')
-            && self.destination.as_deref() == Some(destination)
+            && destination == self.destination
             && let Some(current) = context.topic_id(&partition.topic)
-            && TopicChange::between(stored, &current) == Some(TopicChange::Recreated)
+            && (stored == RECREATED || TopicChange::between(stored, &current) == Some(TopicChange::Recreated))
         {
-            self.affected.insert(partition.clone());
+            let suffix = format!("-{}", TopicChange::short_id(&current));
+            info!(topic = %partition.topic, partition = partition.partition, suffix, "the topic was recreated, so object names get a suffix");
+            self.suffixes.insert(partition.clone(), suffix);
         }
     }
 
-    /// Records which topic's objects are in the destination. An affected partition keeps its note, so later tasks
-    /// report it too.
+    /// The text that follows the offset in the names of the partition's objects, if its topic was recreated.
+    pub(crate) fn suffix(&self, partition: &TopicPartition) -> Option<&str> {
+        self.suffixes.get(partition).map(String::as_str)
+    }
+
+    /// Records which topic owns the names without a suffix.
     pub(crate) fn note_stored(&self, context: &SinkTaskContext, partition: &TopicPartition) {
-        if let Some(destination) = &self.destination
-            && let Some(topic_id) = context.topic_id(&partition.topic)
-            && !self.affected.contains(partition)
-        {
-            context.set_target_note(partition, format!("{destination} {topic_id}"));
+        let owner = match self.suffix(partition) {
+            Some(_) => Some(RECREATED.to_owned()),
+            None => context.topic_id(&partition.topic),
+        };
+        if let Some(owner) = owner {
+            context.set_target_note(partition, format!("{} {owner}", self.destination));
         }
-    }
-
-    pub(crate) fn finding(&self) -> Option<Finding> {
-        let topic = &self.affected.first()?.topic;
-        let key = self.key;
-        let message = format!(
-            "topic \"{topic}\" was recreated, so its objects replace the deleted topic's objects of the same offsets"
-        );
-        let fix = format!(
-            "change `{key}` to keep the remaining ones, or reset the connector's offsets to accept this"
-        );
-        Some(Finding::new(FindingKind::Setting, Severity::Degraded, message, fix).with_key(key))
     }
 }

@@ -86,7 +86,7 @@ impl SinkTask for StorageSinkTask {
         let settings = Settings::parse(&values)?;
         self.running = Some(Running {
             context,
-            overwrites: Overwrites::new(&values, &settings.naming),
+            overwrites: Overwrites::new(&values),
             settings,
             open: BTreeMap::new(),
             closed: VecDeque::new(),
@@ -156,8 +156,8 @@ impl SinkTask for StorageSinkTask {
     }
 
     fn findings(&self) -> Vec<Finding> {
-        let findings = |task: &Running| [task.settings.bucket.finding(), task.overwrites.finding()];
-        self.running.iter().flat_map(findings).flatten().collect()
+        let finding = |task: &Running| task.settings.bucket.finding();
+        self.running.iter().filter_map(finding).collect()
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) {
@@ -251,7 +251,10 @@ impl Running {
         } = &mut self.settings;
         let partition = partition_of(record);
         let offset = record.original_offset();
-        let (name, time) = naming.place(record, now)?;
+        let (mut name, time) = naming.place(record, now)?;
+        if let Some(suffix) = self.overwrites.suffix(&partition) {
+            name.add_suffix(suffix);
+        }
 
         let batch = self
             .open

@@ -1,7 +1,7 @@
 //! Finds the settings that have no effect, or not the expected one, because of other settings.
 
+use towpath_connect::ConfigMap;
 use towpath_connect::config_def::{ConfigWarning, WarningCheck};
-use towpath_connect::{ConfigMap, identities};
 use towpath_connector_kit::ConnectorClass;
 
 use crate::format::{self, Encoders};
@@ -45,17 +45,7 @@ fn find(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWarning> {
         })
         .collect();
     warnings.extend(removed_slashes(&values));
-    warnings.extend(unlisted_identity(&values));
     warnings
-}
-
-fn unlisted_identity(values: &Values<'_>) -> Option<ConfigWarning> {
-    let (key, name) = crate::bucket::worker_identity(values)?;
-    // Do not warn a strict tenant, which gets an error instead.
-    identities::check_if_strict(name).ok()?;
-    let denial = identities::check(name).err()?;
-    let message = format!("once the tenant has `strict_identities`, this login {denial}");
-    Some(ConfigWarning::new(key, message))
 }
 
 /// Returns the keys that are never read with this configuration. Skips the bucket's keys, because parsing them opens

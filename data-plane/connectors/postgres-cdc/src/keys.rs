@@ -167,7 +167,7 @@ fn content() -> Vec<ConfigKey> {
         ConfigKey::boolean(crate::settings::TRUNCATE_KEY).default_null().low().doc(
             "Whether an initial snapshot begins with a truncate event for each table, except a first one that creates \
              the publication. Needs uncompacted topics with one partition. By default, only when a source of \
-             `kcctl replicate` with behavior version 2 starts over.",
+             `kcctl replicate` starts over.",
         ),
     ]
 }

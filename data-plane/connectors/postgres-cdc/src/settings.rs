@@ -233,7 +233,6 @@ fn truncates_copies(values: &Values<'_, Postgres>, common: &CommonSettings) -> R
     Ok(pipeline
         .and_then(|name| name.rsplit_once('_'))
         .is_some_and(|(_, hash)| is_hash(hash))
-        && values.given.behavior_version() >= 2
         && common.auto_backfill.is_some()
         && common.snapshot.mode.when == SnapshotWhen::Initially
         && values.is("publication.autocreate.mode", "filtered")

@@ -1,7 +1,7 @@
 //! The converter's settings, other than those for the schema registry.
 
 use towpath_connect::config_def::UnsupportedKey;
-use towpath_connect::{ConfigDef, ParsedConfig};
+use towpath_connect::{ConfigDef, NullDefaults, ParsedConfig};
 use towpath_connector_kit::key::{DefineAll, flag, int};
 
 const ENHANCED: &str = "enhanced.avro.schema.support";
@@ -11,7 +11,6 @@ const DISCARD_DOCS: &str = "discard.type.doc.default";
 const OPTIONAL_MAP_KEYS: &str = "allow.optional.map.keys";
 const FLATTEN_SINGLETONS: &str = "flatten.singleton.unions";
 const GENERALIZED: &str = "generalized.sum.type.support";
-const IGNORE_DEFAULT: &str = "ignore.default.for.nullables";
 const CACHE_SIZE: &str = "schemas.cache.config";
 const TRAILING_DATA: &str = "avro.fail.on.trailing.data";
 
@@ -36,7 +35,7 @@ pub(crate) struct Settings {
     pub(crate) flatten_singletons: bool,
     /// `generalized.sum.type.support`: whether enums and unions are represented as in the other registry converters.
     pub(crate) generalized: bool,
-    pub(crate) ignore_default_for_null: bool,
+    pub(crate) null_defaults: NullDefaults,
     pub(crate) refuses_trailing_data: bool,
     /// The number of schemas cached in each direction.
     pub(crate) cache_size: usize,
@@ -62,11 +61,7 @@ pub(crate) fn define(def: ConfigDef) -> ConfigDef {
                 "Whether enums and unions use the representation shared with the Protobuf and JSON Schema \
                  converters.",
             ),
-        flag(IGNORE_DEFAULT, false)
-            .doc(
-                "Whether a null in an optional field with a default is written as null. Otherwise it becomes the \
-                 default.",
-            ),
+        NullDefaults::ignore_key(),
         int(CACHE_SIZE, 1000)
             .low()
             .doc("How many schemas are cached in each direction."),
@@ -121,7 +116,7 @@ impl Default for Settings {
             optional_map_keys: false,
             flatten_singletons: true,
             generalized: false,
-            ignore_default_for_null: false,
+            null_defaults: NullDefaults::Required,
             refuses_trailing_data: false,
             cache_size: 1000,
             dialect: Dialect::Confluent,
@@ -139,7 +134,7 @@ impl Settings {
             optional_map_keys: config.boolean(OPTIONAL_MAP_KEYS),
             flatten_singletons: config.boolean(FLATTEN_SINGLETONS),
             generalized: config.boolean(GENERALIZED),
-            ignore_default_for_null: config.boolean(IGNORE_DEFAULT),
+            null_defaults: NullDefaults::from_ignore_key(config),
             refuses_trailing_data: config.boolean(TRAILING_DATA),
             cache_size: config.count(CACHE_SIZE).max(1),
             dialect,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytestring::ByteString;
 use towpath_connect::data::logical;
-use towpath_connect::{Decimal, Schema, SchemaRef, Struct, Value};
+use towpath_connect::{Decimal, NullDefaults, Schema, SchemaRef, Struct, Value};
 use towpath_schema_registry::recursion;
 
 pub(crate) use compile::{Fit, compile};
@@ -108,7 +108,7 @@ struct Union {
     null: Option<i64>,
     /// The branch index and step for each field of the struct.
     members: Vec<(i64, Step)>,
-    ignore_default: bool,
+    null_defaults: NullDefaults,
 }
 
 impl Writer {
@@ -356,10 +356,7 @@ impl Union {
 
         check_struct(&self.schema, inner)?;
         for (index, (place, step)) in self.members.iter().enumerate() {
-            let value = match self.ignore_default {
-                true => &inner.values()[index],
-                false => inner.get_at(index),
-            };
+            let value = self.null_defaults.field(inner, index);
             if !value.is_null() {
                 output::long(out, *place);
                 return step

@@ -78,7 +78,7 @@ struct Comparison<'d> {
 impl<'d> Comparison<'d> {
     fn nullable(&mut self, own: &Schema, subschema: &Subschema<'d>) -> Outcome {
         let fit = self.value(Some(own), subschema)?;
-        let has_default = own.default_value().is_some() && !self.settings.ignore_default_for_nullables;
+        let has_default = self.settings.null_defaults.replacement(own).is_some();
         if !own.is_optional() || has_default {
             return Ok(fit);
         }

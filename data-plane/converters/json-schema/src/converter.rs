@@ -6,7 +6,8 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use jsonschema::Validator;
 use towpath_connect::{
-    ConfigMap, ConnectorError, ConverterRole, RawHeader, Result, Schema, SchemaAndValue, SchemaRef, Value,
+    ConfigMap, ConnectorError, ConverterRole, NullDefaults, RawHeader, Result, Schema, SchemaAndValue,
+    SchemaRef, Value,
 };
 use towpath_json::Text;
 use towpath_schema_registry::{
@@ -221,12 +222,14 @@ pub fn read_payload(payload: &Payload, config: &ConfigMap) -> Result<SchemaAndVa
 struct Reader {
     schema: SchemaRef,
     validator: Option<Validator>,
+    null_defaults: NullDefaults,
 }
 
 impl Reader {
     fn new(known: &KnownSchema, settings: &Settings) -> Result<Self> {
         Ok(Self {
             schema: schema::read::read(&documents(known)?, known.version, settings)?,
+            null_defaults: settings.null_defaults,
             validator: settings.fail_invalid.then(|| validator(known)).transpose()?,
         })
     }
@@ -238,7 +241,7 @@ impl Reader {
         let text = ByteString::try_from(bytes.clone())
             .map_err(|_| ConvertError::Text(ConnectorError::data("the message is not valid UTF-8")))?;
         Ok(SchemaAndValue {
-            value: read_value(&text, &self.schema)?,
+            value: read_value(&text, &self.schema, self.null_defaults)?,
             schema: Some(SchemaRef::clone(&self.schema)),
         })
     }

@@ -1,7 +1,7 @@
 //! The settings of JsonSchemaConverter, other than those shared by all registry converters.
 
 use towpath_connect::config_def::UnsupportedKey;
-use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ParsedConfig, Result};
+use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, NullDefaults, ParsedConfig, Result};
 use towpath_connector_kit::key::{DefineAll, choice, flag, int, text};
 use towpath_json::DecimalFormat;
 
@@ -12,7 +12,6 @@ const DECIMAL_FORMAT: &str = "decimal.format";
 const FLATTEN_SINGLETON_UNIONS: &str = "flatten.singleton.unions";
 const PRESERVE_ADDITIONAL_PROPERTIES: &str = "preserve.additional.properties";
 const GENERAL_SUM_TYPES: &str = "generalized.sum.type.support";
-const IGNORE_DEFAULT: &str = "ignore.default.for.nullables";
 const SCHEMAS_CACHE: &str = "schemas.cache.config";
 const FAIL_INVALID: &str = "json.fail.invalid.schema";
 const INDENT: &str = "json.indent.output";
@@ -43,7 +42,7 @@ pub(crate) struct Settings {
     pub(crate) flatten_singleton_unions: bool,
     pub(crate) preserve_additional_properties: bool,
     pub(crate) general_sum_types: bool,
-    pub(crate) ignore_default_for_nullables: bool,
+    pub(crate) null_defaults: NullDefaults,
     pub(crate) schemas_cache_size: usize,
     pub(crate) fail_invalid: bool,
     pub(crate) indent: bool,
@@ -81,7 +80,7 @@ impl Settings {
             flatten_singleton_unions: parsed.boolean(FLATTEN_SINGLETON_UNIONS),
             preserve_additional_properties: parsed.boolean(PRESERVE_ADDITIONAL_PROPERTIES),
             general_sum_types: parsed.boolean(GENERAL_SUM_TYPES),
-            ignore_default_for_nullables: parsed.boolean(IGNORE_DEFAULT),
+            null_defaults: NullDefaults::from_ignore_key(parsed),
             schemas_cache_size: parsed.count(SCHEMAS_CACHE).max(1),
             fail_invalid: parsed.boolean(FAIL_INVALID),
             indent: parsed.boolean(INDENT),
@@ -141,8 +140,7 @@ fn value_keys() -> Vec<ConfigKey> {
         choice(DECIMAL_FORMAT, &["BASE64", "NUMERIC"])
             .low()
             .doc("How decimals are written: as BASE64 text of their bytes, or NUMERIC as a JSON number."),
-        flag(IGNORE_DEFAULT, false)
-            .doc("Whether a null is written as null although its schema has a default."),
+        NullDefaults::ignore_key(),
         flag(FAIL_INVALID, false).doc(
             "Whether each record is checked against its JSON Schema, when written and when read. That takes \
              longer than the conversion itself.",

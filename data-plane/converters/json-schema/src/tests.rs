@@ -49,7 +49,11 @@ fn read_schema(text: &str, settings: &Settings) -> Result<SchemaRef, String> {
 }
 
 fn read_value(text: &str, schema: &SchemaRef) -> Result<Value, String> {
-    let read = crate::value::read::read(&ByteString::from(text), schema);
+    let read = crate::value::read::read(
+        &ByteString::from(text),
+        schema,
+        towpath_connect::NullDefaults::All,
+    );
     read.map_err(|(ConvertError::Text(error) | ConvertError::Conversion(error))| error_text(&error))
 }
 

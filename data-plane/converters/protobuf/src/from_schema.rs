@@ -2,6 +2,7 @@
 
 use towpath_connect::data::logical;
 use towpath_connect::{ConnectorError, Result, Schema, Type};
+use towpath_schema_registry::recursion::is_placeholder;
 
 use crate::limits::{MAX_FIELDS, MAX_NESTING};
 use crate::names::{self, entry_of_map, unqualified};
@@ -45,6 +46,12 @@ pub(crate) fn is_union(schema: &Schema) -> bool {
     schema.kind() == Type::Struct
         && (schema.name().is_some_and(|name| name.starts_with(UNION))
             || schema.parameter(CONNECT_UNION).is_some())
+}
+
+/// Whether a field stands for a Protobuf message beyond the recursion limit. It never has a value, so it is not written.
+pub(crate) fn is_cut_off(schema: &Schema) -> bool {
+    let element: &Schema = schema.value_schema().map_or(schema, AsRef::as_ref);
+    schema.parameter(TAG).is_some() && is_placeholder(element)
 }
 
 /// Returns an enum schema's symbols and their unparsed numbers, or `None` if the schema is not an enum.
@@ -93,7 +100,7 @@ impl Builder<'_> {
             ..MessageDef::default()
         };
         let mut next = 1;
-        for field in schema.fields() {
+        for field in schema.fields().iter().filter(|field| !is_cut_off(&field.schema)) {
             let number = match tag(&field.schema)? {
                 Some(number) => number,
                 None => {
@@ -182,7 +189,7 @@ impl Builder<'_> {
 
         let index = message.oneofs.len();
         message.oneofs.push(name);
-        for field in schema.fields() {
+        for field in schema.fields().iter().filter(|field| !is_cut_off(&field.schema)) {
             let member = FieldHeader {
                 name: self.settings.name(&field.name),
                 number: tag(&field.schema)?.unwrap_or_default(),

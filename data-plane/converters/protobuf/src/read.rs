@@ -54,8 +54,6 @@ pub(crate) enum Destination {
         field: usize,
         all: Arc<[usize]>,
     },
-    /// The value is discarded, because the Connect schema has no field for it.
-    Nowhere,
 }
 
 /// The plan for reading one value.
@@ -200,9 +198,6 @@ impl FieldReader {
         budget: &mut Budget,
     ) -> Result<()> {
         match &self.destination {
-            Destination::Nowhere => {
-                self.value.read(input, Value::Null, budget)?;
-            }
             Destination::Field(field) => {
                 self.put(input, wire, &mut values[*field], budget)?;
             }

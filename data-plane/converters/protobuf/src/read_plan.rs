@@ -213,18 +213,15 @@ impl<'f> Builder<'_, 'f> {
             return Ok(());
         };
 
-        let destination = match typed.schema {
-            Some(schema) => {
-                let initial = self.initial(owner, field, &typed.value);
-                let slot = draft.add(field.name(), schema, initial);
-                if field.label() == Label::Required {
-                    draft.reader.required.push((field.name().to_owned(), slot));
-                }
-                Destination::Field(slot)
-            }
-            None => Destination::Nowhere,
-        };
-        draft.reader.fields.push(reader(field, typed.value, destination)?);
+        let initial = self.initial(owner, field, &typed.value);
+        let slot = draft.add(field.name(), typed.schema, initial);
+        if field.label() == Label::Required {
+            draft.reader.required.push((field.name().to_owned(), slot));
+        }
+        draft
+            .reader
+            .fields
+            .push(reader(field, typed.value, Destination::Field(slot))?);
         Ok(())
     }
 
@@ -255,17 +252,13 @@ impl<'f> Builder<'_, 'f> {
             let Some(typed) = self.field(name, owner, field, true)? else {
                 continue;
             };
-            let mut member = None;
-            if let Some(schema) = typed.schema {
-                let slot = if self.settings.flatten_unions {
-                    draft.add(field.name(), schema, Value::Null)
-                } else {
-                    union = union.field(field.name(), schema);
-                    flat.len()
-                };
-                flat.push(slot);
-                member = Some(slot);
-            }
+            let member = if self.settings.flatten_unions {
+                draft.add(field.name(), typed.schema, Value::Null)
+            } else {
+                union = union.field(field.name(), typed.schema);
+                flat.len()
+            };
+            flat.push(member);
             typed_members.push((field, typed.value, member));
         }
 
@@ -283,17 +276,16 @@ impl<'f> Builder<'_, 'f> {
         }
 
         for (field, value, member) in typed_members {
-            let destination = match (member, &struct_slot) {
-                (Some(member), Some((slot, schema))) => Destination::Union {
+            let destination = match &struct_slot {
+                Some((slot, schema)) => Destination::Union {
                     field: *slot,
                     member,
                     schema: SchemaRef::clone(schema),
                 },
-                (Some(member), None) => Destination::Flat {
+                None => Destination::Flat {
                     field: member,
                     all: Arc::clone(&all),
                 },
-                (None, _) => Destination::Nowhere,
             };
             draft.reader.fields.push(reader(field, value, destination)?);
         }

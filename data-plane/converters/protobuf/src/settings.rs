@@ -1,14 +1,13 @@
 //! The converter's configuration keys.
 
 use towpath_connect::config_def::{UnsupportedKey, Validator};
-use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConverterRole, ParsedConfig, Result};
+use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConverterRole, NullDefaults, ParsedConfig, Result};
 use towpath_connector_kit::key::{DefineAll, flag, int};
 
 use crate::parameters::{CONNECT_ENUM, ENUM};
 
 const CONVERTER_TYPE: &str = "converter.type";
 const GENERALIZED_SUM_TYPES: &str = "generalized.sum.type.support";
-const IGNORE_DEFAULTS: &str = "ignore.default.for.nullables";
 const CACHE_SIZE: &str = "schemas.cache.config";
 const ENHANCED: &str = "enhanced.protobuf.schema.support";
 const SCRUB: &str = "scrub.invalid.names";
@@ -24,7 +23,7 @@ const FLATTEN_UNIONS: &str = "flatten.unions";
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) generalized_sum_types: bool,
-    pub(crate) ignore_defaults: bool,
+    pub(crate) null_defaults: NullDefaults,
     pub(crate) cache_size: usize,
     pub(crate) enhanced: bool,
     pub(crate) scrub_invalid_names: bool,
@@ -50,7 +49,7 @@ impl Settings {
     fn from_parsed(config: &ParsedConfig) -> Self {
         Self {
             generalized_sum_types: config.boolean(GENERALIZED_SUM_TYPES),
-            ignore_defaults: config.boolean(IGNORE_DEFAULTS),
+            null_defaults: NullDefaults::from_ignore_key(config),
             cache_size: config.count(CACHE_SIZE).max(1),
             enhanced: config.boolean(ENHANCED),
             scrub_invalid_names: config.boolean(SCRUB),
@@ -139,8 +138,7 @@ fn data_keys(def: ConfigDef) -> ConfigDef {
             "Whether enums and unions use the representation shared with the Avro and JSON Schema \
                  converters.",
         ),
-        flag(IGNORE_DEFAULTS, false)
-            .doc("Whether null is serialized as null even if the schema has a default value."),
+        NullDefaults::ignore_key(),
         int(CACHE_SIZE, 1000)
             .low()
             .doc("How many converted schemas are cached."),

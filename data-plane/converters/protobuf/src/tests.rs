@@ -153,6 +153,31 @@ fn file_imported_under_many_names_is_parsed_once() {
 }
 
 #[test]
+fn a_recursive_message_keeps_its_fields_at_the_limit_and_can_be_written_again() {
+    let text = r#"syntax = "proto3"; message Node { Node next = 1; repeated Node children = 2; }"#;
+    let hex = "0a001200";
+    let found = read(&Case(
+        serde_json::json!({"text": text, "message": "Node", "hex": hex}),
+    ))
+    .unwrap();
+    let schema = found.schema.unwrap();
+
+    // Parquet refuses a struct without fields, and Avro refuses different structs with one name.
+    let mut deepest = &schema;
+    while deepest.kind() == Type::Struct {
+        assert_eq!(deepest.fields().len(), 2);
+        deepest = &deepest.fields()[0].schema;
+    }
+    assert!(towpath_schema_registry::recursion::is_placeholder(deepest));
+
+    let settings = Settings::parse(&ConfigMap::new(), ConverterRole::Value).unwrap();
+    let written = Written::new(&schema, &settings).unwrap();
+    let mut out = Vec::new();
+    written.write(&found.value, &mut out, &settings).unwrap();
+    assert!(out.ends_with(b"\x0a\x00\x12\x00"), "{out:?}");
+}
+
+#[test]
 fn recursive_messages_are_read_up_to_the_recursion_limit() {
     let text = r#"syntax = "proto3"; import "google/protobuf/struct.proto"; message A { google.protobuf.Struct a = 1; }"#;
     // Encodes `{"k": 1.5}` nested inside `depth` levels of `{"k": …}`.

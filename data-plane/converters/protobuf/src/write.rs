@@ -1,7 +1,7 @@
 //! Encodes Connect values as Protobuf in a single pass.
 
 use smallvec::SmallVec;
-use towpath_connect::{Schema, Struct, Value};
+use towpath_connect::{NullDefaults, Schema, Struct, Value};
 
 use crate::calendar;
 use crate::decimal;
@@ -16,7 +16,7 @@ use crate::write_plan::{EnumWriter, FieldWriter, MessageWriter, Source, ValueWri
 pub(crate) struct Writer<'o> {
     pub(crate) out: &'o mut Vec<u8>,
     /// Whether a null stays null even if its schema has a default.
-    pub(crate) ignore_defaults: bool,
+    pub(crate) null_defaults: NullDefaults,
 }
 
 impl Writer<'_> {
@@ -29,19 +29,19 @@ impl Writer<'_> {
             return Err(ValueError::new("Mismatching struct schema"));
         }
 
-        let ignore_defaults = self.ignore_defaults;
+        let null_defaults = self.null_defaults;
         let mut unions: SmallVec<Option<(usize, &Value)>, 2> = SmallVec::new();
         for &index in &plan.unions {
             unions.push(chosen_union_member(
-                get(value, index, ignore_defaults),
-                ignore_defaults,
+                null_defaults.field(value, index),
+                null_defaults,
             )?);
         }
 
         for field in &plan.fields {
             let value = match field.source {
-                Source::Field(index) if field.oneof_siblings.is_empty() => get(value, index, ignore_defaults),
-                Source::Field(index) => match in_oneof(field, value, index, ignore_defaults)? {
+                Source::Field(index) if field.oneof_siblings.is_empty() => null_defaults.field(value, index),
+                Source::Field(index) => match in_oneof(field, value, index, null_defaults)? {
                     Some(value) => value,
                     None => continue,
                 },
@@ -130,8 +130,8 @@ impl Writer<'_> {
     }
 
     fn delimited(&mut self, write: impl FnOnce(&mut Writer<'_>) -> Result<()>) -> Result<()> {
-        let ignore_defaults = self.ignore_defaults;
-        output::delimited(self.out, |out| write(&mut Writer { out, ignore_defaults }))
+        let null_defaults = self.null_defaults;
+        output::delimited(self.out, |out| write(&mut Writer { out, null_defaults }))
     }
 
     fn scalar(&mut self, scalar: Scalar, value: &Value) -> Result<()> {
@@ -232,25 +232,16 @@ impl EnumWriter {
     }
 }
 
-/// Returns a field's value, substituting its default for null unless `ignore_defaults` is set.
-fn get(value: &Struct, index: usize, ignore_defaults: bool) -> &Value {
-    if ignore_defaults {
-        &value.values()[index]
-    } else {
-        value.get_at(index)
-    }
-}
-
 /// Returns the value to write for a field that shares a registered `oneof` with other struct fields. Returns `None` if
 /// this field is zero and another member has a value, because readers keep only the last member written.
 fn in_oneof<'v>(
     field: &FieldWriter,
     value: &'v Struct,
     index: usize,
-    ignore_defaults: bool,
+    null_defaults: NullDefaults,
 ) -> Result<Option<&'v Value>> {
     let is_set = |index| {
-        let value = get(value, index, ignore_defaults);
+        let value = null_defaults.field(value, index);
         !value.is_null() && !is_zero(value)
     };
     match (is_set(index), field.oneof_siblings.iter().copied().any(is_set)) {
@@ -258,16 +249,16 @@ fn in_oneof<'v>(
             Err(ValueError::new("another field of its registered oneof has a value too").within(&field.name))
         }
         (false, true) => Ok(None),
-        (_, false) => Ok(Some(get(value, index, ignore_defaults))),
+        (_, false) => Ok(Some(null_defaults.field(value, index))),
     }
 }
 
 /// Returns the index and value of the union member that is set.
-fn chosen_union_member(union: &Value, ignore_defaults: bool) -> Result<Option<(usize, &Value)>> {
+fn chosen_union_member(union: &Value, null_defaults: NullDefaults) -> Result<Option<(usize, &Value)>> {
     match union {
         Value::Null => Ok(None),
         Value::Struct(union) => (0..union.values().len())
-            .map(|index| (index, get(union, index, ignore_defaults)))
+            .map(|index| (index, null_defaults.field(union, index)))
             .find(|(_, value)| !value.is_null())
             .map(Some)
             .ok_or_else(|| ValueError::new("Cannot find non-null field")),

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use towpath_connect::{ConnectorError, Result, Schema, SchemaRef, Type};
 
-use crate::from_schema::{is_union, symbols};
+use crate::from_schema::{is_cut_off, is_union, symbols};
 use crate::proto_file::{FieldDef, FieldKind, Label, MessageDef, ProtoFile, WellKnown};
 use crate::scalar::Scalar;
 use crate::settings::Settings;
@@ -93,9 +93,14 @@ impl<'f> Scope<'f> {
     fn message(&self, schema: &SchemaRef) -> Result<MessageWriter> {
         let mut fields = Vec::with_capacity(schema.fields().len());
         let mut unions = Vec::new();
-        for field in schema.fields() {
+        for field in schema.fields().iter().filter(|field| !is_cut_off(&field.schema)) {
             if is_union(&field.schema) {
-                for member in field.schema.fields() {
+                for member in field
+                    .schema
+                    .fields()
+                    .iter()
+                    .filter(|member| !is_cut_off(&member.schema))
+                {
                     let source = Source::Member(unions.len(), member.index);
                     fields.push(self.field(&member.name, source, &member.schema)?);
                 }

@@ -148,7 +148,7 @@ impl Written {
     ) -> value_error::Result<()> {
         let mut writer = Writer {
             out,
-            ignore_defaults: settings.ignore_defaults,
+            null_defaults: settings.null_defaults,
         };
         let fitted = self.fitted.as_ref().and_then(|fitted| fitted.root.as_ref());
         match fitted.unwrap_or(&self.root) {

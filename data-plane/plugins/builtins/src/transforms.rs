@@ -29,7 +29,8 @@ pub use timestamp_router::TimestampRouter;
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::transform::NewTransform;
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConnectorError, Field, KAFKA_CONNECT_VERSION, Plugin, PluginFactory, Result, Value,
+    ConfigDef, ConnectorError, Field, KAFKA_CONNECT_VERSION, NullDefaults, Plugin, PluginFactory, Result,
+    Value,
 };
 
 use self::cast::Cast;
@@ -45,8 +46,6 @@ use self::mask_field::MaskField;
 use self::set_schema_metadata::SetSchemaMetadata;
 use self::timestamp_converter::TimestampConverter;
 use self::value_to_key::ValueToKey;
-
-const REPLACE_NULL: &str = "replace.null.with.default";
 
 /// Defines a transform plugin from its class name (without the package), its config definition, its constructor and,
 /// optionally, the side it operates on.
@@ -125,13 +124,6 @@ fn plugin(class: &'static str, config_def: fn() -> ConfigDef, new: NewTransform)
     }
 }
 
-/// Defines `replace.null.with.default`, a key that several transforms share.
-fn replace_null() -> ConfigKey {
-    ConfigKey::boolean(REPLACE_NULL)
-        .default("true")
-        .doc("Whether a null field is replaced with its default value, if it has one.")
-}
-
 /// Validates a regular expression. A null value gets the `NullPointerException` message that Kafka Connect gives.
 fn regex(key: &str, value: &ConfigValue) -> Result<(), String> {
     if *value == ConfigValue::Null {
@@ -141,18 +133,16 @@ fn regex(key: &str, value: &ConfigValue) -> Result<(), String> {
     Validator::Regex.check(key, value)
 }
 
-/// Prepares values for a new struct with the same fields. If `replace` is set, each null becomes its field's default.
+/// Prepares values for a new struct with the same fields. Some nulls become their field's default.
 ///
 /// # Errors
 /// See [`check_required`].
 #[inline]
-fn resolve_nulls(fields: &[Field], values: &mut [Value], replace: bool) -> Result<()> {
+fn resolve_nulls(fields: &[Field], values: &mut [Value], null_defaults: NullDefaults) -> Result<()> {
     if !have_nulls(values) {
         return Ok(());
     }
-    if replace {
-        replace_nulls(fields, values);
-    }
+    null_defaults.replace(fields, values);
     check_required(fields, values)
 }
 
@@ -160,20 +150,6 @@ fn resolve_nulls(fields: &[Field], values: &mut [Value], replace: bool) -> Resul
 #[inline]
 fn have_nulls(values: &[Value]) -> bool {
     values.iter().any(Value::is_null)
-}
-
-/// Replaces each null with its field's default, if it has one.
-pub fn replace_nulls(fields: &[Field], values: &mut [Value]) {
-    if !have_nulls(values) {
-        return;
-    }
-    for (field, value) in fields.iter().zip(values) {
-        if value.is_null()
-            && let Some(default) = field.schema.default_value()
-        {
-            value.clone_from(default);
-        }
-    }
 }
 
 /// Checks that no required field is null.

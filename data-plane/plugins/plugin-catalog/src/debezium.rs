@@ -54,17 +54,9 @@ pub fn follows_jar(plugin: &InstalledPlugin) -> bool {
     !plugin.is_hosted() && FOLLOW_JAR.contains(&plugin.class)
 }
 
-/// The classes, besides those in `FOLLOW_JAR`, that Towpath release 688b69c ran from Debezium's JAR and that later
-/// releases run natively.
-const REPLACE_JAR: [&str; 3] = [
-    BINARY_DATA,
-    "io.debezium.connector.postgresql.transforms.DecodeLogicalDecodingMessageContent",
-    "io.debezium.transforms.partitions.PartitionRouting",
-];
-
-/// Returns the version of the installed JAR that release 688b69c would run in place of this native plugin.
-pub fn replaced_jar(plugins: &InstalledPlugins, plugin: &InstalledPlugin) -> Option<&'static str> {
-    if plugin.is_hosted() || !(FOLLOW_JAR.contains(&plugin.class) || REPLACE_JAR.contains(&plugin.class)) {
+/// Returns the version of the installed JAR whose behavior this native plugin follows.
+pub fn followed_jar(plugins: &InstalledPlugins, plugin: &InstalledPlugin) -> Option<&'static str> {
+    if !follows_jar(plugin) {
         return None;
     }
     let mut listed = plugins.list(false).iter();

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, TopicPartition, TransactionEnd};
 use towpath_plugin_catalog::POLL_AHEAD;
-use towpath_types::BEHAVIOR_VERSION;
 use towpath_types::missing_class::LoadFailures;
+use towpath_types::previous_release::BEHAVIOR_VERSION;
 
 use crate::stages::messages::{DescribedStage, PipelineLink};
 
@@ -33,8 +33,19 @@ impl From<&ConfigMap> for Config {
         let own = config
             .iter()
             .filter(|(key, _)| ![BEHAVIOR_VERSION, POLL_AHEAD].contains(key));
-        Self(own.map(owned).collect())
+        Self(own.chain(mirror_isolation(config)).map(owned).collect())
     }
+}
+
+/// Returns the setting that keeps MirrorMaker from copying aborted records, unless the user has chosen a level. It ignores
+/// `source.cluster.isolation.level`.
+fn mirror_isolation(config: &ConfigMap) -> Option<(&str, Option<&str>)> {
+    const KEYS: [&str; 2] = ["source.consumer.isolation.level", "consumer.isolation.level"];
+    let class = config.get("connector.class")?.trim().rsplit('.').next()?;
+
+    let is_mirror = matches!(class, "MirrorSourceConnector" | "MirrorSource");
+    let is_unset = KEYS.iter().all(|key| config.get(key).is_none());
+    (is_mirror && is_unset).then_some((KEYS[0], Some("read_committed")))
 }
 
 /// A topic and partition number.

@@ -7,7 +7,6 @@ use tokio_util::sync::CancellationToken;
 use towpath_backoff::Backoff;
 use towpath_config::tenant::reject;
 use towpath_config::{ordered_copy, written_files};
-use towpath_connect::config::BEHAVIOR_VERSION;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, PluginKind, Result};
 use towpath_kafka_api::ClientOwner;
@@ -47,12 +46,9 @@ impl TaskStart {
         let mut config = secrets.resolve(environment, &spec.connector_config)?;
         super::warnings::check_task(context, &config);
         let mut task_config = secrets.resolve_task(environment, task_config)?;
-        // Copy these keys from the connector's configuration. They are left out of stored task configurations, which
-        // the REST API shows.
-        for key in [BEHAVIOR_VERSION, POLL_AHEAD] {
-            if let Some(value) = config.get(key) {
-                task_config.insert(key, value);
-            }
+        // Stored task configurations omit this key, because the REST API shows them.
+        if let Some(value) = config.get(POLL_AHEAD) {
+            task_config.insert(POLL_AHEAD, value);
         }
 
         // Repeat these checks after validation, because links and referenced values change, and workers have different

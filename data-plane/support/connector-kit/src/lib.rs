@@ -9,6 +9,7 @@ mod setting_error;
 pub mod slots;
 pub mod spelling;
 mod target_check;
+pub mod times;
 mod values;
 
 pub use destination::destination_claim;

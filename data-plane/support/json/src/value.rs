@@ -4,7 +4,9 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 use towpath_connect::data::logical;
-use towpath_connect::{ConnectorError, Decimal, Map, Result, Schema, SchemaRef, Struct, Type, Value};
+use towpath_connect::{
+    ConnectorError, Decimal, Map, NullDefaults, Result, Schema, SchemaRef, Struct, Type, Value,
+};
 
 use crate::escape::append_string;
 use crate::member_name;
@@ -42,13 +44,10 @@ pub enum MapFormat {
 /// How a null with a schema is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nulls {
-    /// Writes the schema's default if there is one and `use_default` is set. Otherwise the schema must be optional.
-    Checked { use_default: bool },
-    /// Writes null if the schema is optional. A required schema gets its default, or fails if it has none.
-    DefaultIfRequired,
-    /// Always allows null. A required struct field gets its default instead, and so does an optional field if
-    /// `use_default` is set.
-    Allowed { use_default: bool },
+    /// A null that is not replaced needs an optional schema.
+    Checked(NullDefaults),
+    /// Always allows null. Only a struct's fields are replaced.
+    Allowed(NullDefaults),
 }
 
 /// How numbers and strings are formatted.
@@ -68,7 +67,7 @@ impl Format {
         dates_as_millis: false,
         maps: MapFormat::Pairs,
         notation: Notation::Jackson,
-        nulls: Nulls::Allowed { use_default: false },
+        nulls: Nulls::Allowed(NullDefaults::Required),
         is_strict: false,
     };
 
@@ -225,13 +224,12 @@ impl Writer<'_> {
     }
 
     fn null(&mut self, schema: &Schema) -> Result<()> {
-        let (takes_default, is_allowed) = match self.format.nulls {
-            Nulls::Checked { use_default } => (use_default, schema.is_optional()),
-            Nulls::DefaultIfRequired => (!schema.is_optional(), schema.is_optional()),
-            Nulls::Allowed { .. } => (false, true),
+        let (replacement, is_allowed) = match self.format.nulls {
+            Nulls::Checked(defaults) => (defaults.replacement(schema), schema.is_optional()),
+            Nulls::Allowed(_) => (None, true),
         };
-        match schema.default_value() {
-            Some(default) if takes_default && !default.is_null() => self.value(Some(schema), default),
+        match replacement {
+            Some(default) if !default.is_null() => self.value(Some(schema), default),
             _ if is_allowed => {
                 self.out.push(b"null");
                 Ok(())
@@ -348,9 +346,7 @@ impl Writer<'_> {
 
     fn field(&mut self, schema: &Schema, value: &Value) -> Result<()> {
         let value = match (value, self.format.nulls) {
-            (Value::Null, Nulls::Allowed { use_default }) if use_default || !schema.is_optional() => {
-                schema.default_value().unwrap_or(value)
-            }
+            (Value::Null, Nulls::Allowed(defaults)) => defaults.replacement(schema).unwrap_or(value),
             _ => value,
         };
         self.value(Some(schema), value)
@@ -425,12 +421,12 @@ mod tests {
         let values = vec![Value::Array(vec![Value::Null]), Value::Null, Value::Null];
         let value = Value::Struct(Struct::of(schema.clone(), values).unwrap());
 
-        for (use_default, expected) in [
-            (true, r#"{"tags":[null],"note":"x","id":null}"#),
-            (false, r#"{"tags":[null],"note":null,"id":null}"#),
+        for (defaults, expected) in [
+            (NullDefaults::All, r#"{"tags":[null],"note":"x","id":null}"#),
+            (NullDefaults::Required, r#"{"tags":[null],"note":null,"id":null}"#),
         ] {
             let format = Format {
-                nulls: Nulls::Allowed { use_default },
+                nulls: Nulls::Allowed(defaults),
                 ..Format::LENIENT
             };
             assert_eq!(json(format, &schema, &value).unwrap(), expected);

@@ -4,12 +4,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use towpath_builtins::transforms::{SchemaCache, replace_nulls, require_struct};
+use towpath_builtins::transforms::{SchemaCache, require_struct};
 use towpath_connect::config_def::Validator;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, ParsedConfig, Pattern, Result, Schema,
-    SchemaBuilder, SchemaRef, Struct, Topic, Type, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, NullDefaults, ParsedConfig, Pattern,
+    Result, Schema, SchemaBuilder, SchemaRef, Struct, Topic, Type, Value,
 };
 use towpath_connector_kit::key::{DefineAll, flag, int, optional, text};
 use towpath_connector_kit::schema_names::{Adjustment, CHOICES};
@@ -289,7 +289,7 @@ fn is_row(field: &str) -> bool {
 fn columns(row: Struct, schema: &Schema, replaces_nulls: bool) -> Vec<Value> {
     let mut values = row.into_values();
     if replaces_nulls {
-        replace_nulls(schema.fields(), &mut values);
+        NullDefaults::All.replace(schema.fields(), &mut values);
     }
     values
 }

@@ -8,9 +8,11 @@ mod reference;
 
 use std::sync::Arc;
 
-use towpath_builtins::transforms::{SchemaCache, replace_nulls, require_struct};
+use towpath_builtins::transforms::{SchemaCache, require_struct};
 use towpath_connect::transform::{RecordOrigin, Transform};
-use towpath_connect::{ConfigMap, ConnectRecord, Headers, Result, Schema, Struct, Topic, Type, Value};
+use towpath_connect::{
+    ConfigMap, ConnectRecord, Headers, NullDefaults, Result, Schema, Struct, Topic, Type, Value,
+};
 
 use self::deletes::{Delete, Deletes};
 use self::dropped_fields::DroppedFields;
@@ -25,7 +27,7 @@ pub(super) use self::config::config_def;
 pub(super) struct ExtractNewRecordState {
     deletes: Deletes,
     /// Whether nulls are replaced with their fields' defaults when `__deleted` is added.
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     /// The field whose value becomes the topic.
     route_by_field: Option<String>,
     additions: Additions,
@@ -68,9 +70,7 @@ impl ExtractNewRecordState {
     ) -> Result<ConnectRecord> {
         let mut values = require_struct(value, "source field insertion")?.into_values();
         if let Some(deleted) = event.deleted {
-            if self.replace_null_with_default {
-                replace_nulls(row.schema.fields(), &mut values);
-            }
+            self.null_defaults.replace(row.schema.fields(), &mut values);
             values.push(deleted.into());
         }
         values.extend(event.added.iter().cloned());

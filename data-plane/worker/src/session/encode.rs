@@ -304,7 +304,6 @@ pub(crate) fn tenant(rules: v1::TenantRules) -> Arc<Tenant> {
             hosts: allow.hosts,
             client_overrides: allow.client_overrides,
             identities: allow.identities,
-            strict_identities: allow.strict_identities,
         },
     })
 }

@@ -1,8 +1,8 @@
 //! Translates character classes. Java and the regex engine both support intersections, unions and ranges, but Java has
 //! neither set differences (`--`, `~~`) nor `[:name:]` classes.
 
+use super::escape;
 use super::translate::{Source, SyntaxError};
-use super::{escape, former};
 
 /// Translates a character class whose opening `[` has been consumed.
 pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
@@ -25,17 +25,11 @@ pub(super) fn translate(source: &mut Source, out: &mut String) -> Result<(), Syn
                 out.push(']');
                 return Ok(());
             }
-            '[' => {
-                if source.peek() == Some(':') {
-                    source.edits.insert(former::NAMED_CLASS);
-                }
-                translate(source, out)?;
-            }
+            '[' => translate(source, out)?,
             '\\' if source.peek().is_none() => return Err(source.problem("Unclosed character class")),
             '\\' => escape::translate(source, out, escape::Where::InClass)?,
             // The regex engine would read `--` or `~~` as an operator.
             '-' | '~' if last == Some(c) => {
-                source.edits.insert(former::SET_OPERATOR);
                 out.push('\\');
                 out.push(c);
             }

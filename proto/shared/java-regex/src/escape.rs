@@ -2,7 +2,6 @@
 
 use std::fmt::Write;
 
-use super::former;
 use super::translate::{Source, SyntaxError};
 
 /// The single-character line terminators.
@@ -21,14 +20,6 @@ pub(super) fn translate(source: &mut Source, out: &mut String, place: Where) -> 
     let Some(c) = source.next() else {
         return Err(source.problem("Unexpected internal error"));
     };
-    source.edits.extend(match c {
-        'd' | 'D' | 'w' | 'W' | 's' | 'S' if !source.flags.unicode_classes => Some(former::ASCII_CLASSES),
-        'h' | 'H' => Some(former::HEX_DIGIT),
-        'v' => Some(former::VERTICAL_TAB),
-        '<' | '>' if place == Where::Outside => Some(former::WORD_EDGE),
-        'Z' => Some(former::END),
-        _ => None,
-    });
 
     match c {
         'd' | 'D' | 'w' | 'W' | 's' | 'S' if source.flags.unicode_classes => out.extend(['\\', c]),
@@ -180,9 +171,6 @@ fn property(source: &mut Source, out: &mut String, negated: &str) -> Result<(), 
     };
 
     if let Some(posix) = posix(&name).filter(|_| !source.flags.unicode_classes) {
-        source
-            .edits
-            .extend((posix != "ascii").then_some(former::ASCII_CLASSES));
         append(out, format_args!("[{negated}[:{posix}:]]"));
         return Ok(());
     }

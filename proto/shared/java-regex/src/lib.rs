@@ -3,7 +3,6 @@
 
 mod class;
 mod escape;
-mod former;
 mod replacement;
 mod search;
 mod syntax;
@@ -11,7 +10,6 @@ mod translate;
 
 use std::fmt;
 
-pub use former::edits_for_former_meaning;
 pub use replacement::Replacement;
 pub use search::SearchPattern;
 
@@ -48,17 +46,6 @@ impl Pattern {
         Ok(Self {
             text: text.to_owned(),
             full,
-        })
-    }
-
-    /// Like [`Pattern::compile`], but reads a pattern that is invalid in Java in the syntax of Rust's `fancy-regex`.
-    ///
-    /// # Errors
-    /// If the pattern is valid in neither syntax.
-    pub fn compile_lenient(text: &str) -> Result<Self, PatternError> {
-        Ok(Self {
-            text: text.to_owned(),
-            full: former::build_lenient(text, r"\A(?:", r")\z", BACKTRACK_LIMIT)?,
         })
     }
 
@@ -115,7 +102,7 @@ fn build(
 ) -> Result<fancy_regex::Regex, PatternError> {
     let translated = translate::translate(text)
         .map_err(|problem| PatternError(syntax::located(&problem.text, text, problem.index)))?;
-    compile(&format!("{prefix}{}{suffix}", translated.text), backtrack_limit)
+    compile(&format!("{prefix}{translated}{suffix}"), backtrack_limit)
         .map_err(|error| PatternError(syntax::java_message(text).unwrap_or(error)))
 }
 

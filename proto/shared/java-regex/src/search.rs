@@ -2,7 +2,7 @@
 
 use fancy_regex::{Captures, Regex};
 
-use crate::{PatternError, Replacement, build, former};
+use crate::{PatternError, Replacement, build};
 
 /// The backtracking limit. It is higher than for a full match, because each start position in a text counts as a step.
 const BACKTRACK_LIMIT: usize = 1_000_000;
@@ -18,14 +18,6 @@ impl SearchPattern {
     /// If the pattern is invalid or unsupported.
     pub fn compile(text: &str) -> Result<Self, PatternError> {
         build(text, "", "", BACKTRACK_LIMIT).map(Self)
-    }
-
-    /// Like [`SearchPattern::compile`], but reads a pattern that is invalid in Java in the syntax of Rust's `fancy-regex`.
-    ///
-    /// # Errors
-    /// If the pattern is valid in neither syntax.
-    pub fn compile_lenient(text: &str) -> Result<Self, PatternError> {
-        former::build_lenient(text, "", "", BACKTRACK_LIMIT).map(Self)
     }
 
     /// Whether `input` contains a match, like Java's `Matcher#find`. False if the backtracking limit is exceeded.

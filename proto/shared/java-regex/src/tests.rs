@@ -1,6 +1,6 @@
 //! Tests `Pattern` against results recorded from Java.
 
-use super::{Pattern, SearchPattern, edits_for_former_meaning};
+use super::{Pattern, SearchPattern};
 
 const VECTORS: &str = include_str!("../testdata/java_patterns.tsv");
 
@@ -75,7 +75,6 @@ fn unsupported_java_regex_features_are_rejected() {
         r"\N{LATIN SMALL LETTER A}",
     ] {
         assert!(Pattern::compile(pattern).is_err(), "{pattern}");
-        assert!(Pattern::compile_lenient(pattern).is_err(), "{pattern}");
     }
 }
 
@@ -94,55 +93,4 @@ fn search_error_does_not_quote_the_input() {
     let replacement = pattern.replacement("", &[]).unwrap();
     let outcome = pattern.replace_all(&"a".repeat(60), &replacement, str::to_owned);
     assert!(!outcome.unwrap_err().to_string().contains("aaa"));
-}
-
-#[test]
-fn advised_edits_restore_the_former_meaning_of_a_pattern() {
-    const INPUT: &str = "José <f0> ٣\u{b}:z-\n\n";
-    let masked = |pattern: &str| {
-        let pattern = SearchPattern::compile_lenient(pattern).unwrap();
-        let replacement = pattern.replacement("*", &[]).unwrap();
-        pattern.replace_all(INPUT, &replacement, str::to_owned).unwrap()
-    };
-    let formerly = |pattern: &str| {
-        fancy_regex::Regex::new(pattern)
-            .unwrap()
-            .replace_all(INPUT, "*")
-            .into_owned()
-    };
-
-    // `@` stands for the first code span of the advice.
-    for (pattern, edited) in [
-        (r"\w+", r"@\w+"),
-        (r"[\d]", r"@[\d]"),
-        (r"\p{Alpha}", r"@\p{Alpha}"),
-        (r"\h", "@"),
-        (r"\v", "@"),
-        (r"\<f0\>", "@f0@"),
-        (r"-\Z", "-@"),
-        ("(?U)J.* ", "J.@ "),
-        ("[[:alpha:]]", "[@]"),
-        ("[[a-z]--[o]]", "[[a-z]@]"),
-    ] {
-        assert_ne!(masked(pattern), formerly(pattern), "{pattern}");
-        let [advice] = edits_for_former_meaning(pattern).try_into().unwrap();
-        let edited = edited
-            .replace('@', advice.split('`').nth(1).unwrap())
-            .replace('…', "o");
-        assert_eq!(masked(&edited), formerly(pattern), "{edited}");
-    }
-
-    for same in [
-        "[0-9]{1,4}",
-        r"\\w",
-        r"\bf\p{N}",
-        r"(?P<a_b>\w)",
-        r"J\K\w+",
-        "o{,3}s",
-        "f|{x",
-    ] {
-        assert_eq!(masked(same), formerly(same), "{same}");
-        assert!(edits_for_former_meaning(same).is_empty(), "{same}");
-    }
-    assert!(edits_for_former_meaning(r"\Q.\E\w").is_empty());
 }

@@ -2,9 +2,7 @@
 //! only in Java), `\Q…\E` quoting, property names, and details of character classes. Constructs that the regex engine
 //! does not support are rejected.
 
-use std::collections::BTreeSet;
-
-use super::{class, escape, former};
+use super::{class, escape};
 
 /// A syntax error and the index of the character where it occurs.
 #[derive(Debug)]
@@ -13,13 +11,7 @@ pub(super) struct SyntaxError {
     pub(super) index: usize,
 }
 
-pub(super) struct Translation {
-    pub(super) text: String,
-    /// One of [`former`]'s edits for each construct that the engine would have read differently.
-    pub(super) edits: BTreeSet<&'static str>,
-}
-
-pub(super) fn translate(pattern: &str) -> Result<Translation, SyntaxError> {
+pub(super) fn translate(pattern: &str) -> Result<String, SyntaxError> {
     let mut source = Source::new(pattern);
     let mut out = String::with_capacity(pattern.len());
     let mut enclosing = Vec::new();
@@ -46,10 +38,7 @@ pub(super) fn translate(pattern: &str) -> Result<Translation, SyntaxError> {
         }
     }
 
-    Ok(Translation {
-        text: out,
-        edits: source.edits,
-    })
+    Ok(out)
 }
 
 /// A cursor over the characters of a pattern.
@@ -59,7 +48,6 @@ pub(super) struct Source {
     /// The names of the capture groups seen so far.
     names: Vec<String>,
     pub(super) flags: Flags,
-    pub(super) edits: BTreeSet<&'static str>,
 }
 
 /// The inline flags that affect the translation.
@@ -78,7 +66,6 @@ impl Source {
             at: 0,
             names: Vec::new(),
             flags: Flags::default(),
-            edits: BTreeSet::new(),
         }
     }
 
@@ -266,10 +253,7 @@ fn flags(source: &mut Source, out: &mut String) -> Result<(), SyntaxError> {
                 source.flags.comments = !kept.contains('-');
                 kept.push('x');
             }
-            Some('U') => {
-                source.flags.unicode_classes = !kept.contains('-');
-                source.edits.insert(former::LAZY);
-            }
+            Some('U') => source.flags.unicode_classes = !kept.contains('-'),
             Some('u' | 'd') => {}
             Some(c @ (')' | ':')) => break c,
             _ => return Err(source.problem("Unknown inline modifier")),

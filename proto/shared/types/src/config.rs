@@ -5,12 +5,6 @@ use std::fmt;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-/// The connector key that selects between old and new defaults, where those changed between releases. Without it, the
-/// version is 1.
-pub const BEHAVIOR_VERSION: &str = "behavior.version";
-/// The behavior version of new connectors. Raise it in a release that changes a default.
-pub const LATEST_BEHAVIOR_VERSION: u32 = 2;
-
 /// A configuration that keeps its keys in submission order. A value may be JSON `null`. Equality ignores the order.
 ///
 /// `Debug` and `Display` show only the keys, because values may be passwords (invariant 8).

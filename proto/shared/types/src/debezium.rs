@@ -13,6 +13,9 @@ pub const DEBEZIUM_VERSION: &str = "debezium.version";
 pub const PREVIOUS_POSITION: &str = "towpath.previous.position";
 /// The field of a native CDC source's offset that names the Debezium release whose format its records have.
 pub const VERSION_FIELD: &str = "towpath_debezium_version";
+/// The key of the note that stores the Debezium release of a connector's last task. The note survives a reset or
+/// replacement of the offset.
+pub const VERSION_NOTE: &str = "debezium/version";
 const PACKAGE: &str = "io.debezium.";
 /// The Debezium connectors that Towpath has natively.
 const NATIVE_CONNECTORS: [&str; 3] = [

@@ -13,6 +13,7 @@ mod log_levels;
 pub mod missing_class;
 mod name;
 mod patterns;
+pub mod previous_release;
 mod rate_limit;
 pub mod references;
 pub mod release;
@@ -24,7 +25,7 @@ mod version_range;
 mod versions;
 
 pub use chain::Chain;
-pub use config::{BEHAVIOR_VERSION, ConnectorConfig, LATEST_BEHAVIOR_VERSION};
+pub use config::ConnectorConfig;
 pub use error_code::ErrorCode;
 pub use ids::{Epoch, NodeId, ProcessId, Revision, SessionId, TaskNumber, UnitId, WorkerId};
 pub use labels::{LabelError, Labels, Requirement, Selector, SelectorError, parse_labels};

@@ -189,7 +189,7 @@ async fn sink_offsets_survive_their_expiry_but_not_a_reset_or_a_recreated_topic(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_expiry_fails_one_run_in_behavior_version_1_and_all_later_runs_in_version_2() {
+async fn expired_records_fail_every_later_run() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let topics = Topics::new(services.kafka_bootstrap());
@@ -197,27 +197,20 @@ async fn each_expiry_fails_one_run_in_behavior_version_1_and_all_later_runs_in_v
     topics.create(&name, 1, "delete").await.unwrap();
     write(&topics, &name, "first").await;
     let sink = connector("FileStreamSink", &cluster.file("out.txt"), ("topics", &name));
-    create(&cluster.rest, &name, sink, json!({ "behavior.version": "1" })).await;
+    create(&cluster.rest, &name, sink, json!({})).await;
     assert_eq!(records_written(&cluster, &name).await, 1);
 
-    for _ in 0..2 {
-        write(&topics, &name, "never read").await;
-        topics.delete_records(&name, 0).await.unwrap();
-        write(&topics, &name, "retained").await;
+    write(&topics, &name, "never read").await;
+    topics.delete_records(&name, 0).await.unwrap();
+    for text in ["retained", "later"] {
+        write(&topics, &name, text).await;
         let (_, failed) = run(&cluster, &name).await;
-        assert!(failed["reason"].to_string().contains("Kafka deleted"), "{failed}");
-        write(&topics, &name, "later").await;
-        assert_eq!(records_written(&cluster, &name).await, 1);
+        let reason = failed["reason"].to_string();
+        assert!(
+            reason.contains("Kafka deleted") && reason.contains("Runs fail until"),
+            "{failed}"
+        );
     }
-
-    let path = format!("/connectors/{name}/config");
-    let patch = json!({ "behavior.version": "2" });
-    assert_eq!(cluster.rest.call(Method::PATCH, &path, Some(&patch)).await.0, 200);
-    let (_, failed) = run(&cluster, &name).await;
-    assert!(
-        failed["reason"].to_string().contains("Runs fail until"),
-        "{failed}"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

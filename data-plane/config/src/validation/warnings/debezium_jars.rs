@@ -23,12 +23,12 @@ pub(super) fn check(
         let native = plugins
             .find(PluginKind::Transformation, config.get(&key)?.trim())
             .ok()?;
-        if !debezium::follows_jar(native) || config.get(&version_key).is_some() {
+        if config.get(&version_key).is_some() {
             return None;
         }
 
         let (major, minor) = DEFAULT_RELEASE;
-        let version = debezium::replaced_jar(plugins, native)?;
+        let version = debezium::followed_jar(plugins, native)?;
         (release_of(version)? < DEFAULT_RELEASE).then(|| {
             let message = format!(
                 "the native transform behaves as the installed Debezium {version}, but as {major}.{minor} on a worker \

@@ -5,7 +5,7 @@ use towpath_plugin_catalog::versions::{self, PLUGIN_VERSION};
 use towpath_plugin_catalog::{
     InstalledPlugin, InstalledPlugins, JAVA_HOST, JAVA_OPTIONS, POLL_AHEAD, debezium,
 };
-use towpath_types::{BEHAVIOR_VERSION, LATEST_BEHAVIOR_VERSION};
+use towpath_types::previous_release::{BEHAVIOR_VERSION, LATEST_BEHAVIOR_VERSION};
 
 use super::clients::CLIENTS;
 use super::{CONVERTERS, DELEGATE, Warning, WarningKind, spelling};
@@ -34,8 +34,6 @@ struct Scope {
     reads_undeclared_keys: bool,
     /// The converter that this native converter delegates to, or a warning if that class cannot be used.
     delegate: Option<Result<Box<Self>, Warning>>,
-    /// The warning for a connector that may have run this native plugin's JAR before an upgrade.
-    replaced_jar: Option<Warning>,
 }
 
 impl Scope {
@@ -47,7 +45,6 @@ impl Scope {
             framework_keys,
             reads_undeclared_keys: plugin.is_hosted(),
             delegate: None,
-            replaced_jar: None,
         }
     }
 
@@ -91,16 +88,6 @@ impl Scope {
         }
 
         let mut scope = Self::new(prefix, plugin, keys.into_iter().map(str::to_owned).collect());
-        if let Some(version) = debezium::replaced_jar(plugins, plugin) {
-            let message = format!(
-                "this class runs natively, but Towpath 688b69c and earlier ran the installed JAR, whose records can \
-                 differ; set `{}{PLUGIN_VERSION}={version}` to run the JAR, or `{BEHAVIOR_VERSION}=2` to keep the \
-                 native class",
-                scope.prefix
-            );
-            scope.replaced_jar = Some(Warning::new(class_key, message, WarningKind::Advisory));
-        }
-
         if kind == PluginKind::Converter && !plugin.is_hosted() && scope.def.knows(DELEGATE) {
             scope.delegate = Self::for_delegate(config, format!("{}{DELEGATE}", scope.prefix), plugins);
         }
@@ -140,9 +127,8 @@ impl Scope {
         )
     }
 
-    fn declared_warnings(&self, config: &ConfigMap, behavior_version: u32) -> Vec<Warning> {
+    fn declared_warnings(&self, config: &ConfigMap) -> Vec<Warning> {
         let mut own = config.with_prefix(&self.prefix);
-        own.insert(BEHAVIOR_VERSION, behavior_version.to_string());
         debezium::inherit_version(&self.plugin, config, &mut own);
 
         let declared = self.def.warnings(&own).into_iter();
@@ -159,14 +145,9 @@ impl Scope {
                 WarningKind::Advisory,
             ));
         }
-        warnings.extend(self.replaced_jar.clone().filter(|_| behavior_version < 2));
 
         match &self.delegate {
-            // Use the latest behavior version, because no upgrade has changed a native delegate: in release 688b69c,
-            // delegates ran in Java.
-            Some(Ok(delegate)) => {
-                warnings.extend(delegate.declared_warnings(config, LATEST_BEHAVIOR_VERSION));
-            }
+            Some(Ok(delegate)) => warnings.extend(delegate.declared_warnings(config)),
             Some(Err(warning)) => warnings.push(warning.clone()),
             None => {}
         }
@@ -256,10 +237,10 @@ impl<'a> Pipeline<'a> {
         parts.any(|(part, _)| below(key, part).is_some())
     }
 
-    fn declared_warnings(&self, behavior_version: u32) -> impl Iterator<Item = Warning> {
+    fn declared_warnings(&self) -> impl Iterator<Item = Warning> {
         self.scopes
             .iter()
-            .flat_map(move |scope| scope.declared_warnings(self.config, behavior_version))
+            .flat_map(|scope| scope.declared_warnings(self.config))
     }
 
     /// Returns a warning message if no converter, transform or predicate reads `key`. The key must be one that the
@@ -303,6 +284,9 @@ pub(super) fn check_connector(
         if is_for_clients || key.starts_with("metrics.context.") || connector.def.knows(key) {
             return None;
         }
+        if key == BEHAVIOR_VERSION {
+            return behavior_version_warning(config);
+        }
         if Pipeline::owns(key) {
             return pipeline.unknown(key);
         }
@@ -315,11 +299,18 @@ pub(super) fn check_connector(
         }
     });
 
-    warnings.extend(connector.declared_warnings(config, config.behavior_version()));
+    warnings.extend(connector.declared_warnings(config));
     warnings.extend(unused_java_options(config));
     warnings.extend(unused_poll_ahead(config, plugin));
-    warnings.extend(pipeline.declared_warnings(config.behavior_version()));
+    warnings.extend(pipeline.declared_warnings());
     warnings
+}
+
+/// The latest version gets no warning, because the control plane adds it.
+fn behavior_version_warning(config: &ConfigMap) -> Option<String> {
+    let version = config.get(BEHAVIOR_VERSION)?.trim().parse();
+    (version != Ok(LATEST_BEHAVIOR_VERSION))
+        .then(|| "has no effect, because every connector has the current defaults; remove it".to_owned())
 }
 
 fn unused_java_options(config: &ConfigMap) -> Option<Warning> {
@@ -343,7 +334,7 @@ fn unused_poll_ahead(config: &ConfigMap, plugin: &InstalledPlugin) -> Option<War
 pub(super) fn check_pipeline(config: &ConfigMap, plugins: &InstalledPlugins) -> Vec<Warning> {
     let pipeline = Pipeline::new(config, plugins, None);
     let mut warnings = unknown_keys(config, |key| pipeline.unknown(key));
-    warnings.extend(pipeline.declared_warnings(LATEST_BEHAVIOR_VERSION));
+    warnings.extend(pipeline.declared_warnings());
     warnings
 }
 
@@ -352,7 +343,6 @@ pub(super) fn check_converter(
     worker: &ConfigMap,
     (key, kind): (&str, PluginKind),
     plugins: &InstalledPlugins,
-    behavior_version: u32,
 ) -> Vec<Warning> {
     // Check the implementation that runs: the worker ignores `plugin.version` for its default converters.
     let mut config = worker.clone();
@@ -362,7 +352,7 @@ pub(super) fn check_converter(
         return Vec::new();
     };
     let mut warnings = unknown_keys(config, |key| scope.unknown(key, config));
-    warnings.extend(scope.declared_warnings(config, behavior_version));
+    warnings.extend(scope.declared_warnings(config));
     warnings
 }
 

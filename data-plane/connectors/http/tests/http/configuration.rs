@@ -128,23 +128,3 @@ fn auth_and_batch_keys_get_a_warning_if_their_feature_is_disabled() {
         assert!(found.is_empty(), "{found:?}");
     }
 }
-
-#[test]
-fn pattern_with_a_changed_meaning_gives_a_warning_until_the_behavior_version_is_set() {
-    let warnings = |patterns: &str, more: Option<(&str, &str)>| {
-        let entries = [
-            ("http.api.url", "http://api.invalid"),
-            ("regex.patterns", patterns),
-        ];
-        (confluent().config_def)().warnings(&entries.into_iter().chain(more).collect())
-    };
-    let [warning] = warnings(r"[0-9]+~\w+", None).try_into().unwrap();
-    assert!(
-        warning.message.starts_with("pattern 2 ") && !warning.is_blocking,
-        "{warning:?}"
-    );
-    let advised = warning.message.rsplit('`').find_map(|code| code.split_once('='));
-    assert_eq!(warnings(r"[0-9]+~(?U)\w+", advised), []);
-    let [typo] = warnings(r"\d{4", advised).try_into().unwrap();
-    assert!(typo.message.contains("not valid in Java"), "{typo:?}");
-}

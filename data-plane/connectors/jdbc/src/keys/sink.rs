@@ -1,7 +1,7 @@
 //! The sink connectors' configuration keys, in their UI groups.
 
 use towpath_connect::config_def::{ConfigKey, ConfigValue, Validator, invalid};
-use towpath_connect::{ConfigDef, Width};
+use towpath_connect::{ConfigDef, NullDefaults, Width};
 use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, text};
 pub(crate) use towpath_sql_client::keys::OFFSETS_TABLE;
 use towpath_sql_client::keys::{credentials_provider, sink_keys};
@@ -12,7 +12,6 @@ use super::*;
 pub(crate) const INSERT_MODE: &str = "insert.mode";
 pub(crate) const BATCH_SIZE: &str = "batch.size";
 pub(crate) const DELETE_ENABLED: &str = "delete.enabled";
-pub(crate) const NULL_DEFAULTS: &str = "replace.null.with.default";
 pub(crate) const TABLE_FORMAT: &str = "table.name.format";
 pub(crate) const TABLE_NORMALIZE: &str = "table.name.normalize";
 pub(crate) const TOPICS_TO_TABLES: &str = "topics.to.tables.mapping";
@@ -168,7 +167,7 @@ fn change_events() -> [ConfigKey; 7] {
         choice(ROUNDING, &["auto", "allow", "reject"])
             .low()
             .titled(Width::Short, "Round Values")
-            .doc("Whether a column may round a change event's number or time. `allow` and `reject` decide for all columns; \
+            .doc("Whether a column may round a number or time. `allow` and `reject` decide for all columns; \
                  `auto` allows and reports it in those that you defined."),
     ]
 }
@@ -227,6 +226,10 @@ fn mapping(flavour: Flavour) -> Vec<ConfigKey> {
             .valid(Validator::Custom(validators::timezone))
             .titled(Width::Medium, "DB Time Zone")
             .doc("The time zone for writing date-time values to columns without a zone."),
+        NullDefaults::replace_key()
+            .low()
+            .titled(Width::Short, "Replace Null With Default")
+            .doc("Whether a null is written as the default of its field. If unset, only if the field is required, or the column is `NOT NULL`."),
     ]);
     if flavour == Flavour::Confluent {
         keys.extend(confluent_mapping());
@@ -255,10 +258,6 @@ fn confluent_mapping() -> Vec<ConfigKey> {
         one_of(CALENDAR, choices::CALENDARS)
             .titled(Width::Short, "Date Calendar System")
             .doc("The calendar of record dates before 1582-10-15: `LEGACY` is Julian."),
-        flag(NULL_DEFAULTS, true)
-            .low()
-            .titled(Width::Short, "Replace Null With Default")
-            .doc("Whether a null is written as the default of its field, if that has one."),
         text(STRING_COLUMN, "record_value")
             .valid(Validator::NonEmptyString)
             .low()

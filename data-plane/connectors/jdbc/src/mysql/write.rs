@@ -29,6 +29,9 @@ const BE_STRICT: &str = "SET sql_mode = CONCAT(@@session.sql_mode, ',STRICT_TRAN
 const BE_NEUTRAL: &str = "SET time_zone = '+00:00', sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION,\
      ALLOW_INVALID_DATES'";
 
+/// The largest number of MySQL, which overflows in [`key_guard`].
+const KEY_GUARD: &str = "18446744073709551615";
+
 /// The maximum statement length. Longer statements are no faster.
 const MAX_BYTES: usize = 4 << 20;
 /// The request length above which no further statement is added. Long multi-statement requests are slow, because the
@@ -59,6 +62,8 @@ struct Request<'p> {
     /// The table of the first statement.
     table: Option<&'p TableId>,
     has_other_tables: bool,
+    /// The action of the last statement.
+    action: Option<Action>,
 }
 
 impl<'p> Request<'p> {
@@ -138,10 +143,10 @@ impl MySqlStore {
             .await
     }
 
-    async fn write_text(&mut self, sql: String) -> Result<(), DbError> {
+    async fn write_text(&mut self, sql: String, action: Option<Action>) -> Result<(), DbError> {
         let (conn, watchdog) = self.session.conn()?;
         let result = super::watched(watchdog, conn.query_drop(sql)).await;
-        result.map_err(|error| refused::while_writing(error, &self.session.display_url))
+        result.map_err(|error| refused::while_writing(error, action, &self.session.display_url))
     }
 }
 
@@ -165,7 +170,7 @@ impl Store for MySqlStore {
     }
 
     async fn run(&mut self, sql: &str) -> Result<(), DbError> {
-        self.write_text(sql.to_owned()).await
+        self.write_text(sql.to_owned(), None).await
     }
 
     async fn read(&mut self, sql: &str) -> Result<Vec<Vec<String>>, DbError> {
@@ -244,6 +249,7 @@ impl MySqlStore {
             }
 
             request.add(&target.table, &shape, &text);
+            request.action = Some(step.action);
             if is_ambiguous {
                 self.run(repeated_hour::FIX_OFFSET).await?;
                 let sent = self.send(request).await;
@@ -265,10 +271,12 @@ impl MySqlStore {
             return Ok(());
         }
         let table = request.table.filter(|_| !request.has_other_tables);
-        self.write_text(request.sql).await.map_err(|error| WriteError {
-            table: table.cloned().map(Box::new),
-            error,
-        })
+        self.write_text(request.sql, request.action)
+            .await
+            .map_err(|error| WriteError {
+                table: table.cloned().map(Box::new),
+                error,
+            })
     }
 
     /// Appends the part of a statement that depends on the row.
@@ -328,15 +336,33 @@ impl Shape {
 
         let mut end = String::new();
         if action == Action::Upsert {
-            let mut changed: Vec<usize> = target.others().collect();
-            if changed.is_empty() {
-                changed.clone_from(&target.keys);
-            }
-            let set = changed
-                .iter()
-                .map(|index| format!("{0}=VALUES({0})", name(*index)));
-            end = format!(" ON DUPLICATE KEY UPDATE {}", set.collect::<Vec<_>>().join(","));
+            let set = target
+                .others()
+                .map(|index| format!("{0}=VALUES({0})", name(index)));
+            let set: Vec<String> = key_guard(target).into_iter().chain(set).collect();
+            end = format!(" ON DUPLICATE KEY UPDATE {}", set.join(","));
         }
         Self { begin, end }
     }
+}
+
+/// Returns an assignment that changes nothing, and fails unless the matched row has the record's key.
+///
+/// `ON DUPLICATE KEY UPDATE` matches a row by any unique index, so it would otherwise overwrite another row that has
+/// the same email address, for example. An overflow is the one error that an expression raises in every `sql_mode`.
+fn key_guard(target: &Target) -> Option<String> {
+    let names: Vec<String> = target
+        .key_names()
+        .map(|name| Database::MySql.quoted(name))
+        .collect();
+    let first = names.first()?;
+
+    let comparisons: Vec<String> = names
+        .iter()
+        .map(|name| format!("{name}<=>VALUES({name})"))
+        .collect();
+    let is_same_key = comparisons.join(" AND ");
+    Some(format!(
+        "{first}=IF({KEY_GUARD} + (NOT ({is_same_key})),{first},{first})"
+    ))
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use foldhash::HashMap;
-use towpath_connect::SinkRecord;
+use towpath_connect::{NullDefaults, SinkRecord};
 use towpath_connector_kit::change_events::{self, Operation};
 
 use super::cell::{Cell, EncodedKey};
@@ -125,11 +125,10 @@ impl Filling<'_> {
             return Ok(());
         };
 
-        let is_source_row = plan.has_source_rows(self.settings);
         // Use an update if one of the omitted columns is NOT NULL, because an upsert would fail even though the row
         // exists.
         let is_required = |index: &usize| !target.columns[*index].is_nullable;
-        let action = if is_source_row && unchanged.iter().any(is_required) {
+        let action = if unchanged.iter().any(is_required) {
             Action::Update
         } else {
             action
@@ -139,9 +138,7 @@ impl Filling<'_> {
 
         // Check the values of deletes too, because the database also rejects a delete whose key does not fit its
         // column.
-        if is_source_row {
-            self.check_values(target)?;
-        }
+        self.check_values(target, plan.has_source_rows(self.settings))?;
         if action == Action::Update && target.others().next().is_none() {
             // Skip the update, because there are no non-key columns to set.
             return Ok(());
@@ -163,12 +160,16 @@ impl Filling<'_> {
     }
 
     /// Rejects the row if the database would change one of its values, unless that column can be widened or may round.
-    fn check_values(&mut self, target: &Arc<Target>) -> Result<(), RejectionReason> {
+    fn check_values(&mut self, target: &Arc<Target>, is_source_row: bool) -> Result<(), RejectionReason> {
+        let evolves = is_source_row && self.settings.events.evolves;
         for (index, (column, cell)) in target.columns.iter().zip(&self.row).enumerate() {
-            let evolves = self.settings.events.evolves;
             let can_widen = match (&column.limit, &column.check) {
                 (Some(limit), _) if !limit.accepts(cell) => evolves,
                 (_, None) => continue,
+                // Producers rely on the database to parse their other values, or to reject them.
+                (_, Some(check)) if !is_source_row && (check.accepts(cell) || !check.could_round(cell)) => {
+                    continue;
+                }
                 (_, Some(check)) => {
                     let can_widen = evolves && check.wider.is_some();
                     if check.accepts(cell) && !(can_widen && check.is_other_type) {
@@ -183,7 +184,7 @@ impl Filling<'_> {
             } else if column.check.as_ref().is_some_and(|check| check.rounds(cell)) {
                 &mut self.rounded
             } else {
-                return Err(does_not_fit(target, column, cell, self.settings));
+                return Err(does_not_fit(target, column, cell, self.settings, is_source_row));
             };
 
             let is_listed =
@@ -283,7 +284,11 @@ pub(crate) fn decide<'p>(
         record,
         row: change.row,
         // Never replace a change event's null with a default, because it is the actual value of the source column.
-        nulls_are_defaults: settings.fields.nulls_are_defaults && !plan.is_event,
+        null_defaults: if plan.is_event {
+            NullDefaults::Never
+        } else {
+            settings.fields.null_defaults
+        },
     };
     row.clear();
     if action != Action::Truncate {
@@ -292,15 +297,7 @@ pub(crate) fn decide<'p>(
     }
 
     let unchanged = match action {
-        Action::Upsert | Action::Update if plan.has_source_rows(settings) => {
-            unchanged_in_event(target, source, plan)?
-        }
-        Action::Upsert | Action::Update if row.iter().any(change::is_unchanged) => {
-            let others = target.others();
-            others
-                .filter(|index| change::is_unchanged(&row[*index]))
-                .collect()
-        }
+        Action::Upsert | Action::Update => unchanged_columns(target, source, plan)?,
         _ => Vec::new(),
     };
 
@@ -311,8 +308,8 @@ pub(crate) fn decide<'p>(
     }))
 }
 
-/// Returns the columns for which a change event has a placeholder.
-fn unchanged_in_event(
+/// Returns the columns for which a change event has a placeholder, whether or not it was flattened.
+fn unchanged_columns(
     target: &Target,
     source: CellSource<'_>,
     plan: &Plan,
@@ -321,7 +318,7 @@ fn unchanged_in_event(
         let value = source.row_field(target.columns[*index].origin);
         value.is_some_and(change_events::is_placeholder)
     };
-    let unchanged: Vec<usize> = (0..target.columns.len()).filter(has_placeholder).collect();
+    let unchanged: Vec<usize> = target.others().filter(has_placeholder).collect();
     let Some(first) = unchanged.first() else {
         return Ok(unchanged);
     };
@@ -345,11 +342,15 @@ fn does_not_fit(
     column: &TargetColumn,
     cell: &Cell,
     settings: &SinkSettings,
+    is_source_row: bool,
 ) -> RejectionReason {
     let wider = column.check.as_ref().and_then(|check| check.wider.as_ref());
     let wider = wider.and_then(|kind| Ddl::new(settings).sql_type(&column.name, kind, None).ok());
     let mut advice = match wider.or_else(|| Some(column.limit.as_ref()?.wider.clone())) {
-        Some(wider) => format!("change its type to {wider}, or set `change.events.evolve` to `true`"),
+        Some(wider) if is_source_row => {
+            format!("change its type to {wider}, or set `change.events.evolve` to `true`")
+        }
+        Some(wider) => format!("change its type to {wider}"),
         None => "give the column a wider type".to_owned(),
     };
     if column.check.as_ref().is_some_and(|check| check.could_round(cell)) {
@@ -377,6 +378,16 @@ fn fill(
     settings: &SinkSettings,
 ) -> Result<(), RejectionReason> {
     for column in &target.columns {
+        // A column that takes no null gets the field's default, which is better than no row.
+        let null_defaults = match source.null_defaults {
+            NullDefaults::Required if !column.is_nullable => NullDefaults::All,
+            chosen => chosen,
+        };
+        let source = CellSource {
+            null_defaults,
+            ..source
+        };
+
         let cell = source.cell(column.origin, &column.field_type, &settings.clocks);
         let cell = cell.map_err(|problem| format!("has a field \"{}\" that holds {problem}", column.name))?;
         row.push(cell);

@@ -1,6 +1,7 @@
 //! Binds the fields of a layout to the columns of an existing table, and chooses how each value is converted.
 
 use towpath_sql_client::database::Database;
+use towpath_sql_client::error::DbError;
 
 use super::capacity::Check;
 use super::cell::Kind;
@@ -32,8 +33,9 @@ pub(crate) fn bind(settings: &SinkSettings, wanted: Wanted<'_>, number: usize, f
             };
 
             if layout.is_event {
-                adapt_to_events(settings.database(), facts, &mut target, layout.is_key(index));
+                write_booleans_as_numbers(&mut target);
             }
+            add_check(settings.database(), facts, &mut target, layout.is_key(index));
             if let Some(check) = &mut target.check {
                 check.may_round = rounding::is_allowed(settings, check, layout.is_key(index));
             }
@@ -88,8 +90,50 @@ pub(crate) fn bind(settings: &SinkSettings, wanted: Wanted<'_>, number: usize, f
     target.without(&target.others().filter(is_generated).collect::<Vec<_>>())
 }
 
-/// Sets the conversion and the check that keep the values of change events exact.
-fn adapt_to_events(database: Database, facts: &TableFacts, column: &mut TargetColumn, is_key: bool) {
+/// Fails if a plain number is bound to a column of times, because the database would read its digits as a time:
+/// 120000 milliseconds would become noon.
+pub(crate) fn check_types(database: Database, target: &Target) -> Result<(), DbError> {
+    let is_number = |kind: &Kind| {
+        matches!(
+            kind,
+            Kind::Int8
+                | Kind::Int16
+                | Kind::Int32
+                | Kind::Int64
+                | Kind::Float32
+                | Kind::Float64
+                | Kind::Decimal(_)
+        )
+    };
+    let is_misread = |column: &&TargetColumn| {
+        let has_numbers = match &column.field_type.kind {
+            Kind::Array(element) => is_number(element),
+            other => is_number(other),
+        };
+        has_numbers
+            && ["time", "date", "interval"]
+                .iter()
+                .any(|name| column.sql_type.starts_with(name))
+    };
+
+    // SQLite stores times as numbers.
+    match target
+        .columns
+        .iter()
+        .find(is_misread)
+        .filter(|_| database != Database::Sqlite)
+    {
+        Some(column) => Err(DbError::Setting(format!(
+            "column \"{}\" of table \"{}\" is a {}, but its field is a number without a unit; convert the field with the \
+             `TimestampConverter` transform, or give the column a numeric type",
+            column.name, target.table, column.sql_type
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// MySQL's `BOOLEAN` arrives as a number in snapshots, but as a boolean once the column has been declared again.
+fn write_booleans_as_numbers(column: &mut TargetColumn) {
     const NUMBERS: [&str; 10] = [
         "tinyint",
         "smallint",
@@ -103,11 +147,13 @@ fn adapt_to_events(database: Database, facts: &TableFacts, column: &mut TargetCo
         "double precision",
     ];
 
-    // Write a boolean to a numeric column as a number. MySQL's `BOOLEAN` arrives as a number in snapshots, but as a
-    // boolean once the column has been declared again.
     if column.field_type.kind == Kind::Boolean && NUMBERS.contains(&column.sql_type.as_str()) {
         column.field_type = FieldType::boolean_number();
     }
+}
+
+/// Sets the check that finds the values that the column would change.
+fn add_check(database: Database, facts: &TableFacts, column: &mut TargetColumn, is_key: bool) {
     column.check = Check::new(database, &column.declared, &column.field_type.kind);
 
     // Do not widen a MySQL text or binary key column. MySQL limits the length of a key, so the sink's type for it may
@@ -212,7 +258,7 @@ fn is_exact(kind: &Kind, column: &TableColumn) -> bool {
 mod tests {
     use std::sync::Arc;
 
-    use towpath_connect::{Map, Schema, SchemaBuilder, Struct, Type, Value};
+    use towpath_connect::{Map, NullDefaults, Schema, SchemaBuilder, Struct, Type, Value};
     use towpath_java_time::moment::Calendar;
     use towpath_java_time::zone::UTC;
 
@@ -254,7 +300,7 @@ mod tests {
             };
             let field_type = type_for(&Field::new("v", Origin::Value, &schema), &column);
             assert_eq!(
-                field_type.cell(&value, &clocks, false),
+                field_type.cell(&value, &clocks, NullDefaults::Required),
                 Ok(Cell::Text(expected.into()))
             );
         }

@@ -1,5 +1,5 @@
 //! Determines which values a column stores exactly, and which wider type would store the values that do not fit.
-//! Databases silently round or cut off many such values, so the sink checks the values of change events itself.
+//! Databases silently round or cut off many such values, so the sink checks them itself.
 
 use std::ops::RangeInclusive;
 
@@ -84,13 +84,21 @@ impl Check {
         self.capacity.can_round(cell)
     }
 
+    pub(crate) fn is_integer(&self) -> bool {
+        matches!(self.scalar(), Capacity::Integer(_))
+    }
+
+    /// The capacity of the column, or of its elements if it is an array.
+    fn scalar(&self) -> &Capacity {
+        match &self.capacity {
+            Capacity::Array(element) => element,
+            other => other,
+        }
+    }
+
     /// Whether the column has a precision that `auto.create` never chooses for a Connect type.
     pub(crate) fn has_custom_precision(&self) -> bool {
-        let capacity = match &self.capacity {
-            Capacity::Array(element) => element.as_ref(),
-            other => other,
-        };
-        match (self.database, capacity) {
+        match (self.database, self.scalar()) {
             (Database::MySql, Capacity::Decimal(Some((MYSQL_PRECISION, _))) | Capacity::Timestamp(3)) => {
                 false
             }

@@ -1,9 +1,8 @@
 //! Decides which records are applied as change events. `towpath_connector_kit::change_events` reads the events.
 
 use towpath_connect::{ConnectRecord, SchemaRef};
-use towpath_connector_kit::change_events::{self, UNCHANGED};
+use towpath_connector_kit::change_events;
 
-use super::cell::Cell;
 use super::settings::Fields;
 
 /// The header that marks a create event as the result of a key update.
@@ -33,15 +32,4 @@ pub(crate) fn row_to_unwrap<'s>(schema: &'s SchemaRef, fields: &Fields) -> Optio
     let row = row_schema(schema, fields).filter(|_| fields.unwraps_events)?;
     let has_all = |schema: &SchemaRef| fields.wanted.iter().all(|name| schema.field(name).is_some());
     (has_all(row) || !has_all(schema)).then_some(row)
-}
-
-/// Whether a cell is the placeholder for an unchanged value. For records that were already unwrapped, as by
-/// `ExtractNewRecordState`.
-pub(crate) fn is_unchanged(cell: &Cell) -> bool {
-    match cell {
-        Cell::Text(text) => text == UNCHANGED,
-        Cell::Bytes(bytes) => bytes == UNCHANGED,
-        Cell::Array(cells) => matches!(&cells[..], [only] if is_unchanged(only)),
-        _ => false,
-    }
 }

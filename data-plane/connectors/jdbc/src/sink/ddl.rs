@@ -1,5 +1,6 @@
 //! Builds `CREATE TABLE` and `ALTER TABLE` statements from record schemas.
 
+use towpath_connect::NullDefaults;
 use towpath_connect::Value;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
@@ -155,7 +156,10 @@ impl<'s> Ddl<'s> {
 
     /// Formats a default as a SQL literal. Returns `None` if the database has no literal for the value.
     fn default(&self, field: &Field, value: &Value) -> Option<String> {
-        let cell = field.field_type.cell(value, self.clocks, true).ok()?;
+        let cell = field
+            .field_type
+            .cell(value, self.clocks, NullDefaults::All)
+            .ok()?;
         let quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
         let is_postgres = self.database == Database::Postgres;
 

@@ -5,7 +5,7 @@ pub(crate) mod columns;
 pub(crate) mod search_path;
 mod types;
 
-use towpath_connect::{ConfigMap, ConnectRecord, ConnectorError, ParsedConfig, Result};
+use towpath_connect::{ConfigMap, ConnectRecord, ConnectorError, NullDefaults, ParsedConfig, Result};
 use towpath_connector_kit::change_events::{self, Operation};
 use towpath_sql_client::connection::{Connection, connection};
 use towpath_sql_client::database::Database;
@@ -69,7 +69,7 @@ fn translate(parsed: &ParsedConfig, config: &ConfigMap) -> ConfigMap {
         (keys::CALENDAR, "PROLEPTIC_GREGORIAN"),
         (sink::AUTO_CREATE, evolves),
         (sink::AUTO_EVOLVE, evolves),
-        (sink::NULL_DEFAULTS, "false"),
+        (NullDefaults::REPLACE_KEY, "false"),
     ]
     .into_iter()
     .collect();

@@ -1,18 +1,17 @@
 //! Serializes structs, maps and arrays for JSON columns.
 
 use bytestring::ByteString;
+use towpath_connect::NullDefaults;
 use towpath_connect::Value;
 use towpath_json::{Format, MapFormat, Notation, Nulls, Text};
 
 /// Serializes a value as JSON. On failure, returns a description of the unsupported value.
-pub(crate) fn text(value: &Value, nulls_are_defaults: bool) -> Result<ByteString, &'static str> {
+pub(crate) fn text(value: &Value, null_defaults: NullDefaults) -> Result<ByteString, &'static str> {
     let format = Format {
         dates_as_millis: true,
         maps: MapFormat::Object,
         notation: Notation::Plain,
-        nulls: Nulls::Allowed {
-            use_default: nulls_are_defaults,
-        },
+        nulls: Nulls::Allowed(null_defaults),
         ..Format::LENIENT
     };
     let mut out = Text::default();
@@ -33,7 +32,7 @@ mod tests {
     fn nan_and_infinity_are_kept_as_text() {
         let numbers = vec![Value::Float64(f64::NAN), Value::Float32(f32::NEG_INFINITY)];
         assert_eq!(
-            &*text(&Value::Array(numbers), true).unwrap(),
+            &*text(&Value::Array(numbers), NullDefaults::All).unwrap(),
             r#"["NaN","-Infinity"]"#
         );
     }
@@ -54,7 +53,7 @@ mod tests {
             ),
             (Value::from("y"), Value::Array(Vec::new())),
         ];
-        let found = text(&Value::Map(Map::from_entries(entries)), true).unwrap();
+        let found = text(&Value::Map(Map::from_entries(entries)), NullDefaults::All).unwrap();
         let expected = "{\"1\":{\"a\":0.1,\"b\":\"\\\"\\\\\\n🦀\"},\"x\":[null,true],\"y\":[]}";
         assert_eq!(&*found, expected);
     }

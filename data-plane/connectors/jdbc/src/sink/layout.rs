@@ -1,6 +1,6 @@
 //! Maps a record schema to columns: their names, order and source fields, and the primary key.
 
-use towpath_connect::{Schema, SchemaRef, SinkRecord, Struct, Type, Value};
+use towpath_connect::{NullDefaults, Schema, SchemaRef, SinkRecord, Struct, Type, Value};
 
 use super::cell::{Cell, Kind};
 use super::reading::{Clocks, FieldType, Reading};
@@ -368,16 +368,13 @@ fn value_fields(settings: &Fields, schema: Option<&SchemaRef>) -> Result<Vec<Fie
 pub(crate) struct CellSource<'r> {
     pub(crate) record: &'r SinkRecord,
     pub(crate) row: Option<&'r Value>,
-    pub(crate) nulls_are_defaults: bool,
+    pub(crate) null_defaults: NullDefaults,
 }
 
 impl<'r> CellSource<'r> {
     fn field(&self, inner: &'r Value, index: usize) -> Option<&'r Value> {
         let inner: &Struct = inner.as_struct()?;
-        if self.nulls_are_defaults {
-            return Some(inner.get_at(index));
-        }
-        inner.values().get(index)
+        (index < inner.values().len()).then(|| self.null_defaults.field(inner, index))
     }
 
     /// Returns the value of a field of the row.
@@ -409,6 +406,6 @@ impl<'r> CellSource<'r> {
             Origin::ValueField(_) => self.row_field(origin),
         };
         let value = value.ok_or("nothing, since the record lacks that part")?;
-        field_type.cell(value, clocks, self.nulls_are_defaults)
+        field_type.cell(value, clocks, self.null_defaults)
     }
 }

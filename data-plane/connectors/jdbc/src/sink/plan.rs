@@ -260,6 +260,10 @@ impl Plans {
         } else {
             None
         };
+        let is_key_compared = layout.is_event && settings.fields.key_mode == KeyMode::RecordKey;
+        if has_value && !is_key_compared {
+            check_upsert_key(store, settings, arrival, &layout).await?;
+        }
 
         // Note the gap first: after an error, the next attempt may find the columns already there.
         self.new_columns
@@ -478,6 +482,45 @@ async fn key_precondition(
              could delete other rows; correct the key of the source or of the table"
         )))),
     }
+}
+
+/// Fails if no unique index of a MySQL table is within the records' key, because each upsert would add a row. The other
+/// databases reject such a statement themselves.
+async fn check_upsert_key(
+    store: &mut dyn Store,
+    settings: &SinkSettings,
+    Arrival {
+        table, unique_keys, ..
+    }: Arrival<'_>,
+    layout: &Layout,
+) -> Result<(), DbError> {
+    if settings.database() != Database::MySql || settings.mode != InsertMode::Upsert || layout.keys.is_empty()
+    {
+        return Ok(());
+    }
+    let keys = match unique_keys {
+        Some(keys) => keys.to_vec(),
+        None => store.unique_keys(table).await?.unwrap_or_default(),
+    };
+
+    let is_in_key = |column: &String| {
+        layout
+            .key_names()
+            .any(|name| name.to_lowercase() == column.to_lowercase())
+    };
+    if keys.iter().any(|key| key.columns.iter().all(is_in_key)) {
+        return Ok(());
+    }
+    // A missing table has no keys yet, and those of a view are unknown.
+    if store.describe(table).await?.is_none_or(|facts| facts.is_view()) {
+        return Ok(());
+    }
+
+    let key = layout.key_names().collect::<Vec<_>>().join(", ");
+    Err(DbError::Setting(format!(
+        "table \"{table}\" has no primary key or unique index on ({key}), so each upsert would add a row; create one, or \
+         set `insert.mode` to `insert`"
+    )))
 }
 
 /// The table that the settings name for a record. [`table_of`] may add a schema.

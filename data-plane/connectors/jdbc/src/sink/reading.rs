@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use num_bigint::BigUint;
 use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
-use towpath_connect::{Decimal, Schema, Type, Value};
+use towpath_connect::{Decimal, NullDefaults, Schema, Type, Value};
 use towpath_java_time::moment::{Calendar, Moment, SECONDS_PER_DAY, Wall};
 use towpath_java_time::zone::Zone;
 
@@ -186,7 +186,7 @@ impl FieldType {
         Some(Self::new(kind, reading))
     }
 
-    /// Converts a value to a cell. `nulls_are_defaults` applies to the fields of nested structs.
+    /// Converts a value to a cell. `null_defaults` applies to the fields of nested structs.
     ///
     /// # Errors
     /// A description of the invalid value, phrased to follow the word "holds" in a message.
@@ -194,13 +194,13 @@ impl FieldType {
         &self,
         value: &Value,
         clocks: &Clocks,
-        nulls_are_defaults: bool,
+        null_defaults: NullDefaults,
     ) -> Result<Cell, &'static str> {
         if let Some(word) = self.reading.special_literal(value) {
             return Ok(Cell::Text(word.into()));
         }
 
-        let cell = self.reading.cell(value, clocks, nulls_are_defaults)?;
+        let cell = self.reading.cell(value, clocks, null_defaults)?;
         // Cells are encoded by `kind`, so reject a value that a transform left inconsistent with its schema.
         let fits = match (&cell, &self.kind) {
             (Cell::Boolean(_), kind) => *kind == Kind::Boolean,
@@ -246,14 +246,14 @@ impl Reading {
         }
     }
 
-    fn cell(self, value: &Value, clocks: &Clocks, nulls_are_defaults: bool) -> Result<Cell, &'static str> {
+    fn cell(self, value: &Value, clocks: &Clocks, null_defaults: NullDefaults) -> Result<Cell, &'static str> {
         if value.is_null() {
             return Ok(Cell::Null);
         }
 
         match self {
             Self::Plain => plain(value),
-            Self::Json => json::text(value, nulls_are_defaults).map(Cell::Text),
+            Self::Json => json::text(value, null_defaults).map(Cell::Text),
             Self::Hstore => hstore(value),
             Self::Copied(form) => form.cell(value, clocks),
             Self::SparseVector => sparse_vector(value).ok_or("a struct that is not a sparse vector"),

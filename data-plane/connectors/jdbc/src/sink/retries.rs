@@ -19,6 +19,15 @@ impl Retries {
         self.count < settings.max_retries || self.first.is_some_and(|first| first.elapsed() < period)
     }
 
+    pub(crate) fn count(&self) -> u32 {
+        self.count
+    }
+
+    /// Starts the period of the retries again.
+    pub(crate) fn extend_period(&mut self) {
+        self.first = Some(Instant::now());
+    }
+
     pub(crate) fn add(&mut self) {
         self.count = self.count.saturating_add(1);
         self.first.get_or_insert_with(Instant::now);

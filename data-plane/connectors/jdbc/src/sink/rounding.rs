@@ -1,4 +1,4 @@
-//! Decides which columns may round the values of change events, and reports those that did.
+//! Decides which columns may round values, and reports those that did.
 
 use std::collections::BTreeSet;
 
@@ -30,13 +30,15 @@ impl Choice for Rounding {
 }
 
 /// Whether a column may round its values. A column that the sink created would round only after its source column was
-/// widened, and that rounding is never intended. Rounding a key would merge rows, and deletes would not find them.
+/// widened, and that rounding is never intended. Rounding a key would merge rows, and deletes would not find them. An integer
+/// column declares no precision, so a fraction for it is a mistake.
 pub(crate) fn is_allowed(settings: &SinkSettings, check: &Check, is_key: bool) -> bool {
     let events = settings.events;
     match events.rounding {
         Rounding::Allow => true,
         Rounding::Reject => false,
         Rounding::Auto if events.evolves || events.keeps_source_types || settings.is_debezium() => false,
+        Rounding::Auto if check.is_integer() => false,
         Rounding::Auto if is_key && (settings.mode != InsertMode::Insert || settings.deletes) => false,
         Rounding::Auto => !settings.creates || check.has_custom_precision(),
     }
@@ -58,15 +60,15 @@ impl RoundedColumns {
             column.name, column.declared
         );
         if self.0.insert(message) {
-            tracing::warn!(%table, column = column.name, "the column rounds the values of change events");
+            tracing::warn!(%table, column = column.name, "the column rounds values");
         }
     }
 
-    pub(crate) fn findings(&self, severity: Severity) -> impl Iterator<Item = Finding> {
+    pub(crate) fn findings(&self) -> impl Iterator<Item = Finding> {
         let fix = "if that is intended, set `change.events.rounding=allow`; otherwise widen the column, restart the task and \
                    backfill the table";
-        self.0
-            .iter()
-            .map(move |message| Finding::new(FindingKind::Setting, severity, message, fix).with_key(ROUNDING))
+        self.0.iter().map(move |message| {
+            Finding::new(FindingKind::Setting, Severity::Degraded, message, fix).with_key(ROUNDING)
+        })
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use towpath_connect::{ConfigMap, ParsedConfig, Result, Severity};
+use towpath_connect::{ConfigMap, NullDefaults, ParsedConfig, Result};
 use towpath_connector_kit::change_events::Routing;
 use towpath_java_time::moment::Calendar;
 use towpath_java_time::zone::{UTC, Zone};
@@ -89,7 +89,7 @@ pub(crate) struct Fields {
     pub(crate) timestamp_unit: Unit,
     /// The column for plain string values.
     pub(crate) text_column: Option<String>,
-    pub(crate) nulls_are_defaults: bool,
+    pub(crate) null_defaults: NullDefaults,
     /// Whether Debezium change events are applied to the table instead of being stored as ordinary records.
     pub(crate) unwraps_events: bool,
     /// Set for Debezium's class.
@@ -108,8 +108,6 @@ pub(crate) struct Events {
     /// Whether the user declares that a backfill follows every change of a key or type.
     pub(crate) reloads: bool,
     pub(crate) rounding: Rounding,
-    /// How [`Rounding::Auto`] reports a rounded value.
-    pub(crate) rounding_severity: Severity,
 }
 
 #[derive(Clone, Debug)]
@@ -158,7 +156,7 @@ impl SinkSettings {
             deletes: parsed.boolean(keys::DELETE_ENABLED),
             table_types: table_types.iter().map(|kind| kind.to_ascii_uppercase()).collect(),
             names: table_names(flavour, &parsed, connection.url.database),
-            fields: fields(flavour, &parsed),
+            fields: fields(&parsed),
             clocks: clocks(&parsed, config),
             creates: parsed.boolean(keys::AUTO_CREATE),
             evolves: parsed.boolean(keys::AUTO_EVOLVE),
@@ -169,11 +167,6 @@ impl SinkSettings {
                 keeps_source_types: parsed.boolean(keys::SOURCE_TYPES),
                 reloads: parsed.boolean(keys::RELOAD),
                 rounding: Rounding::read(&parsed, keys::ROUNDING),
-                rounding_severity: if config.behavior_version() >= 2 {
-                    Severity::Degraded
-                } else {
-                    Severity::Notice
-                },
             },
             has_several_tasks: config.get("tasks.max").is_some_and(|count| count.trim() != "1"),
             may_merge_in_other_tasks: Routing::may_merge_in_other_tasks(config),
@@ -240,7 +233,7 @@ fn table_names(flavour: Flavour, parsed: &ParsedConfig, database: Database) -> T
     }
 }
 
-fn fields(flavour: Flavour, parsed: &ParsedConfig) -> Fields {
+fn fields(parsed: &ParsedConfig) -> Fields {
     let is_nanos = parsed
         .string(keys::TIMESTAMP_PRECISION)
         .eq_ignore_ascii_case("nanoseconds");
@@ -251,7 +244,7 @@ fn fields(flavour: Flavour, parsed: &ParsedConfig) -> Fields {
         timestamps: trimmed(parsed, keys::TIMESTAMP_FIELDS),
         timestamp_unit: if is_nanos { Unit::Nanos } else { Unit::Micros },
         text_column: parsed.optional_string(keys::STRING_COLUMN).map(str::to_owned),
-        nulls_are_defaults: flavour == Flavour::Aiven || parsed.boolean(keys::NULL_DEFAULTS),
+        null_defaults: NullDefaults::from_replace_key(parsed),
         unwraps_events: parsed.boolean(keys::UNWRAP_EVENTS),
         debezium: None,
     }

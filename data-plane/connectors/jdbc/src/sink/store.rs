@@ -135,7 +135,7 @@ pub(crate) struct TargetColumn {
     pub(crate) is_nullable: bool,
     pub(crate) field_type: FieldType,
     pub(crate) origin: Origin,
-    /// Set for change events if the column cannot store every value of the field.
+    /// Set if the column cannot store every value of the field.
     pub(crate) check: Option<Check>,
     /// Set if the column has its source's type, but the target's version of that type stores fewer values.
     pub(crate) limit: Option<Box<Limit>>,

@@ -9,7 +9,7 @@ use towpath_sql_client::error::{DbError, Remedy};
 use towpath_sql_client::mysql::algorithm::Algorithm;
 use towpath_sql_client::mysql::codes;
 
-use super::binding::bind;
+use super::binding::{bind, check_types};
 use super::ddl::Ddl;
 use super::evolution::{self, Alteration, KeyMatch};
 use super::key_mark;
@@ -139,6 +139,11 @@ impl Tables {
         let next = self.numbers.len();
         let number = *self.numbers.entry(table.clone()).or_insert(next);
         let target = bind(settings, wanted, number, &facts);
+        // The columns of a table that evolves are altered to their fields' types instead.
+        if !may_alter && !wanted.for_deletes {
+            check_types(settings.database(), &target)?;
+        }
+
         self.has_changed |= self.known.get(table).is_some_and(|known| *known != facts);
         self.known.insert(table.clone(), facts);
         Ok(Some(Arc::new(target)))

@@ -1,6 +1,6 @@
 //! The sink task. Each `put` is one transaction, which is committed before `put` returns. There are two exceptions: a
-//! change of a table's key or column types splits a batch into several transactions, and the records of a locked table
-//! are held for a later `put`.
+//! change of a table's key or column types splits a batch into several transactions, and records that have to wait for a
+//! lock or for another row are held for a later `put`.
 
 mod positions;
 mod restoring;
@@ -107,7 +107,7 @@ impl SinkTask for JdbcSinkTask {
             needs_beginning: settings.events.reloads && may_seek_beginning(config),
             check: TargetCheck::default(),
             acts_on_difference: false,
-            parking: Parking::new(context.clone()),
+            parking: Parking::new(context.clone(), &settings),
             rounded: RoundedColumns::default(),
             is_waiting: false,
             settings,
@@ -160,7 +160,7 @@ impl SinkTask for JdbcSinkTask {
         };
         let mut findings: Vec<_> = task.offsets.iter().flat_map(Offsets::findings).collect();
         findings.extend(task.plans.new_columns.findings());
-        findings.extend(task.rounded.findings(task.settings.events.rounding_severity));
+        findings.extend(task.rounded.findings());
         // Omit these findings while waiting, because they would replace the runtime's finding for the error of `put`.
         if !task.is_waiting {
             findings.extend(task.parking.findings().chain(task.check.finding()));
@@ -213,7 +213,7 @@ impl Started {
             .retain(|partition, _| !partitions.contains(partition));
     }
 
-    /// Writes the records, or holds those whose table is locked.
+    /// Writes the records, or holds those that have to wait.
     async fn accept(&mut self, records: &[SinkRecord]) -> Result<()> {
         if self.context.is_large_batch() {
             return self.accept_large(records).await;
@@ -229,10 +229,7 @@ impl Started {
             if pending.is_empty() {
                 break;
             }
-            // Allow retries while records are held, because one of them may be the parent row that a foreign key is
-            // missing.
-            let can_retry = self.retries.are_left(&self.settings) || self.parking.is_blocking();
-            match self.write(&pending, can_retry).await {
+            match self.write(&pending).await {
                 Ok(()) => break,
                 Err(BatchError::Locked { table, topics }) => {
                     self.settings.lock_timeouts.add(&table);
@@ -247,8 +244,10 @@ impl Started {
                         tokio::time::sleep(parking::FIRST_PAUSE).await;
                     }
                 }
+                // The records are parked now, so the next attempt omits them.
+                Err(BatchError::Dependent { .. }) => {}
                 Err(BatchError::Db(_)) if may_reconnect && self.store.is_none() => may_reconnect = false,
-                Err(BatchError::Db(failed)) => return Err(self.classify(failed, can_retry)),
+                Err(BatchError::Db(failed)) => return Err(self.classify(failed)),
                 // Do not write again: a rejected record is in `reported`, so it would be skipped even if not tolerated.
                 Err(BatchError::Refused(error)) => return Err(error),
             }
@@ -279,9 +278,10 @@ impl Started {
             return Err(writing::decline("earlier records are unfinished"));
         }
 
-        match self.write(records, false).await {
+        match self.write(records).await {
             Ok(()) => Ok(()),
             Err(BatchError::Locked { .. }) => Err(writing::decline("a table is locked")),
+            Err(BatchError::Dependent { .. }) => Err(writing::decline("a record needs another row")),
             Err(BatchError::Db(failed)) => {
                 Err(writing::decline("a statement failed").with_source(failed.error))
             }
@@ -311,7 +311,7 @@ impl Started {
     }
 
     /// Decides whether the runtime retries the batch or fails the task.
-    fn classify(&mut self, WriteError { table, error }: WriteError, can_retry: bool) -> ConnectorError {
+    fn classify(&mut self, WriteError { table, error }: WriteError) -> ConnectorError {
         let error = match error {
             DbError::Missing(message) => DbError::Missing(self.settings.reword(&message)),
             DbError::Setting(message) => DbError::Setting(self.settings.reword(&message)),
@@ -340,7 +340,7 @@ impl Started {
             DbError::Statement(_) | DbError::Missing(_) | DbError::Row(_)
         ) {
             self.forget_tables();
-            if !can_retry {
+            if !self.retries.are_left(&self.settings) {
                 return error.during(&attempt);
             }
             self.retries.add();

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::Instant;
-use towpath_connect::config::BEHAVIOR_VERSION;
 use towpath_connect::connector::ConnectorEvents;
 use towpath_connect::error::Chain;
 use towpath_connect::{
@@ -114,8 +113,6 @@ pub(crate) struct Pipeline {
     pub(crate) outages: Vec<String>,
     /// The run that the tasks see.
     pub(crate) run: Arc<Mutex<Option<u64>>>,
-    /// The runtime adds this to each task configuration.
-    behavior_version: u32,
 }
 
 impl Pipeline {
@@ -139,7 +136,6 @@ impl Pipeline {
             tasks: Vec::new(),
             outages: Vec::new(),
             run: Arc::default(),
-            behavior_version: config.behavior_version(),
         })
     }
 
@@ -161,8 +157,7 @@ impl Pipeline {
     /// Restarts the tasks with the connector's current task configurations.
     pub(crate) async fn start_tasks(&mut self, most: usize) -> Result<()> {
         self.stop_tasks().await;
-        for (index, mut config) in (0..).zip(self.connector.task_configs(most).await?) {
-            config.insert(BEHAVIOR_VERSION, self.behavior_version.to_string());
+        for (index, config) in (0..).zip(self.connector.task_configs(most).await?) {
             let offsets: Arc<dyn OffsetReader> = Arc::clone(&self.offsets) as _;
             let mut task = self.connector.new_task();
             let run = Arc::clone(&self.run);

@@ -5,11 +5,7 @@ use towpath_connect::Severity;
 use crate::databases::{AnyDatabase, Postgres};
 use crate::pipeline::{Pipeline, config, ids};
 
-const INCREMENTING: [(&str, &str); 3] = [
-    ("mode", "incrementing"),
-    ("incrementing.column.name", "id"),
-    ("behavior.version", "2"),
-];
+const INCREMENTING: [(&str, &str); 2] = [("mode", "incrementing"), ("incrementing.column.name", "id")];
 
 #[tokio::test]
 async fn new_row_below_the_offset_is_a_loss() {

@@ -82,31 +82,108 @@ async fn write_to_a_temporarily_renamed_table_is_retried_without_data_loss() {
 }
 
 #[tokio::test]
-async fn foreign_key_violation_is_retried_up_to_max_retries() {
+async fn child_waits_for_its_parents_topic_and_only_an_orphan_is_rejected() {
     for db in AnyDatabase::create_all().await {
-        db.run("CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE t (id INT, name TEXT, FOREIGN KEY (id) REFERENCES p (id))")
-            .await;
-        let entries = [
-            ("max.retries", "2"),
+        db.run(
+            "CREATE TABLE p (id INT PRIMARY KEY, name TEXT); \
+             CREATE TABLE t (id INT PRIMARY KEY, name TEXT, FOREIGN KEY (id) REFERENCES p (id))",
+        )
+        .await;
+        let retries = [
+            ("max.retries", "3"),
             ("retry.backoff.ms", "0"),
             ("connection.foreign_keys", "on"),
         ];
-        let mut sink = Sink::start(&db.url(), &entries).await;
-        let records = sink.rows("t", &names(), &[name(1, "a"), name(2, "orphan")]);
-        for record in records.chunks(1) {
-            for _ in 0..2 {
-                assert_eq!(
-                    sink.put_once(record).await.unwrap_err().kind(),
-                    ErrorKind::Retriable
-                );
-            }
-            db.run("INSERT INTO p SELECT 1 WHERE NOT EXISTS (SELECT 1 FROM p)")
-                .await;
-            sink.put_once(record).await.unwrap();
-        }
+        let mut sink = Sink::start(&db.url(), &[&UPSERT[..], &retries].concat()).await;
+
+        let children = sink.rows("t", &names(), &[name(1, "a"), name(2, "orphan"), name(3, "c")]);
+        sink.put_once(&children).await.unwrap();
+        let partition = TopicPartition {
+            topic: "t".into(),
+            partition: 0,
+        };
+        let delivered = [(partition.clone(), 3)].into_iter().collect();
+        assert_eq!(
+            sink.task.pre_commit(&delivered).await.unwrap().get(&partition),
+            Some(&0)
+        );
+
+        let parents = sink.rows("p", &names(), &[name(1, "a"), name(3, "c")]);
+        sink.put_once(&parents).await.unwrap();
         assert_eq!(db.texts(ROWS).await, ["1 a"]);
-        assert!(matches!(sink.reported()[..], [(1, _)]));
+
+        let reported = sink.idle_until(|sink| sink.reported().pop()).await;
+        assert_eq!(reported.0, 1);
+        assert_eq!(db.texts(ROWS).await, ["1 a", "3 c"]);
+        assert_eq!(sink.task.pre_commit(&delivered).await.unwrap(), delivered);
     }
+}
+
+#[tokio::test]
+async fn rows_of_a_batch_are_reordered_for_a_foreign_key_but_not_within_a_key() {
+    for db in AnyDatabase::create_all().await {
+        db.run(
+            "CREATE TABLE p (id INT PRIMARY KEY, name TEXT); INSERT INTO p VALUES (3, 'old'); \
+             CREATE TABLE t (id INT PRIMARY KEY, name TEXT, FOREIGN KEY (id) REFERENCES p (id)); \
+             INSERT INTO t VALUES (3, 'old')",
+        )
+        .await;
+        let entries = [NO_RETRIES, ("connection.foreign_keys", "on")];
+        let mut sink = Sink::start(&db.url(), &[&UPSERT[..], &entries].concat()).await;
+
+        // The parent of row 2 comes and goes before the row is tried again.
+        let records = [
+            sink.rows("t", &names(), &[name(1, "a"), name(2, "b"), name(1, "c")]),
+            sink.rows("p", &names(), &[name(1, "a"), name(2, "b")]),
+            sink.tombstones("p", &[2, 3]),
+            sink.tombstones("t", &[2, 3]),
+        ];
+        sink.put(&records.concat()).await;
+
+        assert_eq!(sink.reported(), []);
+        assert_eq!(db.texts(ROWS).await, ["1 c"]);
+        assert_eq!(db.texts("SELECT name FROM p").await, ["a"]);
+    }
+}
+
+#[tokio::test]
+async fn upsert_changes_only_the_row_with_its_key() {
+    for db in AnyDatabase::create_all().await {
+        db.run("CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(9) UNIQUE); CREATE TABLE keyless (id INT, name TEXT)")
+            .await;
+        let mut sink = Sink::start(&db.url(), &[&UPSERT[..], &[NO_RETRIES]].concat()).await;
+
+        let records = sink.rows(
+            "t",
+            &names(),
+            &[name(1, "a"), name(2, "a"), name(3, "b"), name(3, "c")],
+        );
+        sink.put(&records).await;
+        assert_eq!(db.texts(ROWS).await, ["1 a", "3 c"]);
+        assert!(matches!(sink.reported()[..], [(1, _)]));
+
+        let records = sink.rows("keyless", &names(), &[name(1, "a")]);
+        let error = sink.put_once(&records).await.unwrap_err();
+        assert_ne!(error.kind(), ErrorKind::Retriable, "{}", Chain(&error));
+    }
+}
+
+#[tokio::test]
+async fn exhausted_sequence_fails_the_task_instead_of_its_records() {
+    let db = Postgres::create().await;
+    db.run("CREATE SEQUENCE s MAXVALUE 2; CREATE TABLE t (id int, name text, n int DEFAULT nextval('s'))")
+        .await;
+    let mut sink = Sink::start(&db.url(), &[NO_RETRIES]).await;
+
+    let records = sink.rows("t", &names(), &[name(1, "a"), name(2, "b"), name(3, "c")]);
+    let error = sink.put_once(&records).await.unwrap_err();
+
+    assert!(
+        Chain(&error).to_string().contains("maximum value of sequence"),
+        "{}",
+        Chain(&error)
+    );
+    assert_eq!(sink.reported(), []);
 }
 
 /// Writes the rows "a", `bad` and "c" to `t`, and returns why the second one was rejected.
@@ -208,7 +285,7 @@ async fn a_deferred_foreign_key_stays_deferred_when_another_row_is_rejected() {
     let mut sink = Sink::start(&db.url(), &[NO_RETRIES]).await;
     for rows in [
         [name(1, "3"), name(2, "bad"), name(3, "3")],
-        [name(4, "1"), name(5, "99"), name(6, "4")],
+        [name(4, "6"), name(5, "99"), name(6, "1")],
     ] {
         let records = sink.rows("t", &names(), &rows);
         sink.put(&records).await;

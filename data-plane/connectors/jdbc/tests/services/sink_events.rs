@@ -63,27 +63,22 @@ async fn column_that_the_user_defined_rounds_with_a_finding() {
             .await;
         let mut strict = start(&db, &[("change.events.rounding", "reject")]).await;
         assert_fails(&mut strict, &event(1), &["`change.events.rounding=allow`"]).await;
-        for (version, severity) in [("1", Severity::Notice), ("2", Severity::Degraded)] {
-            let version = ("behavior.version", version);
-            let mut sink = start(&db, &[version]).await;
-            sink.put(&event(1)).await;
-            let findings = sink.task.findings();
-            assert_eq!(
-                Vec::from_iter(findings.iter().map(|finding| finding.severity)),
-                [severity; 2]
-            );
+        let mut sink = start(&db, &[]).await;
+        sink.put(&event(1)).await;
+        let findings = sink.task.findings();
+        let severities = Vec::from_iter(findings.iter().map(|finding| finding.severity));
+        assert_eq!(severities, [Severity::Degraded; 2]);
 
-            let advised = findings[0]
-                .fix
-                .split('`')
-                .nth(1)
-                .unwrap()
-                .split_once('=')
-                .unwrap();
-            let mut sink = start(&db, &[version, advised]).await;
-            sink.put(&event(2)).await;
-            assert_eq!(sink.task.findings(), []);
-        }
+        let advised = findings[0]
+            .fix
+            .split('`')
+            .nth(1)
+            .unwrap()
+            .split_once('=')
+            .unwrap();
+        let mut sink = start(&db, &[advised]).await;
+        sink.put(&event(2)).await;
+        assert_eq!(sink.task.findings(), []);
         assert_eq!(
             rows(&db, "id, price, right(concat(at), 6)").await,
             ["1 1.23 00.123", "2 1.23 00.123"]

@@ -83,6 +83,79 @@ async fn replace_null_with_default_also_applies_inside_json() {
 }
 
 #[tokio::test]
+async fn null_becomes_its_default_only_in_a_column_that_takes_no_null() {
+    let note = built(
+        SchemaBuilder::new(Type::String)
+            .optional()
+            .default_value("x".into()),
+    );
+    let db = Postgres::create().await;
+    for (column, expected) in [("text", "NULL"), ("text NOT NULL", "'x'")] {
+        db.run(&format!(
+            "DROP TABLE IF EXISTS t; CREATE TABLE t (id int, v {column})"
+        ))
+        .await;
+        put(&db.url(), &[], Arc::clone(&note), &[Value::Null]).await;
+        assert_eq!(
+            db.text("SELECT quote_nullable(v) FROM t").await.unwrap(),
+            expected
+        );
+    }
+}
+
+#[tokio::test]
+async fn plain_number_is_neither_rounded_to_an_integer_nor_read_as_a_time() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int, v int); CREATE TABLE shifts (id int, v time)")
+        .await;
+    let schema = SchemaBuilder::new_struct()
+        .field("id", Schema::required(Type::Int32))
+        .field("v", Schema::required(Type::Float64));
+    let schema = built(schema);
+    let rows = [(1, 2.5), (2, 120_000.0)].map(|(id, number)| vec![Value::Int32(id), Value::Float64(number)]);
+    let mut sink = Sink::start(&db.url(), &[("auto.create", "false")]).await;
+
+    let records = sink.rows("t", &schema, &rows);
+    sink.put(&records).await;
+    assert!(matches!(sink.reported()[..], [(0, _)]));
+    assert_eq!(db.text("SELECT sum(v)::text FROM t").await.unwrap(), "120000");
+
+    let records = sink.rows("shifts", &schema, &rows[1..]);
+    let error = sink.put_once(&records).await.unwrap_err();
+    assert_eq!(error.kind(), towpath_connect::ErrorKind::Config);
+}
+
+#[tokio::test]
+async fn flattened_placeholder_keeps_a_large_array_and_a_required_text() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY, views int, readers int[], body text NOT NULL)")
+        .await;
+    db.run("INSERT INTO t VALUES (1, 0, '{7}', 'kept')").await;
+    let schema = SchemaBuilder::new_struct()
+        .field("id", Schema::required(Type::Int32))
+        .field("views", Schema::required(Type::Int32))
+        .field(
+            "readers",
+            built(SchemaBuilder::array(Schema::required(Type::Int32))),
+        )
+        .field("body", Schema::required(Type::String));
+    let placeholder = "__debezium_unavailable_value";
+    let readers = Value::Array(
+        placeholder
+            .bytes()
+            .map(|byte| Value::Int32(byte.into()))
+            .collect(),
+    );
+    let mut sink = Sink::start(&db.url(), &crate::sinks::UPSERT).await;
+
+    let row = vec![Value::Int32(1), Value::Int32(1), readers, placeholder.into()];
+    let records = sink.rows("t", &built(schema), &[row]);
+    sink.put(&records).await;
+
+    assert_eq!(db.text("SELECT t::text FROM t").await.unwrap(), "(1,1,{7},kept)");
+}
+
+#[tokio::test]
 async fn postgres_columns_get_the_values_that_java_writes() {
     let db = Postgres::create_with_extensions(&["hstore"]).await;
     db.run(&format!(

@@ -239,44 +239,41 @@ async fn timestamp_column_keeps_its_instant_when_dst_ends() {
 
 #[tokio::test]
 async fn failed_search_for_unread_rows_is_a_finding_and_is_not_repeated_with_each_read() {
-    for (version, severity) in [("1", Severity::Notice), ("2", Severity::Degraded)] {
-        let db = Postgres::create().await;
-        db.run("CREATE TABLE t (id int, at timestamp); INSERT INTO t VALUES (0, NULL), (1, '2024-01-01')")
-            .await;
-        let entries = [
-            TIMESTAMP[0],
-            TIMESTAMP[1],
-            ("query", "SELECT id, at, 1 / id AS inverse FROM t"),
-            ("validate.non.null", "false"),
-            ("poll.interval.ms", "3600000"),
-            ("behavior.version", version),
-        ];
-        let mut pipeline = Pipeline::start(&config(&db.url(), &entries)).await;
-        assert_eq!(ids(&pipeline.take(1).await), [1]);
-        let reported = async {
-            while pipeline.tasks[0].findings().is_empty() {
-                pipeline.poll().await.unwrap();
-            }
-        };
-        tokio::time::timeout(DEADLINE, reported).await.unwrap();
-        // Each run reads at once. Another search would succeed, and clear the finding.
-        for id in [2_u8, 3] {
-            db.run(&format!(
-                "DELETE FROM t; INSERT INTO t VALUES ({id}, '2024-01-0{id}')"
-            ))
-            .await;
-            *pipeline.run.lock().unwrap() = Some(id.into());
-            assert_eq!(ids(&pipeline.take(1).await), [i64::from(id)]);
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id int, at timestamp); INSERT INTO t VALUES (0, NULL), (1, '2024-01-01')")
+        .await;
+    let entries = [
+        TIMESTAMP[0],
+        TIMESTAMP[1],
+        ("query", "SELECT id, at, 1 / id AS inverse FROM t"),
+        ("validate.non.null", "false"),
+        ("poll.interval.ms", "3600000"),
+    ];
+    let mut pipeline = Pipeline::start(&config(&db.url(), &entries)).await;
+    assert_eq!(ids(&pipeline.take(1).await), [1]);
+    let reported = async {
+        while pipeline.tasks[0].findings().is_empty() {
+            pipeline.poll().await.unwrap();
         }
-        let finding = pipeline.tasks[0].findings().remove(0);
-        assert!(
-            finding.message.contains("cannot be checked") && !finding.means_missing_data(),
-            "{finding}"
-        );
-        assert_eq!(finding.severity, severity);
-        assert!(pipeline.outages.is_empty());
-        pipeline.stop().await;
+    };
+    tokio::time::timeout(DEADLINE, reported).await.unwrap();
+    // Each run reads at once. Another search would succeed, and clear the finding.
+    for id in [2_u8, 3] {
+        db.run(&format!(
+            "DELETE FROM t; INSERT INTO t VALUES ({id}, '2024-01-0{id}')"
+        ))
+        .await;
+        *pipeline.run.lock().unwrap() = Some(id.into());
+        assert_eq!(ids(&pipeline.take(1).await), [i64::from(id)]);
     }
+    let finding = pipeline.tasks[0].findings().remove(0);
+    assert!(
+        finding.message.contains("cannot be checked") && !finding.means_missing_data(),
+        "{finding}"
+    );
+    assert_eq!(finding.severity, Severity::Degraded);
+    assert!(pipeline.outages.is_empty());
+    pipeline.stop().await;
 }
 
 #[tokio::test]

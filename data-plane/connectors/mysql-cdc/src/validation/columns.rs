@@ -49,13 +49,9 @@ impl Checker<'_> {
             self.findings.warning(super::USER, message);
         }
         for message in shared_keys.into_iter().take(MAX_LISTED) {
-            if settings.behavior_version >= 2 {
-                let finding = Finding::new(FindingKind::Setting, Severity::Degraded, &message, "");
-                self.findings.running_only(finding.with_key(KEY_COLUMNS));
-                self.findings.error(KEY_COLUMNS, message);
-            } else {
-                self.findings.data_loss(KEY_COLUMNS, message);
-            }
+            let finding = Finding::new(FindingKind::Setting, Severity::Degraded, &message, "");
+            self.findings.running_only(finding.with_key(KEY_COLUMNS));
+            self.findings.error(KEY_COLUMNS, message);
         }
     }
 }

@@ -61,15 +61,14 @@ async fn replacement_without_the_offset_reports_the_missed_deletes_unless_it_tru
     let unnamed = r#""towpathConnector":null"#;
     let mut database = Database::create(Flavor::MariaDb, TABLE).await;
     database.set(&[("skipped.operations", "none")]);
-    for (writer, version, truncates, is_reported) in [
-        (own, "2", "false", false),
-        (other, "1", "false", true),
-        (other, "2", "true", false),
-        (unnamed, "2", "false", true),
-        (unnamed, "1", "false", false),
+    for (writer, truncates, is_reported) in [
+        (own, "false", false),
+        (other, "false", true),
+        (other, "true", false),
+        (unnamed, "false", true),
     ] {
         database.history.delete();
-        database.set(&[("behavior.version", version), ("auto.backfill", truncates)]);
+        database.set(&[("auto.backfill", truncates)]);
         let first = database.start_streaming().await;
         database.history.replace(own, writer);
         let with_offset = database.restart(first, &[]).await;
@@ -79,7 +78,7 @@ async fn replacement_without_the_offset_reports_the_missed_deletes_unless_it_tru
         assert_eq!(
             gaps(&task.findings(), "handover").len(),
             usize::from(is_reported),
-            "{writer} {version}"
+            "{writer}"
         );
         task.stop().await;
     }

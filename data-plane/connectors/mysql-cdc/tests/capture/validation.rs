@@ -464,22 +464,12 @@ async fn shared_key_and_its_advice(flavor: Flavor) {
     let sql = "CREATE TABLE t (a int NOT NULL, b int NOT NULL); INSERT INTO t VALUES (1, 1), (1, 1), (1, 2); \
                CREATE TABLE u (id int PRIMARY KEY, a int NOT NULL UNIQUE, b int UNIQUE)";
     let mut database = crate::auto_backfill::database(flavor, sql).await;
-    for (version, keys, expected) in [
-        (
-            "2",
-            "@.t:a,b;@.u:b",
-            &[
-                ("error message.key.columns", ".t loses"),
-                ("error message.key.columns", ".u loses"),
-            ][..],
-        ),
-        (
-            "1",
-            "@.t:a,b;@.u:a,b",
-            &[("warning message.key.columns", ".t loses")],
-        ),
-    ] {
-        database.set(&[("behavior.version", version), ("message.key.columns", keys)]);
+    let errors = [
+        ("error message.key.columns", ".t loses"),
+        ("error message.key.columns", ".u loses"),
+    ];
+    for (keys, expected) in [("@.t:a,b;@.u:b", &errors[..]), ("@.t:a,b;@.u:a,b", &errors[..1])] {
+        database.set(&[("message.key.columns", keys)]);
         database.assert_findings(expected).await;
     }
     let mut task = database.start(None).await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::{ObjectStore, TagSet};
 use reqsign_core::{Context, OsEnv};
+use reqwest::Url;
 use towpath_connect::ConfigKey;
 use towpath_connector_kit::SettingError;
 use towpath_connector_kit::key::{choice, flag, list, secret, text};
@@ -18,6 +19,7 @@ use crate::settings::Values;
 const PATH_STYLE: &str = "s3.path.style.access.enabled";
 const TAGS: &str = "s3.object.tagging.key.value.pairs";
 pub(super) const ON_TAGGING_ERROR: &str = "s3.object.behavior.on.tagging.error";
+const DIGEST: &str = "s3.send.digest";
 const ACL: &str = "s3.acl.canned";
 const CUSTOMER_KEY: &str = "s3.sse.customer.key";
 const KMS_KEY: &str = "s3.sse.kms.key.id";
@@ -32,7 +34,8 @@ pub(super) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
         .doc("The bucket's region."),
         flag(PATH_STYLE, true).doc("Put the bucket in the path, not the host name."),
         flag("s3.wan.mode", false).doc("Use Amazon's Transfer Acceleration."),
-        flag("s3.send.digest", false).doc("Store a SHA-256 checksum."),
+        flag(DIGEST, false)
+            .doc("Store a SHA-256 checksum, which Object Lock requires. If unset, only Amazon gets one."),
         text(flavour.pick("s3.ssea.name", "aws.s3.sse.algorithm"), "")
             .doc(format!("Server-side encryption: {ALGORITHMS}.")),
         secret(CUSTOMER_KEY).doc("The customer-provided key (SSE-C) for `AES256`, in Base64."),
@@ -70,6 +73,8 @@ pub(super) fn store(
     let context = towpath_aws_credentials::context(environment, connection.transport.clone());
     let credentials = Arc::new(Credentials::read(values, region, context)?);
 
+    let has_digest = sends_digest(values, connection.endpoint.as_ref());
+
     let mut builder = AmazonS3Builder::new()
         .with_region(region)
         .with_bucket_name(connection.bucket)
@@ -87,7 +92,7 @@ pub(super) fn store(
         }),
         None => builder.with_http_connector(connection.transport),
     };
-    if values.flag("s3.send.digest") {
+    if has_digest {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
 
@@ -99,6 +104,17 @@ pub(super) fn store(
             None => SettingError::new(KMS_KEY, "must be a key's ID or ARN"),
         })?;
     Ok(Box::new(store))
+}
+
+/// Only Amazon gets a checksum by default, because some other stores refuse its header.
+fn sends_digest(values: &Values<'_>, endpoint: Option<&Url>) -> bool {
+    if values.untrimmed(DIGEST).is_some() {
+        return values.flag(DIGEST);
+    }
+    endpoint.is_none_or(|url| {
+        let host = url.host_str().unwrap_or_default();
+        host.trim_end_matches(".cn").ends_with(".amazonaws.com")
+    })
 }
 
 fn acl(values: &Values<'_>) -> Result<Option<&'static str>, SettingError> {
@@ -172,4 +188,31 @@ pub(super) fn tags(values: &Values<'_>) -> Result<Option<TagSet>, SettingError> 
         tags.push(key, value);
     }
     Ok(Some(tags))
+}
+
+#[cfg(test)]
+mod tests {
+    use towpath_connect::ConfigMap;
+
+    use super::*;
+
+    #[test]
+    fn only_amazon_gets_a_checksum_unless_the_key_is_set() {
+        for (endpoint, setting, expected) in [
+            (None, None, true),
+            (None, Some("false"), false),
+            (Some("https://s3.cn-north-1.amazonaws.com.cn"), None, true),
+            (Some("https://minio.invalid"), None, false),
+            (Some("https://minio.invalid"), Some("true"), true),
+        ] {
+            let config = ConfigMap::from_iter(setting.map(|value| (DIGEST, value)));
+            let values = Values::parse(Flavour::Aiven, &config).unwrap();
+            let url = endpoint.map(|url| Url::parse(url).unwrap());
+            assert_eq!(
+                sends_digest(&values, url.as_ref()),
+                expected,
+                "{endpoint:?} {setting:?}"
+            );
+        }
+    }
 }

@@ -11,6 +11,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use reqwest::{Body, Client, Proxy, StatusCode, Url};
+use towpath_aws_credentials::error_code;
 use towpath_connect::ConfigKey;
 use towpath_connect::config_def::Validator;
 use towpath_connect::error::Chain;
@@ -26,6 +27,8 @@ const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(15);
 /// The response size limit. The sink downloads no objects, so the largest responses are credential tokens.
 const MAX_ANSWER_BYTES: usize = 256 << 10;
 const MAX_ERROR_CHARS: usize = 1000;
+/// The codes with which stores refuse invalid tags, too many tags, or the tagging header itself.
+const TAGGING_CODES: [&str; 4] = ["InvalidTag", "BadRequest", "InvalidArgument", "NotImplemented"];
 
 #[derive(Clone, Debug)]
 pub(super) struct Transport {
@@ -48,9 +51,12 @@ pub(super) enum RequestError {
     /// A 403 response caused by the worker's clock being wrong.
     #[error("{0}")]
     ClockSkew(String),
-    /// A request with object tags got a 400 or 501 response.
+    /// A request with object tags got an error that the tags may have caused.
     #[error("{0}")]
     Tagging(String),
+    /// The bucket has Object Lock, and the upload had no checksum.
+    #[error("{0}")]
+    MissingChecksum(String),
 }
 
 impl RequestError {
@@ -61,14 +67,19 @@ impl RequestError {
     fn from_answer(answer: &http::Response<Bytes>, has_tags: bool) -> Option<Self> {
         let text = String::from_utf8_lossy(answer.body());
         let message = || format!("{}: {}", answer.status(), summary(answer.body()));
-        // Match Azure's message text, because Azure has no error code for clock skew.
-        let is_skewed =
-            text.contains("<Code>RequestTimeTooSkewed<") || text.contains("Request date header too old");
+        let code = error_code(&text).unwrap_or_default();
+        // Match the message where the code does not name the cause: clock skew on Azure, and Object Lock on Amazon.
+        let is_skewed = code == "RequestTimeTooSkewed" || text.contains("Request date header too old");
+        let needs_checksum =
+            code == "MissingContentMD5" || (code == "InvalidRequest" && text.contains("Content-MD5"));
+
         match answer.status() {
             StatusCode::FORBIDDEN if is_skewed => Some(Self::ClockSkew(message())),
-            StatusCode::BAD_REQUEST | StatusCode::NOT_IMPLEMENTED if has_tags => {
+            StatusCode::BAD_REQUEST if needs_checksum => Some(Self::MissingChecksum(message())),
+            StatusCode::BAD_REQUEST if has_tags && TAGGING_CODES.contains(&code) => {
                 Some(Self::Tagging(message()))
             }
+            StatusCode::NOT_IMPLEMENTED if has_tags => Some(Self::Tagging(message())),
             _ => None,
         }
     }

@@ -49,12 +49,6 @@ pub(super) fn keys() -> Vec<ConfigKey> {
 }
 
 impl Template {
-    pub(super) fn has_time(&self) -> bool {
-        self.pieces
-            .iter()
-            .any(|piece| matches!(piece, Piece::Time(_) | Piece::UtcDate(_)))
-    }
-
     pub(super) fn read(values: &Values<'_>) -> Result<Self, SettingError> {
         let extension = Compression::read(values)?.extension();
         let (key, template) = if let Some(prefix) = values.optional("aws.s3.prefix") {

@@ -3,6 +3,7 @@
 use chrono::{DateTime, NaiveDate, NaiveTime, Utc};
 use towpath_connect::{ConnectRecord, ConnectorError, Result, Type, Value};
 use towpath_connector_kit::SettingError;
+use towpath_connector_kit::times::Temporal;
 use towpath_java_time::zone::parse_offset;
 
 use crate::settings::{Values, class_name};
@@ -32,12 +33,14 @@ impl Timestamps {
         match self {
             Self::WallClock => Ok(now),
             Self::Field(name) if !record.value.is_null() => {
-                super::field(&record.value, name).and_then(time).ok_or_else(|| {
+                field_time(record, name).ok_or_else(|| {
                     let message = format!(
-                        "field \"{name}\" of `timestamp.field` must be a timestamp, milliseconds since 1970, or ISO 8601 text"
+                        "field \"{name}\" of `timestamp.field` must be a timestamp, a date, milliseconds since 1970, or ISO 8601 text"
                     );
                     super::field_error(record, name, message, |schema| {
-                        schema.kind().is_primitive() && schema.kind() != Type::Boolean
+                        schema.kind().is_primitive()
+                            && schema.kind() != Type::Boolean
+                            && Temporal::from_schema(schema) != Some(Temporal::Partial)
                     })
                 })
             }
@@ -48,6 +51,17 @@ impl Timestamps {
     }
 }
 
+fn field_time(record: &ConnectRecord, name: &str) -> Option<i64> {
+    let value = super::field(&record.value, name)?;
+    let schema = record.value_schema.as_deref();
+    let declared = schema.and_then(|schema| super::field_schemas(schema, name).next());
+    match declared.and_then(Temporal::from_schema) {
+        Some(temporal) => temporal.epoch_millis(value),
+        None => time(value),
+    }
+}
+
+/// Reads a value whose schema declares no unit.
 fn time(value: &Value) -> Option<i64> {
     match value {
         Value::Instant(time) => Some(*time),
@@ -127,12 +141,41 @@ fn number_below(digits: &str, limit: i32) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use towpath_connect::{SchemaBuilder, Struct};
 
     use super::*;
 
     /// 2024-01-05T10:00:00Z, a Friday.
     const TEN: i64 = 1_704_448_800_000;
     const HOUR: i64 = 3_600_000;
+
+    #[test]
+    fn a_field_is_read_in_the_unit_of_its_schema() {
+        let extract = |name: &str, value: i64| {
+            let at = SchemaBuilder::new(Type::Int64).name(format!("io.debezium.time.{name}"));
+            let row = SchemaBuilder::new_struct().field("at", at.build().unwrap());
+            let row = row.build().unwrap();
+            let mut after = Struct::new(row.clone()).unwrap();
+            after.put("at", Value::Int64(value)).unwrap();
+            let schema = SchemaBuilder::new_struct().field("after", row).build().unwrap();
+            let mut event = Struct::new(schema.clone()).unwrap();
+            event.put("after", Value::Struct(after)).unwrap();
+            let record = ConnectRecord::of_value("t".into(), Some(schema), Value::Struct(event));
+            Timestamps::Field("after.at".to_owned()).extract(&record, 0).ok()
+        };
+
+        for (name, value, expected) in [
+            ("Timestamp", TEN, Some(TEN)),
+            ("MicroTimestamp", TEN * 1000 + 999, Some(TEN)),
+            ("MicroTimestamp", -1, Some(-1)),
+            ("NanoTimestamp", TEN * 1_000_000, Some(TEN)),
+            ("Date", 19_727, Some(TEN - 10 * HOUR)),
+            ("MicroTime", 1, None),
+            ("Year", 2024, None),
+        ] {
+            assert_eq!(extract(name, value), expected, "{name}");
+        }
+    }
 
     #[test]
     fn shortened_iso_8601_forms_and_fractional_times_are_parsed() {

@@ -1,13 +1,13 @@
-//! Tests the report of a recreated topic whose objects replace older ones.
+//! Tests that a recreated topic's objects do not replace older ones.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use serde_json::json;
 use towpath_connect::sink::{ConsumerGroup, GroupMetadata};
-use towpath_connect::{ConnectorError, Finding, Result, TopicPartition, TopicPartitionOffsets};
+use towpath_connect::{ConnectorError, Result, TopicPartition, TopicPartitionOffsets};
 
-use crate::harness::{Sink, schemaless};
+use crate::harness::{FIRST, Sink, schemaless};
 
 #[derive(Debug)]
 struct TopicId(&'static str);
@@ -28,7 +28,7 @@ impl ConsumerGroup for TopicId {
 }
 
 /// Stores offset 0 with a new task, which gets the `note` of its predecessor.
-async fn store(sink: &Sink, topic_id: &'static str, note: &mut Option<String>) -> Option<Finding> {
+async fn store(sink: &Sink, topic_id: &'static str, note: &mut Option<String>) {
     let partition = TopicPartition {
         topic: "t".into(),
         partition: 0,
@@ -40,20 +40,32 @@ async fn store(sink: &Sink, topic_id: &'static str, note: &mut Option<String>) -
     run.put(&schemaless(&json!([{"id": topic_id}]))).await.unwrap();
     run.flush().await.unwrap();
     *note = run.context.target_note(&partition);
-    run.task.findings().pop()
 }
 
 #[tokio::test]
-async fn recreated_topic_is_reported_until_its_objects_go_elsewhere() {
-    let (sink, mut note) = (Sink::s3("").await, None);
-    for topic_id in ["a/east", "a/east", "b/west"] {
-        assert_eq!(store(&sink, topic_id, &mut note).await, None, "{topic_id}");
+async fn each_recreation_of_a_topic_gets_its_own_object_names() {
+    let sink = Sink::s3("").await;
+    let mut note = None;
+    for topic_id in ["a/east", "a/east", "b/east", "b/east", "c/east", "d/west"] {
+        store(&sink, topic_id, &mut note).await;
     }
-    assert!(store(&sink, "c/west", &mut note).await.is_some());
-    let key = store(&sink, "c/west", &mut note).await.unwrap().key.unwrap();
 
-    let moved = format!("{key}={}/new", sink.config.get(&key).unwrap());
-    let sink = sink.with(&moved);
-    assert_eq!(store(&sink, "c/west", &mut note).await, None);
+    let expected = json!({
+        format!("{FIRST}.json"): ["a/east"],
+        format!("{FIRST}-b.json"): ["b/east"],
+        format!("{FIRST}-c.json"): ["c/east"],
+        format!("{FIRST}-d.json"): ["d/west"],
+    });
+    assert_eq!(sink.rows(Some("id")).await, expected);
+}
+
+#[tokio::test]
+async fn names_with_a_date_are_protected_too() {
+    let sink = Sink::s3("partitioner.class=DailyPartitioner timezone=UTC").await;
+    let mut note = None;
+    for topic_id in ["a/east", "b/east"] {
+        store(&sink, topic_id, &mut note).await;
+    }
+
     assert_eq!(sink.rows(None).await.as_object().unwrap().len(), 2);
 }

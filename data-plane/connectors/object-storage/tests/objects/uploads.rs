@@ -148,6 +148,30 @@ async fn an_object_whose_tags_are_refused_is_stored_without_them() {
 }
 
 #[tokio::test]
+async fn status_400_is_classified_by_its_error_code() {
+    for (code, expected, is_stored) in [
+        ("RequestTimeout", Some(ErrorKind::Retriable), false),
+        ("ExpiredToken", Some(ErrorKind::Retriable), false),
+        ("MissingContentMD5", Some(ErrorKind::External), false),
+        ("InvalidTag", None, true),
+    ] {
+        let mut sink = Sink::s3("s3.object.tagging=true").await;
+        let relay = Relay::before(&mut sink);
+        relay.follow(move |request| match request.headers.get("x-amz-tagging") {
+            Some(_) => Action::Refuse(400, code),
+            None => Action::Forward,
+        });
+        let mut run = sink.start().await;
+        run.put(&schemaless(&json!([0]))).await.unwrap();
+
+        let outcome = run.task.put(&[]).await;
+
+        assert_eq!(outcome.err().map(|error| error.kind()), expected, "{code}");
+        assert_eq!(sink.rows(None).await != json!({}), is_stored, "{code}");
+    }
+}
+
+#[tokio::test]
 async fn a_canned_acl_is_signed_and_sent_only_when_an_object_is_created() {
     let mut sink = Sink::s3(SMALL_PARTS)
         .await

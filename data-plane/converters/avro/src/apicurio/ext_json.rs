@@ -9,17 +9,16 @@ use serde_json::value::RawValue;
 use towpath_connect::config_def::{ConfigValue, Validator};
 use towpath_connect::converter::NewDelegate;
 use towpath_connect::{
-    Blocks, ConfigDef, ConfigMap, ConnectorError, Converter, ConverterRole, Lookup, Result, Schema,
-    SchemaAndValue, SchemaRef, Value,
+    Blocks, ConfigDef, ConfigMap, ConnectorError, Converter, ConverterRole, Lookup, NullDefaults, Result,
+    Schema, SchemaAndValue, SchemaRef, Value,
 };
-use towpath_connector_kit::key::{DefineAll, flag, int, optional, text};
+use towpath_connector_kit::key::{DefineAll, int, optional, text};
 use towpath_schema_registry::{BySchema, Format, RegistrySerde, SchemaText, SchemaType, unwritable_schema};
 
 use super::format;
 
 const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
 const DECIMAL_FORMAT: &str = "decimal.format";
-const REPLACE_NULL: &str = "replace.null.with.default";
 const CACHE_SIZE: &str = "schemas.cache.size";
 
 pub(crate) fn config_def() -> ConfigDef {
@@ -28,9 +27,7 @@ pub(crate) fn config_def() -> ConfigDef {
             .valid(Validator::OneOfIgnoreCase(&["NUMERIC", "BASE64"]))
             .low()
             .doc("How decimals are written: as BASE64 text of their bytes, or NUMERIC as a JSON number."),
-        flag(REPLACE_NULL, true)
-            .low()
-            .doc("Whether null is replaced with the schema's default value, if there is one."),
+        NullDefaults::replace_key().low(),
         int(CACHE_SIZE, 1000)
             .low()
             .doc("How many schemas are cached in each direction."),
@@ -91,7 +88,7 @@ impl ExtJsonConverter {
             can_read: |_, _| Ok(()),
         };
         let translated = super::to_confluent(config, &parsed, Some(apicurio))?;
-        let json_keys = [DECIMAL_FORMAT, REPLACE_NULL, CACHE_SIZE].into_iter();
+        let json_keys = [DECIMAL_FORMAT, NullDefaults::REPLACE_KEY, CACHE_SIZE].into_iter();
         Ok(Self {
             registry: RegistrySerde::new(&translated, role, format)?.with_apicurio_api(apicurio),
             role,

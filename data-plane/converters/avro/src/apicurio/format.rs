@@ -1,16 +1,15 @@
 //! Determines the wire format that a configuration selects, and rejects the formats that only the Java converters write.
 //!
 //! Apicurio 2 and 3 have the same class names but different defaults. Each converter works only with its own version of
-//! the REST API, so the URL's path tells them apart. A URL without an API path is ambiguous. ExtJsonConverter rejects
-//! such a URL in a new connector. AvroConverter warns, and writes Confluent's format as it always has.
+//! the REST API, so the URL's path tells them apart. A URL without an API path is ambiguous, and is rejected in a new
+//! connector. A stored connector with such a URL has Apicurio 3's Avro format.
 
-use towpath_connect::config::BEHAVIOR_VERSION;
 use towpath_connect::config_def::{ConfigWarning, UnsupportedKey};
 use towpath_connect::{ConfigDef, ConfigMap, ConnectorError, Result};
 use towpath_connector_kit::key::{DefineAll, flag, optional, text};
 use towpath_schema_registry::{ApicurioFormat, IdKind, IdSize};
 
-use super::{CONFLUENT_API, URL, VERSION_2_API};
+use super::{URL, VERSION_2_API};
 
 pub(super) const HEADERS: &str = "apicurio.registry.headers.enabled";
 pub(super) const USE_ID: &str = "apicurio.registry.use-id";
@@ -69,7 +68,6 @@ const REJECTED_KEYS: [Unsupported; 3] = [
     ("apicurio.registry.artifact.schema.location", TOPIC_ARTIFACTS, &[]),
 ];
 
-/// Keys that ExtJsonConverter rejects. AvroConverter ignores them, as it always has.
 const REQUEST_KEYS: [Unsupported; 3] = [
     (
         "apicurio.registry.auto-register.if-exists",
@@ -120,12 +118,11 @@ const FALLBACK_KEYS: Unsupported = (
 );
 
 /// Confluent's mapping keys that Apicurio 2.6 and 3.0 do not have, each with its default.
-pub(super) const CONFLUENT_KEYS: [(&str, &str); 6] = [
+pub(super) const CONFLUENT_KEYS: [(&str, &str); 5] = [
     ("allow.optional.map.keys", "false"),
     ("discard.type.doc.default", "false"),
     ("flatten.singleton.unions", "true"),
     ("generalized.sum.type.support", "false"),
-    ("ignore.default.for.nullables", "false"),
     ("scrub.invalid.names", "false"),
 ];
 
@@ -202,7 +199,7 @@ pub(super) fn define_avro(def: ConfigDef) -> ConfigDef {
         RESOLVER,
         "the native converter looks up schemas itself, and may write other schema IDs than this class",
     );
-    let ignored = REQUEST_KEYS.iter().chain(&HEADER_KEYS).chain([&FALLBACK_KEYS]);
+    let ignored = HEADER_KEYS.iter().chain([&FALLBACK_KEYS]);
     let def = ignored.fold(def, |def, &(key, advice, defaults)| {
         def.unsupported(UnsupportedKey::ignored(key, advice).unless(defaults))
     });
@@ -210,20 +207,17 @@ pub(super) fn define_avro(def: ConfigDef) -> ConfigDef {
         .unsupported(resolver.unless(&[DEFAULT_RESOLVER]))
         .warn_with(unsupported_avro)
         .warn_with(rejected_in_new_connector)
-        .warn_with(doubtful_format)
+        .warn_with(|config| ambiguous_url(Release::for_avro(config)))
         .warn_with(differences_from_java)
 }
 
 pub(super) fn define_json(def: ConfigDef) -> ConfigDef {
     reject(
-        reject(define_artifact_keys(def), &REQUEST_KEYS),
+        define_artifact_keys(def),
         &[(RESOLVER, JAVA_CLASS, &[DEFAULT_RESOLVER])],
     )
     .warn_with(|config| unsupported_warnings(config, &ARTIFACT_KEYS, ""))
-    .warn_with(|config| match Release::from_config(config) {
-        Release::Ambiguous => vec![ConfigWarning::blocking(URL, ambiguous_url())],
-        Release::Two | Release::Three | Release::Unknown => Vec::new(),
-    })
+    .warn_with(|config| ambiguous_url(Release::from_config(config)))
 }
 
 fn define_artifact_keys(def: ConfigDef) -> ConfigDef {
@@ -232,7 +226,7 @@ fn define_artifact_keys(def: ConfigDef) -> ConfigDef {
             .low()
             .doc(format!("Only `{}` is supported.", supported[0]))
     });
-    reject(def.define_all(keys), &REJECTED_KEYS)
+    reject(reject(def.define_all(keys), &REJECTED_KEYS), &REQUEST_KEYS)
 }
 
 fn reject(def: ConfigDef, keys: &[Unsupported]) -> ConfigDef {
@@ -339,28 +333,12 @@ fn rejected_in_new_connector(config: &ConfigMap) -> Vec<ConfigWarning> {
     found
 }
 
-/// Warns if the URL selects a format that the topic's other clients may not expect.
-fn doubtful_format(config: &ConfigMap) -> Vec<ConfigWarning> {
-    // Skip the warning about a changed format if one of these values is set. Release 688b69c rejected them, so the
-    // connector never ran on that release.
-    let names_format =
-        is(config, HEADERS, "true") || is(config, USE_ID, "globalId") || value(config, ID_HANDLER).is_some();
-    let message = match Release::for_avro(config) {
-        Release::Ambiguous => format!("{}. Until then, the format is Apicurio 3's", ambiguous_url()),
-        Release::Two if config.behavior_version() < 2 && !names_format => format!(
-            "this URL selects Apicurio 2's format, but Towpath 688b69c and earlier used Confluent's; change its path to \
-             `{CONFLUENT_API}` for Confluent's format, or set `{BEHAVIOR_VERSION}=2` in the connector to keep Apicurio 2's"
-        ),
-        Release::Two | Release::Three | Release::Unknown => return Vec::new(),
-    };
-    vec![ConfigWarning::new(URL, message)]
-}
-
-fn ambiguous_url() -> String {
-    format!(
+fn ambiguous_url(release: Release) -> Vec<ConfigWarning> {
+    let message = format!(
         "this URL has no API path, so it may be for Apicurio 2 or 3, whose formats differ; end it with \
          `{VERSION_2_API}` or `/apis/registry/v3`"
-    )
+    );
+    Vec::from_iter((release == Release::Ambiguous).then(|| ConfigWarning::blocking(URL, message)))
 }
 
 /// Warns about accepted settings with which the Java converter may write something else.

@@ -11,11 +11,7 @@ const CONFLUENT_FORMAT: [(&str, &str); 3] =
     [(HEADERS, "false"), (USE_ID, "contentId"), (AS_CONFLUENT, "true")];
 
 fn config(url: &str, more: &[(&str, &str)]) -> ConfigMap {
-    [(URL, url), ("behavior.version", "2")]
-        .iter()
-        .chain(more)
-        .copied()
-        .collect()
+    [(URL, url)].iter().chain(more).copied().collect()
 }
 
 fn rejected_keys(def: &ConfigDef, config: &ConfigMap) -> Vec<String> {
@@ -33,25 +29,9 @@ fn only_advisory(config: &ConfigMap) -> ConfigWarning {
 }
 
 #[test]
-fn apicurio_2_url_of_an_earlier_connector_gives_a_warning_until_its_format_is_chosen() {
-    let earlier = ("behavior.version", "1");
-    let warning = only_advisory(&config(V2, &[earlier]));
-    let [_, path, _, setting, _] = warning.message.split('`').collect::<Vec<_>>().try_into().unwrap();
-    for (settled, is_confluent) in [
-        (config(&format!("http://registry{path}"), &[earlier]), true),
-        (config(V2, &[earlier, setting.split_once('=').unwrap()]), false),
-        (config(V2, &[earlier, (USE_ID, "globalId")]), false),
-    ] {
-        assert_eq!(config_def().warnings(&settled), []);
-        assert_eq!(format::of_avro(&settled).unwrap().is_none(), is_confluent);
-    }
-}
-
-#[test]
 fn apicurio_keys_that_leave_the_avro_format_unchanged_only_give_a_warning() {
     for (url, key) in [
         (V2, "apicurio.registry.fallback.artifact-id"),
-        (V2, "apicurio.registry.auto-register.if-exists"),
         (V3, "apicurio.registry.headers.value.globalId.name"),
     ] {
         assert_eq!(only_advisory(&config(url, &[(key, "other")])).key, key);
@@ -59,16 +39,16 @@ fn apicurio_keys_that_leave_the_avro_format_unchanged_only_give_a_warning() {
 }
 
 #[test]
-fn apicurio_url_without_an_api_path_gives_confluents_avro_format_with_a_warning() {
+fn apicurio_url_without_an_api_path_is_rejected_but_a_stored_connector_keeps_confluents_format() {
     for url in ["http://registry:8080", "http://registry/api"] {
         assert_eq!(format::of_avro(&config(url, &[])).unwrap(), None);
         assert_eq!(rejected_keys(&ext_json::config_def(), &config(url, &[])), [URL]);
-        assert_eq!(only_advisory(&config(url, &[])).key, URL);
+        assert_eq!(rejected_keys(&config_def(), &config(url, &[])), [URL]);
         assert_eq!(config_def().warnings(&config(url, &CONFLUENT_FORMAT)), []);
         for omitted in 0..CONFLUENT_FORMAT.len() {
             let mut keys = CONFLUENT_FORMAT.to_vec();
             keys.remove(omitted);
-            assert_eq!(only_advisory(&config(url, &keys)).key, URL);
+            assert_eq!(rejected_keys(&config_def(), &config(url, &keys)), [URL]);
             assert_eq!(format::of_avro(&config(url, &keys)).unwrap(), None);
         }
     }
@@ -94,6 +74,7 @@ fn apicurio_keys_that_are_rejected_in_a_new_connector_do_not_stop_a_stored_one()
     for (key, other) in [
         (RESOLVER, "com.acme.Resolver"),
         (DEREFERENCE, "false"),
+        ("apicurio.registry.auto-register.if-exists", "FAIL"),
         ("apicurio.registry.artifact.artifact-id", "other"),
         ("apicurio.registry.headers.value.globalId.name", "id"),
     ] {

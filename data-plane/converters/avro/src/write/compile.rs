@@ -85,7 +85,7 @@ impl Compiler<'_> {
                 schema: SchemaRef::clone(connect),
                 null,
                 members: connect.fields().iter().map(member).collect::<Result<_>>()?,
-                ignore_default: self.settings.ignore_default_for_null,
+                null_defaults: self.settings.null_defaults,
             })));
         }
 
@@ -287,10 +287,7 @@ impl Compiler<'_> {
         Ok(Field::Value {
             index: own.index,
             step,
-            default: match self.settings.ignore_default_for_null {
-                true => None,
-                false => own.schema.default_value().cloned(),
-            },
+            default: self.settings.null_defaults.replacement(&own.schema).cloned(),
         })
     }
 

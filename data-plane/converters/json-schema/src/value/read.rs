@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use bytestring::ByteString;
 use towpath_connect::data::{java_text, validate};
-use towpath_connect::{ConnectorError, Field, Map, Schema, SchemaRef, Struct, Type, Value};
+use towpath_connect::{ConnectorError, Field, Map, NullDefaults, Schema, SchemaRef, Struct, Type, Value};
 use towpath_json::{Cursor, Kind, ReadError, read_scalar};
 use towpath_schema_registry::recursion;
 
@@ -20,8 +20,12 @@ type Read<T> = Result<T, ReadError>;
 ///
 /// # Errors
 /// Fails if the text is not valid JSON or does not match the schema.
-pub(crate) fn read(text: &ByteString, schema: &SchemaRef) -> Result<Value, ConvertError> {
-    read_as(text, schema, WrongType::Refused)
+pub(crate) fn read(
+    text: &ByteString,
+    schema: &SchemaRef,
+    null_defaults: NullDefaults,
+) -> Result<Value, ConvertError> {
+    read_as(text, schema, WrongType::Refused, null_defaults)
 }
 
 /// Parses a schema's default value. Wrong types are tolerated, so a sloppy default does not make the schema's messages
@@ -30,7 +34,7 @@ pub(crate) fn read(text: &ByteString, schema: &SchemaRef) -> Result<Value, Conve
 /// # Errors
 /// See [`read`].
 pub(crate) fn read_default(text: &ByteString, schema: &SchemaRef) -> Result<Value, ConvertError> {
-    read_as(text, schema, WrongType::Replaced)
+    read_as(text, schema, WrongType::Replaced, NullDefaults::All)
 }
 
 /// How to handle a value whose type differs from its schema's.
@@ -41,12 +45,18 @@ enum WrongType {
     Replaced,
 }
 
-fn read_as(text: &ByteString, schema: &SchemaRef, wrong_type: WrongType) -> Result<Value, ConvertError> {
+fn read_as(
+    text: &ByteString,
+    schema: &SchemaRef,
+    wrong_type: WrongType,
+    null_defaults: NullDefaults,
+) -> Result<Value, ConvertError> {
     let mut cursor = Cursor::with_non_finite_numbers(text);
     let mut reader = ValueReader {
         cursor: &mut cursor,
         path: FieldPath::default(),
         wrong_type,
+        null_defaults,
         unexpected_nulls: 0,
     };
     let value = reader.root(schema);
@@ -61,6 +71,7 @@ struct ValueReader<'c, 'a> {
     cursor: &'c mut Cursor<'a>,
     path: FieldPath,
     wrong_type: WrongType,
+    null_defaults: NullDefaults,
     /// The number of string values that became null because the JSON had a different type.
     unexpected_nulls: usize,
 }
@@ -349,6 +360,9 @@ impl ValueReader<'_, '_> {
                 "Invalid null value for required {} field",
                 schema.kind()
             )));
+        }
+        if schema.is_optional() && self.null_defaults.replacement(schema).is_none() {
+            return Ok(Value::Null);
         }
         self.missing(schema)
     }

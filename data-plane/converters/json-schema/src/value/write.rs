@@ -78,7 +78,7 @@ impl<'a> Writer<'a> {
 
     pub(crate) fn value(&mut self, schema: &Schema, value: &Value) -> Result<()> {
         if value.is_null() {
-            return match default(schema, self.settings) {
+            return match self.settings.null_defaults.replacement(schema) {
                 Some(default) => self.value(schema, default),
                 None => {
                     self.out.push(b"null");
@@ -222,8 +222,9 @@ impl<'a> Writer<'a> {
     /// Writes the first field of a union that has a value.
     fn write_union_member(&mut self, schema: &Schema, value: &Struct) -> Result<()> {
         let mut fields = schema.fields().iter().zip(value.values());
-        let chosen =
-            fields.find(|(field, value)| !value.is_null() || default(&field.schema, self.settings).is_some());
+        let chosen = fields.find(|(field, value)| {
+            !value.is_null() || self.settings.null_defaults.replacement(&field.schema).is_some()
+        });
         match chosen {
             Some((field, value)) => self.value(&field.schema, value),
             None => {
@@ -240,16 +241,9 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Returns the default to write in place of a null, if any.
-fn default<'s>(schema: &'s Schema, settings: &Settings) -> Option<&'s Value> {
-    schema
-        .default_value()
-        .filter(|_| !settings.ignore_default_for_nullables)
-}
-
 /// Whether the value is omitted from the JSON, which is the case for a null in a required schema without a default.
 pub(crate) fn has_no_text(schema: &Schema, value: &Value, settings: &Settings) -> bool {
-    value.is_null() && !schema.is_optional() && default(schema, settings).is_none()
+    value.is_null() && !schema.is_optional() && settings.null_defaults.replacement(schema).is_none()
 }
 
 fn untyped() -> ConnectorError {

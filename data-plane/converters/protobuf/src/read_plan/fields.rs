@@ -6,6 +6,7 @@ use prost_types::field_descriptor_proto::{Label, Type as ProtoType};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto};
 use towpath_connect::data::logical;
 use towpath_connect::{Result, SchemaBuilder, SchemaRef, Type};
+use towpath_schema_registry::recursion;
 
 use super::defaults::entry_reader;
 use super::{Builder, FieldOwner, undefined};
@@ -19,8 +20,7 @@ use crate::scalar::Scalar;
 
 /// A field's Connect schema and value reader.
 pub(super) struct Typed {
-    /// The field's schema, or `None` if the field exceeds the recursion limit and is omitted from the struct.
-    pub(super) schema: Option<SchemaRef>,
+    pub(super) schema: SchemaRef,
     pub(super) value: ValueReader,
 }
 
@@ -38,10 +38,7 @@ impl<'f> Builder<'_, 'f> {
             return Ok(None);
         }
 
-        let (builder, mut value) = self.value(message, owner, field)?;
-        let Some(mut builder) = builder else {
-            return Ok(Some(Typed { schema: None, value }));
-        };
+        let (mut builder, mut value) = self.value(message, owner, field)?;
         if field.label() == Label::Repeated && !matches!(value, ValueReader::Entry(_)) {
             builder = SchemaBuilder::array(builder.optional().build()?).optional();
         }
@@ -63,28 +60,25 @@ impl<'f> Builder<'_, 'f> {
             let element = schema.value_schema().unwrap_or(&schema);
             of_values.clone_from(element);
         }
-        Ok(Some(Typed {
-            schema: Some(schema),
-            value,
-        }))
+        Ok(Some(Typed { schema, value }))
     }
 
-    /// Converts the type of a single value. The schema is `None` beyond the recursion limit.
+    /// Converts the type of a single value. Beyond the recursion limit, the schema is a placeholder.
     fn value(
         &mut self,
         message: &str,
         owner: FieldOwner<'f>,
         field: &'f FieldDescriptorProto,
-    ) -> Result<(Option<SchemaBuilder>, ValueReader)> {
+    ) -> Result<(SchemaBuilder, ValueReader)> {
         if let Some(scalar) = scalar_of(field) {
             let (builder, reader) = scalar_value(scalar, owner, field);
-            return Ok((Some(builder), ValueReader::Scalar(reader)));
+            return Ok((builder, ValueReader::Scalar(reader)));
         }
         match resolve(self.symbols, message, field.type_name()) {
             Some((name, Symbol::Enum(def, file))) => {
                 let is_proto3 = file.syntax() == "proto3";
                 let (builder, reader) = self.enumeration(name, def, !is_proto3);
-                Ok((Some(builder), ValueReader::Enum(Arc::new(reader))))
+                Ok((builder, ValueReader::Enum(Arc::new(reader))))
             }
             Some((name, Symbol::Message(def, _))) => self.message_value(name, def, field),
             None => Err(undefined(field.type_name())),
@@ -96,7 +90,7 @@ impl<'f> Builder<'_, 'f> {
         name: &str,
         def: &DescriptorProto,
         field: &FieldDescriptorProto,
-    ) -> Result<(Option<SchemaBuilder>, ValueReader)> {
+    ) -> Result<(SchemaBuilder, ValueReader)> {
         if let Some(known) = WellKnown::from_name(name) {
             let builder = match known {
                 WellKnown::Decimal => decimal(field),
@@ -104,7 +98,7 @@ impl<'f> Builder<'_, 'f> {
                 WellKnown::TimeOfDay => logical::time(),
                 WellKnown::Timestamp => logical::timestamp(),
             };
-            return Ok((Some(builder.optional()), ValueReader::WellKnown(known)));
+            return Ok((builder.optional(), ValueReader::WellKnown(known)));
         }
 
         let unwraps = self.settings.wrapper_for_nullables || self.settings.wrapper_for_raw_primitives;
@@ -115,35 +109,37 @@ impl<'f> Builder<'_, 'f> {
                 strict: true,
             };
             let builder = SchemaBuilder::new(reader.kind).optional();
-            return Ok((Some(builder), ValueReader::Wrapper(reader)));
+            return Ok((builder, ValueReader::Wrapper(reader)));
         }
 
         let Some(nested) = self.message(name)? else {
-            return Ok((None, ValueReader::TooDeep(self.max_recursion)));
+            let placeholder = recursion::placeholder(true)?;
+            return Ok((
+                SchemaBuilder::like(&placeholder),
+                ValueReader::TooDeep(self.max_recursion),
+            ));
         };
 
         let is_repeated = field.label() == Label::Repeated;
-        if is_repeated && is_entry(def) {
-            if let [key, value] = nested.schema.fields() {
-                let entry = if is_generated_entry(def) {
-                    let outer = name.rsplit_once('.').map_or("", |(outer, _)| outer);
-                    format!("{outer}.{}", entry_of_map(field.name()))
-                } else {
-                    name.to_owned()
-                };
-                let shown = if self.settings.enhanced {
-                    entry.as_str()
-                } else {
-                    unqualified(&entry)
-                };
-                let builder =
-                    SchemaBuilder::map(SchemaRef::clone(&key.schema), SchemaRef::clone(&value.schema))
-                        .name(map_of_entry(shown));
-                let entry = Arc::new(entry_reader(&nested.reader));
-                return Ok((Some(builder.optional()), ValueReader::Entry(entry)));
-            }
-            // The map's value type exceeds the recursion limit.
-            return Ok((None, ValueReader::TooDeep(self.max_recursion)));
+        if is_repeated
+            && is_entry(def)
+            && let [key, value] = nested.schema.fields()
+        {
+            let entry = if is_generated_entry(def) {
+                let outer = name.rsplit_once('.').map_or("", |(outer, _)| outer);
+                format!("{outer}.{}", entry_of_map(field.name()))
+            } else {
+                name.to_owned()
+            };
+            let shown = if self.settings.enhanced {
+                entry.as_str()
+            } else {
+                unqualified(&entry)
+            };
+            let builder = SchemaBuilder::map(SchemaRef::clone(&key.schema), SchemaRef::clone(&value.schema))
+                .name(map_of_entry(shown));
+            let entry = Arc::new(entry_reader(&nested.reader));
+            return Ok((builder.optional(), ValueReader::Entry(entry)));
         }
 
         let mut schema = SchemaBuilder::like(&nested.schema).optional();
@@ -155,7 +151,7 @@ impl<'f> Builder<'_, 'f> {
                 schema = schema.parameter(TAG, number.to_string());
             }
         }
-        Ok((Some(schema), ValueReader::Message(nested.schema, nested.reader)))
+        Ok((schema, ValueReader::Message(nested.schema, nested.reader)))
     }
 
     fn enumeration(

@@ -156,20 +156,16 @@ impl RegistryError {
         matches!(self, Self::Refused { status, .. } if *status == StatusCode::UNAUTHORIZED)
     }
 
-    /// Classifies a failure to find a schema to write with. The error blocks the task, except when the registry
-    /// rejected the schema as incompatible. In that case records with earlier schemas can still be written.
+    /// Classifies a failure to find a schema to write with. The error blocks the task, because skipping would drop every
+    /// record with that schema.
     pub(crate) fn into_write_error(self) -> Self {
         match self {
+            // Put the advice first, because the registry's response can be long enough to quote both schemas.
             Self::Refused {
-                status,
+                status: StatusCode::CONFLICT,
                 detail,
-                is_schema_error,
-            } if status == StatusCode::CONFLICT => Self::Refused {
-                status,
-                // Put the advice first, because the registry's response can be long enough to quote both schemas.
-                detail: format!("{INCOMPATIBLE}: {detail}"),
-                is_schema_error,
-            },
+                ..
+            } => Self::Blocking(format!("{INCOMPATIBLE}: {detail}")),
             _ => self.into_blocking(),
         }
     }

@@ -113,7 +113,7 @@ async fn incompatible_schema_error_names_the_subject_and_affects_no_other_schema
     }
     serde.lookup().unwrap().await.unwrap();
     let (kind, message) = kind_and_message(serde.writer_schema(&topic, None, &changed));
-    assert_eq!(kind, ErrorKind::Data);
+    assert_eq!(kind, ErrorKind::Config);
     let begin = format!("Error registering Avro schema under subject \"{topic}-value\": ");
     assert!(
         message.starts_with(&begin) && message.ends_with("error code: 409"),

@@ -28,7 +28,6 @@ pub(crate) struct ClickHouseDialect {
     pub(crate) timestamp_years: Option<(u32, u32)>,
     pub(crate) max_name_bytes: usize,
     pub(crate) layouts: Layouts,
-    pub(crate) has_first_types: bool,
 }
 
 impl Dialect for ClickHouseDialect {
@@ -124,11 +123,7 @@ impl Dialect for ClickHouseDialect {
     }
 
     fn revision(&self) -> u32 {
-        if self.has_first_types {
-            0
-        } else {
-            TYPES_FOR_QUERIES
-        }
+        TYPES_FOR_QUERIES
     }
 
     fn unmatched_rules(&self, sources: &[&Table]) -> Vec<String> {

@@ -72,7 +72,6 @@ pub(crate) async fn probe(client: &Client) -> Result<Arc<ClickHouseDialect>> {
         timestamp_years: (!has_all_timestamps).then_some(NARROW_YEARS),
         max_name_bytes: MAX_NAMES_BYTES - file_name_bytes(&client.database),
         layouts: client.settings.layouts.clone(),
-        has_first_types: client.settings.has_first_types,
     }))
 }
 

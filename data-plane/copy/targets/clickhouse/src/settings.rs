@@ -16,8 +16,6 @@ const CLEANUP_DELAY: &str = "clickhouse.cleanup.delay.ms";
 pub(crate) struct Settings {
     pub(crate) layouts: Layouts,
     pub(crate) is_single_node: bool,
-    /// Whether new tables also get the types of the first release, as behavior version 1 promises.
-    pub(crate) has_first_types: bool,
     /// How long a session waits before it first removes tombstones, and between two checks of a table.
     pub(crate) cleanup_delay: Duration,
 }
@@ -47,7 +45,6 @@ impl Settings {
             layouts: layouts
                 .map_err(|error| SettingError::new(LAYOUTS, format!("cannot be parsed: {error}")))?,
             is_single_node: get(SINGLE_NODE).eq_ignore_ascii_case("true"),
-            has_first_types: config.behavior_version() < 2,
             cleanup_delay: get(CLEANUP_DELAY)
                 .parse()
                 .map_or(2 * MAX_INSERT_TIME, Duration::from_millis),

@@ -54,9 +54,10 @@ pub(super) fn apply(draft: &mut Draft<'_>) {
     draft.set("queued.min.messages", QUEUED_MIN_MESSAGES.to_string());
     draft.set("queued.max.messages.kbytes", QUEUED_MAX_KBYTES.to_string());
 
-    // Apply Java's defaults where librdkafka's differ.
     for (key, value) in [
-        ("isolation.level", "read_uncommitted"),
+        // With Java's default, a sink would write the records of aborted transactions.
+        ("isolation.level", "read_committed"),
+        // These are Java's defaults, where librdkafka's differ.
         ("check.crcs", "true"),
         ("allow.auto.create.topics", "true"),
     ] {

@@ -9,8 +9,8 @@ use towpath_connect::config_def::Validator;
 use towpath_connect::data::validate;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Field, Result, Schema, SchemaBuilder,
-    SchemaRef, Struct, Type, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Field, NullDefaults, Result, Schema,
+    SchemaBuilder, SchemaRef, Struct, Type, Value,
 };
 
 use self::convert::cast;
@@ -25,7 +25,7 @@ const PURPOSE: &str = "cast types";
 pub(super) struct Cast {
     side: Side,
     spec: Spec,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     plans: SchemaCache<Arc<Plan>>,
     /// A reusable buffer for formatting strings.
     text: String,
@@ -50,7 +50,7 @@ pub(super) fn config_def() -> ConfigDef {
                      int64, float32, float64, boolean and string.",
                 ),
         )
-        .define(super::replace_null())
+        .define(NullDefaults::replace_key())
 }
 
 impl Cast {
@@ -60,7 +60,7 @@ impl Cast {
         Ok(Self {
             side,
             spec,
-            replace_null_with_default: parsed.boolean(super::REPLACE_NULL),
+            null_defaults: NullDefaults::from_replace_key(&parsed),
             plans: SchemaCache::new(),
             text: String::new(),
         })
@@ -75,9 +75,7 @@ impl Cast {
         }
 
         let mut values = require_struct(value, PURPOSE)?.into_values();
-        if self.replace_null_with_default {
-            super::replace_nulls(schema.fields(), &mut values);
-        }
+        self.null_defaults.replace(schema.fields(), &mut values);
 
         for &(index, target) in &plan.fields {
             let before = std::mem::take(&mut values[index]);

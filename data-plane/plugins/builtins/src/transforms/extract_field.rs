@@ -4,7 +4,8 @@ mod path;
 
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Result, SchemaRef, Type, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, NullDefaults, Result, SchemaRef, Type,
+    Value,
 };
 use towpath_connector_kit::key::{DefineAll, choice};
 
@@ -22,13 +23,13 @@ pub(super) struct ExtractField {
     field: String,
     /// The path of field names, outermost first. Never empty.
     steps: Vec<String>,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
 }
 
 pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new().define_all([
         ConfigKey::string(FIELD).doc("The field to extract."),
-        super::replace_null(),
+        NullDefaults::replace_key(),
         choice(SYNTAX, &["V1", "V2"]).high().doc(
             "The syntax of `field`: V1 is a plain name, and V2 is a dot-separated path. In V2, put backticks \
              around a name that contains dots.",
@@ -52,7 +53,7 @@ impl ExtractField {
             side,
             field,
             steps,
-            replace_null_with_default: parsed.boolean(super::REPLACE_NULL),
+            null_defaults: NullDefaults::from_replace_key(&parsed),
         })
     }
 
@@ -88,9 +89,13 @@ impl ExtractField {
                 value = parent.into_values().swap_remove(field.index);
                 let is_last = index + 1 == self.steps.len();
                 // A null in an intermediate step is always replaced by its default.
+                let null_defaults = if is_last {
+                    self.null_defaults
+                } else {
+                    NullDefaults::All
+                };
                 if value.is_null()
-                    && (self.replace_null_with_default || !is_last)
-                    && let Some(default) = field.schema.default_value()
+                    && let Some(default) = null_defaults.replacement(&field.schema)
                 {
                     value = default.clone();
                 }

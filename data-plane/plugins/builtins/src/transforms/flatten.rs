@@ -2,8 +2,8 @@
 
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Map, Result, Schema, SchemaBuilder,
-    SchemaRef, Struct, Type, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Map, NullDefaults, Result, Schema,
+    SchemaBuilder, SchemaRef, Struct, Type, Value,
 };
 use towpath_json::big_integer;
 
@@ -17,6 +17,7 @@ const PURPOSE: &str = "flattening";
 pub(super) struct Flatten {
     side: Side,
     names: Names,
+    null_defaults: NullDefaults,
     schemas: SchemaCache<SchemaRef>,
 }
 
@@ -26,11 +27,13 @@ struct Names {
 }
 
 pub(super) fn config_def() -> ConfigDef {
-    ConfigDef::new().define(
-        ConfigKey::string(DELIMITER)
-            .default(".")
-            .doc("The separator between parent and child field names in a flattened name."),
-    )
+    ConfigDef::new()
+        .define(
+            ConfigKey::string(DELIMITER)
+                .default(".")
+                .doc("The separator between parent and child field names in a flattened name."),
+        )
+        .define(NullDefaults::replace_key())
 }
 
 impl Flatten {
@@ -41,6 +44,7 @@ impl Flatten {
             names: Names {
                 delimiter: parsed.string(DELIMITER).to_owned(),
             },
+            null_defaults: NullDefaults::from_replace_key(&parsed),
             schemas: SchemaCache::new(),
         })
     }
@@ -55,7 +59,7 @@ impl Flatten {
                 .build()
         })?;
         let mut values = Vec::with_capacity(after.fields().len());
-        flatten_struct(schema, Some(value), &mut values)?;
+        flatten_struct(schema, Some(value), self.null_defaults, &mut values)?;
         let value = Struct::of(SchemaRef::clone(after), values)?;
         Ok((Some(SchemaRef::clone(after)), Value::Struct(value)))
     }
@@ -161,19 +165,26 @@ impl Names {
 }
 
 /// Appends the values of a struct and its nested structs. A missing struct yields null for every field.
-fn flatten_struct(schema: &Schema, value: Option<Struct>, flat: &mut Vec<Value>) -> Result<()> {
+fn flatten_struct(
+    schema: &Schema,
+    value: Option<Struct>,
+    null_defaults: NullDefaults,
+    flat: &mut Vec<Value>,
+) -> Result<()> {
     let mut values = match value {
         Some(value) => {
             let mut values = value.into_values();
-            super::resolve_nulls(schema.fields(), &mut values, true)?;
+            super::resolve_nulls(schema.fields(), &mut values, null_defaults)?;
             values.into_iter()
         }
         None => Vec::new().into_iter(),
     };
     for field in schema.fields() {
         match (field.schema.kind(), values.next().unwrap_or_default()) {
-            (Type::Struct, Value::Struct(inner)) => flatten_struct(&field.schema, Some(inner), flat)?,
-            (Type::Struct, _) => flatten_struct(&field.schema, None, flat)?,
+            (Type::Struct, Value::Struct(inner)) => {
+                flatten_struct(&field.schema, Some(inner), null_defaults, flat)?;
+            }
+            (Type::Struct, _) => flatten_struct(&field.schema, None, null_defaults, flat)?,
             (_, value) => flat.push(value),
         }
     }

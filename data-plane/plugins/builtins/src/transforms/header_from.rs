@@ -5,8 +5,8 @@ use std::sync::Arc;
 use towpath_connect::config_def::Validator;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Headers, Result, SchemaBuilder,
-    SchemaRef, Struct, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Headers, NullDefaults, Result,
+    SchemaBuilder, SchemaRef, Struct, Value,
 };
 use towpath_connector_kit::key::DefineAll;
 
@@ -22,7 +22,7 @@ pub(super) struct HeaderFrom {
     side: Side,
     sources: Vec<Source>,
     operation: Operation,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     plans: SchemaCache<Arc<Plan>>,
 }
 
@@ -66,7 +66,7 @@ pub(super) fn config_def() -> ConfigDef {
             .valid(Validator::OneOf(&["move", "copy"]))
             .high()
             .doc("`move` takes the fields out of the key or value, `copy` leaves them there."),
-        super::replace_null(),
+        NullDefaults::replace_key(),
     ])
 }
 
@@ -99,7 +99,7 @@ impl HeaderFrom {
                 "move" => Operation::Move,
                 _ => Operation::Copy,
             },
-            replace_null_with_default: parsed.boolean(super::REPLACE_NULL),
+            null_defaults: NullDefaults::from_replace_key(&parsed),
             plans: SchemaCache::new(),
         })
     }
@@ -117,8 +117,8 @@ impl HeaderFrom {
         let mut values = value.into_values();
         for (source, &index) in sources.iter().zip(&plan.sources) {
             let field_schema = &schema.fields()[index].schema;
-            let content = match field_schema.default_value() {
-                Some(default) if self.replace_null_with_default && values[index].is_null() => default.clone(),
+            let content = match self.null_defaults.replacement(field_schema) {
+                Some(default) if values[index].is_null() => default.clone(),
                 _ => self.operation.take(source, &mut values[index]),
             };
             let field_schema = SchemaRef::clone(field_schema);
@@ -135,7 +135,7 @@ impl HeaderFrom {
             .iter()
             .map(|&index| std::mem::take(&mut values[index]))
             .collect::<Vec<Value>>();
-        super::resolve_nulls(plan.schema.fields(), &mut values, self.replace_null_with_default)?;
+        super::resolve_nulls(plan.schema.fields(), &mut values, self.null_defaults)?;
         let value = Struct::of(SchemaRef::clone(&plan.schema), values)?;
         Ok((Some(SchemaRef::clone(&plan.schema)), Value::Struct(value)))
     }

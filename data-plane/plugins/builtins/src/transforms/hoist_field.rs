@@ -2,7 +2,8 @@
 
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, Map, Result, SchemaBuilder, SchemaRef, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, Map, NullDefaults, Result, SchemaBuilder, SchemaRef,
+    Value,
 };
 
 use super::schema_cache::SchemaCache;
@@ -58,7 +59,7 @@ impl Transform for HoistField {
         })?;
         let mut values = Vec::with_capacity(RESERVED_FIELDS);
         values.push(value);
-        super::resolve_nulls(after.fields(), &mut values, false)?;
+        super::resolve_nulls(after.fields(), &mut values, NullDefaults::Never)?;
         self.side.put_struct(record, after, values)?;
         Ok(true)
     }

@@ -6,8 +6,8 @@ use bytestring::ByteString;
 use towpath_connect::data::logical;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigMap, ConnectRecord, ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Topic,
-    Type, Value,
+    ConfigDef, ConfigMap, ConnectRecord, ConnectorError, NullDefaults, Result, Schema, SchemaBuilder,
+    SchemaRef, Topic, Type, Value,
 };
 use towpath_connector_kit::key::{DefineAll, optional};
 use towpath_connector_kit::slots::fill;
@@ -27,7 +27,7 @@ const PURPOSE: &str = "field insertion";
 pub(super) struct InsertField {
     side: Side,
     insertions: Vec<Insertion>,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     schemas: SchemaCache<SchemaRef>,
     /// The previous record's topic and its text, which is reused while the topic stays the same.
     last_topic: Option<(Topic, ByteString)>,
@@ -64,7 +64,7 @@ pub(super) fn config_def() -> ConfigDef {
         field(TIMESTAMP, "the timestamp of the record"),
         field(STATIC, "the text in `static.value`"),
         optional(STATIC_VALUE).doc("The text for the field that `static.field` names."),
-        super::replace_null(),
+        NullDefaults::replace_key(),
     ])
 }
 
@@ -98,7 +98,7 @@ impl InsertField {
         Ok(Self {
             side,
             insertions,
-            replace_null_with_default: parsed.boolean(super::REPLACE_NULL),
+            null_defaults: NullDefaults::from_replace_key(&parsed),
             schemas: SchemaCache::new(),
             last_topic: None,
         })
@@ -116,7 +116,7 @@ impl InsertField {
         let after = self
             .schemas
             .get_or_make(schema, |schema| extended(schema, insertions))?;
-        super::resolve_nulls(schema.fields(), &mut values, self.replace_null_with_default)?;
+        super::resolve_nulls(schema.fields(), &mut values, self.null_defaults)?;
         let kept = values.len();
         values.reserve_exact(insertions.len());
         values.resize_with(kept + insertions.len(), Value::default);

@@ -6,8 +6,8 @@ use bytestring::ByteString;
 use towpath_connect::config_def::Validator;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Decimal, Map, Result, SchemaRef, Struct,
-    Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Decimal, Map, NullDefaults, Result,
+    SchemaRef, Struct, Value,
 };
 use towpath_connector_kit::key::{DefineAll, optional};
 use towpath_json::big_integer;
@@ -25,7 +25,7 @@ pub(super) struct MaskField {
     /// The field names, as string values.
     fields: Vec<Value>,
     mask: Mask,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     /// The indexes of the masked fields, cached per schema.
     indexes: SchemaCache<Arc<[usize]>>,
 }
@@ -65,7 +65,7 @@ pub(super) fn config_def() -> ConfigDef {
                 "The replacement value, which works only for string and numeric fields. If not set, each field gets \
                  the empty value of its type.",
             ),
-        super::replace_null(),
+        NullDefaults::replace_key(),
     ])
 }
 
@@ -83,14 +83,14 @@ impl MaskField {
                 None => Mask::Empty,
                 Some(text) => Mask::Replacement(Replacement::new(text)),
             },
-            replace_null_with_default: parsed.boolean(super::REPLACE_NULL),
+            null_defaults: NullDefaults::from_replace_key(&parsed),
             indexes: SchemaCache::new(),
         })
     }
 
     fn with_schema(&mut self, schema: &SchemaRef, value: Value) -> Result<Value> {
         let mut values = require_struct(value, PURPOSE)?.into_values();
-        super::resolve_nulls(schema.fields(), &mut values, self.replace_null_with_default)?;
+        super::resolve_nulls(schema.fields(), &mut values, self.null_defaults)?;
         let fields = &self.fields;
         let indexes = self.indexes.get_or_make(schema, |schema| {
             let index = |field: &Value| Some(schema.field(field.as_str()?)?.index);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigMap, ConnectRecord, Map, Result, SchemaBuilder, SchemaRef, Struct, Value,
+    ConfigDef, ConfigMap, ConnectRecord, Map, NullDefaults, Result, SchemaBuilder, SchemaRef, Struct, Value,
 };
 use towpath_connector_kit::key::{DefineAll, list};
 
@@ -26,7 +26,7 @@ const PURPOSE: &str = "field replacement";
 pub struct ReplaceField {
     side: Side,
     fields: Fields,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     plans: SchemaCache<Arc<Plan>>,
 }
 
@@ -57,7 +57,7 @@ pub(super) fn config_def() -> ConfigDef {
         list(RENAMES, "").valid(Validator::Custom(check_renames)).doc(
             "Fields to rename, each as `old:new`. `exclude` and `include` name fields by their old names.",
         ),
-        super::replace_null(),
+        NullDefaults::replace_key(),
     ])
 }
 
@@ -82,7 +82,7 @@ impl ReplaceField {
                 include: set(INCLUDE),
                 renames,
             },
-            replace_null_with_default: parsed.boolean(super::REPLACE_NULL),
+            null_defaults: NullDefaults::from_replace_key(&parsed),
             plans: SchemaCache::new(),
         })
     }
@@ -98,7 +98,7 @@ impl ReplaceField {
             }
         }
         values.truncate(plan.kept.len());
-        super::resolve_nulls(plan.schema.fields(), &mut values, self.replace_null_with_default)?;
+        super::resolve_nulls(plan.schema.fields(), &mut values, self.null_defaults)?;
         Ok((
             SchemaRef::clone(&plan.schema),
             Struct::of(SchemaRef::clone(&plan.schema), values)?,

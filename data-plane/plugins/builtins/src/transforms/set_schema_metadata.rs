@@ -2,8 +2,8 @@
 
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Result, Schema, SchemaBuilder, SchemaRef,
-    Struct, Type, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, NullDefaults, Result, Schema,
+    SchemaBuilder, SchemaRef, Struct, Type, Value,
 };
 use towpath_connector_kit::key::{DefineAll, optional};
 
@@ -17,7 +17,7 @@ const VERSION: &str = "schema.version";
 pub(super) struct SetSchemaMetadata {
     side: Side,
     metadata: Metadata,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     schemas: SchemaCache<SchemaRef>,
 }
 
@@ -37,7 +37,7 @@ pub(super) fn config_def() -> ConfigDef {
             .default_null()
             .high()
             .doc("The new version of the schema. When it is not set, the version stays."),
-        super::replace_null(),
+        NullDefaults::replace_key(),
     ])
 }
 
@@ -58,7 +58,7 @@ impl SetSchemaMetadata {
         Ok(Self {
             side,
             metadata,
-            replace_null_with_default: parsed.boolean(super::REPLACE_NULL),
+            null_defaults: NullDefaults::from_replace_key(&parsed),
             schemas: SchemaCache::new(),
         })
     }
@@ -80,7 +80,7 @@ impl Transform for SetSchemaMetadata {
         let value = match value {
             Value::Struct(value) => {
                 let mut values = value.into_values();
-                super::resolve_nulls(schema.fields(), &mut values, self.replace_null_with_default)?;
+                super::resolve_nulls(schema.fields(), &mut values, self.null_defaults)?;
                 Value::Struct(Struct::of(SchemaRef::clone(after), values)?)
             }
             other => other,

@@ -8,8 +8,8 @@ use towpath_connect::config_def::Validator;
 use towpath_connect::data::validate;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, ParsedConfig, Result, SchemaBuilder,
-    SchemaRef, Struct, Type, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, NullDefaults, ParsedConfig, Result,
+    SchemaBuilder, SchemaRef, Struct, Type, Value,
 };
 use towpath_connector_kit::key::{DefineAll, text};
 use towpath_java_time::date_format::DateFormat;
@@ -31,7 +31,7 @@ pub(super) struct TimestampConverter {
     /// The field to convert, or `None` to convert the whole value.
     field: Option<String>,
     conversion: Conversion,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     plans: SchemaCache<Arc<Plan>>,
 }
 
@@ -63,7 +63,7 @@ pub(super) fn config_def() -> ConfigDef {
             ]))
             .low()
             .doc("The unit of Unix timestamps that are read or written."),
-        super::replace_null(),
+        NullDefaults::replace_key(),
     ])
 }
 
@@ -75,7 +75,7 @@ impl TimestampConverter {
             side,
             field: Some(field.to_owned()).filter(|field| !field.is_empty()),
             conversion: conversion(&parsed)?,
-            replace_null_with_default: parsed.boolean(super::REPLACE_NULL),
+            null_defaults: NullDefaults::from_replace_key(&parsed),
             plans: SchemaCache::new(),
         })
     }
@@ -100,9 +100,7 @@ impl TimestampConverter {
         };
 
         let mut values = value.into_values();
-        if self.replace_null_with_default {
-            super::replace_nulls(schema.fields(), &mut values);
-        }
+        self.null_defaults.replace(schema.fields(), &mut values);
         if let Some(index) = plan.converted {
             let form = Form::from_schema(&schema.fields()[index].schema)?;
             let converted = conversion.convert(form, std::mem::take(&mut values[index]))?;

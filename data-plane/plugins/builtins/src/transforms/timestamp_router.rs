@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use towpath_connect::config_def::ConfigWarning;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{ConfigDef, ConfigMap, ConnectRecord, ConnectorError, Result, Topic};
 use towpath_connector_kit::key::{DefineAll, text};
@@ -27,7 +28,7 @@ enum Part {
 }
 
 pub(super) fn config_def() -> ConfigDef {
-    ConfigDef::new().define_all([
+    ConfigDef::new().warn_with(week_year_without_week).define_all([
         text(TOPIC_FORMAT, "${topic}-${timestamp}").high().doc(
             "The new topic, in which `${topic}` stands for the old one and `${timestamp}` for the timestamp.",
         ),
@@ -35,6 +36,16 @@ pub(super) fn config_def() -> ConfigDef {
             .high()
             .doc("The format of the timestamp, as a Java `SimpleDateFormat` pattern applied in UTC."),
     ])
+}
+
+fn week_year_without_week(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let pattern = config.get(TIMESTAMP_FORMAT).unwrap_or_default();
+    let unquoted: String = pattern.split('\'').step_by(2).collect();
+    if !unquoted.contains('Y') || unquoted.contains('w') {
+        return Vec::new();
+    }
+    let message = "`Y` is the week year, so the last days of December can get the next year; use `y` for the calendar year";
+    vec![ConfigWarning::new(TIMESTAMP_FORMAT, message)]
 }
 
 impl TimestampRouter {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use towpath_connect::config_def::Validator;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Map, Result, SchemaBuilder, SchemaRef,
-    Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Map, NullDefaults, Result, SchemaBuilder,
+    SchemaRef, Value,
 };
 
 use super::schema_cache::SchemaCache;
@@ -18,7 +18,7 @@ const PURPOSE: &str = "copying fields from value to key";
 #[derive(Debug)]
 pub(super) struct ValueToKey {
     fields: Vec<String>,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     plans: SchemaCache<Arc<Plan>>,
 }
 
@@ -38,7 +38,7 @@ pub(super) fn config_def() -> ConfigDef {
                 .high()
                 .doc("The value fields to copy into the key, in order."),
         )
-        .define(super::replace_null())
+        .define(NullDefaults::replace_key())
 }
 
 impl ValueToKey {
@@ -46,7 +46,7 @@ impl ValueToKey {
         let parsed = config_def().parse(config)?;
         Ok(Self {
             fields: parsed.list(FIELDS).to_vec(),
-            replace_null_with_default: parsed.boolean(super::REPLACE_NULL),
+            null_defaults: NullDefaults::from_replace_key(&parsed),
             plans: SchemaCache::new(),
         })
     }
@@ -62,7 +62,7 @@ impl ValueToKey {
             .iter()
             .map(|&index| value.values()[index].clone())
             .collect();
-        super::resolve_nulls(plan.schema.fields(), &mut values, self.replace_null_with_default)?;
+        super::resolve_nulls(plan.schema.fields(), &mut values, self.null_defaults)?;
         Ok((&plan.schema, values))
     }
 

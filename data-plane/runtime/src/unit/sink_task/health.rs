@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_connect::{Finding, FindingKind, Severity};
+use towpath_connect::{Finding, Severity};
 
 use super::consumer::Consumer;
 use crate::diagnostics::{FINDINGS_INTERVAL, NO_PROGRESS_AFTER, NoProgress, SinkInput, UnitHistory};
@@ -116,9 +116,7 @@ impl HealthCheck {
         is_batch_waiting: bool,
     ) {
         let history = &context.history;
-        let version = context.spec.connector_config.behavior_version();
-        let missing = consumer.missing_input();
-        history.set_missing_topics(missing.map(|missing| for_behavior_version(missing, version)));
+        history.set_missing_topics(consumer.missing_input());
 
         if consumer.is_paused_by_user || consumer.is_blocked() || is_batch_waiting {
             self.restart_idle_period();
@@ -131,19 +129,8 @@ impl HealthCheck {
     }
 }
 
-/// In behavior version 1, lowers the finding for an empty topic that the consumer may have auto-created to a notice.
-/// That finding is recognized by naming no configuration key, since the producer may simply not have started yet.
-fn for_behavior_version(mut missing: Finding, version: u32) -> Finding {
-    if version < 2 && missing.kind == FindingKind::MissingInput && missing.key.is_none() {
-        missing.severity = Severity::Notice;
-    }
-    missing
-}
-
 #[cfg(test)]
 mod tests {
-    use towpath_kafka_api::Subscription;
-
     use super::*;
 
     #[test]
@@ -162,19 +149,5 @@ mod tests {
         assert!(health.note_put());
         assert!(!health.awaits_loss_checks(now));
         assert!(!health.note_put());
-    }
-
-    #[test]
-    fn version_1_lowers_only_an_auto_created_topic_to_a_notice() {
-        let empty = Finding::new(FindingKind::MissingInput, Severity::Degraded, "auto-created", "");
-        assert_eq!(for_behavior_version(empty.clone(), 1).severity, Severity::Notice);
-        assert_eq!(for_behavior_version(empty, 2).severity, Severity::Degraded);
-
-        let subscription = Subscription::Topics(vec!["a".to_owned(), "b".to_owned()]);
-        let absent = subscription.missing_input(["a"]).unwrap();
-        assert_eq!(for_behavior_version(absent, 1).severity, Severity::Degraded);
-
-        let backlog = Finding::new(FindingKind::RetainedLog, Severity::Degraded, "half full", "");
-        assert_eq!(for_behavior_version(backlog, 1).severity, Severity::Degraded);
     }
 }

@@ -9,6 +9,7 @@ use towpath_connect::{ConnectorError, OffsetMap, OffsetReader, Result};
 use towpath_kafka_api::{ClientError, ReadAs, Subscription};
 use towpath_plugin_catalog::debezium::{DEBEZIUM_VERSION, DEFAULT_RELEASE, release_of};
 use towpath_plugin_catalog::find_hosted;
+use towpath_types::debezium::VERSION_NOTE;
 use towpath_types::debezium::topics::sanitize;
 use tracing::warn;
 
@@ -20,9 +21,6 @@ use crate::debezium::{
 use crate::unit::supervise::UnitContext;
 use crate::unit::task_start::TaskStart;
 
-/// The key of the note that stores the release of the connector's last task. The note survives a reset or replacement
-/// of the offset.
-const NOTE: &str = "debezium/version";
 /// The oldest release that the native connectors imitate.
 const OLDEST_RELEASE: (u16, u16) = (2, 7);
 /// Debezium's offsets contain some of these fields. A position that a user has entered needs none of them.
@@ -112,7 +110,8 @@ pub(super) async fn apply(
             "the connector keeps the format of its earlier records, that of Debezium {version}; set \
              `{DEBEZIUM_VERSION}={version}` to confirm it, or name another release to change it"
         );
-        report(context, message);
+        warn!("{message}");
+        context.history.add_notice(DEBEZIUM_VERSION, message);
     }
 
     Ok(Arc::new(ExaminedOffset {
@@ -126,7 +125,9 @@ pub(super) async fn apply(
 pub(super) fn remember(context: &UnitContext, start: &TaskStart) {
     if keeps_format(&context.environment, &start.config) {
         let version = setting(&start.config, DEBEZIUM_VERSION).map_or_else(default_version, str::to_owned);
-        context.history.set_notes([(NOTE.to_owned(), version)].into());
+        context
+            .history
+            .set_notes([(VERSION_NOTE.to_owned(), version)].into());
     }
 }
 
@@ -138,7 +139,7 @@ async fn earlier_version(
     let notes = read_from_store(&context.environment, &start.connector)
         .await?
         .notes;
-    let noted = notes.and_then(|mut notes| notes.remove(NOTE));
+    let noted = notes.and_then(|mut notes| notes.remove(VERSION_NOTE));
     let is_manual = match Origin::new(offset, noted.as_deref()) {
         Origin::Native(version) => return Ok(version.map(str::to_owned)),
         Origin::Debezium => false,
@@ -159,16 +160,10 @@ async fn earlier_version(
         ),
     };
 
-    let message = format!(
+    Err(ConnectorError::config(format!(
         "{problem}, or set `{DEBEZIUM_VERSION}={}` for the default format",
         default_version()
-    );
-    if start.config.behavior_version() >= 2 {
-        return Err(ConnectorError::config(message));
-    }
-    // Warn instead of failing, because a standalone connector may have run on an earlier Towpath release.
-    report(context, message);
-    Ok(None)
+    )))
 }
 
 /// Detects the Debezium release from the connector's records. Reads only the tables' topics, because the newest schema
@@ -208,11 +203,6 @@ fn is_supported(version: &str) -> bool {
 
 fn default_version() -> String {
     format!("{}.{}", DEFAULT_RELEASE.0, DEFAULT_RELEASE.1)
-}
-
-fn report(context: &UnitContext, message: String) {
-    warn!("{message}");
-    context.history.add_notice(DEBEZIUM_VERSION, message);
 }
 
 #[cfg(test)]

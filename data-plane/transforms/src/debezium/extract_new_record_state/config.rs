@@ -2,7 +2,7 @@
 
 use towpath_builtins::transforms::SchemaCache;
 use towpath_connect::config_def::{ConfigWarning, Validator};
-use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, Result};
+use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, NullDefaults, Result};
 use towpath_connector_kit::key::{DefineAll, flag, list, optional, text};
 
 use super::deletes::{Deletes, MODES, OLD_MODES};
@@ -20,7 +20,6 @@ const ADD_FIELDS: &str = "add.fields";
 const ADD_FIELDS_PREFIX: &str = "add.fields.prefix";
 const ADD_HEADERS: &str = "add.headers";
 const ADD_HEADERS_PREFIX: &str = "add.headers.prefix";
-const REPLACE_NULL: &str = "replace.null.with.default";
 /// Legacy keys that Debezium supported up to version 2.
 pub(super) const DELETE_HANDLING: &str = "delete.handling.mode";
 pub(super) const DROP_TOMBSTONES: &str = "drop.tombstones";
@@ -86,9 +85,9 @@ fn current_keys() -> ConfigDef {
         flag(DROP_FIELDS_KEEP_SCHEMA, true)
             .low()
             .doc("Whether only the optional fields among those listed are dropped."),
-        flag(REPLACE_NULL, true)
+        NullDefaults::replace_key()
             .low()
-            .doc("Whether a null becomes the default of its field where `__deleted` is added to the row."),
+            ,
     ])
 }
 
@@ -153,7 +152,7 @@ pub(super) fn parse(config: &ConfigMap) -> Result<ExtractNewRecordState> {
     let route_by_field = parsed.string(ROUTE_BY_FIELD);
     Ok(ExtractNewRecordState {
         deletes: Deletes::from_config(&parsed, release::is_before(config, 3, 2)),
-        replace_null_with_default: parsed.boolean(REPLACE_NULL),
+        null_defaults: NullDefaults::from_replace_key(&parsed),
         route_by_field: Some(route_by_field.to_owned()).filter(|field| !field.is_empty()),
         additions: Additions { fields, headers },
         dropped_fields: DroppedFields::from_config(&parsed),

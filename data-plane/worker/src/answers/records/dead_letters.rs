@@ -141,11 +141,9 @@ impl Subject<'_> {
     }
 
     /// Whether the dead letter belongs to this connector. Connectors may share a DLQ topic, while the user's role may
-    /// grant access to only one of them.
+    /// grant access to only one of them. A dead letter without context headers could be any connector's, so each lists it.
     fn owns(&self, letter: &ConsumedRecord) -> bool {
-        let setting = self.config.get("errors.deadletterqueue.context.headers.enable");
-        let writes_context = setting.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"));
-        context(letter, "connector.name").map_or(!writes_context, |name| name == self.name)
+        context(letter, "connector.name").is_none_or(|name| name == self.name)
     }
 }
 

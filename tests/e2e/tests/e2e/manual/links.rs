@@ -1,4 +1,4 @@
-//! Checks the relative links and anchors in README.md and docs/. External URLs are not fetched.
+//! Checks the relative links and anchors in README.md, CHANGELOG.md and docs/. External URLs are not fetched.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -62,7 +62,7 @@ fn check(page: &Path, target: &str) -> Result<(), &'static str> {
 #[test]
 fn every_link_leads_to_a_file_and_a_heading() {
     let mut pages = files("docs", "md");
-    pages.push(PathBuf::from("README.md"));
+    pages.extend(["README.md", "CHANGELOG.md"].map(PathBuf::from));
     let mut broken = Vec::new();
     for page in &pages {
         for target in targets(&read(page)) {

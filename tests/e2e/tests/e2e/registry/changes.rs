@@ -8,7 +8,7 @@ use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use super::{Load, Pipeline, SOME, TIMEOUT};
 use crate::cluster::Cluster;
-use crate::dead_letters::{records, tolerant};
+use crate::dead_letters::tolerant;
 
 async fn versions(services: &Services, topic: &str) -> Value {
     let url = format!(
@@ -46,48 +46,32 @@ async fn schema_changes_under_load_lose_no_records_and_rejections_are_reported()
     }
 
     load.alter("MODIFY COLUMN amount VARCHAR(20)").await;
-    let refused = format!(
-        "Error registering Avro schema under subject \"{}-value\"",
-        strict.topic
-    );
-    let is_named = || async { rest.traces(&strict.source).await.contains(&refused) };
-    wait_until("the task to name the schema", TIMEOUT, is_named)
-        .await
-        .unwrap();
-    let failed = Some(("RUNNING".to_owned(), vec!["FAILED".to_owned()]));
-    assert_eq!(rest.states(&strict.source).await, failed);
-    let diagnostics = format!("/connectors/{}/diagnostics", lenient.source);
-    let kept = || async { rest.get(&diagnostics).await["units"][1]["record_error_count"].as_u64() };
-    let are_kept = || async { kept().await >= Some(20) };
-    wait_until("dead letters", TIMEOUT, are_kept).await.unwrap();
+    for way in [&strict, &lenient] {
+        let refused = format!(
+            "Error registering Avro schema under subject \"{}-value\"",
+            way.topic
+        );
+        let is_named = || async { rest.traces(&way.source).await.contains(&refused) };
+        wait_until("the task to name the schema", TIMEOUT, is_named)
+            .await
+            .unwrap();
+        let failed = Some(("RUNNING".to_owned(), vec!["FAILED".to_owned()]));
+        assert_eq!(rest.states(&way.source).await, failed);
+    }
     let rows = load.stop().await;
 
-    // All rows from the change on, and no others, are dead letters.
-    let offsets = format!("/connectors/{}/offsets", lenient.source);
-    let last = || async { rest.get(&offsets).await["offsets"][0]["offset"]["incrementing"].as_u64() };
-    wait_until_eq("the last row", TIMEOUT, Some(rows - 1), last)
-        .await
-        .unwrap();
-    let letters = records(&services, &dead_letters).await;
-    let letters = letters.iter().map(|letter| {
-        let letter: Value = serde_json::from_str(letter).unwrap();
-        letter["payload"]["id"].as_u64().unwrap()
-    });
-    let letters: Vec<u64> = letters.collect();
-    let arrived = rows - letters.len() as u64;
-    assert_eq!(letters, (arrived..rows).collect::<Vec<u64>>());
-    lenient.arrivals.expect_exactly_once(arrived).await;
-
-    // An operator allows the schema change and restarts the task.
-    let config = format!("{registry}/config/{}-value", strict.topic);
-    let none = json!({ "compatibility": "NONE" });
-    let allowed = towpath_testkit::http::client()
-        .put(config)
-        .json(&none)
-        .send()
-        .await;
-    assert!(allowed.unwrap().status().is_success());
-    let restart = format!("/connectors/{}/tasks/0/restart", strict.source);
-    assert_eq!(rest.call(Method::POST, &restart, None).await.0, 204);
-    strict.arrivals.expect_exactly_once(rows).await;
+    // An operator allows the schema change and restarts the tasks. Neither has skipped a row.
+    for way in [&strict, &lenient] {
+        let config = format!("{registry}/config/{}-value", way.topic);
+        let none = json!({ "compatibility": "NONE" });
+        let allowed = towpath_testkit::http::client()
+            .put(config)
+            .json(&none)
+            .send()
+            .await;
+        assert!(allowed.unwrap().status().is_success());
+        let restart = format!("/connectors/{}/tasks/0/restart", way.source);
+        assert_eq!(rest.call(Method::POST, &restart, None).await.0, 204);
+        way.arrivals.expect_exactly_once(rows).await;
+    }
 }

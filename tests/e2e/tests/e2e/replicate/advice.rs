@@ -128,7 +128,7 @@ async fn replicate_gives_each_table_a_topic_that_kafka_accepts() {
     remove(&cluster, &name, &source).await;
 }
 
-/// After a lost slot, a reset empties the copy, or in behavior version 1 reports the deleted row.
+/// After a lost slot, a reset empties the copy, or with `snapshot.truncate=false` reports the deleted row.
 async fn reset_after_lost_slot(
     cluster: &Cluster,
     name: &str,
@@ -137,17 +137,27 @@ async fn reset_after_lost_slot(
     copy: &Postgres<'_>,
 ) {
     let (source_name, sink) = (format!("{name}-source"), format!("{name}-sink"));
-    for version in ["2", "1"] {
-        let setting = format!("behavior.version={version}");
+    for (id, truncates) in [(2, true), (1, false)] {
         succeeds(cluster, &["stop", "connector", &source_name]).await;
-        succeeds(cluster, &["patch", "connector", &source_name, "--set", &setting]).await;
+        if !truncates {
+            succeeds(
+                cluster,
+                &[
+                    "patch",
+                    "connector",
+                    &source_name,
+                    "--set",
+                    "snapshot.truncate=false",
+                ],
+            )
+            .await;
+        }
         succeeds(cluster, &["reset", "offsets", &source_name]).await;
-        let sql =
-            format!("SELECT pg_drop_replication_slot('{slot}'); DELETE FROM eu_orders WHERE id = {version}");
+        let sql = format!("SELECT pg_drop_replication_slot('{slot}'); DELETE FROM eu_orders WHERE id = {id}");
         assert_eq!(source.sql(&sql).await.trim(), "");
         succeeds(cluster, &["resume", "connector", &source_name]).await;
         cluster.rest.wait_running(&source_name, 1).await;
-        if version == "1" {
+        if !truncates {
             await_verdict(cluster, &source_name, "degraded").await;
             let health = cluster
                 .rest

@@ -403,7 +403,7 @@ async fn editor_cannot_access_topics_of_another_tenant() {
 
 /// Only validates, which neither logs in nor contacts the store.
 #[tokio::test(flavor = "multi_thread")]
-async fn object_storage_with_the_workers_identity_warns_until_the_tenant_is_strict() {
+async fn object_storage_may_not_use_an_unlisted_identity_of_the_worker() {
     let teams = Teams::start().await;
     let config = json!({
         "name": "orders-x", "connector.class": "io.confluent.connect.s3.S3SinkConnector", "topics": teams.own,
@@ -411,10 +411,8 @@ async fn object_storage_with_the_workers_identity_warns_until_the_tenant_is_stri
         "format.class": "JsonFormat", "s3.credentials.provider.class": "EnvironmentVariableCredentialsProvider",
     });
     let path = "/connector-plugins/io.confluent.connect.s3.S3SinkConnector/config/validate?warnings=true";
-    for (is_strict, expected) in [
-        (false, "once the tenant has"),
-        (true, "selects a login that is not allowed"),
-    ] {
+    // The access file may still have `strict_identities`, which has no effect.
+    for is_strict in [false, true] {
         let mut file: Value = serde_json::from_str(&access(&teams.own, &[])).unwrap();
         let marker = format!("Strict{is_strict}");
         file["tenants"]["orders"]["allow"]["classes"] = json!(["S3*", marker]);
@@ -422,7 +420,7 @@ async fn object_storage_with_the_workers_identity_warns_until_the_tenant_is_stri
         teams.shell.write("access.yaml", &file.to_string());
         teams.until("admin", "/tenants", &marker).await;
         let answer = teams.send("orders", "PUT", path, &config);
-        assert!(answer.contains(expected), "{answer}");
-        assert_eq!(answer.contains(r#""error_count":0"#), !is_strict, "{answer}");
+        assert!(answer.contains("selects a login that is not allowed"), "{answer}");
+        assert!(!answer.contains(r#""error_count":0"#), "{answer}");
     }
 }

@@ -4,13 +4,17 @@ use mysql_async::{Error, ServerError};
 use towpath_sql_client::error::{DbError, RowError};
 
 use super::super::errors;
+use super::KEY_GUARD;
+use crate::sink::store::Action;
+
+const OTHER_ROW: &str = "a row with another key already has one of its unique values";
 
 /// Classifies an error from a write statement.
-pub(super) fn while_writing(error: Error, database: &str) -> DbError {
+pub(super) fn while_writing(error: Error, action: Option<Action>, database: &str) -> DbError {
     let Error::Server(server_error) = &error else {
         return errors::while_running(error, database);
     };
-    let Some(problem) = problem(server_error) else {
+    let Some(problem) = problem(server_error, action) else {
         return errors::while_running(error, database);
     };
     DbError::Row(RowError {
@@ -26,13 +30,15 @@ const NON_ROW_CLASSES: [&str; 18] = [
     "XA",
 ];
 
-fn problem(server_error: &ServerError) -> Option<&'static str> {
+fn problem(server_error: &ServerError, action: Option<Action>) -> Option<&'static str> {
     let is_of_class = |classes: &[&str]| classes.iter().any(|class| server_error.state.starts_with(class));
     Some(match server_error.code {
         // Check the SQLSTATE before the error number, because a `SIGNAL` can set any error number.
         _ if is_of_class(&["45"]) => "a trigger refuses the row",
         1048 | 1263 => "must not be null; make it nullable, or give the field a default",
         1364 => "has no default, and the record has no field for it; add a default or the field",
+        1690 if server_error.message.contains(KEY_GUARD) => OTHER_ROW,
+        1022 | 1062 | 1169 | 1586 if action != Some(Action::Insert) => OTHER_ROW,
         1022 | 1062 | 1169 | 1586 => {
             "a row with the same key already exists; use `insert.mode` `upsert` if later records replace earlier ones"
         }

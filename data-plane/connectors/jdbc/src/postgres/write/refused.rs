@@ -32,8 +32,8 @@ pub(super) fn while_writing(error: Error, action: Option<Action>, database: &str
              `pk.fields`; create one, or set `insert.mode` to `insert`"
                 .to_owned(),
         ),
-        // Usually transient, but not for writes: it means an upsert on a deferrable key, or a missing replica identity.
-        "55000" => DbError::Statement(error.into()),
+        // 55000 is usually transient, but not for writes: it means an upsert on a deferrable key, or a missing replica identity.
+        "55000" | "2200H" => DbError::Statement(error.into()),
         _ => errors::while_running(error, database),
     }
 }
@@ -51,6 +51,11 @@ fn problem(server: &ServerError, action: Option<Action>) -> Option<String> {
 
     Some(match state {
         "23502" => "must not be null; make it nullable, or give the field a default".to_owned(),
+        "23505" if matches!(action, Some(Action::Upsert | Action::Update)) => {
+            format!(
+                "a row with another key already has one of its unique values (unique constraint{constraint})"
+            )
+        }
         "23505" => format!(
             "a row with the same key already exists (unique constraint{constraint}); use `insert.mode` `upsert` if \
              later records replace earlier ones"
@@ -76,6 +81,8 @@ fn problem(server: &ServerError, action: Option<Action>) -> Option<String> {
             "a row security policy does not allow the row".to_owned()
         }
         "44000" => "the check option of the view does not allow the row".to_owned(),
+        // An exhausted sequence would reject every later row.
+        "2200H" => return None,
         _ if is_of_class(&["21", "22", "23"]) => {
             format!("the database rejects its values (SQLSTATE {state})")
         }

@@ -1,6 +1,7 @@
 //! Converts the values whose form in a change event is not one that their column accepts.
 
 use bytes::{BufMut, BytesMut};
+use towpath_connect::NullDefaults;
 use towpath_connect::Value;
 use towpath_connector_kit::change_events::is_placeholder;
 use towpath_sql_client::database::Database;
@@ -97,7 +98,7 @@ impl Form {
                 kind: Kind::Text,
                 reading,
             }
-            .cell(value, clocks, false)
+            .cell(value, clocks, NullDefaults::Required)
         };
 
         let cell = match (self, value) {
@@ -155,7 +156,7 @@ fn elements(reading: Reading, values: &[Value], clocks: &Clocks) -> Result<Cell,
     let cells = values.iter().map(|value| match value {
         // Pass a placeholder through unchanged, because it is not a time. Its column is dropped from the row later.
         Value::String(text) if is_placeholder(value) => Ok(Cell::Text(text.clone())),
-        _ => element.cell(value, clocks, false),
+        _ => element.cell(value, clocks, NullDefaults::Required),
     });
     cells.collect::<Result<_, _>>().map(Cell::Array)
 }

@@ -11,6 +11,7 @@ use towpath_sql_client::error::{DbError, Remedy};
 use super::Started;
 use crate::sink::batch::{Batch, Order, Refused};
 use crate::sink::evolution::{self, Alteration};
+use crate::sink::isolation;
 use crate::sink::locks::{self, LockWait};
 use crate::sink::offsets::{self, NextOffsets, Offsets};
 use crate::sink::plan::{self, Plan, Precondition, RejectionReason};
@@ -27,13 +28,6 @@ const MAX_REWRITES: usize = 3;
 /// The plan of each record of a batch.
 type Planned = [Result<Arc<Plan>, RejectionReason>];
 
-#[derive(Clone, Copy, Debug)]
-struct Attempt {
-    pass: Pass,
-    /// Whether `max.retries` allows another retry.
-    can_retry: bool,
-}
-
 #[derive(Debug)]
 enum Outcome {
     Committed,
@@ -45,10 +39,10 @@ enum Outcome {
 
 impl Started {
     /// Writes all records or none. A lost connection is discarded.
-    pub(super) async fn write(&mut self, records: &[SinkRecord], can_retry: bool) -> Result<(), BatchError> {
+    pub(super) async fn write(&mut self, records: &[SinkRecord]) -> Result<(), BatchError> {
         let mut store = self.connect().await?;
         self.are_positions_confirmed = false;
-        let mut written = self.write_by(store.as_mut(), records, can_retry).await;
+        let mut written = self.write_by(store.as_mut(), records).await;
         let db_error = written.as_ref().err().and_then(BatchError::db_error);
         if db_error.is_some_and(|error| error.remedy() == Remedy::Reconnect) {
             store.close().await;
@@ -68,15 +62,10 @@ impl Started {
         written
     }
 
-    async fn write_by(
-        &mut self,
-        store: &mut dyn Store,
-        records: &[SinkRecord],
-        can_retry: bool,
-    ) -> Result<(), BatchError> {
+    async fn write_by(&mut self, store: &mut dyn Store, records: &[SinkRecord]) -> Result<(), BatchError> {
         let mut rest = records;
         while !rest.is_empty() {
-            let count = self.write_part(store, rest, can_retry).await?;
+            let count = self.write_part(store, rest).await?;
             if count < rest.len() {
                 self.committed_parts = offsets::ends(&rest[..count], &self.committed_parts);
             }
@@ -90,7 +79,6 @@ impl Started {
         &mut self,
         store: &mut dyn Store,
         records: &[SinkRecord],
-        can_retry: bool,
     ) -> Result<usize, BatchError> {
         let mut pass = Pass::Optimistic;
         let mut rewrites = 0;
@@ -102,13 +90,9 @@ impl Started {
             if is_large && plans.len() < records.len() {
                 return Err(BatchError::Refused(decline("a key or type changes")));
             }
-            let attempt = Attempt { pass, can_retry };
             let mut narrow = Vec::new();
 
-            match self
-                .transact(store, &records[..plans.len()], &plans, attempt)
-                .await
-            {
+            match self.transact(store, &records[..plans.len()], &plans, pass).await {
                 Ok(Outcome::Committed) => {
                     let written = records.iter().zip(&plans);
                     let written =
@@ -127,9 +111,7 @@ impl Started {
                 }
                 Err(failure) if is_large => return Err(failure),
                 Err(failure) => match (failure.db_error(), pass.next()) {
-                    (Some(DbError::Row(error)), Some(next)) if !(error.is_retriable && can_retry) => {
-                        pass = next;
-                    }
+                    (Some(DbError::Row(_)), Some(next)) => pass = next,
                     // The timeout names no table, because a MySQL request can have the statements of several tables.
                     // Retry with the next pass, which sends them separately.
                     (Some(error), Some(next @ Pass::Isolating))
@@ -365,12 +347,12 @@ impl Started {
         store: &mut dyn Store,
         records: &[SinkRecord],
         plans: &Planned,
-        attempt: Attempt,
+        pass: Pass,
     ) -> Result<Outcome, BatchError> {
         let targets = distinct_targets(plans);
         let coupling = targets.iter().map(|target| target.coupling).max();
         let can_roll_back = coupling != Some(Coupling::NoRollback);
-        let is_optimistic = attempt.pass == Pass::Optimistic && can_roll_back;
+        let is_optimistic = pass == Pass::Optimistic && can_roll_back;
         let order = if is_optimistic && coupling == Some(Coupling::Independent) {
             Order::OfTables
         } else {
@@ -382,7 +364,7 @@ impl Started {
             return Err(BatchError::Refused(decline("a table has no transactions")));
         }
 
-        self.begin(store, attempt.pass, coupling).await?;
+        self.begin(store, pass, coupling).await?;
         if !can_roll_back && !self.tables.are_current(store, &targets).await? {
             return Ok(Outcome::Outdated);
         }
@@ -433,9 +415,20 @@ impl Started {
         if is_optimistic {
             writer::write(store, batch.steps, self.settings.batch_rows).await?;
         } else {
-            // Do not retry without rollback, because each retry would duplicate the rows already written.
-            let can_retry = attempt.can_retry && can_roll_back;
-            writer::write_isolating(store, batch.steps, can_retry, refuse).await?;
+            // Do not wait without rollback, because each retry would duplicate the rows already written.
+            let may_wait = |index| can_roll_back && self.parking.may_wait(&records[index], &self.settings);
+            let written = isolation::write(store, batch.steps, may_wait, refuse).await;
+            if let Err(BatchError::Dependent {
+                records: waiting,
+                table,
+                problem,
+            }) = &written
+            {
+                for index in waiting {
+                    self.parking.park_dependent(&records[*index], table, problem);
+                }
+            }
+            written?;
         }
 
         // Check after writing, when the writes' locks block DDL. An earlier check could race with DDL.

@@ -59,8 +59,7 @@ impl Capture {
         }
 
         let truncates = self.recovery.is_enabled() && self.snapshot.is_some();
-        let is_replacement =
-            writers == Writers::Other || (writers == Writers::Unnamed && self.settings.behavior_version >= 2);
+        let is_replacement = matches!(writers, Writers::Other | Writers::Unnamed);
         if (has_previous || is_replacement) && !truncates {
             self.records
                 .common

@@ -230,3 +230,38 @@ async fn a_role_is_assumed_in_the_configured_region() {
         .unwrap();
     assert_eq!(credential.token.as_deref(), Some("AssumeRole"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn instance_role_never_replaces_the_containers_role() {
+    #[derive(Clone, Copy)]
+    enum Endpoint {
+        Up,
+        Down,
+        Broken,
+    }
+
+    let endpoint = Arc::new(std::sync::Mutex::new(Endpoint::Down));
+    let state = Arc::clone(&endpoint);
+    let answer = move |request: &http::Request<Bytes>| {
+        if request.uri().path() != "/pod" {
+            return instance(Some("v2"), request);
+        }
+        let credential = serde_json::json!({
+            "AccessKeyId": "POD", "SecretAccessKey": "s", "Token": "t", "Expiration": expiry(240),
+        });
+        match *state.lock().unwrap() {
+            Endpoint::Up => Some(credential.to_string()),
+            Endpoint::Down => None,
+            Endpoint::Broken => Some(String::new()),
+        }
+    };
+    let variables = [("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://127.0.0.1/pod")];
+    let credentials = mocked(&[], &variables, Box::new(answer));
+    assert!(credentials.get_credential().await.is_err());
+
+    for next in [Endpoint::Up, Endpoint::Down, Endpoint::Broken, Endpoint::Up] {
+        *endpoint.lock().unwrap() = next;
+        assert_eq!(credentials.get_credential().await.unwrap().key_id, "POD");
+        tokio::time::advance(Duration::from_secs(20)).await;
+    }
+}

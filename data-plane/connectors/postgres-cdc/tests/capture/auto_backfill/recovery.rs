@@ -46,23 +46,21 @@ async fn lost_slot_leaves_no_deleted_row_by_either_advised_way() {
 }
 
 #[tokio::test]
-async fn snapshot_truncates_by_default_only_if_a_new_replicate_pipeline_repeats_it() {
+async fn snapshot_truncates_by_default_only_if_a_replicate_pipeline_repeats_it() {
     let mut pipeline = Pipeline::create(PLAIN).await;
     let own = pipeline.database.name.clone();
     let generated = format!("towpath_{own}_0123abcd");
     let reset = r#"{"lsn":1}"#;
     // From the second case on, the publication exists.
-    for (slot, partitions, version, previous, truncations) in [
-        (&generated, "1", "2", reset, 1),
-        (&generated, "1", "2", "", 0),
-        (&generated, "1", "1", reset, 0),
-        (&generated, "6", "2", reset, 0),
-        (&own, "1", "2", reset, 0),
+    for (slot, partitions, previous, truncations) in [
+        (&generated, "1", reset, 1),
+        (&generated, "1", "", 0),
+        (&generated, "6", reset, 0),
+        (&own, "1", reset, 0),
     ] {
         pipeline.database.name.clone_from(slot);
         pipeline.database.set(&[
             ("slot.name", slot),
-            ("behavior.version", version),
             ("towpath.previous.position", previous),
             ("topic.creation.default.partitions", partitions),
         ]);
@@ -76,7 +74,7 @@ async fn snapshot_truncates_by_default_only_if_a_new_replicate_pipeline_repeats_
         pipeline.database.drop_slot().await;
         assert_eq!(
             pipeline.replicas["db.public.t"].truncations, truncations,
-            "{slot}, {partitions}, {version}"
+            "{slot}, {partitions}"
         );
     }
 }

@@ -21,7 +21,6 @@ impl Database {
         let url = format!("{}/{}", self.url.replace("http", "clickhouse"), self.name);
         ConfigMap::from_iter([
             ("name", "sink"),
-            ("behavior.version", "2"),
             ("copy.ordered", "true"),
             ("connection.url", url.as_str()),
             ("connection.user", "limited"),

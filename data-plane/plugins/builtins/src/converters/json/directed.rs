@@ -3,24 +3,24 @@
 //! rejected instead of being truncated to its low bits.
 
 use towpath_connect::data::validate;
-use towpath_connect::{ConnectorError, Map, Schema, SchemaRef, Struct, Type, Value};
+use towpath_connect::{ConnectorError, Map, NullDefaults, Schema, SchemaRef, Struct, Type, Value};
 use towpath_json::{Cursor, Kind, ReadError, plain_type, read_scalar, schemaless};
 
 type Read<T> = Result<T, ReadError>;
 
 pub(super) struct Directed<'c, 'a> {
     cursor: &'c mut Cursor<'a>,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     /// The number of non-null JSON values that were read as null. Such a result needs validation, because its schema
     /// may not allow null.
     unexpected_nulls: usize,
 }
 
 impl<'c, 'a> Directed<'c, 'a> {
-    pub(super) fn new(cursor: &'c mut Cursor<'a>, replace_null_with_default: bool) -> Self {
+    pub(super) fn new(cursor: &'c mut Cursor<'a>, null_defaults: NullDefaults) -> Self {
         Self {
             cursor,
-            replace_null_with_default,
+            null_defaults,
             unexpected_nulls: 0,
         }
     }
@@ -55,10 +55,17 @@ impl<'c, 'a> Directed<'c, 'a> {
         }
     }
 
-    /// Returns the value to use for a null or missing field.
-    fn null(&mut self, schema: &Schema) -> Read<Value> {
+    /// Returns the value of a missing field. It has no null to keep, so it gets its default unless that is turned off.
+    fn missing(&mut self, schema: &Schema) -> Read<Value> {
         match schema.default_value() {
-            Some(default) if self.replace_null_with_default => Ok(self.cursor.copy(default)?),
+            Some(default) if self.null_defaults != NullDefaults::Never => Ok(self.cursor.copy(default)?),
+            _ => self.null(schema),
+        }
+    }
+
+    fn null(&mut self, schema: &Schema) -> Read<Value> {
+        match self.null_defaults.replacement(schema) {
+            Some(default) => Ok(self.cursor.copy(default)?),
             _ if schema.is_optional() => Ok(Value::Null),
             _ => Err(data(format!(
                 "Invalid null value for required {} field",
@@ -70,10 +77,10 @@ impl<'c, 'a> Directed<'c, 'a> {
     fn array(&mut self, schema: &Schema, kind: Kind) -> Read<Value> {
         let element_schema = schema.value_schema();
         let mut elements = Vec::new();
-        let replace = self.replace_null_with_default;
+        let null_defaults = self.null_defaults;
         let mut unexpected_nulls = 0;
         let mut element = |cursor: &mut Cursor<'a>| {
-            let mut inner = Directed::new(cursor, replace);
+            let mut inner = Directed::new(cursor, null_defaults);
             elements.push(inner.value(element_schema)?);
             unexpected_nulls += inner.unexpected_nulls;
             Ok(())
@@ -201,7 +208,7 @@ impl<'c, 'a> Directed<'c, 'a> {
         fields.fill(schema.fields().len());
         for index in 0..fields.values.len() {
             if fields.is_missing(index) {
-                fields.values[index] = self.null(&schema.fields()[index].schema)?;
+                fields.values[index] = self.missing(&schema.fields()[index].schema)?;
             }
         }
 
@@ -231,10 +238,10 @@ impl<'c, 'a> Directed<'c, 'a> {
             .filter(|&index| fields.is_missing(index))
             .find_map(|index| {
                 cursor = cursor.at(positions[index].unwrap_or(start));
-                let mut reader = Directed::new(&mut cursor, self.replace_null_with_default);
+                let mut reader = Directed::new(&mut cursor, self.null_defaults);
                 match positions[index] {
                     Some(_) => reader.field_or_null(schema, index).err(),
-                    None => reader.null(&schema.fields()[index].schema).err(),
+                    None => reader.missing(&schema.fields()[index].schema).err(),
                 }
             })
     }
@@ -253,13 +260,16 @@ impl<'c, 'a> Directed<'c, 'a> {
         }
     }
 
-    /// Reads a field's value. Returns `None` for a JSON null, which is treated as a missing field.
+    /// Reads a field's value. Returns `None` for a JSON null that is treated as a missing field.
     fn field(&mut self, schema: &Schema, index: usize) -> Read<Option<Value>> {
         let field = &schema.fields()[index];
         let kind = self.cursor.kind()?;
         if kind == Kind::Null {
             self.cursor.null()?;
-            return Ok(None);
+            let hides_default = field.schema.default_value().is_some()
+                && field.schema.is_optional()
+                && self.null_defaults.replacement(&field.schema).is_none();
+            return Ok(hides_default.then_some(Value::Null));
         }
         let nulls_before = self.unexpected_nulls;
         let value = self.value_of_kind(&field.schema, kind)?;
@@ -275,7 +285,7 @@ struct FieldsFound<'s> {
     schema: &'s Schema,
     /// Values by field index, up to the highest index read so far. Unread fields are null.
     values: Vec<Value>,
-    /// The indexes of the fields whose non-null JSON value was read as null, which is rare.
+    /// The indexes of the fields that were read as null and are not missing, which is rare.
     null: Vec<usize>,
     /// The index of the field expected next. Members usually appear in field order.
     next: usize,

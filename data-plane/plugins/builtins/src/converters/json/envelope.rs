@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use towpath_connect::{ConnectorError, ConverterRole, Result, SchemaAndValue, SchemaRef, Value};
+use towpath_connect::{
+    ConnectorError, ConverterRole, NullDefaults, Result, SchemaAndValue, SchemaRef, Value,
+};
 use towpath_json::{Cursor, Kind, ReadError, schemaless};
 
 use super::directed::Directed;
@@ -23,7 +25,7 @@ pub(super) const INVALID_JSON: &str =
 #[derive(Debug)]
 pub(super) struct Reader {
     form: Form,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     schemas: SchemaCache,
     prefixes: Prefixes,
     parser: SchemaParser,
@@ -43,22 +45,21 @@ type Read<T> = std::result::Result<T, ReadError>;
 
 impl Reader {
     pub(super) fn new(settings: &Settings) -> Result<Self> {
-        let replace_null_with_default =
-            settings.format.nulls == towpath_json::Nulls::Checked { use_default: true };
+        let null_defaults = settings.null_defaults;
         let content = settings.schema_content.as_deref().unwrap_or_default();
         let form = if !settings.schemas_enable {
             Form::Schemaless(MapLayout::default())
         } else if content.is_empty() {
             Form::Envelope
         } else {
-            fixed_schema(content, replace_null_with_default)?.map_or(Form::Envelope, Form::Fixed)
+            fixed_schema(content, null_defaults)?.map_or(Form::Envelope, Form::Fixed)
         };
         Ok(Self {
             form,
-            replace_null_with_default,
+            null_defaults,
             schemas: SchemaCache::new(settings.schemas_cache_size),
             prefixes: Prefixes::new(settings.active_schemas),
-            parser: SchemaParser::new(replace_null_with_default),
+            parser: SchemaParser::new(null_defaults),
             role: settings.role,
         })
     }
@@ -82,7 +83,7 @@ impl Reader {
         let schema = prefix.schema.as_ref();
         let read = |layout: &StructLayout| {
             let mut cursor = payload.clone();
-            let value = layout.read(&mut cursor, self.replace_null_with_default)?;
+            let value = layout.read(&mut cursor, self.null_defaults)?;
             cursor.eat(b'}').then_some(value)
         };
         let value = match prefix.layout.as_ref().and_then(read) {
@@ -100,7 +101,7 @@ impl Reader {
         let mut cursor = Cursor::new(text);
         let read = match &mut self.form {
             Form::Schemaless(layout) => schemaless_root(&mut cursor, layout),
-            Form::Fixed(schema) => fixed_root(&mut cursor, schema, self.replace_null_with_default),
+            Form::Fixed(schema) => fixed_root(&mut cursor, schema, self.null_defaults),
             Form::Envelope => match self.canonical_envelope(&mut cursor) {
                 Some(read) => return Ok(read),
                 None => self.any_envelope(&mut Cursor::new(text)),
@@ -131,9 +132,7 @@ impl Reader {
 
     /// Reads the payload and the end of its envelope.
     fn payload(&self, cursor: &mut Cursor<'_>, schema: Option<&SchemaRef>) -> Option<Value> {
-        let value = Directed::new(cursor, self.replace_null_with_default)
-            .value(schema)
-            .ok()?;
+        let value = Directed::new(cursor, self.null_defaults).value(schema).ok()?;
         cursor.eat(b'}').then_some(value)
     }
 
@@ -171,8 +170,7 @@ impl Reader {
         let mut schema_cursor = cursor.at(schema_at);
         schema_cursor.skip_blanks();
         let schema = self.schema(&mut schema_cursor)?;
-        let value = Directed::new(&mut cursor.at(payload_at), self.replace_null_with_default)
-            .value(schema.as_ref())?;
+        let value = Directed::new(&mut cursor.at(payload_at), self.null_defaults).value(schema.as_ref())?;
         Ok(SchemaAndValue { schema, value })
     }
 
@@ -192,11 +190,11 @@ impl Reader {
 
         // Parse a copy of the text, because a cached schema's default value would otherwise keep the message's whole
         // fetch buffer alive. The original is needed only to report an error's position.
-        let replace = self.replace_null_with_default;
+        let null_defaults = self.null_defaults;
         let schema = self
             .parser
             .read(&mut Cursor::new(&text.into()))
-            .or_else(|_| SchemaParser::new(replace).read(&mut cursor.at(start)))?;
+            .or_else(|_| SchemaParser::new(null_defaults).read(&mut cursor.at(start)))?;
         if let Some(schema) = &schema {
             self.schemas.put(text, schema);
             self.prefixes.note_parse();
@@ -235,7 +233,7 @@ fn schemaless_root(cursor: &mut Cursor<'_>, layout: &mut MapLayout) -> Read<Sche
 fn fixed_root(
     cursor: &mut Cursor<'_>,
     schema: &SchemaRef,
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
 ) -> Read<SchemaAndValue> {
     let kind = if cursor.is_blank() {
         Kind::Missing
@@ -243,7 +241,7 @@ fn fixed_root(
         cursor.clone().skip()?;
         cursor.kind()?
     };
-    let value = Directed::new(cursor, replace_null_with_default).value_of_kind(schema, kind)?;
+    let value = Directed::new(cursor, null_defaults).value_of_kind(schema, kind)?;
     cursor.check_root_ended(kind)?;
     Ok(SchemaAndValue {
         schema: Some(SchemaRef::clone(schema)),
@@ -251,10 +249,10 @@ fn fixed_root(
     })
 }
 
-fn fixed_schema(content: &str, replace_null_with_default: bool) -> Result<Option<SchemaRef>> {
+fn fixed_schema(content: &str, null_defaults: NullDefaults) -> Result<Option<SchemaRef>> {
     let text = ByteString::from(content);
     let mut cursor = Cursor::new(&text);
-    SchemaParser::new(replace_null_with_default)
+    SchemaParser::new(null_defaults)
         .read(&mut cursor)
         .map_err(|error| match error {
             ReadError::Data(error) => error,

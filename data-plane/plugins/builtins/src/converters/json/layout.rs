@@ -3,7 +3,7 @@
 //! parsers.
 
 use bytestring::ByteString;
-use towpath_connect::{Map, SchemaRef, Struct, Type, Value};
+use towpath_connect::{Map, NullDefaults, SchemaRef, Struct, Type, Value};
 use towpath_connector_kit::slots::{fill, nulls};
 use towpath_json::{Cursor, Text, plain_type, schemaless};
 
@@ -84,7 +84,7 @@ impl StructLayout {
     }
 
     /// Reads the next value as a struct. Returns `None` if the value has a different layout or is invalid.
-    pub(super) fn read(&self, cursor: &mut Cursor<'_>, replace_null_with_default: bool) -> Option<Value> {
+    pub(super) fn read(&self, cursor: &mut Cursor<'_>, null_defaults: NullDefaults) -> Option<Value> {
         let mut values = nulls(self.fields.len());
         for (index, (field, slot)) in self.fields.iter().zip(&mut values).enumerate() {
             if !cursor.eat_text(&field.before) {
@@ -93,11 +93,11 @@ impl StructLayout {
             let is_read = match &field.reading {
                 _ if field.keeps_null && cursor.eat_null() => true,
                 Reading::Plain(wanted) => cursor.plain_into(*wanted, slot).is_some(),
-                Reading::Struct(layout) => layout.read_nested(cursor, replace_null_with_default, slot),
+                Reading::Struct(layout) => layout.read_nested(cursor, null_defaults, slot),
                 Reading::General => false,
             };
             if !is_read {
-                let mut directed = Directed::new(cursor, replace_null_with_default);
+                let mut directed = Directed::new(cursor, null_defaults);
                 fill(slot, directed.field_or_null(&self.schema, index).ok()?);
                 // Fall back to the general parser after an unexpected null, because it also validates the enclosing
                 // structs.
@@ -116,15 +116,10 @@ impl StructLayout {
     }
 
     /// Like [`Self::read`], but consumes nothing if it returns false.
-    fn read_nested(
-        &self,
-        cursor: &mut Cursor<'_>,
-        replace_null_with_default: bool,
-        slot: &mut Value,
-    ) -> bool {
+    fn read_nested(&self, cursor: &mut Cursor<'_>, null_defaults: NullDefaults, slot: &mut Value) -> bool {
         let mut inner = cursor.clone();
         let has_room = inner.make_room(self.fields.len()).is_ok();
-        let value = has_room.then(|| self.read(&mut inner, replace_null_with_default));
+        let value = has_room.then(|| self.read(&mut inner, null_defaults));
         let Some(value) = value.flatten() else {
             return false;
         };

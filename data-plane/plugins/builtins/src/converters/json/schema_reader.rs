@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use towpath_connect::{ConnectorError, SchemaBuilder, SchemaRef, Type};
+use towpath_connect::{ConnectorError, NullDefaults, SchemaBuilder, SchemaRef, Type};
 use towpath_json::{Cursor, Kind, ReadError};
 
 use super::directed::Directed;
@@ -43,15 +43,15 @@ type Field = (Arc<str>, SchemaRef);
 /// tables.
 #[derive(Debug)]
 pub(super) struct SchemaParser {
-    replace_null_with_default: bool,
+    null_defaults: NullDefaults,
     /// The recent fields of the two outermost levels, by their text.
     fields: [HashMap<Box<str>, Field>; 2],
 }
 
 impl SchemaParser {
-    pub(super) fn new(replace_null_with_default: bool) -> Self {
+    pub(super) fn new(null_defaults: NullDefaults) -> Self {
         Self {
-            replace_null_with_default,
+            null_defaults,
             fields: Default::default(),
         }
     }
@@ -146,12 +146,12 @@ impl<'a> Object<'a> {
         if depth >= MAX_DEPTH {
             return Err(data("the schema is nested too deep"));
         }
-        self.finish(self.builder(parser, depth)?, parser.replace_null_with_default)
+        self.finish(self.builder(parser, depth)?, parser.null_defaults)
     }
 
     /// Adds the attributes that all types have. This is a separate function to keep the recursive calls' stack frames
     /// small.
-    fn finish(&self, builder: SchemaBuilder, replace: bool) -> Read<SchemaRef> {
+    fn finish(&self, builder: SchemaBuilder, null_defaults: NullDefaults) -> Read<SchemaRef> {
         let mut builder = builder.with_optional(self.is_true(OPTIONAL)?);
         if let Some(name) = self.text(NAME)? {
             builder = builder.name(name);
@@ -166,7 +166,7 @@ impl<'a> Object<'a> {
             builder = builder.doc(doc);
         }
         builder = self.parameters(builder)?;
-        self.default(builder.build()?, replace)
+        self.default(builder.build()?, null_defaults)
     }
 
     fn is_true(&self, name: &str) -> Read<bool> {
@@ -267,12 +267,12 @@ impl<'a> Object<'a> {
 
     /// Parses the default value using `schema`, which has no default yet, and returns a copy of the schema with that
     /// default.
-    fn default(&self, schema: SchemaRef, replace: bool) -> Read<SchemaRef> {
+    fn default(&self, schema: SchemaRef, null_defaults: NullDefaults) -> Read<SchemaRef> {
         let Some((_, cursor)) = self.get(DEFAULT)? else {
             return Ok(schema);
         };
         let mut cursor = cursor.with_room(MAX_DEFAULT_FIELDS);
-        let default = Directed::new(&mut cursor, replace).value(Some(&schema))?;
+        let default = Directed::new(&mut cursor, null_defaults).value(Some(&schema))?;
         if default.is_null() && schema.is_optional() {
             return Ok(schema);
         }

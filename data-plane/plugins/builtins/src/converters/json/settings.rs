@@ -1,7 +1,7 @@
 //! The configuration of JsonConverter.
 
 use towpath_connect::config_def::Validator;
-use towpath_connect::{ConfigDef, ConfigMap, ConverterRole, Result, Width};
+use towpath_connect::{ConfigDef, ConfigMap, ConverterRole, NullDefaults, Result, Width};
 use towpath_connector_kit::key::{DefineAll, flag, int, optional, text};
 use towpath_json::{DecimalFormat, Format, Nulls};
 
@@ -9,7 +9,6 @@ const SCHEMAS_ENABLE: &str = "schemas.enable";
 const SCHEMAS_CACHE_SIZE: &str = "schemas.cache.size";
 const SCHEMA_CONTENT: &str = "schema.content";
 const DECIMAL_FORMAT: &str = "decimal.format";
-const REPLACE_NULL: &str = "replace.null.with.default";
 
 /// The default of [`Settings::active_schemas`]. It is large, because a database's change events interleave the schemas
 /// of all its tables.
@@ -18,6 +17,7 @@ const MAX_ACTIVE_SCHEMAS: usize = 10_000;
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) schemas_enable: bool,
+    pub(super) null_defaults: NullDefaults,
     pub(super) schemas_cache_size: usize,
     /// The size limit of two caches: the texts of the schemas that a source still uses, and the latest schema of each
     /// topic.
@@ -51,10 +51,9 @@ pub(in crate::converters) fn config_def() -> ConfigDef {
             .low()
             .shown("Serialization", 0, Width::Medium, "Decimal Format")
             .doc("How decimals are written: as BASE64 text of their bytes, or NUMERIC as a JSON number."),
-        flag(REPLACE_NULL, true)
+        NullDefaults::replace_key()
             .low()
-            .shown("Serialization", 1, Width::Medium, "Replace null with default")
-            .doc("Whether null is replaced with the schema's default value, if there is one."),
+            .shown("Serialization", 1, Width::Medium, "Replace null with default"),
     ])
 }
 
@@ -63,8 +62,10 @@ impl Settings {
         let parsed = crate::converters::parse(&config_def(), config, role)?;
         let numeric = parsed.string(DECIMAL_FORMAT).eq_ignore_ascii_case("NUMERIC");
         let schemas_cache_size = parsed.count(SCHEMAS_CACHE_SIZE).max(1);
+        let null_defaults = NullDefaults::from_replace_key(&parsed);
 
         Ok(Self {
+            null_defaults,
             schemas_enable: parsed.boolean(SCHEMAS_ENABLE),
             schemas_cache_size,
             active_schemas: config
@@ -77,9 +78,7 @@ impl Settings {
                 } else {
                     DecimalFormat::Base64
                 },
-                nulls: Nulls::Checked {
-                    use_default: parsed.boolean(REPLACE_NULL),
-                },
+                nulls: Nulls::Checked(null_defaults),
                 is_strict: true,
                 ..Format::LENIENT
             },

@@ -56,3 +56,16 @@ fn records_of_the_same_day_share_a_cached_topic_name() {
         "orders-19700102"
     );
 }
+
+#[test]
+fn week_year_without_a_week_gets_a_warning() {
+    for (pattern, count) in [
+        ("YYYY-MM-dd", 1),
+        ("YYYY-'w'MM", 1),
+        ("YYYY-ww", 0),
+        ("'Y'yyyy", 0),
+    ] {
+        let config = towpath_connect::ConfigMap::from_iter([("timestamp.format", pattern)]);
+        assert_eq!(super::config_def().warnings(&config).len(), count, "{pattern}");
+    }
+}
