@@ -23,6 +23,7 @@ const MAX_REDIRECTS: usize = 5;
 /// The maximum number of configured headers. Most servers reject requests with more.
 const MAX_HEADERS: usize = 100;
 
+#[derive(Clone)]
 pub(crate) struct Response {
     pub(crate) status: StatusCode,
     pub(crate) retry_after: Option<Duration>,

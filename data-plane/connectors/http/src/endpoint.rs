@@ -68,6 +68,12 @@ impl RequestError {
         }
     }
 
+    /// Whether a bad record and an outage can both cause this.
+    pub(crate) fn is_ambiguous(&self) -> bool {
+        self.response()
+            .is_none_or(|response| response.status.is_server_error())
+    }
+
     /// Describes the failure for logs and statuses. Omits the URL path and the response body, which often echoes the
     /// record.
     pub(crate) fn describe(&self, request: &Request) -> String {

@@ -84,6 +84,11 @@ impl Reporter {
         }
     }
 
+    /// Whether `errors.tolerance` decides what happens to a failed record, and skips it.
+    pub(crate) fn skips_bad_records(&self, context: &SinkTaskContext) -> bool {
+        !self.skips_errors && context.tolerates_errors() && context.keeps_reports()
+    }
+
     /// Reports a failed record. Returns an error if the task must fail instead of skipping it.
     pub(crate) fn failed(
         &self,
@@ -118,7 +123,7 @@ impl Reporter {
         let advice = if attempt.breaks_pipeline {
             "check the endpoint, the URL and the credentials; `errors.tolerance` does not skip this error, but \
              `behavior.on.error=log` does in Confluent's class"
-        } else if context.tolerates_errors() && context.keeps_reports() {
+        } else if self.skips_bad_records(context) {
             return context.report_or_fail(&origin.reference, error);
         } else {
             "to skip such records, set `errors.tolerance=all` and a dead letter topic"

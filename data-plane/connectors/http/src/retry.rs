@@ -13,6 +13,7 @@ use crate::settings::Values;
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// The upper limit for `Retry-After`, so that a wrong clock or a typo on the server cannot stall a task for days.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
+const MIN_PROBE_WAIT: Duration = Duration::from_millis(100);
 
 pub(crate) struct RetryPolicy {
     max_retries: i64,
@@ -50,6 +51,11 @@ impl RetryPolicy {
 
     pub(crate) fn is_exhausted(&self, retries: u32) -> bool {
         i64::from(retries) >= self.max_retries
+    }
+
+    /// The delay between the attempts that tell an outage from a bad record.
+    pub(crate) fn probe_wait(&self) -> Duration {
+        self.backoff.max(MIN_PROBE_WAIT)
     }
 
     /// Returns the delay before the next attempt, or `None` if the request must not be retried.

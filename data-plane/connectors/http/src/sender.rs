@@ -1,5 +1,9 @@
 //! A task's send queue. Only one request is in flight at a time, which preserves order. A record leaves the queue only
 //! once it is delivered or reported as failed, so the offsets of queued records must not be committed.
+//!
+//! A 500 or a timeout can mean a bad record or an outage. Before such a record is skipped, a later request is sent as a
+//! *probe*. The record is bad if it fails again right after a probe has succeeded. If it is delivered instead, the probes
+//! are sent again, so that the endpoint gets the latest records last.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,6 +41,9 @@ pub(crate) struct Sender {
     context: SinkTaskContext,
     queue: VecDeque<Entry>,
     current: Option<Batch>,
+    doubt: Option<Doubt>,
+    /// No entry from this index on has been delivered by a probe.
+    probed_end: usize,
     /// How long the last attempt took.
     latency: Duration,
 }
@@ -54,10 +61,22 @@ struct Entry {
     origin: Origin,
     /// The encoded record, or its encoding error. Errors are queued so that earlier records are delivered first.
     message: Result<Message>,
+    /// The response to a probe that has delivered this record ahead of its turn.
+    probed: Option<Response>,
 }
 
-/// The request for the first `count` entries of the queue.
+/// The first request of the queue has used up its retries, but an outage may be the cause.
+struct Doubt {
+    failure: String,
+    /// The index in the queue from which the next probe is taken.
+    next_probe: usize,
+    has_probe_succeeded: bool,
+}
+
+/// The request for `count` entries of the queue.
 struct Batch {
+    /// The index of the first entry, which is 0 unless this is a probe.
+    start: usize,
     count: usize,
     request: Request,
     due_at: Instant,
@@ -76,6 +95,8 @@ impl Sender {
             context,
             queue: VecDeque::new(),
             current: None,
+            doubt: None,
+            probed_end: 0,
             latency: Duration::ZERO,
         }
     }
@@ -86,6 +107,7 @@ impl Sender {
                 self.queue.push_back(Entry {
                     origin: Origin::from_record(record),
                     message,
+                    probed: None,
                 });
             } else {
                 self.context.mark_written([record.place()]);
@@ -112,9 +134,26 @@ impl Sender {
         ))
     }
 
+    pub(crate) fn finding(&self) -> Option<Finding> {
+        let Some(doubt) = &self.doubt else {
+            return self.unanswered();
+        };
+        let message = format!(
+            "{}; the record is retried until a later one shows whether the endpoint is down",
+            doubt.failure
+        );
+        let fix = "check the endpoint; to skip such records at once, set `behavior.on.error=log` in Confluent's class";
+        Some(Finding::new(
+            FindingKind::Unavailable,
+            Severity::Degraded,
+            message,
+            fix,
+        ))
+    }
+
     /// Returns a finding if a request's first attempt has no response yet; the server may just be slow. Once an attempt
     /// has failed, `put` returns that attempt's error instead.
-    pub(crate) fn unanswered(&self) -> Option<Finding> {
+    fn unanswered(&self) -> Option<Finding> {
         let is_waiting =
             |batch: &&Batch| batch.last_failure.is_none() && batch.due_at.elapsed() >= REPORTED_WAIT;
         let batch = self.current.as_ref().filter(is_waiting)?;
@@ -134,9 +173,10 @@ impl Sender {
 
     /// Drops the records of revoked partitions, which another task will send.
     pub(crate) fn forget(&mut self, is_revoked: impl Fn(&SinkPlace) -> bool) {
-        let count = self.current.as_ref().map_or(0, |batch| batch.count);
+        let count = self.current.as_ref().map_or(0, |batch| batch.start + batch.count);
         if self.pending().take(count).any(&is_revoked) {
             self.current = None;
+            self.doubt = None;
         }
         self.queue
             .retain(|entry| !is_revoked(entry.origin.reference.place()));
@@ -193,22 +233,24 @@ impl Sender {
     }
 
     fn next_batch(&mut self) -> Result<Option<Batch>> {
-        while let Some(Entry {
-            origin,
-            message: Err(error),
-        }) = self.queue.front()
-        {
-            let error = ConnectorError::new(error.kind(), Chain(error).to_string());
-            self.settings
-                .reporter
-                .failed(&self.context, origin, error, Attempt::default())?;
+        while let Some(entry) = self.queue.front() {
+            let reporter = &self.settings.reporter;
+            match (&entry.message, &entry.probed) {
+                (Err(error), _) => {
+                    let error = ConnectorError::new(error.kind(), Chain(error).to_string());
+                    reporter.failed(&self.context, &entry.origin, error, Attempt::default())?;
+                }
+                (Ok(_), Some(response)) => reporter.delivered(&self.context, &entry.origin, response),
+                (Ok(_), None) => break,
+            }
             self.queue.pop_front();
         }
+        Ok(self.batch_at(0))
+    }
 
-        let messages = self.queue.iter().map_while(|entry| entry.message.as_ref().ok());
-        let Some(Message { target, .. }) = messages.clone().next() else {
-            return Ok(None);
-        };
+    fn batch_at(&self, start: usize) -> Option<Batch> {
+        let messages = self.queue.range(start..).map_while(Entry::unsent_message);
+        let Message { target, .. } = messages.clone().next()?;
         let (count, body) = if target.method == Method::DELETE {
             (1, bytes::Bytes::new())
         } else {
@@ -220,19 +262,20 @@ impl Sender {
             (values.len(), framing.join(&values))
         };
 
-        Ok(Some(Batch {
+        Some(Batch {
+            start,
             count,
             request: Request {
                 target: target.clone(),
                 body,
-                trace: self.context.trace(self.pending().take(count)),
+                trace: self.context.trace(self.pending().skip(start).take(count)),
                 retries: 0,
             },
             due_at: Instant::now(),
             last_failure: None,
             is_handshake_rejected: false,
             in_flight: JoinSet::new(),
-        }))
+        })
     }
 
     fn settle(&mut self, outcome: Result<Response, RequestError>) -> Result<()> {
@@ -241,6 +284,11 @@ impl Sender {
             .take()
             .expect("an outcome belongs to the current batch");
         self.latency = batch.due_at.elapsed();
+
+        if batch.start > 0 {
+            self.settle_probe(&batch, outcome.ok());
+            return Ok(());
+        }
 
         let failure = match outcome {
             Ok(response) => {
@@ -252,6 +300,12 @@ impl Sender {
                         .reporter
                         .delivered(&self.context, &entry.origin, &response);
                 }
+                self.doubt = None;
+                self.queue
+                    .iter_mut()
+                    .take(self.probed_end)
+                    .for_each(|entry| entry.probed = None);
+                self.probed_end = 0;
                 return Ok(());
             }
             Err(failure) => failure,
@@ -263,11 +317,11 @@ impl Sender {
         }
         batch.is_handshake_rejected =
             failure.response().is_none() && (batch.is_handshake_rejected || failure.is_handshake_rejected());
-        let Some(wait) = self
+        let wait = self
             .settings
             .retry
-            .wait(batch.request.retries, failure.response())
-        else {
+            .wait(batch.request.retries, failure.response());
+        let Some(wait) = wait.filter(|_| self.doubt.is_none()) else {
             return self.give_up(&batch, &failure);
         };
 
@@ -296,6 +350,20 @@ impl Sender {
             response: failure.response(),
             breaks_pipeline: batch.is_handshake_rejected || failure.breaks_pipeline(&batch.request.target),
         };
+        let doubt = self.doubt.take();
+        let is_server_up = doubt.as_ref().is_some_and(|doubt| doubt.has_probe_succeeded);
+        // An outage that has begun with an ambiguous failure can continue with any other.
+        let may_be_outage = if attempt.breaks_pipeline {
+            doubt.is_some()
+        } else {
+            failure.is_ambiguous()
+        };
+        if may_be_outage && !is_server_up && self.settings.reporter.skips_bad_records(&self.context) {
+            let next_probe = doubt.map_or(0, |doubt| doubt.next_probe);
+            self.probe(batch, failure.describe(&batch.request), next_probe);
+            return Ok(());
+        }
+
         for entry in self.queue.range(..batch.count) {
             self.settings.reporter.failed(
                 &self.context,
@@ -306,5 +374,44 @@ impl Sender {
         }
         self.queue.drain(..batch.count);
         Ok(())
+    }
+
+    /// Schedules a probe, or else the failed request again. The probes take turns, because they can be bad records too.
+    fn probe(&mut self, failed: &Batch, failure: String, next_probe: usize) {
+        let mut starts =
+            (next_probe.max(failed.count)..self.queue.len()).chain(failed.count..self.queue.len());
+        let probe = starts.find_map(|start| self.batch_at(start));
+        self.current = probe.or_else(|| self.batch_at(0));
+
+        let mut next_probe = 0;
+        if let Some(batch) = &mut self.current {
+            batch.due_at += self.settings.retry.probe_wait();
+            next_probe = batch.start + batch.count;
+        }
+        self.doubt = Some(Doubt {
+            failure,
+            next_probe,
+            has_probe_succeeded: false,
+        });
+    }
+
+    /// Records the outcome of a probe. The first request of the queue follows at once.
+    fn settle_probe(&mut self, probe: &Batch, response: Option<Response>) {
+        let Some((doubt, response)) = self.doubt.as_mut().zip(response) else {
+            return;
+        };
+
+        doubt.has_probe_succeeded = true;
+        let end = probe.start + probe.count;
+        self.probed_end = self.probed_end.max(end);
+        for entry in self.queue.range_mut(probe.start..end) {
+            entry.probed = Some(response.clone());
+        }
+    }
+}
+
+impl Entry {
+    fn unsent_message(&self) -> Option<&Message> {
+        self.message.as_ref().ok().filter(|_| self.probed.is_none())
     }
 }

@@ -113,7 +113,7 @@ impl SinkTask for HttpSinkTask {
     }
 
     fn findings(&self) -> Vec<Finding> {
-        Vec::from_iter(self.running.as_ref().and_then(|task| task.sender.unanswered()))
+        Vec::from_iter(self.running.as_ref().and_then(|task| task.sender.finding()))
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) {

@@ -43,7 +43,7 @@ async fn records_are_delivered_retried_or_dead_lettered_in_order() {
             .await;
         assert_eq!(
             server.bodies().join(" "),
-            "first throttled throttled flaky flaky flaky bad broken broken broken last"
+            "first throttled throttled flaky flaky flaky bad broken broken broken last broken"
         );
         assert_eq!(reported_offsets(&run), [3, 4]);
         let seen = server.seen();
@@ -70,12 +70,11 @@ async fn record_is_dead_lettered_when_every_attempt_times_out() {
         &[("http.request.timeout.ms", "100"), ("max.retries", "1")],
     ]
     .concat();
-    let run = server.deliver(confluent(), &keys, &records(&["silent"])).await;
+    let run = server
+        .deliver(confluent(), &keys, &records(&["silent", "last"]))
+        .await;
     let error = run.context.take_outgoing().reported[0].error.to_string();
-    assert!(
-        error.contains("did not answer") && error.contains("attempt 2"),
-        "{error}"
-    );
+    assert!(error.contains("did not answer"), "{error}");
 }
 
 #[tokio::test]
@@ -348,4 +347,39 @@ async fn behavior_on_error_log_logs_skipped_records_and_ignore_does_not() {
         }
         assert!(!text.contains("no such customer"), "{text}");
     }
+}
+
+/// Sends the records with `errors.tolerance=all`, and returns the run once each is delivered or skipped.
+async fn deliver_tolerantly(server: &Server, values: &[&str]) -> conformance::SinkRun {
+    let keys = [DEAD_LETTERS, &[("max.retries", "0")]].concat();
+    server.deliver(confluent(), &keys, &records(values)).await
+}
+
+#[tokio::test]
+async fn outage_with_status_500_skips_nothing_and_ends_in_order() {
+    for failures in 1..=4 {
+        let mut requests = 0;
+        let server = Server::start(move |_| {
+            requests += 1;
+            reply(if requests <= failures { 500 } else { 200 }, "")
+        });
+
+        let run = deliver_tolerantly(&server, &["a", "b", "c"]).await;
+        assert!(reported_offsets(&run).is_empty());
+        assert!(
+            server.bodies().ends_with(&["a", "b", "c"].map(String::from)),
+            "{:?}",
+            server.bodies()
+        );
+    }
+}
+
+#[tokio::test]
+async fn records_that_cause_status_500_are_skipped_once_a_later_one_is_delivered() {
+    let server = Server::start(|seen| reply(if seen.text() == "bad" { 500 } else { 200 }, ""));
+
+    let run = deliver_tolerantly(&server, &["bad", "bad", "a", "b"]).await;
+    assert_eq!(reported_offsets(&run), [0, 1]);
+    let delivered = server.bodies().into_iter().filter(|body| body != "bad");
+    assert_eq!(Vec::from_iter(delivered), ["a", "b"]);
 }

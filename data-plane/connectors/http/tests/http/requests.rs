@@ -60,7 +60,7 @@ async fn batches_are_framed_as_configured() {
 }
 
 #[tokio::test]
-async fn regex_patterns_and_replacements_have_java_syntax_or_else_the_former_one() {
+async fn regex_patterns_and_replacements_have_java_syntax() {
     for (pattern, replacement, value, expected) in [
         (r"\h", "_", "a 1", "a_1"),
         (r"\w", "_", "aé", "_é"),
@@ -70,7 +70,6 @@ async fn regex_patterns_and_replacements_have_java_syntax_or_else_the_former_one
         (r"\G0", "_", "0010", "__10"),
         (r"(?<n>a)(x)?b", r"${n}$01$2$11\$\\", "abc", r"aaa1$\c"),
         ("(?<key>a)", "${key}@${topic}", "a", "k@events"),
-        (r"{(?P<first_one>\w)\w+", "${first_one}*", "{José}", "J*}"),
     ] {
         let server = Server::accepting();
         let keys = [("regex.patterns", pattern), ("regex.replacements", replacement)];

@@ -64,6 +64,8 @@ enum Step {
     Close,
     /// Expects the sink's probe, and responds with 404.
     AnswerProbe,
+    /// Answers a record with 200.
+    Accept,
 }
 
 /// Sends one record, with errors tolerated, to a server that handles its connections as `steps` says.
@@ -99,15 +101,21 @@ async fn send_to_script(steps: Vec<Step>, max_retries: &str) -> (SinkRun, JoinSe
                 Step::Close => {
                     lenient.accept(stream).await.unwrap().read_u8().await.unwrap();
                 }
-                Step::AnswerProbe => {
+                Step::AnswerProbe | Step::Accept => {
                     let mut stream = lenient.accept(stream).await.unwrap();
                     let mut head = Vec::new();
                     while !head.ends_with(b"\r\n\r\n") {
                         head.push(stream.read_u8().await.unwrap());
                     }
-                    assert!(head.starts_with(b"OPTIONS / "));
-                    let response = b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
-                    stream.write_all(response).await.unwrap();
+                    let is_probe = matches!(step, Step::AnswerProbe);
+                    assert_eq!(head.starts_with(b"OPTIONS / "), is_probe);
+                    if !is_probe {
+                        // Closing with an unread body would reset the connection.
+                        stream.read_u8().await.unwrap();
+                    }
+                    let status = if is_probe { "404 Not Found" } else { "200 OK" };
+                    let response = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
+                    stream.write_all(response.as_bytes()).await.unwrap();
                     stream.shutdown().await.unwrap();
                 }
             }
@@ -154,8 +162,8 @@ async fn rejected_tls_1_3_client_certificate_fails_the_task_without_skipping() {
 }
 
 #[tokio::test]
-async fn record_is_skipped_if_a_healthy_server_drops_its_connection() {
-    let (mut run, _serving) = send_to_script(vec![Step::Close, Step::AnswerProbe], "0").await;
+async fn record_is_sent_again_if_a_healthy_server_drops_its_connection() {
+    let (mut run, _serving) = send_to_script(vec![Step::Close, Step::AnswerProbe, Step::Accept], "0").await;
     run.flush().await.unwrap();
-    assert_eq!(reported_offsets(&run), [0]);
+    assert!(reported_offsets(&run).is_empty());
 }
