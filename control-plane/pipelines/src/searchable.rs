@@ -64,6 +64,7 @@ pub(crate) fn choose(pipeline: &mut Pipeline, stored: &StoredConnectors) -> Vec<
         if sink.config.contains_key(EMBED) && !sink.config.contains_key(EMBED_ONLY) {
             if old.is_some() {
                 warnings.push(all_searchable(sink));
+                keep_searchable(sink, old);
             } else {
                 sink.config.insert(EMBED_ONLY, "true");
             }
@@ -80,7 +81,16 @@ pub(crate) fn follow_change(pipeline: &mut Pipeline, stored: &StoredConnectors) 
     let added = added_tables(pipeline, stored);
     for sink in &mut pipeline.sinks {
         let old = stored.get(&sink.name).map(|old| &*old.config);
+        keep_searchable(sink, old);
         extend_list(sink, old, &added);
+    }
+}
+
+/// Keeps every table searchable when a stored sink gets its first rule. The user has already chosen to search them.
+fn keep_searchable(sink: &mut Connector, old: Option<&ConnectorConfig>) {
+    let is_first_rule = sink.config.contains_key(EMBED) && old.is_some_and(|old| !old.contains_key(EMBED));
+    if is_first_rule && !sink.config.contains_key(EMBED_ONLY) {
+        sink.config.insert(EMBED_ONLY, "false");
     }
 }
 

@@ -24,6 +24,8 @@ pub struct Finding {
     pub is_being_repaired: bool,
     /// See [`Self::needing_resync`].
     pub needs_resync: bool,
+    /// See [`Self::for_mirrors`].
+    pub is_for_mirrors: bool,
 }
 
 /// Data that is known to be missing or wrong, all for the same cause. The cluster stores each gap until it is repaired,
@@ -149,6 +151,7 @@ impl Finding {
             gaps: None,
             is_being_repaired: false,
             needs_resync: false,
+            is_for_mirrors: false,
         }
     }
 
@@ -177,6 +180,13 @@ impl Finding {
     /// gaps.
     pub fn needing_resync(mut self) -> Self {
         self.needs_resync = true;
+        self
+    }
+
+    /// Marks a source's gaps as deletes that its records cannot carry. The cluster reports them for each sink that applies
+    /// the source's deletes, and not for the source, because other consumers may want to keep the rows.
+    pub fn for_mirrors(mut self) -> Self {
+        self.is_for_mirrors = true;
         self
     }
 

@@ -5,6 +5,7 @@
 mod consumer;
 mod offsets;
 mod producer;
+mod reader;
 mod transactions;
 
 use std::collections::HashMap;
@@ -16,7 +17,8 @@ use tokio::sync::Notify;
 use towpath_connect::{TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
     ClientError, ClientOwner, CompactedRecord, CompactedTopic, ConsumedRecord, GroupConsumer, KafkaClients,
-    NewTopic, OutgoingRecord, RecordProducer, SinkGroup, Subscription, TransactionalProducer,
+    NewTopic, OutgoingRecord, ReadAs, RecordProducer, SinkGroup, Subscription, TopicReader,
+    TransactionalProducer,
 };
 
 pub use offsets::MemoryOffsetStore;
@@ -400,6 +402,10 @@ impl KafkaClients for MemoryKafka {
             group,
             topics,
         )))
+    }
+
+    fn reader(&self, _: &ClientOwner, _: ReadAs) -> Result<Box<dyn TopicReader>, ClientError> {
+        Ok(Box::new(reader::MemoryReader(self.clone())))
     }
 
     async fn cluster_id(&self) -> Result<String, ClientError> {

@@ -6,6 +6,7 @@
 //! are replaced by the intended ones (`replay/wanted.rs`).
 
 mod compare;
+mod defaults;
 mod wanted;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use self::compare::Normalizer;
+pub use self::defaults::adopt_changed_defaults;
 use self::wanted::Expected;
 
 /// How long a response that depends on an earlier change may take to match.
@@ -70,9 +72,13 @@ pub enum LoadError {
     },
 }
 
-/// Loads the 222 recorded lines from the repository.
+/// Loads the 222 recorded lines from the repository, with Towpath's defaults in their responses.
 pub fn recorded() -> Result<Vec<Line>, LoadError> {
-    load(&crate::repository_root().join("tests/golden/rest-4.3.1.jsonl"))
+    let mut lines = load(&crate::repository_root().join("tests/golden/rest-4.3.1.jsonl"))?;
+    for line in &mut lines {
+        adopt_changed_defaults(&mut line.body, line.request_body.as_deref().unwrap_or_default());
+    }
+    Ok(lines)
 }
 
 pub fn load(path: &Path) -> Result<Vec<Line>, LoadError> {

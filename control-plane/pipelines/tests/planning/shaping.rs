@@ -214,13 +214,15 @@ fn new_search_sink_deletes_earlier_indexes_only_on_request() {
 }
 
 #[test]
-fn earlier_search_sink_keeps_its_indexes_until_the_advice_is_followed() {
+fn search_sink_that_gets_its_first_rule_keeps_its_indexes_until_asked() {
     let tables = json!({"tables": ["*"]});
     let cluster = cluster().with_pipeline(json!({"ordered": true, "target_urls": [INDEXES]}));
     assert_valid(&cluster.change(json!({"embeds": [EMBED]})), &[]);
 
+    assert_eq!(cluster.config(SINK)["copy.embed.only"], "false");
+
     let repeated = cluster.create(search_request(&tables));
-    assert_valid(&repeated, &["`--sink-config copy.embed.only=true`"]);
+    assert_valid(&repeated, &[]);
     assert_eq!(actions(&repeated), ["KEEP"; 2]);
 
     let advised = json!({"tables": ["*"], "sink_config": {"copy.embed.only": "true"}});

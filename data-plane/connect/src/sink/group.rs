@@ -44,6 +44,11 @@ pub trait ConsumerGroup: std::fmt::Debug + Send + Sync {
         0
     }
 
+    /// The end offset of an assigned partition in the last fetch response, if it is known. Does not block.
+    fn log_end_offset(&self, _partition: &TopicPartition) -> Option<i64> {
+        None
+    }
+
     /// See [`SinkTaskContext::subscribed_topics`](super::SinkTaskContext::subscribed_topics).
     ///
     /// # Errors

@@ -10,17 +10,6 @@ pub enum TopicChange {
 }
 
 impl TopicChange {
-    /// Returns eight letters and digits of a topic's ID. A sink adds them to the names that it derives from the offsets
-    /// of a recreated topic.
-    pub fn short_id(id: &str) -> String {
-        let topic = id.split_once('/').map_or(id, |(topic, _)| topic);
-        topic
-            .chars()
-            .filter(char::is_ascii_alphanumeric)
-            .take(8)
-            .collect()
-    }
-
     /// Returns `None` if both IDs name the same topic.
     pub fn between(stored: &str, current: &str) -> Option<Self> {
         let [(old_topic, old_cluster), (topic, cluster)] =

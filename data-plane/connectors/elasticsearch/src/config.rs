@@ -97,7 +97,7 @@ pub(crate) struct Documents {
     pub(crate) keeps_timestamp: bool,
     /// How many times the search engine retries an update that conflicts with a concurrent one.
     pub(crate) retry_on_conflict: u8,
-    /// The placeholder value. An upsert omits the fields that have this value.
+    /// A document keeps its stored value for a field that has this value.
     pub(crate) placeholder: Option<String>,
 }
 
@@ -149,12 +149,7 @@ impl Settings {
                 None => OnRejection::Unset,
             },
             malformed: read::refused(config, &parsed, "behavior.on.malformed.documents"),
-            conflict: match "behavior.on.version.conflict" {
-                // For change events, do not use Confluent's default. It would skip the event, and the index would
-                // differ from its table.
-                key if events.is_some() && !config.contains_key(key) => OnRejection::Unset,
-                key => read::refused(config, &parsed, key),
-            },
+            conflict: read::refused(config, &parsed, "behavior.on.version.conflict"),
             events,
             topics_by_pattern: config
                 .get("topics.regex")

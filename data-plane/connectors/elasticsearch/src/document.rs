@@ -1,11 +1,13 @@
 //! Converts a record into a bulk entry: the action, document ID, version and body.
 
 mod preview;
+mod unchanged;
 
 use std::hash::{BuildHasher, RandomState};
 
 use towpath_connect::data::{Schema, Value};
 use towpath_connect::{ConnectorError, Result, SinkRecord};
+use towpath_connector_kit::RecreatedTopics;
 use towpath_json::{Format, Text};
 use towpath_search_client::names::MAX_ID_BYTES;
 
@@ -14,6 +16,8 @@ use crate::config::{Documents, IdWithoutKey, NullValues, Routing, WriteMethod};
 use crate::naming::Target;
 use crate::payload;
 
+pub(crate) use unchanged::StoredDocuments;
+
 const TIMESTAMP: &str = "@timestamp";
 
 /// Serializes records as bulk entries according to the configuration.
@@ -21,6 +25,7 @@ const TIMESTAMP: &str = "@timestamp";
 pub(crate) struct Writer {
     rules: Documents,
     hasher: RandomState,
+    pub(crate) recreated: RecreatedTopics,
 }
 
 /// The reason a record cannot become a bulk entry.
@@ -52,6 +57,7 @@ impl Writer {
         Self {
             rules,
             hasher: RandomState::new(),
+            recreated: RecreatedTopics::new("ids".to_owned()),
         }
     }
 
@@ -85,6 +91,7 @@ impl Writer {
         out: &mut Vec<u8>,
         record: &SinkRecord,
         target: &Target,
+        stored: &mut StoredDocuments,
     ) -> Result<Option<Entry>, EntryError> {
         if self.is_left_out(record)? {
             return Ok(None);
@@ -109,11 +116,15 @@ impl Writer {
 
         let mut text = Text::from(std::mem::take(out));
         let mut written = self.action_line(&mut text, record, target, &line);
+        let body_start = text.as_bytes().len();
         if written.is_ok() && !is_delete {
             written = self.body_line(&mut text, record, target, action);
         }
         *out = text.take();
         written?;
+        if let Id::Key(key) = &id {
+            self.restore_unchanged(out, body_start, record, (target, key), stored)?;
+        }
 
         Ok(Some(Entry {
             action,
@@ -239,7 +250,8 @@ impl Writer {
                 let partition = record.original_partition();
                 let offset = record.original_offset();
                 out.push(b",\"_id\":");
-                out.string(&format!("{topic}+{partition}+{offset}"));
+                let suffix = self.recreated.suffix(topic, partition).unwrap_or_default();
+                out.string(&format!("{topic}+{partition}+{offset}{suffix}"));
             }
         }
 
@@ -305,8 +317,12 @@ impl Writer {
         let schema = record.record.value_schema.as_deref();
         let format = self.format(record);
         let reduced = match &self.rules.placeholder {
-            Some(placeholder) => payload::without_placeholders(&record.record.value, placeholder)?,
-            None => None,
+            Some(placeholder)
+                if self.rules.write_method == WriteMethod::Upsert || self.replaces(record, target) =>
+            {
+                payload::without_placeholders(&record.record.value, placeholder)?
+            }
+            _ => None,
         };
         let value = reduced.as_ref().unwrap_or(&record.record.value);
 

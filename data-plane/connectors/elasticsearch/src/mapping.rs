@@ -20,6 +20,35 @@ pub(crate) fn from_schema(schema: &Schema) -> Result<Json> {
     }
 }
 
+/// Returns the part of the mapping `wanted` that `present` lacks, if any. It leaves out the objects for which the user
+/// has decided how new fields are mapped.
+pub(crate) fn lacking_in(present: &Json, mut wanted: Json) -> Option<Json> {
+    let is_dynamic =
+        matches!(&present["dynamic"], Json::Null | Json::Bool(true)) || present["dynamic"] == "true";
+    let is_plain_object = present["type"].is_null() || present["type"] == "object";
+    if !is_dynamic
+        || !is_plain_object
+        || present["enabled"] == false
+        || present.get("dynamic_templates").is_some()
+    {
+        return None;
+    }
+
+    let fields = std::mem::take(wanted.get_mut("properties")?.as_object_mut()?);
+    let lacking = fields.into_iter().filter_map(|(name, wanted)| {
+        // The search engine reads a name with dots as a path.
+        let known = name
+            .split('.')
+            .try_fold(present, |object, step| object["properties"].get(step));
+        match known {
+            Some(known) => Some((name, lacking_in(known, wanted)?)),
+            None => Some((name, wanted)),
+        }
+    });
+    let lacking: Object<String, Json> = lacking.collect();
+    (!lacking.is_empty()).then(|| json!({ "properties": lacking }))
+}
+
 fn field(schema: &Schema) -> Result<Json> {
     let mut mapping = match logical_type(schema) {
         Some(kind) => json!({ "type": kind }),

@@ -3,6 +3,7 @@
 
 use towpath_connect::data::{Schema, Value};
 use towpath_connect::{NullDefaults, Result, SchemaBuilder, Struct};
+use towpath_connector_kit::change_events::is_placeholder_for;
 use towpath_json::{DecimalFormat, Format, MapFormat, Nulls, Text};
 
 /// The format for records whose schema is ignored.
@@ -41,7 +42,7 @@ pub(crate) fn write_time(
 
 /// Returns the struct or map without its members that are `placeholder`, or `None` if it has no such member.
 pub(crate) fn without_placeholders(value: &Value, placeholder: &str) -> Result<Option<Value>> {
-    let is_kept = |member: &Value| !is_placeholder(member, placeholder);
+    let is_kept = |member: &Value| !is_placeholder_for(member, placeholder);
     Ok(match value {
         Value::Struct(row) if !row.values().iter().all(is_kept) => {
             let mut schema = SchemaBuilder::new_struct();
@@ -64,12 +65,20 @@ pub(crate) fn without_placeholders(value: &Value, placeholder: &str) -> Result<O
     })
 }
 
-fn is_placeholder(value: &Value, placeholder: &str) -> bool {
+/// Returns the names of the members of a struct or map that are `placeholder`.
+pub(crate) fn placeholders<'v>(value: &'v Value, placeholder: &str) -> Vec<&'v str> {
+    let name_if_placeholder =
+        |(name, member)| is_placeholder_for(member, placeholder).then_some(name).flatten();
     match value {
-        Value::String(text) => **text == *placeholder,
-        Value::Bytes(bytes) => **bytes == *placeholder.as_bytes(),
-        Value::Array(elements) => matches!(&elements[..], [only] if is_placeholder(only, placeholder)),
-        _ => false,
+        Value::Struct(row) => {
+            let names = row.schema().fields().iter().map(|field| Some(&*field.name));
+            names.zip(row.values()).filter_map(name_if_placeholder).collect()
+        }
+        Value::Map(row) => {
+            let members = row.iter().map(|(name, member)| (name.as_str(), member));
+            members.filter_map(name_if_placeholder).collect()
+        }
+        _ => Vec::new(),
     }
 }
 

@@ -5,13 +5,13 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use reqwest::Method;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use towpath_connect::data::Schema;
-use towpath_connect::{ConnectorError, Result};
+use towpath_connect::{ConnectorError, Result, SchemaRef};
 use towpath_search_client::admin::{Admin, encoded};
 use towpath_search_client::client::{HttpResponse, rejection_error};
 use towpath_search_client::reason::EngineError;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::mapping;
 use crate::naming::{Creation, Target};
@@ -19,15 +19,18 @@ use crate::naming::{Creation, Target};
 /// The maximum number of cached target names. It bounds memory use when a transform gives every record a different
 /// target. Evicted names are looked up again.
 const MAX_KNOWN: usize = 10_000;
+/// The maximum number of cached schemas of one index.
+const MAX_SCHEMAS: usize = 100;
 
 /// Creates missing targets and caches which ones exist.
 #[derive(Debug)]
 pub(crate) struct Preparation {
     existing: HashSet<Arc<str>>,
-    mapped: HashSet<Arc<str>>,
+    /// For each index that has a mapping, the schemas whose fields it includes, with the latest last.
+    mapped: HashMap<Arc<str>, Vec<SchemaRef>>,
     /// Names that the search engine rejected, with the reason.
     impossible: HashMap<Arc<str>, String>,
-    admin: Admin,
+    pub(crate) admin: Admin,
 }
 
 /// The reason records cannot be written to a target.
@@ -51,7 +54,7 @@ impl Preparation {
     pub(crate) fn new(admin: Admin) -> Self {
         Self {
             existing: HashSet::new(),
-            mapped: HashSet::new(),
+            mapped: HashMap::new(),
             impossible: HashMap::new(),
             admin,
         }
@@ -60,7 +63,8 @@ impl Preparation {
     /// Clears the cache if it exceeds its limit. Call this only between batches, because a batch's targets must stay
     /// cached until the batch is buffered.
     pub(crate) fn evict_if_full(&mut self) {
-        if self.existing.len() + self.impossible.len() > MAX_KNOWN {
+        let has_many_schemas = self.mapped.values().any(|schemas| schemas.len() > MAX_SCHEMAS);
+        if self.existing.len() + self.impossible.len() > MAX_KNOWN || has_many_schemas {
             self.existing.clear();
             self.mapped.clear();
             self.impossible.clear();
@@ -68,21 +72,28 @@ impl Preparation {
     }
 
     /// Whether [`Preparation::ensure`] has nothing to do.
-    pub(crate) fn is_done(&self, target: &Target, needs_mapping: bool) -> bool {
+    pub(crate) fn is_done(&self, target: &Target, mapping: Mapping<'_>) -> bool {
         match target.creation {
             Creation::Nothing => true,
-            Creation::Index => {
-                self.existing.contains(&target.name) && (!needs_mapping || self.mapped.contains(&target.name))
-            }
+            Creation::Index => self.existing.contains(&target.name) && self.is_mapped(target, mapping),
             Creation::DataStream { .. } => self.existing.contains(&target.name),
         }
     }
 
-    /// Creates the target if it does not exist. Given a schema, also sets the mapping if the index has none.
+    fn is_mapped(&self, target: &Target, mapping: Mapping<'_>) -> bool {
+        let Mapping::FromSchema(schema) = mapping else {
+            return true;
+        };
+        self.mapped.get(&target.name).is_some_and(|known| {
+            schema.is_none_or(|schema| known.iter().rev().any(|known| Schema::same(known, schema)))
+        })
+    }
+
+    /// Creates the target if it does not exist. Given a schema, also maps the fields that the index lacks.
     ///
     /// # Errors
     /// Fails if records cannot be written to the target, temporarily or permanently.
-    pub(crate) async fn ensure(&mut self, target: &Target, schema: Mapping<'_>) -> Result<(), PrepareError> {
+    pub(crate) async fn ensure(&mut self, target: &Target, mapping: Mapping<'_>) -> Result<(), PrepareError> {
         if let Some(reason) = self.impossible.get(&target.name) {
             return Err(PrepareError::InvalidName(reason.clone()));
         }
@@ -95,11 +106,14 @@ impl Preparation {
             self.existing.insert(Arc::clone(&target.name));
         }
         if target.creation == Creation::Index
-            && let Mapping::FromSchema(schema) = schema
-            && !self.mapped.contains(&target.name)
+            && let Mapping::FromSchema(schema) = mapping
+            && !self.is_mapped(target, mapping)
         {
-            self.map(target, schema).await?;
-            self.mapped.insert(Arc::clone(&target.name));
+            self.map(target, schema.map(AsRef::as_ref)).await?;
+            self.mapped
+                .entry(Arc::clone(&target.name))
+                .or_default()
+                .extend(schema.cloned());
         }
         Ok(())
     }
@@ -158,8 +172,8 @@ impl Preparation {
         accepted(&present, || {
             format!("reading the mapping of index \"{}\"", target.name)
         })?;
-        if has_mapping(&present) {
-            return Ok(());
+        if let Some(present) = mapping_of(&present) {
+            return self.map_new_fields(target, &path, &present, schema).await;
         }
         let schema = schema.ok_or_else(|| {
             PrepareError::Unmappable(ConnectorError::data(format!(
@@ -173,6 +187,31 @@ impl Preparation {
             format!("setting the mapping of index \"{}\"", target.name)
         })
     }
+
+    /// Maps the fields whose types the search engine would otherwise guess from their first values.
+    async fn map_new_fields(
+        &self,
+        target: &Target,
+        path: &str,
+        present: &Json,
+        schema: Option<&Schema>,
+    ) -> Result<(), PrepareError> {
+        // A value that cannot be a document is rejected when it is written.
+        let wanted = schema.and_then(|schema| mapping::from_schema(schema).ok());
+        let Some(added) = wanted.and_then(|wanted| mapping::lacking_in(present, wanted)) else {
+            return Ok(());
+        };
+
+        let answer = self.admin.request(&Method::PUT, path, Some(&added)).await?;
+        // A user who may only write documents still gets guessed types, as does a field that has just been guessed.
+        if matches!(answer.status, 400 | 403) {
+            warn!(index = %target.name, error = %EngineError::from_body(&answer.body), "cannot map the schema's new fields");
+            return Ok(());
+        }
+        accepted(&answer, || {
+            format!("updating the mapping of index \"{}\"", target.name)
+        })
+    }
 }
 
 /// The index mapping that a record requires.
@@ -181,7 +220,7 @@ pub(crate) enum Mapping<'a> {
     /// The search engine infers the mapping from the first documents.
     Dynamic,
     /// The mapping is derived from the value's schema.
-    FromSchema(Option<&'a Schema>),
+    FromSchema(Option<&'a SchemaRef>),
 }
 
 fn accepted(answer: &HttpResponse, what: impl FnOnce() -> String) -> Result<(), PrepareError> {
@@ -197,12 +236,11 @@ fn accepted(answer: &HttpResponse, what: impl FnOnce() -> String) -> Result<(), 
     }
 }
 
-/// Whether any index that the name resolves to has a non-empty mapping.
-fn has_mapping(answer: &HttpResponse) -> bool {
-    let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    let mut indexes = body.as_object().into_iter().flat_map(serde_json::Map::values);
-    indexes.any(|index| {
-        let mappings = index.get("mappings").and_then(serde_json::Value::as_object);
-        mappings.is_some_and(|mappings| !mappings.is_empty())
-    })
+/// Returns the first non-empty mapping of the indexes that the name resolves to.
+fn mapping_of(answer: &HttpResponse) -> Option<Json> {
+    let body: Json = serde_json::from_slice(&answer.body).ok()?;
+    let mut mappings = body.as_object()?.values().map(|index| &index["mappings"]);
+    mappings
+        .find(|mapping| mapping.as_object().is_some_and(|keys| !keys.is_empty()))
+        .cloned()
 }

@@ -127,8 +127,9 @@ impl SinkTask for ElasticsearchSinkTask {
         if let Some(group) = task.context.consumer_group().filter(|_| !new.is_empty()) {
             seek_beginning(&task.context, &new, &group.committed(&new).await?);
         }
-        if let Some(events) = &mut task.events {
-            events.open(partitions);
+        match &mut task.events {
+            Some(events) => events.open(partitions),
+            None => task.documents.recreated.open(&task.context, partitions),
         }
         Ok(())
     }
@@ -162,7 +163,8 @@ impl SinkTask for ElasticsearchSinkTask {
         }
 
         let problems = task.prepare(records).await?;
-        task.take(records, &problems)
+        let stored = task.read_stored(records, &problems).await?;
+        task.take(records, &problems, stored)
     }
 
     async fn pre_commit(&mut self, delivered: &TopicPartitionOffsets) -> Result<TopicPartitionOffsets> {
@@ -177,7 +179,11 @@ impl SinkTask for ElasticsearchSinkTask {
             warn!("the flush did not finish within `flush.timeout.ms`; committing only the written offsets");
         }
         // The next `put` reports any failure. Offsets written before that failure can be committed now.
-        Ok(task.tracker.committable(delivered))
+        let committable = task.tracker.committable(delivered);
+        if task.events.is_none() {
+            task.documents.recreated.note_stored(&task.context, &committable);
+        }
+        Ok(committable)
     }
 
     fn findings(&self) -> Vec<Finding> {
@@ -255,7 +261,10 @@ impl Started {
     /// Reports records that were dropped because the index has a newer document that this partition did not write.
     fn report_conflicts(&mut self, is_idle: bool) -> Result<()> {
         let is_at_end = is_idle && self.last_records_at.elapsed() >= IDLE;
-        for (partition, pending) in self.tracker.take_unexplained(is_at_end) {
+        // The versions of change events are not plain offsets.
+        let group = self.context.consumer_group().filter(|_| self.events.is_none());
+        let end_of = |partition: &TopicPartition| group?.log_end_offset(partition);
+        for (partition, pending) in self.tracker.take_unexplained(is_at_end, end_of) {
             let error = ConnectorError::external(self.describe_conflict(pending.current));
             self.rejections.conflict(&pending.record, error)?;
             partition.mark_abandoned(pending.record.place().offset, Some(pending.document));

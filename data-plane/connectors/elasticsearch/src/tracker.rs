@@ -61,7 +61,7 @@ impl Partition {
     /// Otherwise the conflict stays pending for [`Tracker::take_unexplained`].
     pub(crate) fn conflict(&self, document: u64, record: &RecordReference, current: i64) {
         let mut state = self.state();
-        if state.versions.conflict(document, record, current, Instant::now()) {
+        if state.versions.conflict(document, record, current) {
             state.outstanding.remove(&record.place().offset);
             state.versions.done(document, None);
         }
@@ -120,7 +120,11 @@ impl Tracker {
 
     /// Removes and returns the version conflicts that were not caused by a later record of the same partition.
     /// `is_at_end` means that no more records are expected for now.
-    pub(crate) fn take_unexplained(&mut self, is_at_end: bool) -> Vec<(Arc<Partition>, PendingConflict)> {
+    pub(crate) fn take_unexplained(
+        &mut self,
+        is_at_end: bool,
+        end_of: impl Fn(&TopicPartition) -> Option<i64>,
+    ) -> Vec<(Arc<Partition>, PendingConflict)> {
         let now = Instant::now();
         if self
             .looked_at
@@ -129,14 +133,17 @@ impl Tracker {
             return Vec::new();
         }
         self.looked_at = Some(now);
-        let of = |partition: &Arc<Partition>| {
-            let found = partition.state().versions.take_unexplained(now, is_at_end);
+        let of = |(key, partition): (&TopicPartition, &Arc<Partition>)| {
+            let found = partition
+                .state()
+                .versions
+                .take_unexplained(is_at_end, end_of(key));
             let partition = Arc::clone(partition);
             found
                 .into_iter()
                 .map(move |pending| (Arc::clone(&partition), pending))
         };
-        self.partitions.values().flat_map(of).collect()
+        self.partitions.iter().flat_map(of).collect()
     }
 
     /// Caps each delivered offset at the partition's first unwritten record.

@@ -3,15 +3,10 @@
 //! because the index has documents from an earlier topic with this name, or from another topic or partition.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
-use tokio::time::Instant;
 use towpath_connect::RecordReference;
 
-/// How long a conflict waits for the later record that caused it. After a restart, that record may not have been
-/// redelivered yet. Redelivery covers at most one commit interval, so this window is long enough.
-const REDELIVERY_WINDOW: Duration = Duration::from_secs(60);
-/// The maximum number of pending conflicts. Above this, they are reported without waiting.
+/// The maximum number of pending conflicts. Only a long replay has more, and those that are kept reveal a foreign index.
 const MAX_PENDING_CONFLICTS: usize = 100_000;
 
 /// The in-flight documents of one partition.
@@ -43,7 +38,6 @@ pub(crate) struct PendingConflict {
     pub(crate) record: RecordReference,
     /// The version of the stored document.
     pub(crate) current: i64,
-    since: Instant,
 }
 
 impl Versions {
@@ -88,39 +82,34 @@ impl Versions {
 
     /// Handles a conflict between `record` and the newer stored version `current`. Returns `true` if a later record of
     /// this partition for the same document is written or in flight. Otherwise the conflict stays pending.
-    pub(crate) fn conflict(
-        &mut self,
-        document: u64,
-        record: &RecordReference,
-        current: i64,
-        now: Instant,
-    ) -> bool {
+    pub(crate) fn conflict(&mut self, document: u64, record: &RecordReference, current: i64) -> bool {
         let state = self.documents.entry(document).or_default();
-        if state.newest > record.place().offset {
+        if state.newest > record.place().offset
+            || (self.pending_conflicts >= MAX_PENDING_CONFLICTS && current > self.last)
+        {
             return true;
         }
         state.pending_conflicts.push(PendingConflict {
             document,
             record: record.clone(),
             current,
-            since: now,
         });
         self.pending_conflicts += 1;
         false
     }
 
     /// Removes and returns the conflicts that were not caused by a later record of this partition. `is_at_end` means
-    /// that no more records are expected.
-    pub(crate) fn take_unexplained(&mut self, now: Instant, is_at_end: bool) -> Vec<PendingConflict> {
+    /// that no more records are expected. `end` is the partition's end offset, if it is known.
+    pub(crate) fn take_unexplained(&mut self, is_at_end: bool, end: Option<i64>) -> Vec<PendingConflict> {
         if self.pending_conflicts == 0 {
             return Vec::new();
         }
 
-        let all = is_at_end || self.has_foreign_documents || self.pending_conflicts > MAX_PENDING_CONFLICTS;
+        let all = is_at_end || self.has_foreign_documents;
         let last = self.last;
         // If offset `current` was consumed without resolving the conflict, that record was for another document.
         let is_unexplained = |pending: &PendingConflict| {
-            all || pending.current <= last || now >= pending.since + REDELIVERY_WINDOW
+            all || pending.current <= last || end.is_some_and(|end| pending.current >= end)
         };
 
         let mut found = Vec::new();

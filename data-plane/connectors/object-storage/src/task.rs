@@ -10,11 +10,12 @@ use towpath_connect::{
     ConfigMap, ConnectorError, Finding, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
     TopicPartitionOffsets,
 };
+use towpath_connector_kit::RecreatedTopics;
 
 use crate::batch::{Batch, Existing, Group};
 use crate::format::Tombstones;
 use crate::keys::Flavour;
-use crate::overwrites::Overwrites;
+use crate::overwrites;
 use crate::settings::{Settings, Values};
 
 /// Rows beyond this total spill to temporary files, regardless of the number of partitions and objects.
@@ -40,7 +41,7 @@ pub(crate) struct StorageSinkTask {
 struct Running {
     context: SinkTaskContext,
     settings: Settings,
-    overwrites: Overwrites,
+    recreated: RecreatedTopics,
     open: BTreeMap<TopicPartition, Batch>,
     closed: VecDeque<(TopicPartition, Batch)>,
     /// Partitions that are past any replay: they have started a batch that is not in the bucket, so lookups can stop.
@@ -86,7 +87,7 @@ impl SinkTask for StorageSinkTask {
         let settings = Settings::parse(&values)?;
         self.running = Some(Running {
             context,
-            overwrites: Overwrites::new(&values),
+            recreated: RecreatedTopics::new(overwrites::destination(&values)),
             settings,
             open: BTreeMap::new(),
             closed: VecDeque::new(),
@@ -107,9 +108,7 @@ impl SinkTask for StorageSinkTask {
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let task = self.running();
         task.assigned.extend_from_slice(partitions);
-        for partition in partitions {
-            task.overwrites.open(&task.context, partition);
-        }
+        task.recreated.open(&task.context, partitions);
         Ok(())
     }
 
@@ -149,9 +148,7 @@ impl SinkTask for StorageSinkTask {
                 *offset = first.min(*offset);
             }
         }
-        for (partition, _) in done.iter().filter(|(_, offset)| **offset > 0) {
-            task.overwrites.note_stored(&task.context, partition);
-        }
+        task.recreated.note_stored(&task.context, &done);
         Ok(done)
     }
 
@@ -252,7 +249,7 @@ impl Running {
         let partition = partition_of(record);
         let offset = record.original_offset();
         let (mut name, time) = naming.place(record, now)?;
-        if let Some(suffix) = self.overwrites.suffix(&partition) {
+        if let Some(suffix) = self.recreated.suffix(&partition.topic, partition.partition) {
             name.add_suffix(suffix);
         }
 

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 /// The maximum length of a reason, in characters. Some search engines include whole queries or shard lists.
 const MAX_LENGTH: usize = 400;
@@ -27,12 +27,17 @@ const BEFORE_HEADERS: &str = "The Canonical String";
 pub struct EngineError {
     #[serde(rename = "type", default)]
     pub kind: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "text_or_null")]
     pub reason: String,
     #[serde(default)]
     caused_by: Option<Box<EngineError>>,
     /// Why Elasticsearch rejected an API key.
     additional_unsuccessful_credentials: Option<Box<serde_json::Value>>,
+}
+
+/// The reason is null if the exception has no message.
+fn text_or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 /// The `error` field of a response: an object, or a plain string in older releases and in some responses of newer ones.
@@ -256,5 +261,16 @@ mod tests {
         );
         assert!(block("blocked by: [FORBIDDEN/10/cluster create-index blocked (api)];").is_full_disk());
         assert!(!block("index [i] blocked by: [FORBIDDEN/8/index write (api)];").is_full_disk());
+    }
+
+    #[test]
+    fn null_reason_does_not_hide_the_type() {
+        let error = EngineError::from_body(
+            br#"{"error":{"type":"script_exception","reason":null,"caused_by":{"reason":null}}}"#,
+        );
+        assert_eq!(
+            (error.kind.as_str(), error.reason.as_str()),
+            ("script_exception", "")
+        );
     }
 }

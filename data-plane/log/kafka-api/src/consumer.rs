@@ -189,6 +189,11 @@ pub trait GroupConsumer: Send {
         None
     }
 
+    /// The partitions in which the consumer waits for an open transaction, each with that transaction's offset.
+    fn open_transactions(&self) -> Vec<(TopicPartition, i64)> {
+        Vec::new()
+    }
+
     /// Whether the current assignment is known to have no unread records. [`Self::lag`] may predate the assignment.
     fn has_read_to_end(&mut self) -> bool {
         self.lag() == Some(0)

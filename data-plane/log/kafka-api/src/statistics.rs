@@ -105,6 +105,8 @@ pub struct PartitionStatistics {
     pub previous_lead: Option<u64>,
     /// The replica that the consumer fetches from, if it is not the leader.
     pub read_replica: Option<i32>,
+    /// The offset of the open transaction at which a `read_committed` consumer waits.
+    pub open_transaction: Option<i64>,
 }
 
 /// Statistics specific to producers or to consumers.

@@ -480,6 +480,10 @@ impl GroupConsumer for TaskConsumer {
         Some(self.stats.lag()? + self.assignment.peeked_count() as u64)
     }
 
+    fn open_transactions(&self) -> Vec<(TopicPartition, i64)> {
+        self.stats.open_transactions()
+    }
+
     fn has_read_to_end(&mut self) -> bool {
         if self.assignment.is_empty() {
             return self.joining.has_joined();

@@ -455,6 +455,8 @@ pub(crate) fn is_transient(code: ErrorCode) -> bool {
             | ErrorCode::UnknownTopicOrPartition
             | ErrorCode::UnknownTopicId
             | ErrorCode::BrokerDestroy
+            // Event Hubs answers so when it throttles a producer.
+            | ErrorCode::PolicyViolation
     )
 }
 
@@ -464,6 +466,7 @@ pub(crate) fn restart_error(code: ErrorCode) -> ClientError {
         ErrorCode::OutOfOrderSequenceNumber => {
             "; the broker has lost this producer's earlier records, for example because a topic was recreated"
         }
+        ErrorCode::PolicyViolation => "; on Event Hubs, the namespace has exceeded its throughput quota",
         _ => "",
     };
     ClientError::RestartTask(format!("a record was not written to Kafka: {code}{hint}"))

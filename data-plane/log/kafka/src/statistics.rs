@@ -145,6 +145,21 @@ impl ClientStats {
         self.lock().as_ref()?.lag()
     }
 
+    /// Returns the partitions in which a consumer waits for an open transaction, each with that transaction's offset.
+    pub(crate) fn open_transactions(&self) -> Vec<(towpath_connect::TopicPartition, i64)> {
+        let mut found = Vec::new();
+        for topic in self.latest().iter().flat_map(|latest| &latest.topics) {
+            found.extend(topic.partitions.iter().filter_map(|one| {
+                let partition = towpath_connect::TopicPartition {
+                    topic: Arc::clone(&topic.topic),
+                    partition: one.partition,
+                };
+                Some((partition, one.open_transaction?))
+            }));
+        }
+        found
+    }
+
     /// Whether a consumer's latest report covers this many partitions, and shows no lag.
     pub(crate) fn has_no_lag_in(&self, partitions: usize) -> bool {
         self.latest().is_some_and(|latest| {

@@ -1,8 +1,11 @@
 //! Alters a sink's offsets, which are those of its consumer group. The group must be empty.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use towpath_config::tenant::TopicAccess;
-use towpath_connect::{ConfigMap, SinkConnector, TopicPartition};
-use towpath_kafka_api::{ClientError, ClientOwner, SinkGroup};
+use towpath_connect::{ConfigMap, SinkConnector, TopicPartition, TopicPartitionOffsets};
+use towpath_kafka_api::{ClientError, ClientOwner, Mark, ReadAs, SinkGroup, Subscription, TopicReader};
 
 use super::{AlterOffsetsError, Alteration, Altered, Change, await_connector, input};
 use crate::unit::Environment;
@@ -33,6 +36,8 @@ pub(super) async fn alter(
         checked.map_err(|denied| AlterOffsetsError::new(400, denied.to_string()))?;
     }
 
+    check_ends(environment, &group, &changes, &request).await?;
+
     let is_complete = await_connector(connector.alter_offsets(config, &changes), "sink", &request).await;
     connector.stop().await;
     let is_complete = is_complete?;
@@ -49,6 +54,67 @@ pub(super) async fn alter(
         in_kafka: Vec::new(),
         is_complete,
     })
+}
+
+/// Refuses an offset beyond the end of its partition. The consumer would apply `auto.offset.reset`, and so read
+/// everything again.
+async fn check_ends(
+    environment: &Environment,
+    group: &SinkGroup,
+    changes: &[GroupChange],
+    request: &Alteration<'_>,
+) -> Result<(), AlterOffsetsError> {
+    let wanted: TopicPartitionOffsets = changes
+        .iter()
+        .filter_map(|(partition, offset)| Some((partition.clone(), (*offset)?)))
+        .collect();
+    if wanted.is_empty() {
+        return Ok(());
+    }
+
+    // An offset within an open transaction is valid.
+    let mut owner = group.consumer.clone();
+    owner.overrides.insert("isolation.level", "read_uncommitted");
+    let clients = Arc::clone(&environment.clients);
+    let search = tokio::task::spawn_blocking(move || {
+        beyond_the_end(&*clients.reader(&owner, ReadAs::Consumer)?, &wanted)
+    });
+    let search = async {
+        search
+            .await
+            .map_err(|error| ClientError::Fatal(error.to_string()))?
+    };
+
+    match with_deadline(search, request).await {
+        Ok(None) => Ok(()),
+        Ok(Some(problem)) => Err(AlterOffsetsError::new(400, problem)),
+        Err(error) => Err(refused(error, request)),
+    }
+}
+
+/// Describes the first offset that its partition has not reached. Partitions that do not exist are ignored.
+fn beyond_the_end(
+    reader: &dyn TopicReader,
+    wanted: &TopicPartitionOffsets,
+) -> Result<Option<String>, ClientError> {
+    let topics: BTreeSet<_> = wanted
+        .keys()
+        .map(|partition| partition.topic.to_string())
+        .collect();
+    let mut partitions = reader.partitions(&Subscription::Topics(topics.into_iter().collect()))?;
+    partitions.retain(|partition| wanted.contains_key(partition));
+
+    let ends = reader.offsets(&partitions, Mark::End)?;
+    let Some((partition, end)) = ends.into_iter().find(|(partition, end)| wanted[partition] > *end) else {
+        return Ok(None);
+    };
+    let starts = reader.offsets(std::slice::from_ref(&partition), Mark::Start)?;
+    let start = starts.get(&partition).copied().unwrap_or_default();
+    Ok(Some(format!(
+        "Offset {} is beyond the end of partition {} of topic {}. Give an offset from {start} to {end}, where {end} \
+         skips all existing records.",
+        wanted[&partition], partition.partition, partition.topic
+    )))
 }
 
 /// Returns a deletion for every partition in which the group has a committed offset.

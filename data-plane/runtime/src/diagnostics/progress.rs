@@ -22,6 +22,8 @@ pub(crate) enum NoProgress {
     PausedBySink,
     /// The sink's lag grows, but its consumer returns no records.
     NoRecords,
+    /// The sink has read up to a transaction that stays open.
+    OpenTransaction,
     /// A source has records in flight, and gets no delivery report.
     Unacknowledged,
 }
@@ -74,6 +76,11 @@ impl Progress {
             NoProgress::NoRecords => (
                 "the sink's lag grows, but Kafka has returned no records".to_owned(),
                 CHECK_KAFKA,
+            ),
+            NoProgress::OpenTransaction => (
+                "the sink has waited for a producer's open transaction".to_owned(),
+                "make the producer commit or abort; `kafka-transactions.sh find-hanging` finds a transaction that \
+                 Kafka will not end",
             ),
             NoProgress::Unacknowledged => (
                 "Kafka has not acknowledged the task's records".to_owned(),

@@ -4,6 +4,7 @@
 mod beginning;
 mod gaps;
 mod names;
+mod placeholder;
 mod sources;
 
 use towpath_connect::{ConnectRecord, SchemaRef, Struct, Type, Value};
@@ -11,16 +12,11 @@ use towpath_connect::{ConnectRecord, SchemaRef, Struct, Type, Value};
 pub use beginning::{may_seek_beginning, seek_beginning};
 pub use gaps::TopicGaps;
 pub use names::{SOURCE_PLACEHOLDERS, SourceTable, uses_source};
+pub use placeholder::{UNCHANGED, is_placeholder, is_placeholder_for};
 pub use sources::{MERGED_TABLE_FIELD, Routing, Sources};
 
-/// The schema name suffix that identifies a change event.
-const ENVELOPE: &str = ".Envelope";
-/// Debezium's placeholder for a large (TOAST) PostgreSQL value that an update did not change.
-pub const UNCHANGED: &str = "__debezium_unavailable_value";
-/// The placeholder in an array of UUIDs: the name-based UUID of [`UNCHANGED`].
-const UNCHANGED_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
-/// The placeholder for an `hstore` that is represented as JSON.
-const UNCHANGED_JSON: &str = r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#;
+/// The last part of a change event's schema name. By default, the Protobuf converter reads only this part.
+const ENVELOPE: &str = "Envelope";
 
 /// The operation to apply to the copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +40,8 @@ pub struct Change<'r> {
 /// Returns the row schema if `schema` is a change event envelope.
 #[inline]
 pub fn row_schema(schema: &SchemaRef) -> Option<&SchemaRef> {
-    row_schema_by_fields(schema).filter(|_| schema.name().is_some_and(|name| name.ends_with(ENVELOPE)))
+    row_schema_by_fields(schema)
+        .filter(|_| schema.name().and_then(|name| name.rsplit('.').next()) == Some(ENVELOPE))
 }
 
 /// Like [`row_schema`], but leaves it to the caller to check the schema's name.
@@ -96,25 +93,6 @@ pub fn is_truncation(record: &ConnectRecord) -> bool {
 #[inline]
 pub fn operation_code(record: &ConnectRecord) -> Option<&str> {
     record.value.as_struct()?.get("op").ok()?.as_str()
-}
-
-/// Whether a value of a change event is one of Debezium's placeholders for an unchanged large value.
-#[inline]
-pub fn is_placeholder(value: &Value) -> bool {
-    match value {
-        Value::String(text) => text == UNCHANGED || text == UNCHANGED_JSON,
-        Value::Bytes(bytes) => bytes == UNCHANGED,
-        Value::Map(map) => map.len() == 1 && map.get(UNCHANGED).is_some_and(is_placeholder),
-        Value::Array(elements) => match &elements[..] {
-            [only] => is_placeholder(only) || only.as_str() == Some(UNCHANGED_UUID),
-            // In an array of integers or dates, the placeholder's bytes are the elements.
-            numbers => {
-                let bytes = UNCHANGED.bytes().map(|byte| Some(i64::from(byte)));
-                numbers.iter().map(Value::as_integer).eq(bytes)
-            }
-        },
-        _ => false,
-    }
 }
 
 #[inline]

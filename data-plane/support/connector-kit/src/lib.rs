@@ -4,6 +4,7 @@ pub mod change_events;
 mod destination;
 pub mod java_order;
 pub mod key;
+mod recreated_topics;
 pub mod schema_names;
 mod setting_error;
 pub mod slots;
@@ -13,6 +14,7 @@ pub mod times;
 mod values;
 
 pub use destination::destination_claim;
+pub use recreated_topics::RecreatedTopics;
 pub use setting_error::SettingError;
 pub use target_check::TargetCheck;
 pub use towpath_backoff::{Backoff, Jitter};

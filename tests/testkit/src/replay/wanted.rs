@@ -107,6 +107,10 @@ fn instead(n: u32) -> Option<Expected> {
             "Failed to parse the following Kafka offset value in the provided offsets: '-2'. Offset values for sink \
              connectors need to be non-negative integers.",
         ),
+        186 => error_like(
+            400,
+            "Offset 999 is beyond the end of partition 0 of topic rec-topic. Give an offset from 0 to ",
+        ),
         188 | 189 => error_like(500, "Failed to alter consumer group offsets for connector snk"),
         _ => None,
     }

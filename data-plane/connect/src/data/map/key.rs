@@ -8,6 +8,13 @@ use crate::data::{Schema, Value};
 /// Makes a value hashable. Keys are equal if their values are, except that NaN equals NaN, as in Java.
 pub(super) struct Key<'v>(pub(super) &'v Value);
 
+impl Value {
+    /// Feeds the value to a hasher. `Value` cannot implement `Hash`, because NaN is not equal to itself.
+    pub fn hash_into(&self, state: &mut impl Hasher) {
+        Key(self).hash(state);
+    }
+}
+
 impl PartialEq for Key<'_> {
     fn eq(&self, other: &Self) -> bool {
         let all = |one: &[Value], other: &[Value]| {

@@ -3,7 +3,7 @@
 use towpath_connect::config_def::{ConfigValue, ConfigWarning, Validator, invalid};
 use towpath_connect::{ConfigDef, ConfigMap, ParsedConfig};
 use towpath_connector_kit::SettingError;
-use towpath_connector_kit::change_events::{Routing, SOURCE_PLACEHOLDERS};
+use towpath_connector_kit::change_events::{Routing, SOURCE_PLACEHOLDERS, UNCHANGED};
 use towpath_connector_kit::key::{DefineAll, flag, text};
 
 use super::check::Values;
@@ -42,7 +42,7 @@ const CONFLICTS: [(&str, &str, &str); 18] = [
     ),
     (
         "unavailable.value.placeholder",
-        "",
+        UNCHANGED,
         "the sink recognizes the default placeholder, and no other",
     ),
     ("topic.index.map", "", USES_FORMAT),

@@ -2,6 +2,7 @@
 
 use towpath_connect::ConfigDef;
 use towpath_connect::config_def::Validator;
+use towpath_connector_kit::change_events::UNCHANGED;
 use towpath_connector_kit::key::{DefineAll, flag, int, list, optional, secret, text};
 use towpath_search_client::login;
 
@@ -34,9 +35,9 @@ pub(super) fn conversion(def: ConfigDef, null_values: &str) -> ConfigDef {
             .doc(
                 "How to handle a record with a null value: ignore it, delete the document, or fail the task.",
             ),
-        text("unavailable.value.placeholder", "").low().doc(
-            "An upsert omits the fields with this value, so the document keeps them. Debezium sends \
-             `__debezium_unavailable_value` for a large value that an update did not change.",
+        text("unavailable.value.placeholder", UNCHANGED).low().doc(
+            "The value that Debezium sends for a large value that an update did not change. The document keeps its stored \
+             value for such a field. If empty, the placeholder is written.",
         ),
     ])
 }

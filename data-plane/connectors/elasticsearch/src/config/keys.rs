@@ -24,7 +24,7 @@ pub(crate) fn confluent() -> ConfigDef {
         text("behavior.on.malformed.documents", "FAIL")
             .valid(Validator::OneOfIgnoreCase(&["IGNORE", "WARN", "FAIL"]))
             .doc(MALFORMED),
-        text("behavior.on.version.conflict", "warn")
+        text("behavior.on.version.conflict", "fail")
             .valid(Validator::OneOfIgnoreCase(REFUSED))
             .low()
             .doc(CONFLICT),

@@ -58,7 +58,7 @@ pub(crate) fn define(def: ConfigDef, flavour: Flavour) -> ConfigDef {
         flag(EMBED_ONLY, false).doc(
             "With `copy.ordered`, whether only the tables that `copy.embed` adds fields to, and those in \
              `copy.searchable.tables`, are searchable. Joined tables then get hidden indexes with only the columns that \
-             the rules need. Other tables get no index, and lose any that they had.",
+             the rules need. Other tables get no index, and lose any that they had. Required with `copy.embed`.",
         ),
         optional(SEARCHABLE).valid(Validator::Custom(check_tables)).doc(
             "With `copy.embed.only`, the other tables that are searchable with all their columns, separated by commas, \
@@ -68,7 +68,8 @@ pub(crate) fn define(def: ConfigDef, flavour: Flavour) -> ConfigDef {
     ]);
     let def = towpath_copy::sink::Settings::keys()
         .into_iter()
-        .fold(def, ConfigDef::define);
+        .fold(def, ConfigDef::define)
+        .warn_with(undecided_exposure);
     match flavour {
         Flavour::Confluent => def.warn_with(|config| unused_keys(Flavour::Confluent, config)),
         Flavour::OpenSearch => def.warn_with(|config| unused_keys(Flavour::OpenSearch, config)),
@@ -96,6 +97,20 @@ fn check_tables(_key: &str, value: &ConfigValue) -> Result<(), String> {
     tables
         .map(drop)
         .map_err(|error| format!("{error}; list tables without wildcards, such as `pages,shop.products`"))
+}
+
+/// Neither value is a safe default: `false` exposes the joined tables, and `true` deletes indexes that may be in use.
+fn undecided_exposure(config: &ConfigMap) -> Vec<ConfigWarning> {
+    let is_set = |key| config.get(key).is_some_and(|value| !value.trim().is_empty());
+    if !config.is_ordered_copy() || !is_set(EMBED) || is_set(EMBED_ONLY) {
+        return Vec::new();
+    }
+
+    let message = format!(
+        "the tables that `{EMBED}` only joins are searchable with all their columns; set `{EMBED_ONLY}=true` to hide \
+         them, which deletes the indexes of all tables without embedded fields, or `{EMBED_ONLY}=false` to keep them"
+    );
+    vec![ConfigWarning::blocking(EMBED_ONLY, message)]
 }
 
 fn unused_keys(flavour: Flavour, config: &ConfigMap) -> Vec<ConfigWarning> {
@@ -156,5 +171,15 @@ mod tests {
         };
         assert_eq!(warnings("true"), ["linger.ms false", "key.ignore true"]);
         assert_eq!(warnings("false"), ["copy.index.prefix false"]);
+    }
+
+    #[test]
+    fn embedding_is_blocked_until_the_user_chooses_what_is_searchable() {
+        let is_blocked = |choice| {
+            let config = [(ORDERED, "true"), (EMBED, "a.b: c(d)"), (EMBED_ONLY, choice)];
+            let found = config::definition(Flavour::Confluent).warnings(&config.into_iter().collect());
+            found.iter().any(|warning| warning.is_blocking)
+        };
+        assert_eq!(["", "true", "false"].map(is_blocked), [true, false, false]);
     }
 }

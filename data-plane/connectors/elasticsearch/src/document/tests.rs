@@ -46,7 +46,12 @@ fn try_bulk(
         .target(&record.record.topic, record.original_topic())
         .unwrap();
     let mut out = Vec::new();
-    let entry = Writer::new(settings.documents).append(&mut out, record, &target)?;
+    let entry = Writer::new(settings.documents).append(
+        &mut out,
+        record,
+        &target,
+        &mut super::StoredDocuments::default(),
+    )?;
     Ok(entry.map(|entry| (String::from_utf8(out).unwrap(), entry)))
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::Value as Json;
 use towpath_connect::verify::{TargetChange, TargetRow};
 use towpath_connect::{Result, SinkRecord, Struct};
+use towpath_connector_kit::change_events::is_placeholder;
 use towpath_json::Text;
 use towpath_search_client::admin::Admin;
 use towpath_search_client::index::Position;
@@ -173,7 +174,7 @@ fn document_change(
     let mut json = Text::default();
     let mut cells = Vec::with_capacity(values.len());
     for (column, value) in layout.columns.iter().zip(values) {
-        let cell = if change.has_placeholders && row::is_placeholder(value) {
+        let cell = if change.has_placeholders && is_placeholder(value) {
             None
         } else {
             json.clear();

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde_json::value::RawValue;
 use towpath_connect::{ConnectorError, Result, Struct, Value};
-use towpath_connector_kit::change_events;
+use towpath_connector_kit::change_events::is_placeholder;
 use towpath_json::Text;
 use towpath_search_client::json;
 use towpath_search_client::names::usable_id;
@@ -14,12 +14,6 @@ use super::form::Form;
 use super::index::Index;
 use super::layout::{Column, Layout};
 use super::{RECOVERY_ADVICE, array_text};
-
-/// The placeholder for bytes with `binary.handling.mode=base64` or `base64-url-safe`, and with `hex`.
-const ENCODED_PLACEHOLDERS: [&str; 2] = [
-    "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
-    "5f5f646562657a69756d5f756e617661696c61626c655f76616c7565",
-];
 
 /// Where a row's placeholders take their values from.
 #[derive(Clone, Copy, Debug)]
@@ -83,15 +77,6 @@ fn array_with_bounds<'v>(column: &Column, value: &'v Value) -> Option<&'v str> {
 
 pub(super) fn has_placeholders(row: &Struct) -> bool {
     row.values().iter().any(is_placeholder)
-}
-
-pub(super) fn is_placeholder(value: &Value) -> bool {
-    let single = match value {
-        Value::Array(elements) if elements.len() == 1 => &elements[0],
-        other => other,
-    };
-    let is_encoded = |text| ENCODED_PLACEHOLDERS.contains(&text);
-    change_events::is_placeholder(value) || single.as_str().is_some_and(is_encoded)
 }
 
 /// Appends the document. If `stored` is given, each placeholder is replaced with the stored document's value, or

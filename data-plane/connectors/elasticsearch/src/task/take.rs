@@ -4,12 +4,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use tokio::time::Instant;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, RecordReference, Result, SinkRecord};
 
-use super::Started;
+use super::{ROOM_RETRY, ROOM_WAIT, Started};
 use crate::bulk::Operation;
-use crate::document::EntryError;
+use crate::document::{EntryError, StoredDocuments};
 use crate::prepare::{Mapping, PrepareError};
 use crate::rejections::{RejectionHandler, task_failure};
 
@@ -52,21 +53,15 @@ impl Started {
             let Some(target) = self.targets.for_record(&self.naming, record) else {
                 continue;
             };
-            let needs_mapping = self.needs_mapping(record);
-            if self.preparation.is_done(&target, needs_mapping) {
+            let mapping = self.mapping(record);
+            if self.preparation.is_done(&target, mapping) {
                 continue;
             }
 
-            let schema = record.record.value_schema.as_deref();
             // This target already failed, and another schemaless record would fail the same way.
-            if schema.is_none() && problems.contains_key(&target.name) {
+            if record.record.value_schema.is_none() && problems.contains_key(&target.name) {
                 continue;
             }
-            let mapping = if needs_mapping {
-                Mapping::FromSchema(schema)
-            } else {
-                Mapping::Dynamic
-            };
             let problem = match self.preparation.ensure(&target, mapping).await {
                 Ok(()) => continue,
                 Err(PrepareError::Failed(error)) => return Err(error),
@@ -78,11 +73,48 @@ impl Started {
         Ok(problems)
     }
 
-    fn needs_mapping(&self, record: &SinkRecord) -> bool {
-        !record.record.value.is_null() && self.documents.uses_schema(record)
+    fn mapping<'r>(&self, record: &'r SinkRecord) -> Mapping<'r> {
+        if record.record.value.is_null() || !self.documents.uses_schema(record) {
+            return Mapping::Dynamic;
+        }
+        Mapping::FromSchema(record.record.value_schema.as_ref())
     }
 
-    pub(super) fn take(&mut self, records: &[SinkRecord], problems: &TargetErrors) -> Result<()> {
+    /// Reads the documents that the records' placeholders take their values from.
+    pub(super) async fn read_stored(
+        &mut self,
+        records: &[SinkRecord],
+        problems: &TargetErrors,
+    ) -> Result<StoredDocuments> {
+        let mut stored = StoredDocuments::default();
+        for record in records {
+            if let Some(target) = self.targets.for_record(&self.naming, record)
+                && !problems.contains_key(&target.name)
+            {
+                self.documents.want_stored(record, &target, &mut stored);
+            }
+        }
+        if !stored.has_wanted() {
+            return Ok(stored);
+        }
+
+        if !self.writer.flush(Instant::now() + ROOM_WAIT).await {
+            self.writer.check()?;
+            self.context.timeout(ROOM_RETRY);
+            return Err(self
+                .writer
+                .delay_error("the search engine has not written the earlier records yet"));
+        }
+        stored.read(&self.preparation.admin).await?;
+        Ok(stored)
+    }
+
+    pub(super) fn take(
+        &mut self,
+        records: &[SinkRecord],
+        problems: &TargetErrors,
+        mut stored: StoredDocuments,
+    ) -> Result<()> {
         let mut filling = self.writer.fill();
         for record in records {
             let Some(target) = self.targets.for_record(&self.naming, record) else {
@@ -95,7 +127,7 @@ impl Started {
                 continue;
             };
 
-            if !self.preparation.is_done(&target, self.needs_mapping(record)) {
+            if !self.preparation.is_done(&target, self.mapping(record)) {
                 let problem = problems
                     .get(&target.name)
                     .ok_or_else(|| ConnectorError::bug("a record's target index was not prepared"))?;
@@ -106,7 +138,10 @@ impl Started {
             let bulk = filling.bulk();
             let start = bulk.body.len();
             let reference = record.reference();
-            let entry = match self.documents.append(&mut bulk.body, record, &target) {
+            let entry = match self
+                .documents
+                .append(&mut bulk.body, record, &target, &mut stored)
+            {
                 Ok(Some(entry)) => entry,
                 Ok(None) => {
                     self.rejections.empty(&reference);

@@ -25,7 +25,7 @@ fn conflict_with_a_later_record_written_first_is_ignored() {
     versions.mark_buffered(Some(A), 1);
     versions.mark_buffered(Some(A), 5);
     versions.done(A, Some(5));
-    assert!(versions.conflict(A, &record(1), 5, Instant::now()));
+    assert!(versions.conflict(A, &record(1), 5));
     versions.done(A, Some(1));
     assert!(
         versions.documents.is_empty(),
@@ -36,54 +36,45 @@ fn conflict_with_a_later_record_written_first_is_ignored() {
 #[test]
 fn conflict_on_redelivery_is_resolved_when_the_newer_record_arrives() {
     let mut versions = Versions::default();
-    let now = Instant::now();
     versions.mark_buffered(Some(A), 1);
-    assert!(!versions.conflict(A, &record(1), 5, now));
+    assert!(!versions.conflict(A, &record(1), 5));
     versions.mark_buffered(Some(B), 2);
     assert!(
-        versions.take_unexplained(now, false).is_empty(),
+        versions.take_unexplained(false, Some(1_000)).is_empty(),
         "5 may still come"
     );
     assert_eq!(offsets(&versions.mark_buffered(Some(A), 5)), [1]);
-    assert!(
-        versions
-            .take_unexplained(now + REDELIVERY_WINDOW, true)
-            .is_empty()
-    );
+    assert!(versions.take_unexplained(true, Some(6)).is_empty());
 }
 
 #[test]
 fn newer_document_version_without_a_matching_record_is_detected() {
-    let now = Instant::now();
     let in_doubt = || {
         let mut versions = Versions::default();
         versions.mark_buffered(Some(A), 1);
-        assert!(!versions.conflict(A, &record(1), 5, now));
+        assert!(!versions.conflict(A, &record(1), 5));
         versions
     };
 
     assert_eq!(
-        offsets(&in_doubt().take_unexplained(now, true)),
+        offsets(&in_doubt().take_unexplained(true, None)),
         [1],
         "there are no more records"
     );
-    assert_eq!(
-        offsets(&in_doubt().take_unexplained(now + REDELIVERY_WINDOW, false)),
-        [1]
-    );
+    assert_eq!(offsets(&in_doubt().take_unexplained(false, Some(5))), [1]);
 
     let mut versions = in_doubt();
     versions.mark_buffered(Some(B), 5);
     assert_eq!(
-        offsets(&versions.take_unexplained(now, false)),
+        offsets(&versions.take_unexplained(false, Some(1_000))),
         [1],
         "5 is of another document"
     );
 
     versions.mark_buffered(Some(B), 6);
-    versions.conflict(B, &record(6), 900, now);
+    versions.conflict(B, &record(6), 900);
     assert_eq!(
-        offsets(&versions.take_unexplained(now, false)),
+        offsets(&versions.take_unexplained(false, Some(1_000))),
         [6],
         "the index is known to have others' documents"
     );

@@ -238,7 +238,7 @@ async fn aiven_version_conflict_fails_the_task_unless_set_to_ignore(search: Sear
 async fn record_is_written_after_an_external_edit_of_its_document(search: Search) {
     let topic = &search.index;
     let version = |offset| record(topic, offset, "k".into(), object(&[("at", Value::Int64(offset))]));
-    let mut sink = Sink::start(&search.config(&[("behavior.on.null.values", "delete")])).await;
+    let mut sink = Sink::start(&search.config(&WARNS)).await;
     sink.put(&[version(0)]).await.unwrap();
     sink.finish().await.unwrap();
     // Each manual edit increments the document's version, here to the next record's offset.
@@ -267,6 +267,12 @@ async fn record_is_written_after_an_external_edit_of_its_document(search: Search
     );
 }
 
+/// Applies deletes, and reports version conflicts instead of failing.
+const WARNS: [(&str, &str); 2] = [
+    ("behavior.on.null.values", "delete"),
+    ("behavior.on.version.conflict", "warn"),
+];
+
 async fn version_conflicts_from_a_recreated_topic_are_reported(search: Search) {
     let topic = &search.index;
     let of =
@@ -282,7 +288,7 @@ async fn version_conflicts_from_a_recreated_topic_are_reported(search: Search) {
     .unwrap();
     sink.finish().await.unwrap();
     // Simulate a recreated topic: the name is the same, but offsets restart at 0.
-    let mut sink = Sink::start(&search.config(&[("behavior.on.null.values", "delete")])).await;
+    let mut sink = Sink::start(&search.config(&WARNS)).await;
     let deletion = record(topic, 2, "c".into(), Value::Null);
     sink.put(&[of(0, "a", "new"), of(1, "b", "new"), deletion, of(10, "d", "new")])
         .await

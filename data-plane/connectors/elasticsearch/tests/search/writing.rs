@@ -231,7 +231,7 @@ async fn upserts_merge_documents_in_the_order_of_the_records(search: Search) {
 }
 
 #[tokio::test]
-async fn upsert_with_unavailable_value_placeholder_keeps_the_stored_value() {
+async fn placeholder_keeps_the_stored_value() {
     const PLACEHOLDER: &str = "__debezium_unavailable_value";
     let text = || Schema::optional(Type::String);
     let schema = SchemaBuilder::new_struct()
@@ -241,10 +241,12 @@ async fn upsert_with_unavailable_value_placeholder_keeps_the_stored_value() {
         .field("tags", SchemaBuilder::array(text()).build().unwrap())
         .build()
         .unwrap();
-    for (has_schema, placeholder, kept) in [
-        (true, PLACEHOLDER, true),
-        (false, PLACEHOLDER, true),
-        (true, "", false),
+    for (method, has_schema, kept) in [
+        ("upsert", true, true),
+        ("upsert", false, true),
+        ("insert", true, true),
+        ("insert", false, true),
+        ("insert", true, false),
     ] {
         let search = Search::shared("toast").await;
         let row = |offset: i64, title: Value, large: &'static str| {
@@ -262,14 +264,20 @@ async fn upsert_with_unavailable_value_placeholder_keeps_the_stored_value() {
             }
             row
         };
-        let config = search.config(&[
-            ("write.method", "upsert"),
-            ("unavailable.value.placeholder", placeholder),
+        let mut config = search.config(&[
+            ("write.method", method),
             ("schema.ignore", if has_schema { "false" } else { "true" }),
         ]);
+        if !kept {
+            config.insert("unavailable.value.placeholder", "");
+        }
         let mut sink = Sink::start(&config).await;
-        let rows = [row(0, "old".into(), "long"), row(1, Value::Null, PLACEHOLDER)];
-        sink.put(&rows).await.unwrap();
+        // The value to keep is in the same batch, and then in an earlier one.
+        sink.put(&[row(0, "old".into(), "short")]).await.unwrap();
+        sink.put(&[row(1, "old".into(), "long"), row(2, "new".into(), PLACEHOLDER)])
+            .await
+            .unwrap();
+        sink.put(&[row(3, Value::Null, PLACEHOLDER)]).await.unwrap();
         sink.finish().await.unwrap();
         let document = search.document("k").await;
         if kept {
@@ -409,4 +417,49 @@ async fn small_bulk_size_limit_loses_no_documents(search: Search) {
     sink.put(&(0..1000).map(sized).collect::<Vec<_>>()).await.unwrap();
     sink.finish().await.unwrap();
     assert_eq!(search.count().await, 1000);
+}
+
+#[tokio::test]
+async fn placeholder_without_a_stored_value_is_a_bad_record() {
+    let search = Search::shared("lacking").await;
+    let mut sink = Sink::start(&search.config(&[("schema.ignore", "true")])).await;
+    let row = object(&[("body", "__debezium_unavailable_value".into())]);
+
+    let error = sink.put_fails(&[record(&search.index, 0, "k".into(), row)]).await;
+    assert!(
+        Chain(&error)
+            .to_string()
+            .contains("field \"body\" has the placeholder"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
+async fn fields_that_a_schema_adds_are_mapped_from_it() {
+    let search = Search::shared("added").await;
+    let mut sink = Sink::start(&search.config(&[("schema.ignore", "false")])).await;
+    let fields = [("title", "a"), ("code", "2026-01-05")];
+
+    for (offset, fields) in [(0, &fields[..1]), (1, &fields)] {
+        let add = |builder: SchemaBuilder, (name, _): &(&str, &str)| {
+            builder.field(*name, Schema::optional(Type::String))
+        };
+        let schema = fields
+            .iter()
+            .fold(SchemaBuilder::new_struct(), add)
+            .build()
+            .unwrap();
+        let values = fields.iter().map(|(_, text)| Value::from(*text)).collect();
+        let value = Value::Struct(Struct::of(schema.clone(), values).unwrap());
+        let mut row = record(&search.index, offset, "k".into(), value);
+        row.record.value_schema = Some(schema);
+        sink.put(&[row]).await.unwrap();
+    }
+    sink.finish().await.unwrap();
+
+    let mapping = search.get(&format!("/{}/_mapping", search.index)).await;
+    assert_eq!(
+        mapping[&search.index]["mappings"]["properties"]["code"]["type"],
+        "text"
+    );
 }

@@ -52,9 +52,9 @@ async fn each_recreation_of_a_topic_gets_its_own_object_names() {
 
     let expected = json!({
         format!("{FIRST}.json"): ["a/east"],
-        format!("{FIRST}-b.json"): ["b/east"],
-        format!("{FIRST}-c.json"): ["c/east"],
-        format!("{FIRST}-d.json"): ["d/west"],
+        format!("{FIRST}-beast.json"): ["b/east"],
+        format!("{FIRST}-ceast.json"): ["c/east"],
+        format!("{FIRST}-dwest.json"): ["d/west"],
     });
     assert_eq!(sink.rows(Some("id")).await, expected);
 }

@@ -50,6 +50,10 @@ impl ConsumerGroup for TaskGroup {
         self.view.known_start(&to_rdkafka_partition(partition))
     }
 
+    fn log_end_offset(&self, partition: &TopicPartition) -> Option<i64> {
+        self.view.known_end(&to_rdkafka_partition(partition))
+    }
+
     async fn subscribed_topics(&self) -> Result<Option<Vec<Topic>>> {
         let mut names = self.named_topics.to_vec();
         if let Some(pattern) = &self.pattern {

@@ -363,6 +363,8 @@ impl Reader<'_> {
                     lead: distance(partition.lo_offset, position),
                     previous_lead: before.and_then(|before| before.lead),
                     read_replica: Some(partition.broker).filter(|&id| id >= 0 && id != partition.leader),
+                    open_transaction: (end < partition.hi_offset && distance(position, end) == Some(0))
+                        .then_some(end),
                 }
             })
             .collect();

@@ -288,7 +288,9 @@ async fn commit_passes_markers_and_expired_records_and_only_records_are_a_loss()
         .unwrap();
     producer.begin().await.unwrap();
     deliver(producer.as_mut(), &numbered(&topic, 0..3)).await;
-    let mut reader = consumer(&kafka, &topic, &subscription).await;
+    // The records are read and committed before their marker exists.
+    let uncommitted = owner(&topic, &[("isolation.level", "read_uncommitted")]);
+    let mut reader = clients.consumer(&uncommitted, &subscription).await.unwrap();
     let partitions = assigned(reader.as_mut(), &[&topic]).await;
     read(reader.as_mut(), 3).await;
     let written = TopicPartitionOffsets::from([(partitions[0].clone(), 3)]);

@@ -80,6 +80,12 @@ impl GroupView {
             .map_or(0, |inner| super::prefetch::watermarks(&inner, partition).0)
     }
 
+    /// Returns the end offset of a partition that has records, as of the last fetch response.
+    pub fn known_end(&self, partition: &TopicPartition) -> Option<i64> {
+        let inner = self.0.upgrade()?;
+        Some(super::prefetch::watermarks(&inner, partition).1).filter(|end| *end > 0)
+    }
+
     /// Returns the current membership. This is a round trip to librdkafka's main thread.
     pub async fn metadata(&self) -> Result<GroupMetadata, ConsumerError> {
         let inner = self.0.upgrade().ok_or(ConsumerError::Stopped)?;

@@ -95,6 +95,10 @@ impl Consumer {
         self.client.lag()
     }
 
+    pub(super) fn open_transactions(&self) -> Vec<(TopicPartition, i64)> {
+        self.client.open_transactions()
+    }
+
     pub(super) fn has_read_to_end(&mut self) -> bool {
         self.client.has_read_to_end()
     }

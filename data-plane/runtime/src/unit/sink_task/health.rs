@@ -1,9 +1,10 @@
 //! Checks a sink task between polls: whether it is ready, lacks topics, or has a backlog that it does not read.
 
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use towpath_connect::{Finding, Severity};
+use towpath_connect::{Finding, Severity, Topic, TopicPartition};
 
 use super::consumer::Consumer;
 use crate::diagnostics::{FINDINGS_INTERVAL, NO_PROGRESS_AFTER, NoProgress, SinkInput, UnitHistory};
@@ -12,6 +13,9 @@ use crate::unit::supervise::UnitContext;
 /// How long a run waits for a task's first partition assignment, which is when the task checks for lost records. A
 /// surplus task may never get an assignment.
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(15);
+
+/// How long a transaction may be open before it is reported. That is twice Kafka's default `transaction.timeout.ms`.
+const TRANSACTION_WAIT: Duration = Duration::from_secs(120);
 
 /// Decides when a task counts as ready and when it counts as stuck.
 ///
@@ -28,6 +32,8 @@ pub(super) struct HealthCheck {
     read: u64,
     /// When the task stopped reading, and its lag at that time.
     idle: Option<(Instant, u64)>,
+    /// Since when the task has waited at each open transaction.
+    transactions: HashMap<(TopicPartition, i64), Instant>,
 }
 
 impl HealthCheck {
@@ -38,6 +44,7 @@ impl HealthCheck {
             due_at: Instant::now(),
             read: 0,
             idle: None,
+            transactions: HashMap::new(),
         }
     }
 
@@ -72,6 +79,25 @@ impl HealthCheck {
         } else {
             (lag > first_lag).then_some(NoProgress::NoRecords)
         }
+    }
+
+    /// Returns the topics in which one of these transactions has been open for too long.
+    fn observe_transactions(&mut self, open: Vec<(TopicPartition, i64)>, now: Instant) -> Vec<Topic> {
+        let since = |key| {
+            self.transactions
+                .get(&key)
+                .map_or((key.clone(), now), |since| (key, *since))
+        };
+        self.transactions = open.into_iter().map(since).collect();
+
+        let overdue = self
+            .transactions
+            .iter()
+            .filter(|(_, since)| now - **since >= TRANSACTION_WAIT);
+        let topics: BTreeSet<_> = overdue
+            .map(|((partition, _), _)| partition.topic.clone())
+            .collect();
+        topics.into_iter().collect()
     }
 
     /// Reports the state of the task's input (topics, assignment and lag), which decides its readiness until it has
@@ -126,6 +152,11 @@ impl HealthCheck {
         if let Some(kind) = self.observe(read, lag, consumer.assignment.is_paused_by_task()) {
             history.note_no_progress(kind, consumer.assignment.topics());
         }
+
+        let blocked = self.observe_transactions(consumer.open_transactions(), Instant::now());
+        if !blocked.is_empty() && !consumer.is_paused_by_user {
+            history.note_no_progress(NoProgress::OpenTransaction, blocked);
+        }
     }
 }
 
@@ -149,5 +180,24 @@ mod tests {
         assert!(health.note_put());
         assert!(!health.awaits_loss_checks(now));
         assert!(!health.note_put());
+    }
+
+    #[test]
+    fn only_a_transaction_that_stays_open_is_reported() {
+        let at = |topic: &str, offset| {
+            let topic = topic.into();
+            (TopicPartition { topic, partition: 0 }, offset)
+        };
+        let mut health = HealthCheck::new();
+        let now = Instant::now();
+
+        assert!(
+            health
+                .observe_transactions(vec![at("stuck", 5), at("busy", 5)], now)
+                .is_empty()
+        );
+        let blocked =
+            health.observe_transactions(vec![at("stuck", 5), at("busy", 9)], now + TRANSACTION_WAIT);
+        assert_eq!(blocked, [Topic::from("stuck")]);
     }
 }

@@ -168,7 +168,7 @@ fn omits_namespace(record: &SinkRecord, source: SourceTable<'_>) -> bool {
         .value_schema
         .as_ref()
         .and_then(|schema| schema.name());
-    let envelope = name.and_then(|name| name.strip_suffix(ENVELOPE));
+    let envelope = name.and_then(|name| name.strip_suffix(ENVELOPE)?.strip_suffix('.'));
     let (Some(envelope), Some(namespace), Some(table)) =
         (envelope, source.schema.or(source.db), source.table)
     else {
