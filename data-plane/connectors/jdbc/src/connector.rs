@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use towpath_connect::config_def::{ConfigWarning, KeyResult};
+use towpath_connect::config_def::KeyResult;
 use towpath_connect::source::{SourceConnector, SourceTask};
 use towpath_connect::{
     ConfigMap, ConnectorContext, ConnectorError, ExactlyOnceSupport, Finding, FindingKind, OffsetMap, Result,
@@ -142,14 +142,6 @@ impl SourceConnector for JdbcSourceConnector {
 
     async fn validate(&self, config: &ConfigMap, results: &mut Vec<KeyResult>) {
         validation::validate(self.flavour, config, results).await;
-    }
-
-    async fn validate_with_warnings(
-        &self,
-        config: &ConfigMap,
-        results: &mut Vec<KeyResult>,
-    ) -> Vec<ConfigWarning> {
-        Vec::from_iter(validation::validate(self.flavour, config, results).await)
     }
 
     /// Supported only in [`EXACT_MODES`]. In `timestamp` mode, rows that share a timestamp would be duplicated after a

@@ -40,6 +40,7 @@ pub(crate) const AIVEN_TIMESTAMP_INITIAL: &str = "timestamp.initial.ms";
 pub(crate) const AIVEN_INCREMENTING_INITIAL: &str = "incrementing.initial";
 /// A Towpath extension: how long to wait for open transactions. The Java connectors miss rows that commit late.
 pub(crate) const OPEN_TRANSACTIONS_WAIT: &str = "open.transactions.wait.ms";
+pub(crate) const LOOK_BACK: &str = "look.back.ms";
 pub(crate) const VALIDATE_NON_NULL: &str = "validate.non.null";
 pub(crate) const QUERY: &str = "query";
 pub(crate) const QUERY_MASKED: &str = "query.masked";

@@ -8,6 +8,7 @@ mod cursor;
 mod fence;
 mod filter;
 mod keys;
+mod look_back;
 mod monitor;
 mod mysql;
 mod number;

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use futures::TryStreamExt;
 use mysql_async::Row;
 use mysql_async::prelude::Queryable;
-use towpath_java_time::moment::Moment;
+use towpath_java_time::moment::{Moment, SECONDS_PER_DAY, Wall};
 use towpath_java_time::zone::{UTC, Zone};
 use towpath_sql_client::connection::Connection;
 use towpath_sql_client::error::DbError;
@@ -49,7 +49,8 @@ impl MySqlSession {
     async fn stream(&mut self, statement: &Statement, sink: &mut RowSink) -> Result<(), DbError> {
         let zone = sink.temporal().zone;
         let read_zone = clocks::set(self, statement, zone, sink.timestamps()).await?;
-        let binds = bind_values(statement, read_zone, zone);
+        let are_dates = clocks::are_dates(self, &statement.sql, sink.timestamps()).await?;
+        let binds = bind_values(statement, read_zone, zone, are_dates);
         let in_utc = read_zone != ReadZone::Local;
         let behaviour = self.behaviour;
         let display_url = self.db.display_url.clone();
@@ -77,7 +78,12 @@ impl MySqlSession {
 }
 
 /// Converts the bind values. MySQL values have no time zone, so instants are bound as local time in the column's zone.
-fn bind_values(statement: &Statement, read_zone: ReadZone, db_zone: Zone) -> Vec<mysql_async::Value> {
+fn bind_values(
+    statement: &Statement,
+    read_zone: ReadZone,
+    db_zone: Zone,
+    are_dates: bool,
+) -> Vec<mysql_async::Value> {
     let zone = match read_zone {
         ReadZone::Utc { cursor: true } => UTC,
         ReadZone::Utc { cursor: false } | ReadZone::Local => db_zone,
@@ -85,6 +91,14 @@ fn bind_values(statement: &Statement, read_zone: ReadZone, db_zone: Zone) -> Vec
     let values = statement.binds.iter().map(|bind| match *bind {
         Bind::Integer(number) => number.into(),
         Bind::Moment(moment) => decode::wall_value(zone.wall(moment)),
+        // Today's rows are read when the day is over, because more of them can still be added.
+        Bind::End(moment) if are_dates => {
+            let seconds = zone.wall_end(moment).0.seconds();
+            decode::wall_value(Wall(Moment::new(
+                seconds - seconds.rem_euclid(SECONDS_PER_DAY),
+                0,
+            )))
+        }
         Bind::End(moment) => decode::wall_value(zone.wall_end(moment)),
     });
     values.collect()
@@ -139,12 +153,6 @@ impl Session for MySqlSession {
         let result = uncommitted_times::ahead(self, upcoming).await;
         self.db.is_reading = result.is_err();
         result
-    }
-
-    /// Treats a read-only server as a replica, because reading the replication status needs a privilege.
-    async fn is_replica(&mut self) -> Result<bool, DbError> {
-        let sql = "SELECT CONCAT(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only";
-        Ok(self.integer(sql).await? == Some(1))
     }
 
     async fn integer(&mut self, sql: &str) -> Result<Option<i64>, DbError> {

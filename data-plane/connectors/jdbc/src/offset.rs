@@ -11,6 +11,8 @@ use crate::table::TableId;
 const INCREMENTING: &str = "incrementing";
 const TIMESTAMP: &str = "timestamp";
 const TIMESTAMP_NANOS: &str = "timestamp_nanos";
+/// The state of [`crate::look_back`].
+pub(crate) const LOOK_BACK: &str = "towpath_look_back";
 const PROTOCOL: &str = "protocol";
 const TABLE: &str = "table";
 const QUERY: &str = "query";
@@ -19,11 +21,12 @@ const QUERY: &str = "query";
 static KEYS: LazyLock<[Arc<str>; 3]> =
     LazyLock::new(|| [INCREMENTING, TIMESTAMP, TIMESTAMP_NANOS].map(Arc::from));
 
-/// The read position. A component is `None` if the mode does not use it or it is not known yet.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The read position. A component is `None` if the mode does not use it or it is not known yet. Positions
+/// sort in the order in which rows are read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
-    pub(crate) incrementing: Option<i64>,
     pub(crate) timestamp: Option<Moment>,
+    pub(crate) incrementing: Option<i64>,
 }
 
 impl Position {
@@ -141,7 +144,7 @@ pub(crate) fn check(partition: Option<&OffsetMap>, offset: &OffsetMap) -> Result
              `{\"table\":\"TABLE\"}` or `{\"query\":\"query\"}`",
         ));
     }
-    for (key, value) in offset.iter() {
+    for (key, value) in offset.iter().filter(|(key, _)| *key != LOOK_BACK) {
         if ![INCREMENTING, TIMESTAMP, TIMESTAMP_NANOS].contains(&key) {
             return Err(ConnectorError::config(format!(
                 "a source offset of this connector has no key `{key}`; it has `incrementing`, `timestamp` (milliseconds \

@@ -195,10 +195,6 @@ impl Session for PostgresSession {
         result
     }
 
-    async fn is_replica(&mut self) -> Result<bool, DbError> {
-        Ok(self.db.row("SELECT pg_catalog.pg_is_in_recovery()").await?.get(0))
-    }
-
     async fn id_storage(&mut self, table: &str, column: &str) -> Result<Option<IdStorage>, DbError> {
         let rows = self
             .db

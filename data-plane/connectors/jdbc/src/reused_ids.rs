@@ -7,6 +7,7 @@ use towpath_connect::error::Chain;
 use towpath_connect::{Finding, FindingKind, Gap, GapScope, Severity};
 use towpath_sql_client::error::DbError;
 
+use crate::look_back::LookBack;
 use crate::session::Session;
 use crate::settings::Settings;
 use crate::statement;
@@ -76,12 +77,16 @@ impl ReusedIds {
         table: &TableId,
         column: &str,
         offset: i64,
+        look_back: &LookBack,
     ) -> Vec<Finding> {
         let started = Instant::now();
         // Compare at the last check's offset, because the reads since then may have moved past reused IDs.
         let compared = self.last.map_or(offset, |last| last.offset);
         let sampled = sample(session, settings, table, column, compared).await;
         self.due = Some(Instant::now() + started.elapsed() * PAUSE_FACTOR);
+        if let (Ok(sample), LookBack::Ids(missing)) = (&sampled, look_back) {
+            self.note_late_row(sample.largest.filter(|id| missing.contains(*id)));
+        }
 
         let failure = sampled
             .map(|sample| self.record(sample, offset))
@@ -95,6 +100,13 @@ impl ReusedIds {
             });
         let finding = self.finding(table);
         finding.into_iter().chain(failure).collect()
+    }
+
+    /// Notes a row with an ID that was missing. It is sent, so it may raise the largest ID.
+    pub(crate) fn note_late_row(&mut self, id: Option<i64>) {
+        if let Some(last) = &mut self.last {
+            last.largest = last.largest.max(id);
+        }
     }
 
     fn record(&mut self, mut sample: Sample, offset: i64) {

@@ -13,12 +13,15 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
-use towpath_connect::{ConnectRecord, ConnectorError, SchemaRef, SourceRecord, Struct, Topic, Value};
+use towpath_connect::{
+    ConnectRecord, ConnectorError, OffsetValue, SchemaRef, SourceRecord, Struct, Topic, Value,
+};
 use towpath_java_time::moment::Moment;
 use towpath_sql_client::error::{DbError, FieldError};
 
 use crate::keys::choices::Mode;
-use crate::offset::{Advance, Partition, Position};
+use crate::look_back::LookBack;
+use crate::offset::{Advance, LOOK_BACK, Partition, Position};
 use crate::outages::Outages;
 use crate::schema::{Field, SchemaMemory};
 use crate::settings::Settings;
@@ -72,6 +75,18 @@ pub(crate) struct Batch {
     end: Option<Position>,
 }
 
+/// What a read does with its rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Send them, and advance the position.
+    New,
+    /// Send those that [`LookBack`] has not seen. They are below the position, which stays.
+    Late,
+    /// Show them to [`LookBack`], so that it can tell which are late.
+    Survey,
+    Count,
+}
+
 struct Plan {
     fields: Vec<Field>,
     schema: SchemaRef,
@@ -110,8 +125,10 @@ pub(crate) struct RowSink {
     /// The timestamp of the latest row, even if that row could not be converted.
     newest: Option<Moment>,
     outages: Outages,
-    /// The number of rows so far, if they are only counted.
-    count: Option<usize>,
+    purpose: Purpose,
+    look_back: LookBack,
+    /// Whether any row has been counted or sent.
+    has_rows: bool,
 }
 
 impl RowSink {
@@ -122,7 +139,7 @@ impl RowSink {
         start: Position,
         out: mpsc::Sender<Delivery>,
     ) -> Self {
-        let conservative = settings.progress.conservative && settings.progress.mode == Mode::Timestamp;
+        let conservative = settings.progress.mode == Mode::Timestamp;
         Self {
             settings: Arc::clone(settings),
             route: Arc::clone(route),
@@ -145,13 +162,16 @@ impl RowSink {
             must_end: false,
             newest: None,
             outages: Outages::default(),
-            count: None,
+            purpose: Purpose::New,
+            look_back: LookBack::Off,
+            has_rows: false,
         }
     }
 
-    /// Sets the schema state from earlier reads of the same table.
-    pub(crate) fn with_schema_memory(mut self, memory: SchemaMemory) -> Self {
+    /// Sets the state from earlier reads of the same table.
+    pub(crate) fn with_memory(mut self, memory: SchemaMemory, look_back: LookBack) -> Self {
         self.memory = memory;
+        self.look_back = look_back;
         self
     }
 
@@ -161,14 +181,18 @@ impl RowSink {
         self
     }
 
-    /// Counts the rows instead of converting and delivering them.
-    pub(crate) fn counting(mut self) -> Self {
-        self.count = Some(0);
+    pub(crate) fn with_purpose(mut self, purpose: Purpose) -> Self {
+        self.purpose = purpose;
         self
     }
 
-    pub(crate) fn has_counted_rows(&self) -> bool {
-        self.count.is_some_and(|count| count > 0)
+    pub(crate) fn has_rows(&self) -> bool {
+        self.has_rows
+    }
+
+    /// The position of the last row that was sent.
+    pub(crate) fn last_row(&self) -> Option<Position> {
+        self.has_rows.then_some(self.last_row)
     }
 
     /// Returns a new `RowSink` that holds no rows and has this one's settings, route, cursor and current position.
@@ -193,7 +217,8 @@ impl RowSink {
 
     /// Whether a later read can continue where this one ends.
     pub(crate) fn is_resumable(&self) -> bool {
-        self.count.is_none() && (self.cursor.incrementing.is_some() || !self.cursor.timestamps.is_empty())
+        self.purpose != Purpose::Count
+            && (self.cursor.incrementing.is_some() || !self.cursor.timestamps.is_empty())
     }
 
     /// Enables look-ahead. If the read then fails among rows that share a position, the next read repeats them instead of
@@ -214,14 +239,14 @@ impl RowSink {
         std::mem::take(&mut self.backlog)
     }
 
-    /// Returns the schema state for the next read, and the position after the last delivered batch, if any.
-    pub(crate) fn into_parts(self) -> (SchemaMemory, Option<Position>) {
-        (self.memory, self.delivered)
+    /// Returns the state for the next read, and the position after the last delivered batch, if any.
+    pub(crate) fn into_parts(self) -> (SchemaMemory, LookBack, Option<Position>) {
+        (self.memory, self.look_back, self.delivered)
     }
 
     /// Sets the result's columns. Call this before the first row.
     pub(crate) fn begin(&mut self, columns: &[Column]) -> Result<(), DbError> {
-        if self.count.is_some() {
+        if self.purpose == Purpose::Count {
             return Ok(());
         }
         self.warn_of_decimals(columns);
@@ -278,8 +303,8 @@ impl RowSink {
 
     /// Adds a row. If the batch is now full, it is returned and must be delivered before the next row.
     pub(crate) fn push(&mut self, row: &mut impl Row) -> Result<Option<Batch>, DbError> {
-        if let Some(count) = &mut self.count {
-            *count += 1;
+        if self.purpose == Purpose::Count {
+            self.has_rows = true;
             return Ok(None);
         }
 
@@ -301,6 +326,15 @@ impl RowSink {
             incrementing,
             timestamp,
         };
+        match (self.purpose, &mut self.look_back) {
+            (Purpose::Survey, LookBack::Times(rows)) => {
+                rows.survey(position, &values);
+                return Ok(None);
+            }
+            (Purpose::Late, LookBack::Times(rows)) if !rows.is_late(position, &values) => return Ok(None),
+            _ => {}
+        }
+
         if (self.must_end || !self.backlog.is_empty()) && position != self.last_row {
             if let Some(Batch { records, end }) = self.finish() {
                 self.backlog.push_back(records);
@@ -309,13 +343,18 @@ impl RowSink {
             return Err(DbError::Stalled);
         }
         self.last_row = position;
+        self.has_rows = true;
 
         let schema = Arc::clone(&plan.schema);
         let value = Struct::of(Arc::clone(&schema), values).map_err(DbError::Schema)?;
+        self.look_back.add(position, value.values());
         let record =
             ConnectRecord::of_value(Arc::clone(&self.route.topic), Some(schema), Value::Struct(value));
 
-        if !self.looks_ahead && !self.advance.is_conservative() {
+        if self.purpose == Purpose::Late {
+            self.add(record, self.advance.position());
+            self.add_look_back(self.batch.len() - 1);
+        } else if !self.looks_ahead && !self.advance.is_conservative() {
             self.add(record, position);
         } else if let Some((earlier, its_position)) = self.held.replace((record, position)) {
             let carried = self.advance.carried_by(its_position, Some(position));
@@ -494,7 +533,21 @@ impl RowSink {
         self.batch_end = stored.then_some(position);
     }
 
+    /// Adds the state of the look-back to the offsets of the batch, from the record at `first` on.
+    fn add_look_back(&mut self, first: usize) {
+        let Some(text) = self.look_back.text() else {
+            return;
+        };
+        let records = self.batch[first..].iter_mut();
+        for offset in records.filter_map(|record| record.source_offset.as_mut()) {
+            offset.insert_static(LOOK_BACK, OffsetValue::String(Arc::clone(&text)));
+        }
+    }
+
     fn take_batch(&mut self) -> Option<Batch> {
+        if self.purpose == Purpose::New {
+            self.add_look_back(0);
+        }
         self.batch_bytes = 0;
         let records = std::mem::take(&mut self.batch);
         let end = self.batch_end.take();

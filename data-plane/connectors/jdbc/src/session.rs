@@ -65,11 +65,6 @@ pub(crate) trait Session: Send {
         Ok(Some(Ahead::default()))
     }
 
-    /// Whether the server gets its changes from another one.
-    async fn is_replica(&mut self) -> Result<bool, DbError> {
-        Ok(false)
-    }
-
     /// Returns `None` unless the column has a PostgreSQL sequence. `table` is the name as written in a statement.
     async fn id_storage(&mut self, _table: &str, _column: &str) -> Result<Option<IdStorage>, DbError> {
         Ok(None)

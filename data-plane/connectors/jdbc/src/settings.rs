@@ -56,8 +56,8 @@ pub(crate) struct Progress {
     /// The maximum time to hold back rows while open transactions may add earlier ones.
     pub(crate) transaction_wait: Duration,
     pub(crate) validate_non_null: bool,
-    /// In `timestamp` mode, whether the offset advances to a timestamp only after all its rows were read.
-    pub(crate) conservative: bool,
+    /// How late a row with a timestamp may arrive. Zero also turns off the search for missing IDs.
+    pub(crate) look_back: Duration,
 }
 
 /// Intervals, timeouts and batch sizes.
@@ -208,7 +208,7 @@ fn progress(flavour: Flavour, parsed: &ParsedConfig, config: &ConfigMap) -> Prog
         delay: parsed.duration_ms(keys::DELAY),
         transaction_wait: parsed.duration_ms(keys::OPEN_TRANSACTIONS_WAIT),
         validate_non_null: parsed.boolean(keys::VALIDATE_NON_NULL),
-        conservative: flavour == Flavour::Confluent,
+        look_back: parsed.duration_ms(keys::LOOK_BACK),
     }
 }
 

@@ -55,21 +55,77 @@ pub(crate) fn build(
     };
 
     let names = Names::new(settings, cursor);
+    let mut suffix = own_limit(settings, table).unwrap_or(&settings.query_suffix);
     match mode {
         Mode::Bulk => {}
         Mode::Incrementing => names.by_id(&mut statement, first_id(settings, range), range.up_to),
         Mode::Timestamp | Mode::TimestampIncrementing => {
             let order = names.restrict_times(&mut statement, settings, range);
+            if mode == Mode::Timestamp && is_limit(suffix) {
+                // The limit only chooses the last timestamp, because a later read cannot continue among its rows.
+                let time = &names.time;
+                let limited =
+                    format!(" AND {time} <= (SELECT MAX(row_time) FROM (SELECT {time} AS row_time FROM ");
+                statement.sql.push_str(&(limited + &source(settings, table)));
+                names.restrict_times(&mut statement, settings, range);
+                let limit = std::mem::take(&mut suffix).trim_end_matches([';', ' ']);
+                statement
+                    .sql
+                    .push_str(&format!(" ORDER BY {order} ASC {limit}\n) AS limited_rows)"));
+            }
             statement.sql.push_str(&format!(" ORDER BY {order} ASC"));
         }
     }
 
-    for part in [own_limit(settings, table), Some(settings.query_suffix.as_str())] {
-        if let Some(part) = part.filter(|part| !part.is_empty()) {
-            statement.sql.push(' ');
-            statement.sql.push_str(part);
-        }
+    if !suffix.is_empty() {
+        statement.sql.push(' ');
+        statement.sql.push_str(suffix);
     }
+    statement
+}
+
+fn is_limit(suffix: &str) -> bool {
+    let is_keyword = |word: &str| word.eq_ignore_ascii_case("LIMIT") || word.eq_ignore_ascii_case("FETCH");
+    suffix.split_whitespace().any(is_keyword)
+}
+
+/// Builds the statement that reads the rows whose IDs are in these inclusive ranges.
+pub(crate) fn with_ids(
+    settings: &Settings,
+    table: Option<&TableId>,
+    cursor: &Cursor,
+    ranges: &[(i64, i64)],
+) -> Statement {
+    let mut statement = without_rows(settings, table);
+    let names = Names::new(settings, cursor);
+    let id = &names.id;
+    let conditions = ranges.iter().map(|&(first, last)| {
+        let first = names.integer(&mut statement, first);
+        format!("{id} BETWEEN {first} AND {}", names.integer(&mut statement, last))
+    });
+
+    let condition = conditions.collect::<Vec<_>>().join(" OR ");
+    statement.sql = format!("{} WHERE {condition} ORDER BY {id} ASC", from(settings, table));
+    statement
+}
+
+/// Builds the statement that reads the rows from one timestamp to another, inclusive.
+pub(crate) fn with_times(
+    settings: &Settings,
+    table: Option<&TableId>,
+    cursor: &Cursor,
+    (first, last): (Moment, Moment),
+) -> Statement {
+    let mut statement = without_rows(settings, table);
+    let names = Names::new(settings, cursor);
+    let time = &names.time;
+    let first = names.moment(&mut statement, first);
+    let last = names.moment(&mut statement, last);
+
+    statement.sql = format!(
+        "{} WHERE {time} BETWEEN {first} AND {last} ORDER BY {time} ASC",
+        from(settings, table)
+    );
     statement
 }
 

@@ -19,6 +19,7 @@ use tracing::Instrument;
 use crate::Flavour;
 use crate::keys;
 use crate::keys::choices::Mode;
+use crate::look_back::LookBack;
 use crate::offset::{Partition, Position};
 use crate::outages::Outages;
 use crate::reader::{self, Reader, ReaderState};
@@ -276,17 +277,18 @@ async fn readings(
         routes.collect()
     };
 
-    let positions = if mode == Mode::Bulk {
-        vec![Position::default(); sources.len()]
+    let offsets = if mode == Mode::Bulk {
+        vec![OffsetMap::new(); sources.len()]
     } else {
         let partitions: Vec<&Partition> = sources.iter().map(|(_, route)| &route.partition).collect();
-        positions(&partitions, context).await?
+        stored_offsets(&partitions, context).await?
     };
 
-    let readings = sources.into_iter().zip(positions);
-    Ok(readings
-        .map(|((table, route), position)| Reading::new(table, Arc::new(route), position))
-        .collect())
+    let readings = sources.into_iter().zip(offsets).map(|((table, route), offset)| {
+        let look_back = LookBack::new(settings, &offset, context.is_exactly_once());
+        Reading::new(table, Arc::new(route), Position::from_map(&offset), look_back)
+    });
+    Ok(readings.collect())
 }
 
 fn route_of_table(settings: &Settings, table: &TableId) -> Route {
@@ -312,8 +314,8 @@ fn route_of_query(settings: &Settings) -> Route {
     }
 }
 
-/// Loads the stored positions, falling back to the partition formats of other connector versions.
-async fn positions(partitions: &[&Partition], context: &SourceTaskContext) -> Result<Vec<Position>> {
+/// Loads the stored offsets, falling back to the partition formats of other connector versions.
+async fn stored_offsets(partitions: &[&Partition], context: &SourceTaskContext) -> Result<Vec<OffsetMap>> {
     let mut wanted: Vec<OffsetMap> = partitions.iter().map(|p| p.current.as_ref().clone()).collect();
     wanted.extend(partitions.iter().flat_map(|partition| partition.others.clone()));
     let mut stored = context.offsets(&wanted).await?.into_iter();
@@ -321,7 +323,7 @@ async fn positions(partitions: &[&Partition], context: &SourceTaskContext) -> Re
     let found = partitions.iter().zip(current).map(|(partition, current)| {
         let others: Vec<Option<OffsetMap>> = stored.by_ref().take(partition.others.len()).collect();
         let offset = current.or_else(|| others.into_iter().flatten().next());
-        offset.as_ref().map(Position::from_map).unwrap_or_default()
+        offset.unwrap_or_default()
     });
     Ok(found.collect())
 }

@@ -1,5 +1,6 @@
 //! One read of a table or query, from the last position up to the point where no open transaction can still add rows.
 
+mod late_rows;
 mod plan;
 
 use std::collections::VecDeque;
@@ -15,15 +16,16 @@ use towpath_sql_client::error::DbError;
 
 use crate::cursor;
 use crate::keys::choices::Mode;
+use crate::look_back::LookBack;
 use crate::offset::Position;
 use crate::outages::Outages;
 use crate::reader::within;
 use crate::reused_ids::ReusedIds;
-use crate::rows::{Cursor, Delivery, Route, RowSink};
+use crate::rows::{Cursor, Delivery, Purpose, Route, RowSink};
 use crate::schema::SchemaMemory;
 use crate::session::Session;
 use crate::settings::{InitialTimestamp, Settings};
-use crate::statement::{self, Range};
+use crate::statement::{self, Range, Statement};
 use crate::table::TableId;
 use crate::unread::{self, Unread};
 use plan::{Plan, Planner};
@@ -39,6 +41,9 @@ pub(crate) struct Reading {
     pub(crate) route: Arc<Route>,
     position: Position,
     memory: SchemaMemory,
+    look_back: LookBack,
+    /// When the next search for late rows is due; `None` means with the next read.
+    look_back_due: Option<Instant>,
     /// The cursor columns, once they have been resolved.
     cursor: Option<Cursor>,
     planner: Planner,
@@ -59,12 +64,19 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    pub(crate) fn new(table: Option<TableId>, route: Arc<Route>, position: Position) -> Self {
+    pub(crate) fn new(
+        table: Option<TableId>,
+        route: Arc<Route>,
+        position: Position,
+        look_back: LookBack,
+    ) -> Self {
         Self {
             table,
             route,
             position,
             memory: SchemaMemory::default(),
+            look_back,
+            look_back_due: None,
             cursor: None,
             planner: Planner::default(),
             unfinished: None,
@@ -135,6 +147,7 @@ impl Work {
         }
         for reading in &mut self.readings {
             reading.is_read_in_run = false;
+            reading.look_back_due = None;
             reading.due = reading.due.filter(|_| run.is_none());
         }
     }
@@ -146,6 +159,9 @@ impl Work {
         index: usize,
     ) -> Result<Option<Duration>, DbError> {
         let cursor = self.cursor(session, index).await?;
+        let before = self.upper_bound(session, index, &cursor).await?;
+        self.read_late_rows(session, index, &cursor, before).await?;
+
         let start = self.readings[index].position;
         if let Some(range) = self.readings[index].unfinished.take() {
             self.read_range(
@@ -162,7 +178,7 @@ impl Work {
 
         let mut has_more = false;
         if self.readings[index].position == start {
-            match self.plan(session, index, &cursor).await? {
+            match self.plan(session, index, &cursor, before).await? {
                 Plan::Read(range) => self.read_range(session, index, &cursor, range).await?,
                 Plan::ReadPart(range) => {
                     self.read_range(session, index, &cursor, range).await?;
@@ -207,42 +223,64 @@ impl Work {
         cursor: &Cursor,
         range: Range,
     ) -> Result<(), DbError> {
+        let table = self.readings[index].table.as_ref();
+        let statement = statement::build(&self.settings, table, cursor, &range);
+        let has_limit = statement::has_limit(&self.settings, table);
+        let result = self.send(session, index, cursor, statement, Purpose::New).await;
+
         let reading = &mut self.readings[index];
-        let statement = statement::build(&self.settings, reading.table.as_ref(), cursor, &range);
-        let settings = &self.settings;
-        let route = &reading.route;
-        let sink = RowSink::new(
-            settings,
-            route,
-            cursor.clone(),
-            reading.position,
-            self.out.clone(),
-        );
-        let sink = sink
-            .with_schema_memory(std::mem::take(&mut reading.memory))
+        reading.unfinished = (has_limit && reading.position != range.after).then_some(range);
+        result.map(drop)
+    }
+
+    /// Runs a statement, and sends those of its rows that `purpose` asks for. Returns the position of the last one.
+    async fn send(
+        &mut self,
+        session: &mut dyn Session,
+        index: usize,
+        cursor: &Cursor,
+        statement: Statement,
+        purpose: Purpose,
+    ) -> Result<Option<Position>, DbError> {
+        let sink = self
+            .sink(index, cursor)
+            .with_purpose(purpose)
             .with_outages(&self.outages);
+        let reading = &mut self.readings[index];
+        let sink = sink.with_memory(
+            std::mem::take(&mut reading.memory),
+            std::mem::take(&mut reading.look_back),
+        );
 
         let (mut sink, result) = session.read(statement, sink).await;
-        if let Err(DbError::Field { .. }) = &result
+        // A late row counts as sent once it is in a batch, so that batch is delivered after any error.
+        if (purpose == Purpose::Late || matches!(result, Err(DbError::Field { .. })))
             && let Some(batch) = sink.finish_before_bad_row()
         {
             sink.deliver(batch).await?;
         }
 
         self.backlog = sink.take_backlog();
-        let (memory, delivered) = sink.into_parts();
-        reading.memory = memory;
+        let last_row = sink.last_row();
+        let delivered;
+        (reading.memory, reading.look_back, delivered) = sink.into_parts();
         // Advance even after an error, so that delivered rows are not read again.
         reading.position = delivered.unwrap_or(reading.position);
-        let has_limit = statement::has_limit(&self.settings, reading.table.as_ref());
-        reading.unfinished = (has_limit && reading.position != range.after).then_some(range);
+        if let LookBack::Ids(ids) = &mut reading.look_back {
+            ids.rewind(
+                reading
+                    .position
+                    .incrementing
+                    .or(self.settings.progress.initial_incrementing),
+            );
+        }
 
         if !matches!(result, Err(DbError::Stalled)) {
             self.deliver_backlog().await?;
         }
 
         let Err(error @ DbError::Statement(_)) = result else {
-            return result;
+            return result.map(|()| last_row);
         };
         // Check the cursor columns, because an unsuitable one is a likely cause of the failure and gives a more
         // specific error.
@@ -250,6 +288,11 @@ impl Work {
             Err(better @ DbError::Setting(_)) => Err(better),
             _ => Err(error),
         }
+    }
+
+    fn sink(&self, index: usize, cursor: &Cursor) -> RowSink {
+        let Reading { route, position, .. } = &self.readings[index];
+        RowSink::new(&self.settings, route, cursor.clone(), *position, self.out.clone())
     }
 
     /// Reports a table that reuses IDs. A custom query is not checked, because its filter can remove and add old IDs.
@@ -263,7 +306,7 @@ impl Work {
         {
             let findings = reading
                 .reused_ids
-                .check(session, &self.settings, table, column, offset)
+                .check(session, &self.settings, table, column, offset, &reading.look_back)
                 .await;
             self.outages.set_unread(&reading.route.source, findings);
         }
@@ -311,16 +354,10 @@ impl Work {
         let mut findings = Vec::new();
         for unread in searches {
             let statement = statement::first_unread(settings, table, cursor, unread);
-            let sink = RowSink::new(
-                settings,
-                route,
-                cursor.clone(),
-                reading.position,
-                self.out.clone(),
-            );
-            let (sink, result) = session.read(statement, sink.counting()).await;
+            let sink = self.sink(index, cursor).with_purpose(Purpose::Count);
+            let (sink, result) = session.read(statement, sink).await;
             result?;
-            if sink.has_counted_rows() {
+            if sink.has_rows() {
                 findings.push(unread.finding(&route.source, &cursor.timestamps));
             }
         }
@@ -393,8 +430,8 @@ impl Work {
         session: &mut dyn Session,
         index: usize,
         cursor: &Cursor,
+        before: Moment,
     ) -> Result<Plan, DbError> {
-        let before = self.upper_bound(session, index, cursor).await?;
         let Reading {
             table,
             route,
@@ -448,15 +485,6 @@ impl Work {
     ) -> Result<(), DbError> {
         let reading = &self.readings[index];
         let statement = statement::without_rows(&self.settings, reading.table.as_ref());
-        let settings = &self.settings;
-        let route = &reading.route;
-        let sink = RowSink::new(
-            settings,
-            route,
-            cursor.clone(),
-            reading.position,
-            self.out.clone(),
-        );
-        session.read(statement, sink).await.1
+        session.read(statement, self.sink(index, cursor)).await.1
     }
 }

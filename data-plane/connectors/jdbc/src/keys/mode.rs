@@ -112,7 +112,15 @@ fn initial(flavour: Flavour) -> Vec<ConfigKey> {
             ),
     );
     keys.push(
-        long(OPEN_TRANSACTIONS_WAIT, 600_000)
+        long(LOOK_BACK, 60_000)
+            .valid(Validator::AtLeast(0))
+            .low()
+            .titled(Width::Short, "Look back for late rows (ms)")
+            .doc(
+                "How far, in milliseconds, a timestamp mode looks back for rows that have arrived out of order. In \
+                 `incrementing` mode, any positive value makes the connector look for the IDs that it has not seen.",
+            ));
+    keys.push(long(OPEN_TRANSACTIONS_WAIT, 600_000)
             .valid(Validator::AtLeast(0))
             .low()
             .titled(Width::Short, "Wait for open transactions (ms)")

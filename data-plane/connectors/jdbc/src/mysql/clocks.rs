@@ -75,7 +75,9 @@ pub(super) async fn columns_use_db_timezone(
     if zone == UTC {
         return Ok(false);
     }
-    Ok(!are_moments(session, &rows.sql, timestamps).await?.contains(&true))
+    Ok(!test_columns(session, &rows.sql, timestamps, is_moment)
+        .await?
+        .contains(&true))
 }
 
 /// Builds a SQL condition that is true if the session's zone has the same winter and summer offsets as `zone` over many
@@ -105,7 +107,7 @@ pub(super) async fn set(
     }
 
     let read_zone = if is_plain(session, table).await? {
-        let kinds = are_moments(session, &statement.sql, timestamps).await?;
+        let kinds = test_columns(session, &statement.sql, timestamps, is_moment).await?;
         // Read in local time if the cursor mixes TIMESTAMP and other columns, because the columns could not be compared
         // otherwise.
         match (kinds.contains(&true), kinds.contains(&false)) {
@@ -147,11 +149,25 @@ async fn is_plain(session: &mut MySqlSession, table: &str) -> Result<bool, DbErr
     Ok(is_plain)
 }
 
-/// Returns, for each of the `timestamps` columns in the result of `sql`, whether its type is TIMESTAMP.
-async fn are_moments(
+/// Whether the `timestamps` columns hold only dates.
+pub(super) async fn are_dates(
     session: &mut MySqlSession,
     sql: &str,
     timestamps: &[String],
+) -> Result<bool, DbError> {
+    let is_date = |column: &Column| column.column_type() == ColumnType::MYSQL_TYPE_DATE;
+    Ok(!timestamps.is_empty()
+        && !test_columns(session, sql, timestamps, is_date)
+            .await?
+            .contains(&false))
+}
+
+/// Applies `test` to each of the `timestamps` columns in the result of `sql`.
+async fn test_columns(
+    session: &mut MySqlSession,
+    sql: &str,
+    timestamps: &[String],
+    test: fn(&Column) -> bool,
 ) -> Result<Vec<bool>, DbError> {
     let (conn, watchdog) = session.db.conn()?;
     let prepared = super::watched(watchdog, conn.prep(sql)).await;
@@ -160,7 +176,7 @@ async fn are_moments(
     let names: Vec<_> = columns.iter().map(Column::name_str).collect();
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     let found = timestamps.iter().filter_map(|name| find_name(&names, name));
-    Ok(found.map(|index| is_moment(&columns[index])).collect())
+    Ok(found.map(|index| test(&columns[index])).collect())
 }
 
 pub(super) fn is_moment(column: &Column) -> bool {

@@ -32,7 +32,7 @@ pub(super) async fn ahead(
     let columns = statement::without_rows(settings, table);
     let read_zone = clocks::set(session, &columns, zone, &cursor.timestamps).await?;
     let newest = statement::newest_positions(settings, table, cursor, range, MAX_COMPARED);
-    let binds = super::bind_values(&newest, read_zone, zone);
+    let binds = super::bind_values(&newest, read_zone, zone, false);
 
     // Read the committed rows first. In the opposite order, every row that is updated between the two reads would look
     // uncommitted.

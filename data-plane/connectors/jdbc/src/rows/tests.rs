@@ -137,13 +137,13 @@ fn source_offset_fields_depend_on_the_mode() {
 }
 
 #[test]
-fn offset_advances_to_a_timestamp_after_its_last_row_except_for_aiven() {
+fn offset_advances_to_a_timestamp_after_its_last_row() {
     let rows = [(1, 1000), (2, 1000), (3, 2000)];
     let at = |seconds: i64| format!(r#"{{"timestamp_nanos":0,"timestamp":{}}}"#, seconds * 1000);
-    let confluent = records(&mut fixture(Flavour::Confluent, "timestamp", "1"), &rows);
-    assert_eq!(offsets(&confluent), ["{}".to_owned(), at(1), at(2)]);
-    let aiven = records(&mut fixture(Flavour::Aiven, "timestamp", "1"), &rows);
-    assert_eq!(offsets(&aiven), [at(1), at(1), at(2)]);
+    for flavour in [Flavour::Confluent, Flavour::Aiven] {
+        let found = records(&mut fixture(flavour, "timestamp", "1"), &rows);
+        assert_eq!(offsets(&found), ["{}".to_owned(), at(1), at(2)]);
+    }
 }
 
 #[test]
@@ -316,7 +316,7 @@ async fn delivery_blocks_on_a_full_queue_and_tracks_the_delivered_offset() {
     drop(deliveries);
     let batch = sink.push(&mut row(101, 0)).unwrap().unwrap();
     assert!(matches!(sink.deliver(batch).await, Err(DbError::Stopped)));
-    assert_eq!(sink.into_parts().1.unwrap().incrementing, Some(100));
+    assert_eq!(sink.into_parts().2.unwrap().incrementing, Some(100));
 }
 
 #[test]

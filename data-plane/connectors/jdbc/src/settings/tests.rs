@@ -258,7 +258,7 @@ fn aiven_connector_has_its_own_defaults() {
     assert_eq!(settings.limits.batch_rows, 100);
     assert_eq!(settings.progress.initial_incrementing, Some(-100));
     assert!(!settings.qualify && settings.quote && settings.unset_bad_fields);
-    assert!(!settings.progress.conservative && !settings.mapping.precision_parameter);
+    assert!(!settings.mapping.precision_parameter);
 }
 
 #[test]

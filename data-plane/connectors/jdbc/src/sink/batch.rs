@@ -120,6 +120,7 @@ impl Filling<'_> {
             target,
             action,
             unchanged,
+            is_source_row,
         }) = decide(record, plan, self.settings, &mut self.row)?
         else {
             return Ok(());
@@ -138,7 +139,7 @@ impl Filling<'_> {
 
         // Check the values of deletes too, because the database also rejects a delete whose key does not fit its
         // column.
-        self.check_values(target, plan.has_source_rows(self.settings))?;
+        self.check_values(target, is_source_row)?;
         if action == Action::Update && target.others().next().is_none() {
             // Skip the update, because there are no non-key columns to set.
             return Ok(());
@@ -166,8 +167,7 @@ impl Filling<'_> {
             let can_widen = match (&column.limit, &column.check) {
                 (Some(limit), _) if !limit.accepts(cell) => evolves,
                 (_, None) => continue,
-                // Producers rely on the database to parse their other values, or to reject them.
-                (_, Some(check)) if !is_source_row && (check.accepts(cell) || !check.could_round(cell)) => {
+                (_, Some(check)) if !is_source_row && !check.would_round(cell) => {
                     continue;
                 }
                 (_, Some(check)) => {
@@ -253,6 +253,8 @@ pub(crate) struct Decision<'p> {
     pub(crate) action: Action,
     /// The columns that keep their stored values, because the record has placeholders for them.
     pub(crate) unchanged: Vec<usize>,
+    /// See [`Plan::has_source_rows`].
+    pub(crate) is_source_row: bool,
 }
 
 /// Decides what a record does, and replaces `row` with its cells. Returns `None` if it leaves the table unchanged.
@@ -305,6 +307,7 @@ pub(crate) fn decide<'p>(
         target,
         action,
         unchanged,
+        is_source_row: plan.has_source_rows(settings),
     }))
 }
 

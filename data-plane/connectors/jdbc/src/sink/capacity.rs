@@ -80,6 +80,12 @@ impl Check {
         self.may_round && self.could_round(cell)
     }
 
+    /// Whether the database would round the value silently. That is the only check of a plain record, because its
+    /// producer relies on the database to parse other values, or to reject them.
+    pub(crate) fn would_round(&self, cell: &Cell) -> bool {
+        !self.accepts(cell) && self.could_round(cell)
+    }
+
     pub(crate) fn could_round(&self, cell: &Cell) -> bool {
         self.capacity.can_round(cell)
     }
@@ -357,9 +363,9 @@ impl Capacity {
             }
             (Self::Time(_), Cell::Time(_))
             | (Self::Date | Self::Timestamp(_) | Self::Instant(_), Cell::Moment(..)) => true,
-            (Self::Date | Self::Time(_) | Self::Timestamp(_) | Self::Instant(_), Cell::Text(text)) => {
-                text.starts_with(|c: char| c.is_ascii_digit())
-            }
+            (Self::Date | Self::Time(_) | Self::Timestamp(_) | Self::Instant(_), Cell::Text(text)) => text
+                .trim_start_matches('-')
+                .starts_with(|c: char| c.is_ascii_digit()),
             (Self::Integer(_), Cell::Integer(_)) => false,
             _ => (self.is_number() || matches!(self, Self::Rounded(..))) && digits_of(cell).is_some(),
         }

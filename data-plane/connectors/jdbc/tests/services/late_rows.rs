@@ -10,8 +10,8 @@ use towpath_connect::source::SourceActivity;
 
 use towpath_testkit::{Service, Services, wait_until};
 
-use crate::databases::{MariaDb, Postgres, mysql_service};
-use crate::pipeline::{CONFLUENT, DEADLINE, Pipeline, config, connector, ids};
+use crate::databases::{MariaDb, Postgres};
+use crate::pipeline::{DEADLINE, Pipeline, config, ids};
 
 enum Db {
     MariaDb(MariaDb),
@@ -346,17 +346,6 @@ async fn rows_that_share_a_rounded_timestamp_are_all_read() {
     pipeline.stop().await;
 }
 
-/// The keys that validation warns about.
-async fn warned_keys(db: &Db, entries: &[(&str, &str)]) -> Vec<String> {
-    let warnings = connector(CONFLUENT)
-        .validate_with_warnings(&db.config(entries), &mut Vec::new())
-        .await;
-    warnings.into_iter().map(|warning| warning.key).collect()
-}
-
-const DELAY: &str = "timestamp.delay.interval.ms";
-const WITH_DELAY: [(&str, &str); 3] = [BY_TIME[0], BY_TIME[1], (DELAY, "5000")];
-
 #[tokio::test]
 async fn standby_waits_for_transactions_that_its_snapshot_omits() {
     let services = Services::private(&[Service::PostgresStandby]).await.unwrap();
@@ -368,11 +357,6 @@ async fn standby_waits_for_transactions_that_its_snapshot_omits() {
         .await
         .unwrap();
     let standby = Db::Postgres(Postgres::open_on(services.postgres_standby(), "app").await);
-    assert_eq!(warned_keys(&standby, &[]).await, ["mode"]);
-    assert_eq!(warned_keys(&primary, &BY_TIME).await, [DELAY]);
-    assert!(warned_keys(&primary, &WITH_DELAY).await.is_empty());
-    assert_eq!(warned_keys(&standby, &BY_TIME).await, [DELAY]);
-    assert!(warned_keys(&standby, &WITH_DELAY).await.is_empty());
 
     // The slow transaction has the larger transaction ID, so it is beyond the snapshot's `xmax`.
     let mut fast = primary.begin("SELECT txid_current()").await;
@@ -398,15 +382,4 @@ async fn standby_waits_for_transactions_that_its_snapshot_omits() {
         assert_eq!(ids(&pipeline.take(3).await), [1, 2, 4]);
         pipeline.stop().await;
     }
-}
-
-#[tokio::test]
-async fn validation_warns_of_late_commits_that_mysql_does_not_show() {
-    let services = Services::private(&[mysql_service()]).await.unwrap();
-    let db = Db::MariaDb(MariaDb::create_on(&services).await);
-    assert!(warned_keys(&db, &[]).await.is_empty());
-    assert_eq!(warned_keys(&db, &BY_TIME).await, [DELAY]);
-    db.run("SET GLOBAL read_only = ON").await;
-    assert_eq!(warned_keys(&db, &[]).await, ["mode"]);
-    assert!(warned_keys(&db, &WITH_DELAY).await.is_empty());
 }

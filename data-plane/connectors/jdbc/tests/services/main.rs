@@ -14,6 +14,7 @@ mod fake_mysql;
 mod kafka;
 mod late_rows;
 mod logins;
+mod look_back;
 mod mariadb;
 mod mariadb_types;
 mod ordered;

@@ -257,7 +257,10 @@ async fn custom_query_supports_joins_in_bulk_and_incrementing_modes() {
     assert_eq!(&*records[0].record.topic, "joined");
     assert_eq!(value(&records[0]).schema().name(), None);
     assert_eq!(field(&records[0], "tag"), &Value::from("even"));
-    assert_eq!(offsets.as_json(), [r#"{"query":"query"} {"incrementing":10}"#]);
+    assert_eq!(
+        offsets.as_json(),
+        [r#"{"query":"query"} {"incrementing":10,"towpath_look_back":"1..3,5,7,9"}"#]
+    );
     pipeline.stop().await;
 
     let bulk = [

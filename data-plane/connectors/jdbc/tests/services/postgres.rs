@@ -97,7 +97,11 @@ async fn incrementing_column_accepts_any_integer_type_and_letter_case() {
         let entries = [("mode", "incrementing"), ("incrementing.column.name", "ID")];
         let mut pipeline = Pipeline::start(&config(&db.url(), &entries)).await;
         let records = pipeline.take(2).await;
-        assert_eq!(carried(&records)[1], r#"{"incrementing":7}"#, "{kind}");
+        assert_eq!(
+            carried(&records)[1],
+            r#"{"incrementing":7,"towpath_look_back":"2..6"}"#,
+            "{kind}"
+        );
         assert!(pipeline.idle().await.is_empty(), "{kind}");
         pipeline.stop().await;
     }

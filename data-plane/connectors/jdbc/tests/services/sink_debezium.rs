@@ -414,7 +414,7 @@ async fn debezium_class_ignores_the_database_in_a_three_part_name() {
 }
 
 #[tokio::test]
-async fn debezium_class_alone_unwraps_an_envelope_without_a_namespace() {
+async fn envelope_without_a_namespace_is_unwrapped() {
     let event = |op: &str, id| {
         let mut event = match op {
             "t" => text_table().truncation(),
@@ -444,11 +444,10 @@ async fn debezium_class_alone_unwraps_an_envelope_without_a_namespace() {
     start(&db, &entries).await.put(&events).await;
     assert_eq!(rows(&db, "id, name").await, ["3 a"]);
 
-    let entries = [("table.name.format", "whole"), ("pk.mode", "record_key")];
+    let entries = [("table.name.format", "other"), ("pk.mode", "record_key")];
     let mut sink = Sink::start_class(CONFLUENT, &db.url(), &entries, false).await;
     sink.put(&events[..1]).await;
-    assert_eq!(db.texts("SELECT op FROM whole").await, ["c"]);
-    assert_fails(&mut sink, &events[1..2], &["has no key"]).await;
+    assert_eq!(db.texts("SELECT name FROM other").await, ["a"]);
 }
 
 #[tokio::test]

@@ -310,7 +310,7 @@ async fn key_change_is_applied_between_the_events_of_one_batch() {
 }
 
 #[tokio::test]
-async fn retry_after_a_key_change_skips_the_events_with_the_old_key() {
+async fn event_with_a_new_key_waits_for_its_parent() {
     let old = SourceTable::new([("tenant", Schema::required(Type::Int32))]);
     let mut new = old.clone();
     new.key_length = 2;
@@ -326,11 +326,13 @@ async fn retry_after_a_key_change_skips_the_events_with_the_old_key() {
             new.event("c", 1, &[Value::Int32(2)]),
         ];
         let mut sink = start(&db, &[EVOLVE, ("max.retries", "1")]).await;
-        sink.put_once(&events).await.unwrap_err();
+        // The second event waits for its parent, and is then delivered again.
+        sink.put_once(&events).await.unwrap();
+        assert_eq!(rows(&db, "id, tenant").await, ["1 1"]);
         // The old key could not be restored with this row.
         db.run("INSERT INTO parent VALUES (2), (3); INSERT INTO t VALUES (1, 3)")
             .await;
-        sink.put_once(&events).await.unwrap();
+        sink.put_once(&events[1..]).await.unwrap();
         assert_eq!(rows(&db, "id, tenant").await, ["1 1", "1 2", "1 3"]);
     }
 }

@@ -89,7 +89,10 @@ impl Change {
             return format!("DELETE FROM @{} WHERE ({columns}) = ({key})", self.table);
         };
         let on_conflict = match db {
-            AnyDatabase::MariaDb(_) => "ON DUPLICATE KEY UPDATE".to_owned(),
+            AnyDatabase::MariaDb(_) => {
+                // A null ID makes the statement fail if it meets another row's unique value.
+                "ON DUPLICATE KEY UPDATE id = IF(id = VALUES(id), id, NULL),".to_owned()
+            }
             _ => format!("ON CONFLICT ({columns}) DO UPDATE SET"),
         };
         format!(
@@ -221,8 +224,10 @@ async fn check_seed(db: &AnyDatabase, seed: u64) {
             twins.run_on_both(&history_triggers(db, "late")).await;
         }
         // Omit rejected rows from most batches, because a single one takes the batch off the optimistic path.
-        let keeps_rejected = random.random_bool(0.3);
+        // The sink retries a row that violates a foreign key, so its outcome differs from that of one statement.
         let tables = MIXES[batch % MIXES.len()];
+        let has_references = tables.iter().any(|table| ["child", "tree"].contains(table));
+        let keeps_rejected = random.random_bool(0.3) && !has_references;
         let (mut changes, mut records, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..random.random_range(1..60) {
             let change = Change::random(&mut random, tables);

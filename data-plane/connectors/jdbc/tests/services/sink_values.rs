@@ -10,6 +10,8 @@ use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite, mysql_service};
 use crate::sinks::{Sink, UPSERT, name, names};
 use crate::timestamp_bounds::zone_of_berlin;
 
+const ROUNDS: (&str, &str) = ("change.events.rounding", "allow");
+
 /// 2024-07-03T09:46:40.123Z.
 const INSTANT: i64 = 1_720_000_000_123;
 const DAY: i64 = 19_907 * 86_400_000;
@@ -232,6 +234,7 @@ async fn decimal_key_matches_an_integer_column_without_rounding() {
         ("insert.mode", "update"),
         ("pk.mode", "record_value"),
         ("pk.fields", "v"),
+        ROUNDS,
     ];
     put(
         &db.url(),
@@ -304,7 +307,7 @@ async fn mariadb_columns_get_the_values_that_java_writes() {
             "DROP TABLE IF EXISTS t; CREATE TABLE t (id INT, v {column})"
         ))
         .await;
-        put(&db.url(), &[], schema, &[value]).await;
+        put(&db.url(), &[ROUNDS], schema, &[value]).await;
         assert_eq!(
             db.text("SELECT CONCAT(v) FROM t").await.unwrap(),
             expected,
@@ -479,7 +482,7 @@ async fn change_events_are_inserted_as_rows_if_not_unwrapped() {
 }
 
 #[tokio::test]
-async fn upserts_are_not_merged_if_the_table_keeps_history_or_has_no_key() {
+async fn upserts_are_not_merged_if_the_table_keeps_history() {
     let postgres = async || AnyDatabase::Postgres(Postgres::create().await);
     let mariadb = async || AnyDatabase::MariaDb(MariaDb::create_on_mariadb().await);
     for (db, mode, setup, query) in [
@@ -488,12 +491,6 @@ async fn upserts_are_not_merged_if_the_table_keeps_history_or_has_no_key() {
             "upsert",
             "CREATE TABLE t (id INT PRIMARY KEY, name TEXT) WITH SYSTEM VERSIONING",
             "SELECT name FROM t FOR SYSTEM_TIME ALL ORDER BY row_start",
-        ),
-        (
-            mariadb().await,
-            "upsert",
-            "CREATE TABLE t (id INT, name TEXT)",
-            "SELECT name FROM t",
         ),
         (
             postgres().await,

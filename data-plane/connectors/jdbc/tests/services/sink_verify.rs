@@ -157,7 +157,7 @@ async fn target_reader_repeats_the_conversions_of_postgres() {
         ("numeric(7,2)", decimal("1.500")),
         ("numeric(5,1)", Value::Float64(1.25)),
         ("numeric", "NaN".into()),
-        ("int", decimal("2.5")),
+        ("int", decimal("2.0")),
         ("real", Value::Float64(0.1)),
         ("float8", Value::Float32(0.1)),
         ("real[]", Value::Array(vec![Value::Float32(1.000_000_1)])),
@@ -177,13 +177,7 @@ async fn target_reader_repeats_the_conversions_of_postgres() {
     ];
     assert_eq!(
         assert_conversions(&db, cases).await,
-        [
-            "numeric(6,2)",
-            "numeric(5,1)",
-            "int",
-            "timestamp(0)",
-            "timestamptz(0)"
-        ]
+        ["numeric(6,2)", "numeric(5,1)", "timestamp(0)", "timestamptz(0)"]
     );
 }
 
@@ -208,7 +202,7 @@ async fn target_reader_repeats_the_conversions_of_mysql() {
         ("json", r#"{"bb":1e2,"a":"é"}"#.into()),
     ];
     let rounding = assert_conversions(&AnyDatabase::MariaDb(MariaDb::create().await), cases).await;
-    assert_eq!(rounding, ["decimal(6,2)", "datetime", "time(1)"]);
+    assert_eq!(rounding, ["decimal(6,2)", "float(7,2)", "datetime", "time(1)"]);
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ use towpath_sql_client::error::{DbError, RowError};
 use super::session::{ColumnType, TargetSession};
 use super::values::{self, Rounding};
 use crate::sink::batch::Decision;
+use crate::sink::capacity::Check;
 use crate::sink::cell::Cell;
 use crate::sink::plan::RejectionReason;
 use crate::sink::store::{Action, Part, Step, Target, TargetColumn};
@@ -81,7 +82,7 @@ impl<T: ColumnType> Expected<T> {
         decision: &Decision<'_>,
         cells: &mut Vec<Cell>,
     ) -> Result<(), RejectionReason> {
-        let row = binding.convert(cells, &decision.unchanged, &mut self.rounded)?;
+        let row = binding.convert(cells, decision, &mut self.rounded)?;
         if cells.iter().all(Cell::is_null) {
             self.push(binding.change(decision.action, row));
             return Ok(());
@@ -180,18 +181,18 @@ impl<T: ColumnType> Binding<T> {
     fn convert(
         &self,
         cells: &mut [Cell],
-        unchanged: &[usize],
+        decision: &Decision<'_>,
         rounded: &mut Rounded,
     ) -> Result<Row, RejectionReason> {
         let mut row = Vec::with_capacity(cells.len());
         for (index, cell) in cells.iter_mut().enumerate() {
             let value = match &self.columns[index].1 {
-                _ if unchanged.contains(&index) => None,
+                _ if decision.unchanged.contains(&index) => None,
                 _ if cell.is_null() => Some(Value::Null),
                 Comparison::Omitted => None,
                 Comparison::NoColumn => text::format_cell(cell).map(Value::string),
                 Comparison::As(column_type) => {
-                    if !self.check(&self.target.columns[index], cell)? {
+                    if !self.check(&self.target.columns[index], cell, decision.is_source_row)? {
                         rounded.insert(self.column_name(index));
                     }
                     let Some(value) = column_type.convert(cell, self.rounding) else {
@@ -217,10 +218,22 @@ impl<T: ColumnType> Binding<T> {
         (Arc::clone(&self.table), Arc::clone(&self.columns[index].0))
     }
 
-    /// Rejects a value of a change event for which the sink would have to widen the column. Returns `false` if the sink
+    /// Rejects a value for which the sink would have to widen the column. Returns `false` if the sink
     /// lets the column round it.
-    fn check(&self, column: &TargetColumn, cell: &Cell) -> Result<bool, RejectionReason> {
-        let failed = column.check.as_ref().filter(|check| !check.accepts(cell));
+    fn check(
+        &self,
+        column: &TargetColumn,
+        cell: &Cell,
+        is_source_row: bool,
+    ) -> Result<bool, RejectionReason> {
+        let fails = |check: &&Check| {
+            if is_source_row {
+                !check.accepts(cell)
+            } else {
+                check.would_round(cell)
+            }
+        };
+        let failed = column.check.as_ref().filter(fails);
         if column.limit.as_ref().is_none_or(|limit| limit.accepts(cell))
             && failed.is_none_or(|check| check.rounds(cell))
         {
