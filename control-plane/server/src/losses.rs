@@ -1,6 +1,7 @@
 //! Known loss on the leader. These pure functions decide what to store and to clear, and describe what is stored.
 
 mod advice;
+mod mirrors;
 mod reports;
 #[cfg(test)]
 mod tests;

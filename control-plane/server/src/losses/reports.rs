@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use towpath_state::{ClusterState, GapScope, LossChange, LossStep, LossText, Losses, Notes, Notice, Origin};
-use towpath_types::{TaskNumber, UnitId, WorkerId};
+use towpath_state::{
+    ClusterState, Connector, GapScope, LossChange, LossStep, LossText, Losses, Notes, Notice, Origin,
+};
+use towpath_types::{ConnectorName, TaskNumber, UnitId, WorkerId};
 use towpath_wire::parts::parts;
 use towpath_wire::v1;
 
 use super::advice::is_cdc_source;
+use super::mirrors;
 use crate::clock::automatic_origin;
 use crate::health::{MAX_TEXT_BYTES, truncated};
 
@@ -54,6 +57,10 @@ pub(crate) fn origins_for_report(
             .extend(epoch.map(|epoch| late_writes(worker, epoch)));
     }
 
+    let for_mirrors = |group: &mut v1::GapGroup| group.is_for_mirrors;
+    let mut passed_on: Vec<_> = report.detected.extract_if(.., for_mirrors).collect();
+    passed_on.extend(report.tracked.extract_if(.., for_mirrors));
+
     let known = &connector.losses;
     let detected = report.detected.iter().map(|group| (group, false));
     let groups = detected.chain(report.tracked.iter().map(|group| (group, true)));
@@ -68,22 +75,51 @@ pub(crate) fn origins_for_report(
     // Change the notes after the gaps, so that a crash in between leaves the note from which a task detects them again.
     steps.extend(changed_notes(&connector.notes, report.notes));
 
-    let origin = |step| {
-        let mut origin = automatic_origin();
-        if let LossStep::Open {
-            text,
-            is_tracked: false,
-            ..
-        } = &step
-        {
-            let notice = Notice::for_connector("LOSS_DETECTED", name, text.message.clone());
-            origin.notices.push(notice);
-        }
-        let connector = name.clone();
-        origin.losses.push(LossChange { connector, step });
-        origin
+    let is_detection = |step: &LossStep| {
+        matches!(
+            step,
+            LossStep::Open {
+                is_tracked: false,
+                ..
+            }
+        )
     };
-    steps.into_iter().map(origin).collect()
+    let own = steps
+        .into_iter()
+        .map(|step| origin(name, is_detection(&step), step));
+    let others = passed_on
+        .iter()
+        .flat_map(|group| origins_for_mirrors(state, connector, group));
+    others.chain(own).collect()
+}
+
+fn origin(connector: &ConnectorName, has_notice: bool, step: LossStep) -> Origin {
+    let mut origin = automatic_origin();
+    if let (true, LossStep::Open { text, .. }) = (has_notice, &step) {
+        let notice = Notice::for_connector("LOSS_DETECTED", connector, text.message.clone());
+        origin.notices.push(notice);
+    }
+    let connector = connector.clone();
+    origin.losses.push(LossChange { connector, step });
+    origin
+}
+
+/// Opens a source's gaps in the sinks that apply its deletes.
+fn origins_for_mirrors(state: &ClusterState, source: &Connector, group: &v1::GapGroup) -> Vec<Origin> {
+    let mut origins = Vec::new();
+    for (name, sink) in mirrors::sinks(state, source) {
+        let group = v1::GapGroup {
+            gaps: mirrors::gaps_by_topic(source, sink, &group.gaps),
+            ..group.clone()
+        };
+
+        // A cascade recurs with each delete, so only the first occurrence gets a notice.
+        let loss = sink.losses.get(&group.cause);
+        let is_new = loss.is_none_or(|loss| loss.open_gaps().next().is_none());
+        let steps = openings(&sink.losses, &group, None, false);
+        origins.extend(steps.into_iter().map(|step| origin(name, is_new, step)));
+    }
+    origins
 }
 
 /// Returns the gap for records that a task's previous run may have written late. Kafka does not fence a source without
@@ -105,6 +141,7 @@ fn late_writes(worker: &WorkerId, epoch: u64) -> v1::GapGroup {
         }],
         is_being_repaired: false,
         needs_resync: true,
+        is_for_mirrors: false,
     }
 }
 

@@ -276,6 +276,26 @@ fn interrupted_verification_clears_nothing() {
 }
 
 #[test]
+fn delete_without_a_record_is_a_loss_of_the_sinks_that_apply_the_tables_deletes() {
+    let mut cluster = Cluster::new();
+    let mut snapshot: serde_json::Value = serde_json::from_slice(&cluster.state.encode()).unwrap();
+    let connectors = &mut snapshot["body"]["connectors"];
+    connectors["sink"]["config"]["delete.enabled"] = "true".into();
+    for sink in ["sink", "other"] {
+        connectors[sink]["topics"] =
+            serde_json::json!(["db.shop.carts", "db.shop.old_carts", "db.shop.users"]);
+    }
+    cluster.state = ClusterState::decode(snapshot.to_string().as_bytes()).unwrap();
+
+    let mut report = detected(&["shop.carts", "shop.old carts", "shop.logs"], 1);
+    report.detected[0].is_for_mirrors = true;
+    assert_eq!(cluster.report("source", report.clone()), 1);
+    assert_eq!(cluster.open("sink"), ["db.shop.carts", "db.shop.old_carts"]);
+    assert!(cluster.open("source").is_empty() && cluster.open("other").is_empty());
+    assert_eq!(cluster.report("source", report), 0);
+}
+
+#[test]
 fn fix_names_the_source_only_for_its_viewers() {
     let mut cluster = Cluster::new();
     cluster.report("sink", detected(&["db.a"], 1));

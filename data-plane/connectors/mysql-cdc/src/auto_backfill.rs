@@ -54,7 +54,7 @@ fn definition<'a>(catalog: &'a Catalog, id: &TableId) -> Option<&'a Arc<TableDef
     }
 }
 
-fn has_column(table: &TableDef, name: &str) -> bool {
+pub(crate) fn has_column(table: &TableDef, name: &str) -> bool {
     table.columns.iter().any(|column| column.name == name)
 }
 

@@ -236,10 +236,19 @@ impl Captured {
             (Cell::Absent, _) if LARGE_TYPES.contains(&logged.kind) && !self.layout.is_key_column(index) => {
                 converter.from_log(logged, cell, image.buffer())
             }
+            _ if self.is_mariadb && !self.layout.is_key_column(index) => {
+                return Err(ConnectorError::data(format!(
+                    "the binlog lacks the value of the column {}.{}. Some MariaDB releases never log a generated column in \
+                     updates and deletes: if it is one, add it to `column.exclude.list`, and the task continues with this \
+                     change. Otherwise set `binlog_row_image=FULL` for every session, skip the incomplete rows with \
+                     `event.processing.failure.handling.mode=warn`, and backfill the table",
+                    self.table.id, self.table.columns[index].name
+                )));
+            }
             _ => {
                 return Err(ConnectorError::data(format!(
-                    "the binlog lacks the value of the column {}.{}; set `binlog_row_image=FULL` for every session, and \
-                     skip the incomplete rows with `event.processing.failure.handling.mode=warn`",
+                    "the binlog lacks the value of the column {}.{}; set `binlog_row_image=FULL` for every session, \
+                     skip the incomplete rows with `event.processing.failure.handling.mode=warn`, and backfill the table",
                     self.table.id, self.table.columns[index].name
                 )));
             }

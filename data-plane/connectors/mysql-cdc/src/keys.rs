@@ -129,12 +129,12 @@ fn content() -> Vec<ConfigKey> {
         flag("include.query", false)
             .doc("Whether `source.query` has the statement that caused a change. The server must log it."),
         choice("bigint.unsigned.handling.mode", &["long", "precise"])
-            .doc("How `BIGINT UNSIGNED` values are represented. With `long`, those from 2^63 are negative."),
+            .doc("How `BIGINT UNSIGNED` values are represented. If set to `long`, those from 2^63 are negative. If unset, they cannot be converted."),
         choice("boolean.handling.mode", &["boolean", "tinyint"]).doc(
             "How columns that streamed DDL declares as `BOOLEAN` are represented. With `boolean`, a value other than 0 and 1 \
              fails the task. With `tinyint`, they are integers, as in snapshots.",
         ),
-        flag("enable.time.adjuster", true)
+        flag("enable.time.adjuster", false)
             .low()
             .doc("Whether the years 0 to 99 are mapped to 1970 to 2069."),
         flag("include.unknown.datatypes", false)

@@ -27,6 +27,7 @@ pub(crate) struct Records {
     /// Whether a statement may have left a captured table without a definition. If so, `auto.backfill` reads the
     /// definition from the server.
     pub(crate) lacks_definitions: bool,
+    has_auto_backfill: bool,
 }
 
 /// Where the next record comes from, as its `source` block shows it.
@@ -81,6 +82,7 @@ impl Records {
             cascades: Cascades::default(),
             prepared: Prepared::default(),
             lacks_definitions: false,
+            has_auto_backfill: settings.common.auto_backfill.is_some(),
         })
     }
 
@@ -111,7 +113,7 @@ impl Records {
         let requests = &self.common.requests;
         let bytes = requests.stored_bytes() + self.published.stored_bytes() + self.cascades.stored_bytes();
         let mut findings = self.common.findings();
-        findings.extend(self.cascades.finding());
+        findings.extend(self.cascades.finding(self.has_auto_backfill));
         findings.extend(self.restores.findings());
         findings.extend(size_finding(bytes).filter(|_| self.published.has_baseline()));
         findings

@@ -109,6 +109,7 @@ impl Settings {
             types: TypeOptions {
                 modes: common.modes.clone(),
                 bigint_unsigned_is_precise: values.is("bigint.unsigned.handling.mode", "precise"),
+                bigint_unsigned_wraps: values.given.contains_key("bigint.unsigned.handling.mode"),
                 boolean_is_tiny_int: values.is("boolean.handling.mode", "tinyint"),
                 adjusts_years: values.flag("enable.time.adjuster"),
                 includes_unknown: values.flag("include.unknown.datatypes"),
@@ -158,7 +159,12 @@ impl Settings {
 
     /// Whether `auto.backfill` applies to the table.
     pub(crate) fn backfills_automatically(&self, id: &TableId) -> bool {
-        self.common.auto_backfill.is_some() && self.captures(id) && !self.common.signals.is_table(id)
+        self.common.auto_backfill.is_some() && self.captures_data(id)
+    }
+
+    /// Whether the table is captured for its rows, and not for signals.
+    pub(crate) fn captures_data(&self, id: &TableId) -> bool {
+        self.captures(id) && !self.common.signals.is_table(id)
     }
 
     pub(crate) fn captures_database(&self, name: &str) -> bool {

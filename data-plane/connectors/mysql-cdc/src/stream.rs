@@ -2,11 +2,13 @@
 
 mod decoder;
 mod lookups;
+mod renames;
 pub(crate) mod rollbacks;
 mod rows;
 pub(crate) mod start;
 mod tables;
 mod transaction;
+mod unlogged;
 
 use std::sync::Arc;
 use std::time::Duration;

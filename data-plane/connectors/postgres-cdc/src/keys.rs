@@ -107,7 +107,7 @@ fn replication() -> Vec<ConfigKey> {
             "Whether validation requires the event trigger that keeps replica identities, and offers its SQL (PostgreSQL 13 and later).",
         ),
         flag("publish.via.partition.root", false)
-            .doc("Whether a created publication reports the changes of partitions as the parent table's."),
+            .doc("Whether a created publication reports the changes of partitions as the parent table's. If unset, the connector does that for the partitions of a captured table that the filters do not match."),
         optional("replica.identity.autoset.values")
             .doc("Replica identities to set, as `table:FULL,table2:INDEX name`."),
         int("status.update.interval.ms", 10_000)

@@ -128,10 +128,11 @@ impl OnDemand {
     }
 
     fn is_check_due(&self, stream: &Stream, records: &Records) -> bool {
-        let (Some(interval), Some(baseline)) =
-            (stream.database.settings.common.auto_backfill, &records.baseline)
-        else {
-            return false;
+        let settings = &stream.database.settings.common;
+        let (Some(interval), Some(baseline)) = (settings.auto_backfill, &records.baseline) else {
+            let interval = settings.watch_interval.filter(|_| settings.follows_rewrites());
+            return interval
+                .is_some_and(|interval| self.checked_at.is_none_or(|at| at.elapsed() >= interval));
         };
         let pause = if baseline.is_check_wanted {
             interval.min(CHECK_PAUSE)
@@ -144,6 +145,11 @@ impl OnDemand {
     /// Surveys the catalog. If anything has changed, the stream has to reach the survey before the check is finished.
     async fn begin_check(&mut self, stream: &mut Stream, records: &mut Records) -> Result<()> {
         let Some(baseline) = &mut records.baseline else {
+            records
+                .rewrites
+                .check(&mut stream.database, &mut records.common.requests)
+                .await?;
+            self.checked_at = Some(Instant::now());
             return Ok(());
         };
         baseline.is_check_wanted = false;

@@ -8,6 +8,7 @@ use towpath_postgres_wire::Lsn;
 use crate::auto_backfill::Baseline;
 use crate::captured::Captured;
 use crate::position::{Position, signed};
+use crate::rewrites::Rewrites;
 use crate::settings::Settings;
 use crate::snapshot::Yields;
 
@@ -19,6 +20,8 @@ pub(crate) struct Records {
     pub(crate) baseline: Option<Baseline>,
     /// Whether the task started from an offset. If that has no baseline, it was stored without `auto.backfill`.
     pub(crate) is_resumed: bool,
+    pub(crate) rewrites: Rewrites,
+    pub(crate) reports_truncations: bool,
     pub(crate) yields: Yields,
     pub(crate) source: SourceBlock,
     /// The replication origin of the current transaction.
@@ -52,6 +55,8 @@ impl Records {
             common: CommonState::new(&settings.common, &source, "postgres")?,
             baseline: None,
             is_resumed: false,
+            rewrites: Rewrites::default(),
+            reports_truncations: settings.common.reports_truncations,
             yields: Yields::default(),
             source,
             origin: None,
@@ -73,6 +78,7 @@ impl Records {
         if let Some(baseline) = &self.baseline {
             baseline.store(&mut offset);
         }
+        self.rewrites.store(&mut offset);
         offset
     }
 

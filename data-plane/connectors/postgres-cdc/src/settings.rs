@@ -80,6 +80,8 @@ pub(crate) struct PublicationSettings {
     pub(crate) name: String,
     pub(crate) creation: Creation,
     pub(crate) is_via_root: bool,
+    /// Whether the user has asked for the changes of partitions under their own names.
+    keeps_partition_names: bool,
     pub(crate) requires_trigger: bool,
     replica_identities: Vec<(Patterns, ReplicaIdentity)>,
 }
@@ -183,8 +185,18 @@ impl Settings {
             || self.common.filters.tables.excluded.matches(&id.to_string())
     }
 
+    /// Whether the changes of a partition that the filters do not match are sent as those of its captured parent.
+    /// `auto.backfill` withholds such a table instead.
+    pub(crate) fn renames_partitions(&self) -> bool {
+        !self.publication.keeps_partition_names
+            && self.common.auto_backfill.is_none()
+            && self.ordered.is_none()
+    }
+
     pub(crate) fn new_catalog(&self) -> Catalog {
-        Catalog::new(self.types.clone()).with_key_choice(match self.common.auto_backfill {
+        let catalog =
+            Catalog::new(self.types.clone()).with_hidden_columns(self.common.filters.hidden.clone());
+        catalog.with_key_choice(match self.common.auto_backfill {
             Some(_) => KeyChoice::Identity,
             None => KeyChoice::FirstIndex,
         })
@@ -297,7 +309,8 @@ impl PublicationSettings {
                 "disabled" => Creation::Disabled,
                 _ => Creation::AllTables,
             },
-            is_via_root: values.flag("publish.via.partition.root"),
+            is_via_root: values.flag(VIA_ROOT),
+            keeps_partition_names: values.given.contains_key(VIA_ROOT) && !values.flag(VIA_ROOT),
             requires_trigger: values.flag(crate::identity_trigger::KEY),
             replica_identities: entries.map(replica_identity).collect::<Result<_, _>>()?,
         })
@@ -305,6 +318,7 @@ impl PublicationSettings {
 }
 
 const IDENTITIES: &str = "replica.identity.autoset.values";
+const VIA_ROOT: &str = "publish.via.partition.root";
 
 fn replica_identity(entry: &str) -> Result<(Patterns, ReplicaIdentity), SettingError> {
     let (tables, identity) = entry.rsplit_once(':').unwrap_or_default();

@@ -105,7 +105,6 @@ impl Stream {
 
     /// Processes the messages that have been received, until the batch is full.
     async fn drain(&mut self, records: &mut Records, batch: &mut Batch) -> Result<()> {
-        let reselects = self.database.settings.common.reselect.is_some();
         let ends_run = self.run.is_some() && self.has_backlog(records);
 
         while !batch.is_full() {
@@ -144,7 +143,7 @@ impl Stream {
                     if let Some(relation) = self.decoder.needed_relation(&message) {
                         self.describe(relation, records).await?;
                     }
-                    if reselects {
+                    if self.decoder.relations.has_reselections {
                         let xid = records.position.xid.and_then(|xid| u32::try_from(xid).ok());
                         let relations = &self.decoder.relations;
                         Box::pin(relations.reselect(&mut message, xid, &mut self.database)).await?;

@@ -5,6 +5,7 @@ use std::time::UNIX_EPOCH;
 use bytestring::ByteString;
 use towpath_connect::{ConnectRecord, ConnectorError, Headers, Result, Schema, Struct, Type, Value};
 
+use crate::hidden::HiddenColumns;
 use crate::modes::FailureMode;
 use crate::{Batch, CommonSettings, EventCounts, Layout, Row, SourceBlock, Transactions, intern};
 
@@ -50,6 +51,7 @@ pub struct Emitter {
     /// The event totals. The emitter counts the changes that it receives, and the connector counts the changes that it
     /// drops itself.
     pub counts: EventCounts,
+    pub(crate) hidden: HiddenColumns,
     /// Whether a key change emits its delete and create records even if those operations are skipped.
     pub keeps_key_changes: bool,
     context_headers: Headers,
@@ -120,6 +122,7 @@ impl Emitter {
         }
 
         Ok(Self {
+            hidden: settings.filters.hidden.clone(),
             transactions: settings
                 .has_transaction_metadata
                 .then(|| Transactions::new(&settings.naming))

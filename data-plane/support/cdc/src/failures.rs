@@ -41,8 +41,8 @@ impl FailureMode {
         // another row.
         if self == Self::Fail || !may_be_null || layout.is_key_column(index) {
             return Err(ConnectorError::data(format!(
-                "a value of the column {table}.{name} ({kind}) cannot be converted: {error}; choose another handling \
-                 mode for the type, exclude the column, or skip such rows with `event.processing.failure.handling.mode=warn`"
+                "a value of the column {table}.{name} ({kind}) cannot be converted: {error}; if that does not help, \
+                 exclude the column, or skip such rows with `event.processing.failure.handling.mode=warn`"
             )));
         }
 

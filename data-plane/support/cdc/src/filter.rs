@@ -5,6 +5,7 @@ mod index;
 use towpath_connector_kit::{SettingError, Values};
 
 use self::index::Index;
+use crate::hidden::HiddenColumns;
 use crate::{Table, TableId};
 
 /// A list of regular expressions. As in Debezium, they match whole names and ignore case.
@@ -125,6 +126,7 @@ pub struct Filters {
     /// The entries of `table.include.list` that are not patterns.
     named_tables: Patterns,
     columns: Selection,
+    pub hidden: HiddenColumns,
     /// The expressions of `message.key.columns`, one for each column, in key order.
     key_columns: Vec<Patterns>,
 }
@@ -138,6 +140,7 @@ impl Filters {
             tables: Selection::read(values, "table")?,
             named_tables: Patterns::parse_selected(TABLE_LIST, included, is_name)?,
             columns: Selection::read(values, "column")?,
+            hidden: HiddenColumns::read(values.given)?,
             key_columns: key_columns(values.text(KEY_COLUMNS))?,
         })
     }
@@ -160,7 +163,15 @@ impl Filters {
     }
 
     pub fn admits_column(&self, id: &TableId, column: &str) -> bool {
-        self.columns.admits(&format!("{id}.{column}"))
+        let name = format!("{id}.{column}");
+        let earlier = self.hidden.earlier_name(&name);
+        self.columns.admits(&name) && !earlier.is_some_and(|earlier| self.columns.excluded.matches(&earlier))
+    }
+
+    /// The qualified name by which masks match a column.
+    pub(crate) fn masked_name(&self, id: &TableId, column: &str) -> String {
+        let name = format!("{id}.{column}");
+        self.hidden.earlier_name(&name).unwrap_or(name)
     }
 
     /// Whether `message.key.columns` names the column.

@@ -96,7 +96,7 @@ fn selection() -> Vec<ConfigKey> {
         optional("message.key.columns")
             .doc("The key columns of tables, as `table:column1,column2;table2:column3`."),
         list("skipped.operations", "t")
-            .doc("The operations to skip: `c`, `u`, `d`, `t` (truncate), or `none`."),
+            .doc("The operations to skip: `c`, `u`, `d`, `t` (truncate), or `none`. If unset, a skipped truncation degrades the sinks that apply deletes."),
         int("guardrail.collections.max", 0)
             .valid(Validator::AtLeast(0))
             .low()
@@ -175,7 +175,7 @@ fn values(time_mode: &str) -> Vec<ConfigKey> {
             .doc("Regular expressions for the columns whose database type is added to their schemas."),
         list("datatype.propagate.source.type", "").low()
             .doc("Regular expressions for the qualified database types that are added to column schemas."),
-        choice("event.converting.failure.handling.mode", &["warn", "fail", "skip"])
+        choice("event.converting.failure.handling.mode", &["fail", "warn", "skip"])
             .doc("Whether a value that cannot be converted fails the task, or becomes null with or without a warning."),
     ]
 }
@@ -206,10 +206,10 @@ fn snapshots() -> Vec<ConfigKey> {
         long("snapshot.lock.timeout.ms", 10_000).valid(Validator::AtLeast(0)).low().doc("The timeout for a snapshot's table locks."),
         flag(auto_backfill::KEY, false).doc(
             "Whether a table is read again when its rows change without being logged, as in some schema changes. It needs \
-             `skipped.operations=none`.",
+             `skipped.operations=none`. If unset, a table is read again only after a column was rewritten or renamed.",
         ),
         long(auto_backfill::INTERVAL_KEY, 10_000).valid(Validator::AtLeast(1)).low()
-            .doc("With `auto.backfill`, the interval at which the catalog is checked and withheld tables are retried."),
+            .doc("The interval at which the catalog is checked, and at which `auto.backfill` retries withheld tables."),
         based("snapshot.data", "every start reads the existing rows"),
         based("start.stream", "the log is read"),
         based("snapshot.on.data.error", "the connector starts over if its log position is lost"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use towpath_connect::{ConnectorError, Result, Schema, SchemaBuilder, SchemaRef, Struct, Topic, Type, Value};
 
-use crate::masks::Mask;
+use crate::masks::{Mask, Rule, blank};
 use crate::{CommonSettings, Table, transactions};
 
 #[derive(Debug)]
@@ -38,6 +38,10 @@ impl Layout {
     /// # Errors
     /// `Config` if the columns do not give valid schemas, for example if two names are adjusted to the same one.
     pub fn new(table: &Table, settings: &CommonSettings, source: &SchemaRef) -> Result<Self> {
+        if let Some(problem) = masked_key(table, settings) {
+            return Err(ConnectorError::config(problem));
+        }
+
         let unnamed =
             |error| ConnectorError::config(format!("cannot apply `topic.naming.strategy`: {error}"));
         let topic = settings.naming.try_topic(&table.id).map_err(unnamed)?;
@@ -95,12 +99,16 @@ impl Layout {
                     "the column's type is not supported, so it is omitted; set `include.unknown.datatypes=true` to get its bytes");
                 continue;
             };
-            let (schema, mask) = match settings.rules.find(&table.id, column) {
+            let (schema, mask) = match settings.rule(&table.id, column) {
                 Some(rule) => {
                     let (schema, mask) = rule.apply(column, SchemaBuilder::like(schema));
                     let schema = schema.build()?;
-                    let for_struct = (schema.kind() == Type::Struct).then(|| Mask::Schema(schema.clone()));
-                    (schema, for_struct.or(mask))
+                    let mask = match mask {
+                        None if rule.is_mask() => Some(Mask::Replace(blank(&schema))),
+                        _ if schema.kind() == Type::Struct => Some(Mask::Schema(schema.clone())),
+                        mask => mask,
+                    };
+                    (schema, mask)
                 }
                 None => (schema.clone(), None),
             };
@@ -172,6 +180,22 @@ impl Layout {
         let value = Value::Struct(Struct::of(self.row_schema.clone(), values)?);
         Ok(Row { key, value })
     }
+}
+
+/// Describes a mask on a column of the record key, if there is one. Backfills and verifications look up rows by key, so
+/// a key cannot be masked.
+pub(crate) fn masked_key(table: &Table, settings: &CommonSettings) -> Option<String> {
+    let mut key = settings
+        .filters
+        .key_of(table)
+        .into_iter()
+        .map(|index| &table.columns[index]);
+    let masked = key.find(|column| settings.rule(&table.id, column).is_some_and(Rule::is_mask))?;
+    Some(format!(
+        "the masked column {}.{} is part of the record key, which would show its values; name other unique columns in \
+         `message.key.columns`, or remove the column from the mask",
+        table.id, masked.name
+    ))
 }
 
 fn envelope(schema: SchemaBuilder, row: &SchemaRef, source: &SchemaRef) -> Result<SchemaRef> {

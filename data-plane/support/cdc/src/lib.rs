@@ -11,6 +11,7 @@ pub mod filter;
 mod filter_history;
 mod formats;
 mod heartbeat;
+pub mod hidden;
 mod intern;
 pub mod java_key;
 pub mod keys;

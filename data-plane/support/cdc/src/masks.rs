@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use md5::{Digest, Md5};
 use ring::digest;
-use towpath_connect::{ConfigMap, SchemaBuilder, SchemaRef, Struct, Type, Value};
+use towpath_connect::data::logical;
+use towpath_connect::{ConfigMap, Decimal, Map, SchemaBuilder, SchemaRef, Struct, Type, Value};
 use towpath_connector_kit::SettingError;
+use towpath_connector_kit::change_events::is_placeholder;
 
 use crate::filter::Patterns;
 use crate::modes::hex;
@@ -62,28 +64,30 @@ impl Rules {
                 rules.push((Patterns::parse(key, value.unwrap_or_default())?, rule));
             }
         }
-        // Sort the propagation rules last. Debezium lets them override a hash, which publishes the value that the user
-        // wanted to hide.
+        // Sort the rules that hide most first. Debezium lets a truncation override a mask, and propagation a hash, which
+        // publishes what the user wanted to hide.
         rules.sort_by_key(|(_, rule)| match rule {
-            Rule::Truncate(_) => 0,
-            Rule::Asterisks(_) => 1,
-            Rule::Hash(hash) => 3 - u8::from(hash.is_serialized),
+            Rule::Asterisks(_) => 0,
+            Rule::Hash(hash) => 2 - u8::from(hash.is_serialized),
+            Rule::Truncate(_) => 3,
             Rule::PropagateColumn => 4,
             Rule::PropagateType => 5,
         });
         Ok(Self(rules))
     }
-
-    pub(crate) fn find(&self, table: &TableId, column: &Column) -> Option<&Rule> {
-        let matches = |(patterns, rule): &&(Patterns, Rule)| match rule {
-            Rule::PropagateType => patterns.matches(&format!("{table}.{}", column.type_name)),
-            _ => patterns.matches(&format!("{table}.{}", column.name)),
-        };
-        self.0.iter().find(matches).map(|(_, rule)| rule)
-    }
 }
 
 impl CommonSettings {
+    pub(crate) fn rule(&self, table: &TableId, column: &Column) -> Option<&Rule> {
+        let masked_name = self.filters.masked_name(table, &column.name);
+        let matches = |(patterns, rule): &&(Patterns, Rule)| match rule {
+            Rule::PropagateType => patterns.matches(&format!("{table}.{}", column.type_name)),
+            Rule::PropagateColumn => patterns.matches(&format!("{table}.{}", column.name)),
+            Rule::Truncate(_) | Rule::Asterisks(_) | Rule::Hash(_) => patterns.matches(&masked_name),
+        };
+        self.rules.0.iter().find(matches).map(|(_, rule)| rule)
+    }
+
     /// A text that changes whenever the column's mask does, or `None` if it has no mask.
     pub fn mask_signature(&self, table: &TableId, column: &str) -> Option<String> {
         Some(self.text_masks(table, column).next()?.signature())
@@ -108,6 +112,7 @@ impl CommonSettings {
     }
 
     fn text_masks(&self, table: &TableId, column: &str) -> impl Iterator<Item = TextMask> {
+        let name = self.filters.masked_name(table, column);
         self.rules.0.iter().filter_map(move |(patterns, rule)| {
             let mask = match rule {
                 Rule::Truncate(length) => TextMask::Truncate(*length),
@@ -115,7 +120,7 @@ impl CommonSettings {
                 Rule::Hash(hash) => TextMask::Hash(Arc::clone(hash)),
                 Rule::PropagateColumn | Rule::PropagateType => return None,
             };
-            patterns.matches(&format!("{table}.{column}")).then_some(mask)
+            patterns.matches(&name).then_some(mask)
         })
     }
 }
@@ -178,19 +183,9 @@ impl Rule {
         }))
     }
 
-    /// Whether the rule can change values of the column's type.
-    pub(crate) fn supports(&self, column: &Column) -> bool {
-        let Some(schema) = &column.schema else {
-            return false;
-        };
-        let is_string = schema.kind() == Type::String;
-        match self {
-            // Decimals and bit strings are bytes with a schema name.
-            Self::Truncate(_) => is_string || (schema.kind() == Type::Bytes && schema.name().is_none()),
-            Self::Asterisks(_) => column.is_character && schema.kind() != Type::Struct,
-            Self::Hash(_) => column.is_character && is_string,
-            Self::PropagateColumn | Self::PropagateType => false,
-        }
+    /// Whether the rule hides the whole value.
+    pub(crate) fn is_mask(&self) -> bool {
+        matches!(self, Self::Asterisks(_) | Self::Hash(_))
     }
 
     /// Adds the rule's parameters to a column's schema, and returns what happens to its values.
@@ -199,10 +194,12 @@ impl Rule {
         let is_bits =
             column.schema.as_ref().and_then(|schema| schema.name()) == Some("io.debezium.data.Bits");
         let masked = |schema: SchemaBuilder, mask| {
-            (
-                schema.parameter("masked", "true"),
-                column.is_character.then_some(mask),
-            )
+            let is_text = column.is_character
+                && column
+                    .schema
+                    .as_ref()
+                    .is_some_and(|own| own.kind() == Type::String);
+            (schema.parameter("masked", "true"), is_text.then_some(mask))
         };
 
         match self {
@@ -241,6 +238,8 @@ impl Mask {
     pub(crate) fn apply(&self, value: Value) -> Value {
         match (self, value) {
             (Self::Replace(text), _) => text.clone(),
+            // A sink must still recognize that the value is unchanged.
+            (_, value) if is_placeholder(&value) => value,
             (Self::Truncate(limit), Value::String(text)) => {
                 Value::String(text.slice_ref(prefix(&text, *limit)))
             }
@@ -253,6 +252,49 @@ impl Mask {
             }
             (_, other) => other,
         }
+    }
+}
+
+/// Returns null if the schema allows it, and otherwise a zero value that sinks accept for its logical type.
+pub(crate) fn blank(schema: &SchemaRef) -> Value {
+    if schema.is_optional() {
+        return Value::Null;
+    }
+
+    match (schema.kind(), schema.name().unwrap_or_default()) {
+        (_, logical::DECIMAL) => Value::Decimal(Decimal::new(
+            0,
+            logical::decimal_scale(schema).unwrap_or_default(),
+        )),
+        (_, logical::DATE | logical::TIME | logical::TIMESTAMP) => Value::Instant(0),
+        (Type::Int8, _) => Value::Int8(0),
+        (Type::Int16, _) => Value::Int16(0),
+        (Type::Int32, _) => Value::Int32(0),
+        (Type::Int64, _) => Value::Int64(0),
+        (Type::Float32, _) => Value::Float32(0.0),
+        (Type::Float64, _) => Value::Float64(0.0),
+        (Type::Boolean, _) => Value::Boolean(false),
+        (Type::String, name) => blank_text(name).into(),
+        // One byte is also a valid decimal.
+        (Type::Bytes, _) => Value::Bytes(vec![0].into()),
+        (Type::Array, _) => Value::Array(Vec::new()),
+        (Type::Map, _) => Value::Map(Map::default()),
+        (Type::Struct, _) => {
+            let fields = schema.fields().iter().map(|field| blank(&field.schema));
+            Struct::of(schema.clone(), fields.collect()).map_or(Value::Null, Value::Struct)
+        }
+    }
+}
+
+fn blank_text(logical_type: &str) -> &'static str {
+    match logical_type.rsplit('.').next() {
+        Some("Json") => "null",
+        Some("Uuid") => "00000000-0000-0000-0000-000000000000",
+        Some("ZonedTimestamp" | "IsoTimestamp") => "1970-01-01T00:00:00Z",
+        Some("ZonedTime" | "IsoTime") => "00:00:00Z",
+        Some("IsoDate") => "1970-01-01Z",
+        Some("Interval") => "P0Y0M0DT0H0M0S",
+        _ => "",
     }
 }
 

@@ -33,6 +33,10 @@ impl Polls {
     ) -> Result<(Self, Option<OffsetMap>)> {
         let partition = Self::partition(settings);
         let stored = context.offset(&partition).await?;
+        if let Some(stored) = &stored {
+            settings.filters.hidden.restore(stored);
+        }
+
         let polls = Self {
             partition: Arc::new(partition),
             max_batch_size: settings.max_batch_size,

@@ -244,6 +244,11 @@ impl Requests {
         self.gaps.report_loss_after(position, message);
     }
 
+    /// Reports a truncation at this log position that has no event, because `skipped.operations` is unset.
+    pub fn report_truncation(&mut self, table: String, position: String) {
+        self.gaps.report_truncation(table, position);
+    }
+
     /// Reports tables that still needed a reload when `auto.backfill` was turned off.
     pub fn report_abandoned_reloads(&mut self, tables: Vec<String>) {
         self.gaps.report_abandoned_reloads(tables);
@@ -317,12 +322,13 @@ impl Requests {
         Self::from_offset(stored)
     }
 
-    /// Adds the emitter's transaction and the requests to the offset of a log position.
+    /// Adds the emitter's transaction, the hidden columns and the requests to the offset of a log position.
     #[inline]
     pub fn store(&self, emitter: &Emitter, mut offset: OffsetMap) -> OffsetMap {
         if let Some(transactions) = &emitter.transactions {
             transactions.store(&mut offset);
         }
+        emitter.hidden.store(&mut offset);
         self.store_fields(&mut offset);
         offset
     }

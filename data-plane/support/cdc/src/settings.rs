@@ -24,6 +24,11 @@ pub struct CommonSettings {
     pub snapshot: SnapshotSettings,
     /// The value of `auto.backfill.interval.ms`, or `None` if `auto.backfill` is off.
     pub auto_backfill: Option<Duration>,
+    /// If `auto.backfill` is unset, the value of `auto.backfill.interval.ms`. The connector then reads a table again after
+    /// a migration has rewritten or renamed a column, and reports cascades.
+    pub watch_interval: Option<Duration>,
+    /// Whether truncations are skipped only by default, so that each is reported.
+    pub reports_truncations: bool,
     /// Zero if heartbeats are off.
     pub heartbeat_interval: Duration,
     pub heartbeat_query: Option<String>,
@@ -94,6 +99,12 @@ pub enum TableOrder {
 }
 
 impl CommonSettings {
+    /// Whether a table is read again after a migration has rewritten or renamed a column. A connector that takes no snapshot
+    /// sends only changes.
+    pub fn follows_rewrites(&self) -> bool {
+        self.watch_interval.is_some() && !matches!(self.snapshot.mode.when, SnapshotWhen::Never)
+    }
+
     /// Reads the settings. `namespace` is `schema` or `database`: the first word of the keys that select namespaces.
     ///
     /// # Errors
@@ -107,6 +118,9 @@ impl CommonSettings {
             filters: Filters::read(values, namespace)?,
             modes: value_modes(values, release)?,
             auto_backfill: auto_backfill::read(values, &skipped_operations, snapshot.mode)?,
+            watch_interval: (!values.given.contains_key(auto_backfill::KEY) && snapshot.mode.streams)
+                .then(|| values.duration_ms(auto_backfill::INTERVAL_KEY)),
+            reports_truncations: !values.given.contains_key("skipped.operations"),
             snapshot,
             heartbeat_interval: values.duration_ms("heartbeat.interval.ms"),
             heartbeat_query: values.optional("heartbeat.action.query").map(str::to_owned),

@@ -134,6 +134,7 @@ impl CommonState {
 
     pub fn findings(&self) -> Vec<Finding> {
         let mut findings = self.requests.findings();
+        findings.extend(self.emitter.hidden.finding());
         findings.extend(self.signal_topic.iter().flat_map(SignalTopic::findings));
         findings.extend(self.last_skip.map(|(at, period)| {
             let severity = if at.elapsed() < period {

@@ -98,5 +98,6 @@ fn encode_group((cause, GapGroup { finding, gaps }): (&str, GapGroup)) -> v1::Ga
         gaps: gaps.into_iter().map(gap).collect(),
         is_being_repaired: finding.is_being_repaired,
         needs_resync: finding.needs_resync,
+        is_for_mirrors: finding.is_for_mirrors,
     }
 }

@@ -119,7 +119,7 @@ fn entry(key: &CascadingKey, settings: &Settings) -> (String, Action) {
         columns: lower(&key.columns),
         referenced: lower(&key.referenced),
         propagation: key.propagation,
-        is_captured: settings.backfills_automatically(&key.child),
+        is_captured: settings.captures_data(&key.child),
     };
     (settings.state_name(&key.parent), action)
 }
@@ -212,12 +212,23 @@ impl Cascades {
         }
     }
 
-    pub(crate) fn finding(&self) -> Option<Finding> {
-        self.stale.finding(
-            "cascade",
-            "the server does not log what a foreign key's `CASCADE` or `SET NULL` changes",
-            "each later delete or key update in a parent table needs another repair, unless the pipeline is created with `--ordered`",
-        )
+    pub(crate) fn is_empty(&self) -> bool {
+        self.actions.is_empty()
+    }
+
+    pub(crate) fn finding(&self, has_auto_backfill: bool) -> Option<Finding> {
+        let reason = "the server does not log what a foreign key's `CASCADE` or `SET NULL` changes";
+        if has_auto_backfill {
+            let advice = "each later delete or key update in a parent table needs another repair, unless the pipeline \
+                          is created with `--ordered`";
+            return self.stale.finding("cascade", reason, advice);
+        }
+
+        let advice = "`kcctl replicate --ordered` follows cascades; if the target has the same foreign keys, set \
+                      `auto.backfill=false` in the source to end these reports";
+        self.stale
+            .finding("cascade", reason, advice)
+            .map(Finding::for_mirrors)
     }
 
     pub(crate) fn begin_poll(&mut self) {
@@ -279,7 +290,7 @@ impl Cascades {
         stale
     }
 
-    pub(super) fn follow_statement(&mut self, sql: &str, session: Session<'_>, settings: &Settings) {
+    pub(crate) fn follow_statement(&mut self, sql: &str, session: Session<'_>, settings: &Settings) {
         let keys = cascading_keys(sql, session);
         let targets = rename_targets(sql, session);
         let names: Vec<_> = mentioned_tables(sql, session)

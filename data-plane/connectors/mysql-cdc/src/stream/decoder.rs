@@ -12,7 +12,8 @@ use super::rollbacks::{Changed, xa_id};
 use super::rows::PendingRows;
 use super::tables::{Found, table_id};
 use super::transaction::{Opening, Transaction};
-use super::{State, lookups};
+use super::unlogged;
+use super::{State, lookups, renames};
 use crate::auto_backfill::Planner;
 use crate::captured::{Captured, versioning_problem};
 use crate::keys::Class;
@@ -236,6 +237,9 @@ impl Decoder {
             self.changed.insert(rows.table());
             records.cascades.follow_rows(&rows, &id, state.schemas.catalog());
             is_withheld = records.is_withheld(&id, state.schemas);
+        } else if !records.cascades.is_empty() && !self.skips_rows {
+            let id = table_id(rows.table());
+            records.cascades.follow_rows(&rows, &id, state.schemas.catalog());
         }
 
         if repeated != i64::MAX && !self.skips_rows && !is_withheld {
@@ -409,6 +413,9 @@ impl Decoder {
             &|id| self.settings.captures(id),
         );
         if applied.has_changed_tables {
+            if let Some(previous) = &applied.previous {
+                renames::follow(&self.settings, [previous, state.schemas.catalog()], sql, session);
+            }
             state.tables.refresh(state.schemas);
             state
                 .tables
@@ -417,6 +424,17 @@ impl Decoder {
 
         if self.transaction.repeated_rows() != i64::MAX {
             state.tables.reconsider(statement.sql, statement.session);
+            let previous = applied.previous.as_ref();
+            let catalog = state.schemas.catalog();
+            unlogged::report_truncations(&self.settings, &applied.truncated, records);
+            unlogged::follow(
+                &self.settings,
+                [previous.unwrap_or(catalog), catalog],
+                sql,
+                session,
+                records,
+            );
+
             let mut truncated = Vec::new();
             for id in applied
                 .truncated

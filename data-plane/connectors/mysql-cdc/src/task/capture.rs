@@ -23,6 +23,7 @@ use towpath_mysql_wire::{Connection, LogPosition, ORIGINAL_TIME_ZONE, Start};
 use tracing::warn;
 
 use self::recovery::Recovery;
+use crate::auto_backfill::cascades::Cascades;
 use crate::captured::Captured;
 use crate::database::Database;
 use crate::on_demand::{Interruption, OnDemand};
@@ -123,6 +124,10 @@ impl Capture {
                 .common
                 .requests
                 .disable_auto_backfill(&common.skipped_operations),
+        }
+
+        if let Some(stored) = stored.filter(|_| common.watch_interval.is_some()) {
+            records.cascades = Cascades::from_offset(stored)?;
         }
 
         let scope = scope(&mut database, &records).await?;
@@ -401,7 +406,7 @@ impl Capture {
     }
 
     async fn read_phase(&mut self, batch: &mut Batch, deadline: Instant) -> Result<()> {
-        if self.recovery.is_enabled() {
+        if self.recovery.is_enabled() || self.settings.common.watch_interval.is_some() {
             Box::pin(self.check_tables()).await;
         }
 

@@ -17,6 +17,7 @@ async fn max_unsigned_values_and_latin1_text_match_in_snapshot_and_stream() {
     };
     for flavor in flavors().await {
         let mut database = Database::create(flavor, &format!("{table}; {}", insert(1))).await;
+        database.set(&[("bigint.unsigned.handling.mode", "long")]);
         let mut task = database.start(None).await;
         let mut records = database.catch_up(&mut task).await;
         database.sql(&insert(2)).await;
@@ -135,5 +136,37 @@ async fn heartbeat_query_is_committed_although_autocommit_is_off() {
         // The query follows each heartbeat.
         task.take(3).await;
         assert_eq!(database.sql("SELECT id FROM t").await, ["1"]);
+    }
+}
+
+#[tokio::test]
+async fn rewritten_table_is_read_again_and_unlogged_deletes_are_reported_for_mirrors() {
+    let tables = "CREATE TABLE t (id int PRIMARY KEY, v decimal(5, 2)); CREATE TABLE carts (id int PRIMARY KEY); \
+                  CREATE TABLE child (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES t (id) ON DELETE CASCADE); \
+                  INSERT INTO t VALUES (1, 2.75), (2, 0)";
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, tables).await;
+        database.set(&[("decimal.handling.mode", "string")]);
+        database.config.remove("auto.backfill");
+        let mut task = database.start(None).await;
+        database.catch_up(&mut task).await;
+
+        database.sql("TRUNCATE carts; DELETE FROM t WHERE id = 2").await;
+        database.catch_up(&mut task).await;
+        let has_both = |found: &[towpath_connect::Finding]| {
+            let has = |words: [&str; 2]| {
+                let mut for_mirrors = found.iter().filter(|finding| finding.is_for_mirrors);
+                for_mirrors.any(|finding| words.iter().all(|word| finding.message.contains(word)))
+            };
+            has(["truncated", ".carts"]) && has(["CASCADE", ".child"])
+        };
+        task.until_findings(has_both).await;
+
+        database.sql("ALTER TABLE t MODIFY v decimal(5, 0)").await;
+        let mut found = Vec::new();
+        while !found.iter().any(|line| line == r#"t r {"id":1,"v":"3"}"#) {
+            found.extend(lines(&task.take(1).await));
+        }
+        task.stop().await;
     }
 }

@@ -111,6 +111,8 @@ impl Database {
             ("database.include.list", &name),
             ("topic.prefix", "db"),
             ("include.schema.changes", "false"),
+            // A backfill after DDL would add records at unpredictable places.
+            ("auto.backfill", "false"),
             ("schema.history.internal.kafka.bootstrap.servers", &brokers),
             ("schema.history.internal.kafka.topic", "history"),
             (

@@ -238,7 +238,6 @@ async fn keyless_tables_unmatched_expressions_and_ignored_properties_give_warnin
         let expected = [
             ("warning table.include.list", "matches `orders`;"),
             ("warning column.mask.with.3.chars", ".t.secret`;"),
-            ("warning column.mask.with.3.chars", ".t.v are not hidden"),
             ("warning table.include.list", &keyless),
             ("warning driver.useCompression", "ignores"),
         ];

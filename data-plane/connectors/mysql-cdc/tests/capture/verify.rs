@@ -26,7 +26,10 @@ async fn reader_returns_the_rows_of_the_snapshot_and_finds_them_by_their_record_
             row(r"'it''s \\'")
         );
         let mut database = Database::create(flavor, &sql).await;
-        database.set(&[("column.mask.with.3.chars", "@.t.secret")]);
+        database.set(&[
+            ("column.mask.with.3.chars", "@.t.secret"),
+            ("bigint.unsigned.handling.mode", "long"),
+        ]);
         let mut task = database.start(None).await;
         let snapshot = database.catch_up(&mut task).await;
         assert_eq!(snapshot.len(), 2);

@@ -181,9 +181,16 @@ impl Decoder {
                     },
                 )?;
             }
-            Message::Truncate { .. } if records.common.emitter.skips(Operation::Truncate) => {}
+            Message::Truncate { relations } if records.common.emitter.skips(Operation::Truncate) => {
+                for relation in relations.into_iter().filter(|_| records.reports_truncations) {
+                    if let Some(table) = self.relations.get(relation)? {
+                        let name = table.layout.name.to_string();
+                        records.common.requests.report_truncation(name, lsn.to_string());
+                    }
+                }
+            }
             Message::Truncate { relations } => {
-                for relation in relations {
+                for relation in self.relations.truncated(relations) {
                     self.change(Kind::Truncate, lsn, relation, records, batch, &|_| {
                         Ok(Some(Change::Truncate))
                     })?;

@@ -13,6 +13,7 @@ use super::reselect::Reselection;
 use crate::auto_backfill::{Reaction, TableKey};
 use crate::captured::Captured;
 use crate::database::Database;
+use crate::partitions::{Parent, captured_parent};
 use crate::records::Records;
 
 #[derive(Default)]
@@ -25,6 +26,10 @@ pub(super) struct Relations {
     undescribed: HashMap<u32, String>,
     /// Whether any table has had discarded columns. This spares most streams a lookup per change.
     has_discarded: bool,
+    /// Like `has_discarded`, for tables whose rows may have to be read again.
+    pub(super) has_reselections: bool,
+    /// The partitions whose changes are sent under the name of a parent.
+    parents: HashMap<u32, Parent>,
 }
 
 struct Announced {
@@ -72,7 +77,7 @@ impl Announced {
         let kept = is_copied.then(|| described.clone());
         let captured = Captured::new(described, &settings, source)?;
         Ok(Self {
-            reselection: Reselection::new(&captured.table, captured.layout.used_columns(), &settings.common),
+            reselection: Reselection::new(&captured, &settings.common),
             copied: kept.map(|described| Copied {
                 key: TableKey::new(&captured.layout.name),
                 completion: Completion::new(described, &relation, &captured, &settings),
@@ -90,16 +95,28 @@ impl Relations {
     /// Describes a table, in transaction `xid`. As in Debezium, nullability, defaults and the key come from the current catalog.
     pub(super) async fn announce(
         &mut self,
-        relation: Relation,
+        mut relation: Relation,
         xid: Option<i64>,
         database: &mut Database,
         source: &SchemaRef,
     ) -> Result<()> {
-        let id = TableId {
+        let mut id = TableId {
             namespace: relation.schema.clone(),
             name: relation.name.clone(),
         };
         self.undescribed.remove(&relation.oid);
+
+        let settings = &database.settings;
+        if settings.renames_partitions() && !settings.captures(&id) && !settings.excludes(&id) {
+            let parent = captured_parent(database, relation.oid).await?;
+            self.parents.remove(&relation.oid);
+            if let Some(parent) = parent {
+                id = parent.id.clone();
+                relation.schema.clone_from(&id.namespace);
+                relation.name.clone_from(&id.name);
+                self.parents.insert(relation.oid, parent);
+            }
+        }
 
         if !database.settings.captures(&id) {
             self.tables.insert(relation.oid, None);
@@ -123,8 +140,25 @@ impl Relations {
         };
 
         self.has_discarded |= announced.as_ref().is_some_and(|table| table.discarded.is_some());
+        self.has_reselections |= announced
+            .as_ref()
+            .is_some_and(|table| table.reselection.is_some());
         self.tables.insert(oid, announced);
         Ok(())
+    }
+
+    /// Returns the tables of a truncation that get an event. The partitions of a parent get one together, and only if
+    /// all of them were truncated.
+    pub(super) fn truncated(&self, mut tables: Vec<u32>) -> Vec<u32> {
+        let mut counts: HashMap<u32, usize> = HashMap::new();
+        tables.retain(|oid| {
+            self.parents.get(oid).is_none_or(|parent| {
+                let count = counts.entry(parent.oid).or_default();
+                *count += 1;
+                *count == parent.leaves
+            })
+        });
+        tables
     }
 
     /// Removes the discarded columns from a row change. Must be called before anything else reads its cells.
@@ -247,7 +281,7 @@ impl Relations {
         }
     }
 
-    /// Applies `post.processors` to the new row of a change in the transaction `xid`.
+    /// Applies the table's [`Reselection`] to the new row of a change in the transaction `xid`.
     pub(super) async fn reselect(
         &self,
         message: &mut Message,

@@ -1,11 +1,14 @@
-//! Reads the values that a change lacks from the table's current row (`ReselectColumnsPostProcessor`).
+//! Reads the values that a change lacks from the table's current row: the unchanged values of types without a
+//! placeholder, and those that `ReselectColumnsPostProcessor` asks for.
 
 use std::time::Duration;
 
-use towpath_cdc::{CommonSettings, Table};
+use towpath_cdc::modes::FailureMode;
+use towpath_cdc::{Column, CommonSettings, Reselect, Table};
 use towpath_connect::{ConnectorError, Result};
 use towpath_postgres_wire::{Cell, Tuple, quote_identifier, quote_literal};
 
+use crate::captured::Captured;
 use crate::database::{Database, LIMIT_UNREAD, LOCK_NOT_AVAILABLE, joined, quoted};
 use crate::on_demand::visibility::{HORIZON, Horizon};
 
@@ -14,34 +17,57 @@ const PAUSES_MS: [u64; 6] = [1, 4, 15, 80, 400, 1500];
 
 /// How the rows of one table are read again.
 pub(super) struct Reselection {
-    /// For each column, whether its value may be read.
-    is_wanted: Vec<bool>,
+    /// For each column, whether an unchanged value is read.
+    reads_unchanged: Vec<bool>,
+    /// For each column, whether a null is read.
+    reads_null: Vec<bool>,
+    /// The columns whose unchanged values cannot be converted.
+    without_placeholder: Vec<usize>,
     key: Vec<usize>,
-    reads_unavailable: bool,
-    reads_nulls: bool,
     fails: bool,
 }
 
 impl Reselection {
-    pub(super) fn new(table: &Table, used: &[bool], settings: &CommonSettings) -> Option<Self> {
-        let reselect = settings
-            .reselect
-            .as_ref()
-            .filter(|_| !settings.signals.is_table(&table.id))?;
-        let key = if reselect.uses_event_key {
+    pub(super) fn new(captured: &Captured, settings: &CommonSettings) -> Option<Self> {
+        let table = &captured.table;
+        let used = captured.layout.used_columns();
+        let processor = settings.reselect.as_ref();
+        let selected_by = |option: fn(&Reselect) -> bool| -> Vec<bool> {
+            let processor = processor.filter(|processor| option(processor));
+            let is_selected = |column: &Column| {
+                processor.is_some_and(|processor| processor.admits(&table.id, &column.name))
+            };
+            table
+                .columns
+                .iter()
+                .zip(used)
+                .map(|(column, used)| *used && is_selected(column))
+                .collect()
+        };
+
+        // `auto.backfill` completes rows itself, and the other modes ask for nulls.
+        let needs_values =
+            settings.auto_backfill.is_none() && settings.modes.on_conversion_failure == FailureMode::Fail;
+        let lacks_placeholder =
+            |index: &usize| needs_values && used[*index] && captured.converters[*index].lacks_placeholder();
+        let without_placeholder: Vec<usize> = (0..used.len()).filter(lacks_placeholder).collect();
+        let mut reads_unchanged = selected_by(|processor| processor.reads_unavailable);
+        for &index in &without_placeholder {
+            reads_unchanged[index] = true;
+        }
+
+        let key = if processor.is_some_and(|processor| processor.uses_event_key) {
             settings.filters.key_of(table)
         } else {
             table.key.clone()
         };
-        let columns = table.columns.iter().zip(used);
-        (!key.is_empty()).then(|| Self {
-            is_wanted: columns
-                .map(|(column, &is_used)| is_used && reselect.admits(&table.id, &column.name))
-                .collect(),
+        let is_needed = processor.is_some() || !without_placeholder.is_empty();
+        (is_needed && !key.is_empty() && !settings.signals.is_table(&table.id)).then(|| Self {
+            reads_unchanged,
+            reads_null: selected_by(|processor| processor.reads_nulls),
+            without_placeholder,
             key,
-            reads_unavailable: reselect.reads_unavailable,
-            reads_nulls: reselect.reads_nulls,
-            fails: reselect.fails,
+            fails: processor.is_some_and(|processor| processor.fails),
         })
     }
 
@@ -62,11 +88,11 @@ impl Reselection {
         }
 
         let is_missing = |index: &usize| match cells.get(*index) {
-            Some(Cell::Unchanged) => self.reads_unavailable && self.is_wanted[*index],
-            Some(Cell::Null) => self.reads_nulls && self.is_wanted[*index],
+            Some(Cell::Unchanged) => self.reads_unchanged[*index],
+            Some(Cell::Null) => self.reads_null[*index],
             _ => false,
         };
-        let missing: Vec<_> = (0..self.is_wanted.len()).filter(is_missing).collect();
+        let missing: Vec<_> = (0..self.reads_null.len()).filter(is_missing).collect();
         if missing.is_empty() {
             return Ok(());
         }
@@ -76,15 +102,26 @@ impl Reselection {
             .iter()
             .map(|&index| (index, cells.get(index).copied().unwrap_or(Cell::Null)));
         let key: Vec<_> = key.collect();
-        let row = match select(table, &missing, &key, xid, None, database).await? {
-            Selected::Row(row) => row,
-            Selected::Gone => return self.tolerate(table, "the row no longer exists"),
-            Selected::Failed(error) => return self.tolerate(table, &error),
-        };
-
-        for (index, cell) in missing.into_iter().zip(row.cells()) {
-            cells[index] = cell;
+        let selected = select(table, &missing, &key, xid, None, database).await?;
+        match &selected {
+            Selected::Row(row) => {
+                for (index, cell) in missing.into_iter().zip(row.cells()) {
+                    cells[index] = cell;
+                }
+            }
+            // A later change deletes the row, so these values do not last.
+            Selected::Gone => {
+                self.tolerate(table, "the row no longer exists")?;
+                for index in missing
+                    .into_iter()
+                    .filter(|index| self.without_placeholder.contains(index))
+                {
+                    cells[index] = Cell::Null;
+                }
+            }
+            Selected::Failed(error) => return self.tolerate(table, error),
         }
+
         match Tuple::from_cells(&cells) {
             Some(completed) => *new = completed,
             None => self.tolerate(table, "the row is too large")?,

@@ -23,6 +23,7 @@ use crate::on_demand::OnDemand;
 use crate::position::Position;
 use crate::publication::{self, Prepared};
 use crate::records::Records;
+use crate::rewrites::Rewrites;
 use crate::server_history::{FormerPrimary, Server};
 use crate::settings::Settings;
 use crate::slot::{self, Created, PendingSlot};
@@ -90,6 +91,9 @@ impl Capture {
         )?;
         records.common.requests = Requests::restore(&mut records.common.emitter, stored)?;
         records.is_resumed = stored.is_some();
+        if let Some(stored) = stored.filter(|_| settings.common.follows_rewrites()) {
+            records.rewrites = Rewrites::from_offset(stored);
+        }
 
         let mut discarded_baseline = None;
         if settings.common.auto_backfill.is_none() {
@@ -219,6 +223,16 @@ impl Capture {
             let stale = auto_backfill::stale_tables(&mut database, baseline).await?;
             self.records.common.requests.report_abandoned_reloads(stale);
             self.discarded_baseline = None;
+        }
+
+        let records = &mut self.records;
+        if self.settings.common.follows_rewrites() && !records.rewrites.has_checked() {
+            Box::pin(
+                records
+                    .rewrites
+                    .check(&mut database, &mut records.common.requests),
+            )
+            .await?;
         }
 
         let created = if streams {

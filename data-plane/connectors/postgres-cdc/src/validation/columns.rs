@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use towpath_cdc::modes::FailureMode;
 use towpath_cdc::validation::{MAX_LISTED, listed};
 use towpath_cdc::{Operation, TableId};
 use towpath_connect::{Finding, FindingKind, Result, Severity};
@@ -167,7 +168,9 @@ impl<'a> Columns<'a> {
 
     fn check_placeholders(&self, findings: &mut Findings) {
         let common = &self.settings.common;
-        if common.skipped_operations.contains(&Operation::Update) || common.auto_backfill.is_some() {
+        let reads_values =
+            common.auto_backfill.is_some() || common.modes.on_conversion_failure == FailureMode::Fail;
+        if reads_values || common.skipped_operations.contains(&Operation::Update) {
             return;
         }
 
@@ -196,8 +199,8 @@ impl<'a> Columns<'a> {
         if !tables.is_empty() {
             let message = format!(
                 "the types of these columns have no placeholder, so a large (TOAST) value that an update does not change \
-                 becomes null, or fails the task if the column is required: {}; {}, or reselect the columns with \
-                 `post.processors`",
+                 becomes null, or fails the task if the column is required: {}; {}, or remove \
+                 `event.converting.failure.handling.mode`",
                 listed(&columns.into_iter().collect::<Vec<_>>()),
                 full_identity(&tables, self.publication.tables)
             );

@@ -481,6 +481,7 @@ impl<'a> Publication<'a> {
         let is_via_root = self.is_via_root();
         let missed = tables.matching(&|table| {
             !is_via_root
+                && !self.settings.renames_partitions()
                 && tables.is_wanted(table, self.settings)
                 && !table.is_captured
                 && !table.is_partitioned

@@ -93,12 +93,6 @@ const CASES: &[Case] = &[
         "disabled",
     ),
     case(
-        "under their own names",
-        PARTITIONED,
-        "ALTER TABLE p REPLICA IDENTITY FULL; ALTER TABLE t REPLICA IDENTITY FULL; CREATE PUBLICATION dbz_publication FOR TABLE t",
-        "disabled",
-    ),
-    case(
         "may not replicate",
         KEYED,
         "RESET ROLE; GRANT @_app TO @; ALTER ROLE @ NOREPLICATION",
@@ -148,6 +142,7 @@ async fn printed_sql_clears_its_finding_and_keeps_the_application_working() {
         ("table.include.list", "public.t"),
         ("message.key.columns", "public.t:id"),
         ("publish.via.partition.root", "true"),
+        ("event.converting.failure.handling.mode", "warn"),
     ]);
     let name = database.name.clone();
     for Case {

@@ -173,6 +173,7 @@ async fn earlier_change_keeps_a_plain_column_that_a_generated_one_has_replaced()
     else {
         return;
     };
+    database.set(&[("auto.backfill", "false")]);
     let mut task = database.start(None).await;
     database.catch_up(&mut task).await;
 

@@ -59,7 +59,7 @@ async fn unchanged_toast_value_is_a_placeholder_without_replica_identity_full() 
 }
 
 #[tokio::test]
-async fn required_toast_value_without_a_placeholder_is_recovered_as_the_error_advises() {
+async fn unchanged_toast_value_without_a_placeholder_is_read_from_the_table() {
     let mut database = Database::create(
         "CREATE TABLE t (id int PRIMARY KEY, v int, large int2[] NOT NULL); \
          ALTER TABLE t ALTER large SET STORAGE EXTERNAL; INSERT INTO t VALUES (1, 0, array_fill(7, '{2000}'))",
@@ -67,27 +67,37 @@ async fn required_toast_value_without_a_placeholder_is_recovered_as_the_error_ad
     .await;
     let mut task = database.start(None).await;
     database.catch_up(&mut task).await;
+
     database.sql("UPDATE t SET v = 1").await;
-    let (_, error) = task.until_error().await;
-    assert!(
-        Chain(&error).to_string().contains("`post.processors`"),
-        "{error:?}"
-    );
-    let offset = task.offset.clone();
-    task.stop().await;
-    database.set(&[
-        ("post.processors", "r"),
-        (
-            "post.processors.r.type",
-            "io.debezium.processors.reselect.ReselectColumnsPostProcessor",
-        ),
-    ]);
-    let mut task = database.start(offset).await;
     let records = database.catch_up(&mut task).await;
     assert_eq!(
         to_json(&records[0].record.value)["after"]["large"],
         json!(vec![7; 2000])
     );
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn table_is_read_again_only_after_a_column_was_rewritten_or_renamed() {
+    let mut database = Database::create(
+        "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE other (id int PRIMARY KEY, v int); \
+         INSERT INTO t VALUES (1, 20); INSERT INTO other VALUES (1, 20)",
+    )
+    .await;
+    let mut task = database.start(None).await;
+    database.catch_up(&mut task).await;
+    let offset = task.offset.clone();
+    task.stop().await;
+
+    database.sql("VACUUM FULL other").await;
+    database.sql("ALTER TABLE t ALTER v TYPE int USING v * 100").await;
+    let mut task = database.start(offset).await;
+    let mut records = task.take(1).await;
+    records.extend(database.catch_up(&mut task).await);
+    assert_eq!(lines(&records), [r#"t r {"id":1,"v":2000}"#]);
+
+    database.sql("ALTER TABLE other RENAME v TO w").await;
+    assert_eq!(lines(&task.take(1).await), [r#"other r {"id":1,"w":20}"#]);
     task.stop().await;
 }
 
@@ -240,6 +250,7 @@ async fn change_event_keeps_values_whose_column_types_were_dropped() {
          CREATE TABLE t (id int PRIMARY KEY, m mood NOT NULL, n amount); INSERT INTO t VALUES (1, 'b', 5)",
     )
     .await;
+    database.set(&[("auto.backfill", "false")]);
     let migration = |id| {
         format!(
             "BEGIN; INSERT INTO t VALUES ({id}, 'a', 7); \

@@ -127,6 +127,7 @@ fn assert_findings(findings: &[String], expected: &[(&str, &str)]) {
     assert_eq!(findings.len(), expected.len(), "{findings:#?}");
 }
 
+const WRITES_NULLS: (&str, &str) = ("event.converting.failure.handling.mode", "warn");
 const USER: &str = "database.user";
 const MODE: &str = "publication.autocreate.mode";
 const PUBLICATION: &str = "publication.name";
@@ -292,6 +293,7 @@ async fn replica_identity_warning_lists_exactly_the_tables_whose_updates_fail() 
         (PUBLICATION, "inserts"),
         (TABLES, "public.parent"),
         ("skipped.operations", "u,d,t"),
+        ("publish.via.partition.root", "false"),
     ];
     assert_findings(
         &db.validate(&only_parent).await.warnings,
@@ -490,7 +492,9 @@ async fn validation_warns_about_rows_and_columns_that_differ_between_snapshot_an
             "; publish public.a without a column list",
         )];
         assert_findings(
-            &db.validate(&[(key, "public.a.password")]).await.warnings,
+            &db.validate(&[(key, "public.a.password"), WRITES_NULLS])
+                .await
+                .warnings,
             &expected,
         );
     }
@@ -505,18 +509,23 @@ async fn validation_names_large_columns_without_a_placeholder() {
     )
     .await;
     let expected = [("unavailable.value.placeholder", "required: public.a.lost;")];
-    assert_findings(&db.validate(&[]).await.warnings, &expected);
+    assert_findings(&db.validate(&[WRITES_NULLS]).await.warnings, &expected);
     let reselect = [
+        WRITES_NULLS,
         ("post.processors", "r"),
         (
             "post.processors.r.type",
             "io.debezium.processors.reselect.ReselectColumnsPostProcessor",
         ),
     ];
-    for harmless in [&reselect[..], &[("column.exclude.list", "public.a.lost")]] {
+    for harmless in [
+        &reselect[..],
+        &[WRITES_NULLS, ("column.exclude.list", "public.a.lost")],
+        &[],
+    ] {
         assert_eq!(db.validate(harmless).await, Outcome::default());
     }
-    db.follow_advice(&[]).await;
+    db.follow_advice(&[WRITES_NULLS]).await;
 }
 
 #[tokio::test]

@@ -198,47 +198,32 @@ async fn skipped_rows_are_counted_in_every_kind_of_snapshot() {
 }
 
 #[tokio::test]
-async fn masks_without_an_effect_are_named_until_their_advice_is_followed() {
+async fn masks_hide_columns_of_any_type_and_a_truncation_without_an_effect_is_named() {
     let mut database = Database::create(
-"CREATE TABLE t (email text PRIMARY KEY, id int NOT NULL UNIQUE, tax bigint, pay numeric(9, 2), note text); \
-         ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES ('ann@x', 1, 77, 1.5, 'private')").await;
-    database.set(&[
-        ("column.mask.with.2.chars", r".*\.email,public.t.note"),
-        ("column.mask.hash.MD5.with.salt.pepper", "public.t.tax"),
-        ("column.truncate.to.3.chars", "public.t.note,public.t.p.*"),
-    ]);
-    let warned = warnings(&database.config).await;
-    let mut task = database.start(None).await;
-    let found = task
-        .until_findings(|found| has_finding(found, FindingKind::Setting, Severity::Degraded, "not hidden"))
-        .await;
-    task.stop().await;
-    for (column, reason, severity) in [
-        ("email", "record keys", Severity::Degraded),
-        ("tax", "this setting", Severity::Degraded),
-        ("note", "a truncation", Severity::Degraded),
-        ("pay", "this setting", Severity::Notice),
-    ] {
-        let words = format!("of public.t.{column} are not hidden, because {reason}");
-        assert!(warned.contains(&words), "{warned}");
-        assert!(
-            has_finding(&found, FindingKind::Setting, severity, &words),
-            "{found:?}"
-        );
-    }
-    assert!(!format!("{found:?}").contains("pepper"));
-
+        "CREATE TABLE t (email text PRIMARY KEY, id int NOT NULL UNIQUE, tax bigint, pay numeric(9, 2), note text); \
+         ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES ('ann@x', 1, 77, 1.5, 'private')",
+    )
+    .await;
     database.set(&[
         ("message.key.columns", "public.t:id"),
-        ("column.exclude.list", "public.t.tax,public.t.pay"),
-        ("column.truncate.to.3.chars", "public.t.p.*"),
+        ("column.mask.with.2.chars", r".*\.email,public.t.note"),
+        ("column.mask.hash.MD5.with.salt.pepper", "public.t.tax"),
+        ("column.truncate.to.3.chars", "public.t.note,public.t.pay"),
     ]);
+    let warned = warnings(&database.config).await;
+    assert!(
+        warned.contains("of public.t.pay are not hidden, because this setting"),
+        "{warned}"
+    );
+
+    database.set(&[("column.exclude.list", "public.t.pay")]);
     assert!(!warnings(&database.config).await.contains("not hidden"));
-    database.drop_slot().await;
     let mut task = database.start(None).await;
     let records = task.take(1).await;
-    assert_eq!(lines(&records), [r#"t r {"email":"**","id":1,"note":"**"}"#]);
-    assert_eq!(crate::support::to_json(&records[0].record.key), json!({"id": 1}));
+    assert_eq!(
+        lines(&records),
+        [r#"t r {"email":"**","id":1,"tax":null,"note":"**"}"#]
+    );
     task.stop().await;
 }
 

@@ -129,7 +129,7 @@ fn builder(kind: &Kind, column: &ColumnDef, options: &TypeOptions) -> Result<Opt
             Target::Int8 => plain(Type::Int8),
             Target::Int16 => plain(Type::Int16),
             Target::Int32 => plain(Type::Int32),
-            Target::Int64 => plain(Type::Int64),
+            Target::Int64 | Target::ExactInt64 => plain(Type::Int64),
             Target::Decimal => decimal(20, 0),
         },
         Kind::Year { .. } => time(Type::Int32, "Year"),

@@ -12,6 +12,10 @@ pub enum ValueError {
          `TinyIntOneToBooleanConverter` to send them as true"
     )]
     NotBoolean,
+    #[error(
+        "the value is at least 2^63, which an INT64 cannot hold; set `bigint.unsigned.handling.mode` to `precise`"
+    )]
+    UnsignedOverflow,
     #[error("nanoseconds cover only the years 1678 to 2261; set `time.precision.mode` to `microseconds`")]
     TimestampOverflow,
     #[error(

@@ -32,6 +32,8 @@ pub struct TypeOptions {
     pub modes: ValueModes,
     /// Whether `bigint.unsigned.handling.mode` is `precise`.
     pub bigint_unsigned_is_precise: bool,
+    /// Whether it is set to `long`, and not merely unset.
+    pub bigint_unsigned_wraps: bool,
     /// Whether `boolean.handling.mode` is `tinyint`.
     pub boolean_is_tiny_int: bool,
     /// The value of `enable.time.adjuster`.

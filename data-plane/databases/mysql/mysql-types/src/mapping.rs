@@ -75,6 +75,8 @@ pub(crate) enum Target {
     Int32,
     /// The upper half of `BIGINT UNSIGNED` becomes negative.
     Int64,
+    /// The upper half of `BIGINT UNSIGNED` cannot be converted.
+    ExactInt64,
     /// Only for `BIGINT UNSIGNED`.
     Decimal,
 }
@@ -207,6 +209,7 @@ fn integer_target(width: u8, column: &ColumnDef, name: &str, options: &TypeOptio
         "INTEGER" if !options.is_since_3(6) => false,
         _ => matches!(attributes, "UNSIGNED" | "UNSIGNED ZEROFILL"),
     };
+    let is_unsigned = base == "SERIAL" || attributes.contains("UNSIGNED") || attributes.contains("ZEROFILL");
     match (width, is_widened) {
         (1, false) if matches!(column.jdbc_type, jdbc::TINYINT | jdbc::BOOLEAN) && options.is_since_3(7) => {
             Target::Int8
@@ -214,6 +217,7 @@ fn integer_target(width: u8, column: &ColumnDef, name: &str, options: &TypeOptio
         (1, _) | (2, false) => Target::Int16,
         (2 | 3, _) | (4, false) => Target::Int32,
         (8, true) if options.bigint_unsigned_is_precise => Target::Decimal,
+        (8, _) if is_unsigned && !options.bigint_unsigned_wraps => Target::ExactInt64,
         _ => Target::Int64,
     }
 }

@@ -91,7 +91,8 @@ pub(crate) fn integer(target: Target, number: i64) -> Parsed {
         Target::Int8 => i8::try_from(number).map(Value::Int8),
         Target::Int16 => i16::try_from(number).map(Value::Int16),
         Target::Int32 => i32::try_from(number).map(Value::Int32),
-        Target::Int64 => Ok(Value::Int64(number)),
+        Target::ExactInt64 if number < 0 => return Err(ValueError::UnsignedOverflow),
+        Target::Int64 | Target::ExactInt64 => Ok(Value::Int64(number)),
         Target::Decimal => Ok(Value::Decimal(Decimal::new(number.cast_unsigned(), 0))),
     };
     value.map_err(|_| ValueError::OutOfRange)

@@ -1,5 +1,6 @@
 //! Describes tables from the system catalogs and from Relation messages.
 
+use towpath_cdc::hidden::{HiddenColumns, Names};
 use towpath_cdc::{Table, TableId};
 use towpath_connect::ConnectorError;
 use towpath_postgres_wire::{Connection, Relation};
@@ -34,6 +35,7 @@ pub struct Catalog {
     options: TypeOptions,
     types: TypeCache,
     key_choice: KeyChoice,
+    hidden: HiddenColumns,
 }
 
 impl Catalog {
@@ -42,12 +44,19 @@ impl Catalog {
             options,
             types: TypeCache::default(),
             key_choice: KeyChoice::FirstIndex,
+            hidden: HiddenColumns::default(),
         }
     }
 
     #[must_use]
     pub fn with_key_choice(self, key_choice: KeyChoice) -> Self {
         Self { key_choice, ..self }
+    }
+
+    /// Makes the catalog report the name of every column that it describes to `hidden`.
+    #[must_use]
+    pub fn with_hidden_columns(self, hidden: HiddenColumns) -> Self {
+        Self { hidden, ..self }
     }
 
     /// Loads the types that are in use, before they can be dropped. A stream can describe a change only after its
@@ -81,6 +90,7 @@ impl Catalog {
         let mut described = Vec::with_capacity(tables.len());
         for table in tables {
             if let Some(attributes) = attributes.get(&table.oid) {
+                self.observe(&table.id, attributes);
                 described.push(self.describe(table.id.clone(), attributes, Origin::Snapshot)?);
             }
         }
@@ -105,6 +115,21 @@ impl Catalog {
             namespace: relation.schema.clone(),
             name: relation.name.clone(),
         };
+        self.observe(&id, &current);
+        // The stream can be behind the catalog, and show a name that the column had in between.
+        let [now, then] = [&current, &attributes]
+            .map(|columns| Vec::from_iter(columns.iter().map(|column| column.name.as_str())));
+        self.hidden.follow(
+            Names {
+                table: &id,
+                columns: &now,
+            },
+            Names {
+                table: &id,
+                columns: &then,
+            },
+        );
+
         let has_generated_column = current.iter().any(|column| column.is_generated);
         let omitted = current
             .into_iter()
@@ -118,6 +143,17 @@ impl Catalog {
             has_generated_column,
             ..self.describe(id, &attributes, Origin::Stream)?
         })
+    }
+
+    fn observe(&self, table: &TableId, columns: &[Attribute]) {
+        for Attribute {
+            id: (oid, number),
+            name,
+            ..
+        } in columns
+        {
+            self.hidden.observe(|| format!("{oid}.{number}"), table, name);
+        }
     }
 
     async fn load_types(
@@ -194,6 +230,7 @@ fn merge(relation: &Relation, current: &[Attribute]) -> Vec<Attribute> {
     for (position, column) in (0..).zip(&relation.columns) {
         let known = current.iter().find(|known| known.name == column.name);
         merged.push(Attribute {
+            id: known.map(|known| known.id).unwrap_or_default(),
             name: column.name.clone(),
             type_oid: column.type_oid,
             modifier: column.type_modifier,

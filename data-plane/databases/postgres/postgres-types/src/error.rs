@@ -27,8 +27,8 @@ pub enum ValueError {
     #[error("the field's schema cannot hold an array of `bit`")]
     BitArray,
     #[error(
-        "the server omitted an unchanged TOAST value, and the type has no placeholder; read it from the table with the \
-         reselect post-processor (`post.processors`). `REPLICA IDENTITY FULL` helps only for later changes"
+        "the server omitted an unchanged TOAST value that has no placeholder, and it could not be read from the table; \
+         grant SELECT on the table, or set `event.converting.failure.handling.mode=warn` and backfill it"
     )]
     NoPlaceholder,
 }

@@ -56,6 +56,8 @@ pub enum KeyChoice {
 /// A column as `pg_attribute` has it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Attribute {
+    /// The OID of the table, and the number of the column. Neither changes in a rename.
+    pub(crate) id: (u32, i16),
     pub(crate) name: String,
     pub(crate) type_oid: u32,
     pub(crate) modifier: i32,
@@ -175,7 +177,7 @@ fn select_attributes(connection: &Connection, condition: &str, choice: KeyChoice
            AND n.contype = 'n' AND NOT n.convalidated AND n.conkey = ARRAY[a.attnum]) \
            OR (t.typtype = 'd' AND t.typnotnull), \
          pg_catalog.pg_get_expr(d.adbin, d.adrelid), pg_catalog.array_position(k.columns, a.attnum), k.flaw, \
-         a.attndims, (SELECT max(attndims) FROM pg_catalog.pg_attribute WHERE attrelid = c.oid), {is_generated} \
+         a.attndims, (SELECT max(attndims) FROM pg_catalog.pg_attribute WHERE attrelid = c.oid), {is_generated}, a.attnum \
          FROM pg_catalog.pg_class c \
          LEFT JOIN LATERAL (SELECT (i.indkey::int2[])[0:CASE WHEN {is_identity} THEN i.indnkeyatts ELSE i.indnatts END - 1] \
            AS columns, CASE WHEN i.indpred IS NOT NULL THEN 'p' WHEN NOT i.indimmediate THEN 'd' END AS flaw \
@@ -195,6 +197,7 @@ fn attributes_by_table(rows: &[Tuple]) -> HashMap<u32, Vec<Attribute>> {
         let attributes = tables.entry(number(row, 0)).or_default();
         // A table without columns has one row of nulls.
         attributes.extend(row.text(1).map(|name| Attribute {
+            id: (number(row, 0), number(row, 11)),
             name: name.to_owned(),
             type_oid: number(row, 2),
             modifier: number(row, 3),

@@ -23,6 +23,8 @@ pub(crate) struct Gaps {
     abandoned_reloads: BTreeMap<String, i64>,
     /// The tables of the last requested snapshot that failed, until they are read.
     failed_tables: Vec<String>,
+    /// The tables whose truncation was skipped, each with the log position of the latest one.
+    truncations: BTreeMap<String, String>,
 }
 
 impl Gaps {
@@ -88,6 +90,10 @@ impl Gaps {
             .extend(tables.into_iter().map(|table| (table, now)));
     }
 
+    pub(super) fn report_truncation(&mut self, table: String, position: String) {
+        self.truncations.insert(table, position);
+    }
+
     /// Notes the outcome of a requested snapshot of these tables.
     pub(super) fn note_request(&mut self, tables: &[String], has_succeeded: bool) {
         if has_succeeded {
@@ -111,6 +117,7 @@ impl Gaps {
             self.unfinished_snapshot(),
             self.abandoned_reload_finding(),
             self.lost_changes.clone(),
+            self.truncation_finding(),
         ];
         findings.into_iter().flatten()
     }
@@ -123,6 +130,17 @@ impl Gaps {
             Finding::new(FindingKind::NeedsBackfill, Severity::Degraded, message, fix)
                 .with_tracked_gaps("snapshot", [Gap::new(GapScope::Connector, "")])
                 .being_repaired()
+        })
+    }
+
+    fn truncation_finding(&self) -> Option<Finding> {
+        let tables = &self.truncations;
+        (!tables.is_empty()).then(|| {
+            let names = listed(&Vec::from_iter(tables.keys().cloned()));
+            let message = format!("the source has truncated {names}, but sends no truncate events, so the target keeps the rows");
+            let fix = "set the source's `skipped.operations` to `none` to send later truncations, or to `t` to ignore them";
+            let gaps = tables.iter().map(|(table, position)| table_gap(table, position));
+            incomplete_copy(message, fix).with_gaps("truncation", gaps).for_mirrors()
         })
     }
 

@@ -74,9 +74,8 @@ fn name_adjustment_changes_schemas_and_fields_but_not_the_topic() {
 }
 
 #[test]
-fn asterisks_replace_only_character_columns() {
-    let row = Fixture::new("column.mask.with.3.chars=s.t.*").row(1, "secret");
-    assert_eq!(to_json(&row.value), json!({"id": 1, "v": "***"}));
+fn asterisks_replace_text() {
+    assert_eq!(masked("column.mask.with.3.chars=s.t.v", "secret"), "***");
     assert_eq!(masked("column.mask.with.0.chars=s.t.v", "secret"), "");
 }
 

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use towpath_connect::{ConfigMap, Finding, FindingKind, Severity};
+use towpath_connect::{ConfigMap, Finding, FindingKind, Severity, Type};
 
 use super::{Findings, causes, listed};
 use crate::filter::{Patterns, is_name};
+use crate::layout::masked_key;
 use crate::masks::Rule;
 use crate::{CommonSettings, Table};
 
@@ -158,7 +159,7 @@ impl Expressions<'_> {
         }
     }
 
-    /// Names the columns that a mask, hash or truncation matches, but whose values it does not hide.
+    /// Rejects a mask on a key, and names the columns that a truncation matches but does not change.
     pub fn check_masks(&self, settings: &CommonSettings, tables: &[Table], findings: &mut Findings) {
         for (key, list) in self.config.iter().filter(|(key, _)| is_mask(key)) {
             let list = list.unwrap_or_default();
@@ -166,12 +167,29 @@ impl Expressions<'_> {
                 continue;
             };
 
+            if rule.is_mask() {
+                let has_match = |table: &&Table| {
+                    let is_matched = |index: usize| {
+                        patterns.matches(&format!("{}.{}", table.id, table.columns[index].name))
+                    };
+                    settings.filters.key_of(table).into_iter().any(is_matched)
+                };
+                if let Some(problem) = tables
+                    .iter()
+                    .filter(has_match)
+                    .find_map(|table| masked_key(table, settings))
+                {
+                    findings.error(key, problem);
+                }
+                continue;
+            }
+
             let mut exposed: BTreeMap<&str, Vec<String>> = BTreeMap::new();
             for table in tables {
                 for (index, column) in table.columns.iter().enumerate() {
                     let name = format!("{}.{}", table.id, column.name);
                     if patterns.matches(&name)
-                        && let Some(reason) = exposure(&rule, table, index, settings)
+                        && let Some(reason) = exposure(table, index, settings)
                     {
                         exposed.entry(reason).or_default().push(name);
                     }
@@ -180,7 +198,7 @@ impl Expressions<'_> {
 
             for (reason, names) in exposed {
                 // Report a wildcard match only as a notice, because an expression for all columns of a table is usually
-                // meant only for those that can be masked.
+                // meant only for those that can be truncated.
                 let is_named = expressions(key, list).iter().any(|expression| {
                     !expression
                         .trim_end()
@@ -206,23 +224,21 @@ impl Expressions<'_> {
     }
 }
 
-/// Why a rule that matches a column does not hide it, with the fix.
-fn exposure(rule: &Rule, table: &Table, index: usize, settings: &CommonSettings) -> Option<&'static str> {
+/// Why a truncation that matches a column does not change it, with the fix.
+fn exposure(table: &Table, index: usize, settings: &CommonSettings) -> Option<&'static str> {
     let column = &table.columns[index];
-    let is_truncation = |rule: &Rule| matches!(rule, Rule::Truncate(_));
     if settings.filters.key_of(table).contains(&index) {
-        Some("record keys are never masked or truncated; name other unique columns in `message.key.columns`")
-    } else if column.schema.is_none() || !settings.filters.admits_column(&table.id, &column.name) {
-        None
-    } else if !rule.supports(column) {
-        Some("this setting does not apply to their type; omit the columns with `column.exclude.list`")
-    } else if !is_truncation(rule) && settings.rules.find(&table.id, column).is_some_and(is_truncation) {
-        Some(
-            "a truncation takes precedence over a mask; remove the columns from `column.truncate.to.N.chars`",
-        )
-    } else {
-        None
+        return Some("record keys are never truncated; name other unique columns in `message.key.columns`");
     }
+
+    let schema = column.schema.as_ref()?;
+    // Decimals and bit strings are bytes with a schema name.
+    let is_truncated =
+        schema.kind() == Type::String || (schema.kind() == Type::Bytes && schema.name().is_none());
+    let is_hidden = !settings.filters.admits_column(&table.id, &column.name)
+        || settings.rule(&table.id, column).is_some_and(Rule::is_mask);
+    (!is_truncated && !is_hidden)
+        .then_some("this setting does not apply to their type; omit the columns with `column.exclude.list`")
 }
 
 fn is_mask(key: &str) -> bool {

@@ -30,8 +30,9 @@ pub(super) const UNKNOWN_DEFINITION: &str = "its definition is unknown, and is r
 const REPORTED_FAILURES: u32 = 3;
 
 pub(super) struct Recovery {
-    /// `None` without `auto.backfill`.
-    interval: Option<Duration>,
+    /// Whether `auto.backfill` is on. Otherwise only the cascading keys are read.
+    is_enabled: bool,
+    interval: Duration,
     due_at: Instant,
     /// Whether the catalog has to be compared with what has been published, before the stream continues.
     pub(super) has_new_catalog: bool,
@@ -51,8 +52,10 @@ pub(super) struct Recovery {
 
 impl Recovery {
     pub(super) fn new(settings: &Settings, stored: Option<&OffsetMap>) -> Self {
+        let common = &settings.common;
         Self {
-            interval: settings.common.auto_backfill,
+            is_enabled: common.auto_backfill.is_some(),
+            interval: common.auto_backfill.or(common.watch_interval).unwrap_or_default(),
             due_at: Instant::now(),
             has_new_catalog: true,
             waiting: Vec::new(),
@@ -64,7 +67,7 @@ impl Recovery {
     }
 
     pub(super) fn is_enabled(&self) -> bool {
-        self.interval.is_some()
+        self.is_enabled
     }
 
     pub(super) fn has_failed(&self) -> bool {
@@ -79,7 +82,7 @@ impl Recovery {
         };
 
         warn!(%error, "the tables could not be checked; retrying after `auto.backfill.interval.ms`");
-        self.due_at = Instant::now() + self.interval.unwrap_or_default();
+        self.due_at = Instant::now() + self.interval;
         self.failures = self.failures.saturating_add(1);
         self.finding = (self.failures >= REPORTED_FAILURES).then(|| {
             let message = format!(
@@ -111,7 +114,7 @@ impl Capture {
             return;
         };
         let has_backlog = stream.has_backlog(&self.records);
-        if mem::take(&mut self.recovery.has_new_catalog) {
+        if mem::take(&mut self.recovery.has_new_catalog) && self.recovery.is_enabled {
             self.planner().compare_all();
         }
         if self.recovery.has_failed() && Instant::now() < self.recovery.due_at {
@@ -128,12 +131,18 @@ impl Capture {
             && self.records.cascades.is_current
         {
             let stale = self.records.cascades.retain(&keys, &self.settings);
-            self.planner()
-                .reload(&stale, "a foreign key had cascaded changes to it");
+            if self.recovery.is_enabled {
+                self.planner()
+                    .reload(&stale, "a foreign key had cascaded changes to it");
+            }
         }
 
         if self.recovery.keys.is_none() && !self.records.cascades.is_current {
             self.read_cascades().await?;
+        }
+
+        if !self.recovery.is_enabled {
+            return Ok(());
         }
 
         let began = Instant::now();
@@ -147,7 +156,7 @@ impl Capture {
         }
 
         // Pause for at least as long as the check took, because the stream is blocked during a check.
-        let interval = self.recovery.interval.unwrap_or_default();
+        let interval = self.recovery.interval;
         self.recovery.due_at = Instant::now() + interval.max(began.elapsed());
         Ok(())
     }
@@ -177,7 +186,7 @@ impl Capture {
     }
 
     async fn list_tables(&mut self) -> Result<()> {
-        let interval = self.recovery.interval.unwrap_or_default();
+        let interval = self.recovery.interval;
         let committed = self.recovery.committed.as_ref().map(Requests::from_offset);
         let committed = committed.transpose()?.unwrap_or_default();
 

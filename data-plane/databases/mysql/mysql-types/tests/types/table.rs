@@ -38,6 +38,7 @@ fn options(settings: &str) -> TypeOptions {
             keeps_lossy_as_text: has("lossless"),
         },
         bigint_unsigned_is_precise: has("precise"),
+        bigint_unsigned_wraps: !has("exact"),
         boolean_is_tiny_int: has("tinyint"),
         adjusts_years: !has("unadjusted"),
         includes_unknown: false,

@@ -1,0 +1,284 @@
+//! Keeps a column hidden after it, or its table, is renamed. `column.exclude.list` and the masks match names, so a
+//! renamed column is matched by its earlier name too, until that rule is removed. The offset stores those names.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+
+use serde::{Deserialize, Serialize};
+use towpath_connect::{ConfigMap, Finding, FindingKind, OffsetMap, OffsetValue, Severity};
+use towpath_connector_kit::SettingError;
+
+use crate::TableId;
+use crate::filter::Patterns;
+use crate::validation::listed;
+
+const FIELD: &str = "towpath_hidden_columns";
+/// Keeps the field within a quarter of the 1 MiB that an offset may have.
+const MAX_IDS: usize = 4_000;
+
+/// The hidden columns of one connector. Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub struct HiddenColumns(Option<Arc<Shared>>);
+
+#[derive(Debug)]
+struct Shared {
+    rules: Vec<Patterns>,
+    state: RwLock<State>,
+}
+
+/// All names are qualified, as rules match them.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct State {
+    /// The name by which a rule matches a column, by the database's ID of that column.
+    ids: BTreeMap<String, String>,
+    /// The same, by the later names of the column.
+    renamed: BTreeMap<String, String>,
+    /// The JSON of both maps, or `None` if it is outdated.
+    #[serde(skip)]
+    json: Option<OffsetValue>,
+}
+
+/// A table's name and columns at one time.
+#[derive(Clone, Copy, Debug)]
+pub struct Names<'a> {
+    pub table: &'a TableId,
+    pub columns: &'a [&'a str],
+}
+
+impl HiddenColumns {
+    pub(crate) fn read(config: &ConfigMap) -> Result<Self, SettingError> {
+        let hides = |key: &str| {
+            key == "column.exclude.list"
+                || key.starts_with("column.mask.")
+                || key.starts_with("column.truncate.")
+        };
+        let rules = config.iter().filter(|(key, _)| hides(key));
+        let rules = rules.map(|(key, list)| Patterns::parse(key, list.unwrap_or_default()));
+        let rules: Vec<Patterns> = rules.collect::<Result<_, _>>()?;
+
+        // An ordered copy stores the hidden columns with its tables.
+        let is_needed = rules.iter().any(|rule| !rule.is_empty()) && !config.is_ordered_copy();
+        Ok(Self(is_needed.then(|| {
+            Arc::new(Shared {
+                rules,
+                state: RwLock::default(),
+            })
+        })))
+    }
+
+    /// The name by which a rule has matched this column, if the column has been renamed since.
+    pub(crate) fn earlier_name(&self, name: &str) -> Option<String> {
+        self.0.as_ref()?.read().renamed.get(name).cloned()
+    }
+
+    /// Notes the current name of the column that the database identifies by `id`.
+    pub fn observe(&self, id: impl FnOnce() -> String, table: &TableId, column: &str) {
+        let Some(shared) = &self.0 else { return };
+        let id = id();
+        let name = format!("{table}.{column}");
+
+        let earlier = shared.read().ids.get(&id).cloned();
+        if let Some(earlier) = &earlier {
+            shared.rename(earlier, name.clone());
+        }
+        if let Some(ruled) = shared
+            .ruled_name(name)
+            .filter(|ruled| Some(ruled) != earlier.as_ref())
+        {
+            shared.change(|state| {
+                if state.ids.len() < MAX_IDS {
+                    state.ids.insert(id, ruled);
+                }
+            });
+        }
+    }
+
+    /// Follows a table from one definition to another, without IDs. If a hidden column is gone, the new column in its
+    /// place is hidden, or else every new column, because it may have been renamed to any of them.
+    pub fn follow(&self, old: Names<'_>, new: Names<'_>) {
+        let Some(shared) = &self.0 else { return };
+        let is_new = |column: &&str| !old.columns.contains(column);
+
+        for (index, column) in old.columns.iter().enumerate() {
+            let Some(ruled) = shared.ruled_name(format!("{}.{column}", old.table)) else {
+                continue;
+            };
+            let successors = match new.columns.get(index) {
+                _ if new.columns.contains(column) => vec![*column],
+                Some(successor) if is_new(successor) => vec![*successor],
+                _ => new.columns.iter().copied().filter(is_new).collect(),
+            };
+            for successor in successors {
+                shared.rename(&ruled, format!("{}.{successor}", new.table));
+            }
+        }
+    }
+
+    /// Adds what an offset has stored, apart from the columns whose rules have been removed or updated.
+    pub(crate) fn restore(&self, offset: &OffsetMap) {
+        let (Some(shared), Some(OffsetValue::String(json))) = (&self.0, offset.get(FIELD)) else {
+            return;
+        };
+        let mut stored: State = serde_json::from_str(json).unwrap_or_default();
+        stored.ids.retain(|_, ruled| shared.matches(ruled));
+        stored
+            .renamed
+            .retain(|name, ruled| shared.matches(ruled) && !shared.matches(name));
+
+        shared.change(|state| {
+            state.ids.extend(stored.ids);
+            state.renamed.extend(stored.renamed);
+        });
+    }
+
+    #[inline]
+    pub(crate) fn store(&self, offset: &mut OffsetMap) {
+        let Some(shared) = &self.0 else { return };
+        let mut state = shared.state.write().unwrap_or_else(PoisonError::into_inner);
+        if state.json.is_none() && !(state.ids.is_empty() && state.renamed.is_empty()) {
+            state.json = serde_json::to_string(&*state)
+                .ok()
+                .map(|json| json.as_str().into());
+        }
+        if let Some(json) = &state.json {
+            offset.insert_static(FIELD, json.clone());
+        }
+    }
+
+    /// Asks for the new names in the configuration, because a reset of the offsets forgets the earlier ones.
+    pub(crate) fn finding(&self) -> Option<Finding> {
+        let state = self.0.as_ref()?.read();
+        let renamed = state
+            .renamed
+            .iter()
+            .map(|(name, ruled)| format!("{name} (was {ruled})"));
+        let renamed: Vec<String> = renamed.collect();
+
+        (!renamed.is_empty()).then(|| {
+            let message = format!(
+                "these columns are hidden only by their earlier names, which a reset of the offsets forgets: {}",
+                listed(&renamed)
+            );
+            let fix = "put the new names in `column.exclude.list` or the mask, or remove the earlier names to publish the columns";
+            Finding::new(FindingKind::Setting, Severity::Degraded, message, fix)
+        })
+    }
+}
+
+impl Shared {
+    fn read(&self) -> RwLockReadGuard<'_, State> {
+        self.state.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        change(&mut state);
+        state.json = None;
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        self.rules.iter().any(|rule| rule.matches(name))
+    }
+
+    /// The name by which a rule matches the column: its own, or an earlier one.
+    fn ruled_name(&self, name: String) -> Option<String> {
+        if self.matches(&name) {
+            return Some(name);
+        }
+        self.read().renamed.get(&name).cloned()
+    }
+
+    fn rename(&self, ruled: &str, name: String) {
+        if self.ruled_name(name.clone()).is_none() {
+            self.change(|state| state.renamed.extend([(name, ruled.to_owned())]));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hiding(list: &str) -> HiddenColumns {
+        HiddenColumns::read(&ConfigMap::from_iter([("column.exclude.list", list)])).unwrap()
+    }
+
+    fn table(name: &str) -> TableId {
+        TableId {
+            namespace: "app".to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
+    fn restarted(hidden: &HiddenColumns, list: &str) -> HiddenColumns {
+        let mut offset = OffsetMap::new();
+        hidden.store(&mut offset);
+        let next = hiding(list);
+        next.restore(&offset);
+        next
+    }
+
+    #[test]
+    fn column_that_is_renamed_during_a_stop_is_hidden_until_its_rule_is_removed() {
+        let first = hiding("app.users.pin");
+        first.observe(|| "1.2".to_owned(), &table("users"), "pin");
+
+        let second = restarted(&first, "app.users.pin");
+        second.observe(|| "1.2".to_owned(), &table("people"), "code");
+        second.observe(|| "1.3".to_owned(), &table("people"), "name");
+        assert_eq!(second.earlier_name("app.people.code").unwrap(), "app.users.pin");
+        assert_eq!(second.earlier_name("app.people.name"), None);
+        assert!(
+            second
+                .finding()
+                .unwrap()
+                .message
+                .ends_with("app.people.code (was app.users.pin)")
+        );
+
+        for (list, is_renamed) in [
+            ("app.users.pin,app.x.y", true),
+            ("app.users.pin,app.people.code", false),
+            ("app.x.y", false),
+        ] {
+            let third = restarted(&second, list);
+            assert_eq!(
+                third.earlier_name("app.people.code").is_some(),
+                is_renamed,
+                "{list}"
+            );
+            assert_eq!(third.finding().is_some(), is_renamed, "{list}");
+        }
+    }
+
+    #[test]
+    fn columns_that_can_have_replaced_a_hidden_one_are_hidden() {
+        let users = &table("users");
+        for (columns, expected) in [
+            (&["id", "code", "name", "age"][..], &["code"][..]),
+            (&["id", "name", "code", "age"], &["code", "age"]),
+            (&["id", "age", "pin", "name"], &[]),
+            (&["id", "name"], &[]),
+        ] {
+            let hidden = hiding("app.users.pin");
+            let old = Names {
+                table: users,
+                columns: &["id", "pin", "name"],
+            };
+            hidden.follow(
+                old,
+                Names {
+                    table: users,
+                    columns,
+                },
+            );
+
+            let is_renamed = |column: &&str| hidden.earlier_name(&format!("app.users.{column}")).is_some();
+            assert_eq!(
+                Vec::from_iter(columns.iter().copied().filter(is_renamed)),
+                expected
+            );
+        }
+    }
+}
