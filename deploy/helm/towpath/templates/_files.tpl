@@ -60,15 +60,12 @@ exec towpath-control-plane --peer-address 0.0.0.0:7084 --advertised-host "$pod.{
 {{- end }}
 {{- end }}
 {{- $keys = mergeOverwrite $keys .Values.workers.config }}
-{{- /* Offsets in Kafka are newer than a backup's. An installed release does not get the topic, because it may lack the ACLs. */}}
-{{- $installed := lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-worker") | dig "data" "worker.properties" "" | b64dec }}
-{{- /* Under `helm template` every lookup is empty, so a release only counts as new if listing the Secrets returns a response. */}}
-{{- $isNew := and (not $installed) (lookup "v1" "Secret" .Release.Namespace "") }}
+{{- /* Offsets in Kafka are newer than a backup's, so sources do not go back after a restore. */}}
 {{- if hasKey .Values.workers.config "offset.storage.topic" }}
 {{- if not (get $keys "offset.storage.topic") }}
 {{- $_ := unset $keys "offset.storage.topic" }}
 {{- end }}
-{{- else if or $isNew (regexMatch "(?m)^offset[.]storage[.]topic=" $installed) }}
+{{- else }}
 {{- $keys = merge $keys (dict
   "offset.storage.topic" (printf "%v.%s.offsets" (get $keys "group.id") .Release.Namespace)
   "offset.storage.replication.factor" -1) }}
