@@ -8,12 +8,11 @@ import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from .json_http import HttpError
 from .waiting import wait_until
 
-T = TypeVar("T")
 DEADLINE = 120
 COMMAND_TIMEOUT = 120
 
@@ -27,7 +26,7 @@ def expect(what: str, actual: object, expected: object) -> None:
         raise CheckError(f"{what}: expected {expected}, but found {actual}")
 
 
-def eventually(what: str, probe: Callable[[], T]) -> T:
+def eventually[T](what: str, probe: Callable[[], T]) -> T:
     """Returns the first true result of `probe`, which may fail until then."""
     results: list[T] = []
     last_error = ""

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Self, Any
+from typing import Any, Self
 
 from .json_http import HttpError, request
 from .ports import free_addresses, release

@@ -32,7 +32,7 @@ def meaning(column: ColumnInfo, value: object) -> Hashable:
         if column.kind is Kind.JSON and is_document and not isinstance(plain, str):
             return json_tree(plain)
         return INTERPRETERS[column.kind](plain)
-    except (ValueError, TypeError, ArithmeticError, LookupError):
+    except ValueError, TypeError, ArithmeticError, LookupError:
         return "invalid", repr(plain)
 
 

@@ -54,7 +54,7 @@ class Servers:
             subprocess.run([SERVICES, "up", *names], env=self._env, check=True)
 
     @contextmanager
-    def exclusive(self, engine: str) -> Iterator["Servers"]:
+    def exclusive(self, engine: str) -> Iterator[Servers]:
         """Yields a second server of this engine, to one caller at a time."""
         with self._turns[engine]:
             yield Servers([engine], f"{self.addresses['TOWPATH_SERVICES_DIR']}/private-exclusive-{engine}")

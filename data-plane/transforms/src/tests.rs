@@ -126,8 +126,11 @@ fn transform_output_matches_debezium() {
     for case in data["cases"].as_array().unwrap() {
         let class = case["class"].as_str().unwrap();
         let entries = case["config"].as_object().unwrap().iter();
-        let config = entries
-            .map(|(key, value)| (key.as_str(), value.as_str().unwrap()))
+        let entries = entries.map(|(key, value)| (key.as_str(), value.as_str().unwrap()));
+        // Debezium's default, with which the cases were recorded.
+        let config = [("replace.null.with.default", "true")]
+            .into_iter()
+            .chain(entries)
             .collect();
         let made = transform(class, &config);
         if made.is_err() != (case["refused"] == true) {

@@ -34,7 +34,7 @@ class Definition:
     def portable_columns(self) -> set[str]:
         return {name for name, declaration in self.columns.items() if not EXCLUSIVE.search(declaration)}
 
-    def compare(self, copy: "Definition", columns: Iterable[str]) -> list[str]:
+    def compare(self, copy: Definition, columns: Iterable[str]) -> list[str]:
         """The copy may have further indexes, for its own lookups."""
         expected = {name: self.columns[name] for name in columns}
         found = compare_definitions("column", expected, {n: copy.columns.get(n, "absent") for n in expected})

@@ -84,7 +84,7 @@ def is_same(expected: object, found: object) -> bool:
 
 def has_same_answer(expected: list[tuple[Any, ...]], found: list[tuple[Any, ...]]) -> bool:
     rows = zip(expected, found, strict=False)
-    return len(expected) == len(found) and all(all(map(is_same, *pair)) for pair in rows)
+    return len(expected) == len(found) and all(all(map(is_same, *pair, strict=True)) for pair in rows)
 
 
 def best_seconds(client: ClickHouseClient, query: str) -> float:

@@ -17,11 +17,11 @@ from tests.harness.waiting import wait_until
 
 from . import records
 from .case_files import FOLDER, Case
+from .old_defaults import with_old_defaults
 from .targets import Target, Targets, jdbc_url
 
 INPUTS = FOLDER / "inputs"
-# The connectors stand for ones that the recorded release has stored.
-STORED = {"behavior.version": "1", "java.host": "none"}
+NATIVE = {"java.host": "none"}
 
 
 class Trial:
@@ -87,8 +87,9 @@ class Trial:
             for key, value in case.keys.items()
             if not key.startswith("test.")
         }
+        config = with_old_defaults(NATIVE | config | more)
         try:
-            self._cluster.request("PUT", f"/connectors/{self._name(case)}/config", STORED | config | more)
+            self._cluster.request("PUT", f"/connectors/{self._name(case)}/config", config)
         except HttpError as error:
             self.errors[case.name] = str(error)
 
@@ -115,7 +116,6 @@ class Trial:
         pipeline = f"{self._name(case)}_copy"
         source = self._servers.url(case.keys["test.input"], self._tag)
         options = [f"--from={source}", f"--to={target.address}", *case.keys["test.replicate"].split()]
-        options.append(f"--sink-config=behavior.version={STORED['behavior.version']}")
         result = self._cluster.kcctl("replicate", pipeline, "--ordered", "--wait", *options)
         if result.returncode:
             self.errors[case.name] = result.stdout

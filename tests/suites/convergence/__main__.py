@@ -190,7 +190,7 @@ def run_concurrently(run: Callable[[Case], Result], cases: list[Case], jobs: int
         pool.shutdown(wait=False, cancel_futures=True)
 
 
-def run_cases(environment: Environment, cases: list[Case], jobs: int) -> Generator[Result, None, None]:
+def run_cases(environment: Environment, cases: list[Case], jobs: int) -> Generator[Result]:
     def run(case: Case) -> Result:
         return run_case(environment, case, trial_for(case))
 
@@ -206,7 +206,7 @@ def run_cases(environment: Environment, cases: list[Case], jobs: int) -> Generat
 
 def run_on_kafka(
     arguments: argparse.Namespace, cases: list[Case], servers: Servers, logs: Path, tag: str
-) -> Generator[Result, None, None]:
+) -> Generator[Result]:
     sources = Sources([case.source for case in cases], servers) if arguments.observer else None
     kafka = servers.addresses["KAFKA_BOOTSTRAP"]
     with Cluster(arguments.programs, kafka, logs, WORKERS if arguments.observer else 2) as cluster:
@@ -219,7 +219,7 @@ def run_on_kafka(
 
 def run_without_kafka(
     arguments: argparse.Namespace, cases: list[Case], servers: Servers, logs: Path, tag: str
-) -> Generator[Result, None, None]:
+) -> Generator[Result]:
     self_checked: set[str] = set()
 
     def run(case: Case) -> Result:
@@ -232,9 +232,7 @@ def run_without_kafka(
     yield from run_concurrently(run, cases, arguments.jobs)
 
 
-def report_each(
-    finished: Generator[Result, None, None], count: int, logs: Path, options: str
-) -> list[Result]:
+def report_each(finished: Generator[Result], count: int, logs: Path, options: str) -> list[Result]:
     results: list[Result] = []
     failures = 0
     with closing(finished):

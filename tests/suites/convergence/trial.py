@@ -91,7 +91,7 @@ class Result:
 
 
 def run_case(
-    environment: Environment, case: Case, trial: Callable[[Environment, Result, ExitStack], "Trial"]
+    environment: Environment, case: Case, trial: Callable[[Environment, Result, ExitStack], Trial]
 ) -> Result:
     result = Result(case, f"c{case.seed}_{environment.tag}")
     started, kills = time.monotonic(), environment.cluster.kills

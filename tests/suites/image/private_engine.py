@@ -11,7 +11,6 @@ from .debian import offline_archive
 from .engines import BASE_PATH, DOCKERFILE, base_image
 
 
-
 def image_packages() -> list[str]:
     """Returns the Debian packages that the Dockerfile's last stage installs."""
     stage = DOCKERFILE.read_text().replace("\\\n", "").split("\nFROM ")[-1]

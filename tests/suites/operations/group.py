@@ -2,7 +2,7 @@
 
 import subprocess
 from pathlib import Path
-from typing import Self, Any
+from typing import Any, Self
 
 from tests.harness.checks import CheckError, eventually
 from tests.harness.json_http import OPENER, HttpError, request

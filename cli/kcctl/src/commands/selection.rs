@@ -68,13 +68,12 @@ mod tests {
     }
 
     #[test]
-    fn name_patterns_have_java_syntax_or_else_the_former_one() {
+    fn name_patterns_have_java_syntax() {
         for (pattern, matching, other) in [
             (r"a\h1", "a 1", "ab1"),
             (r"\w", "e", "é"),
             (r"\d", "3", "٣"),
             (r"\Qa.b\E", "a.b", "a-b"),
-            ("(?P<my_name>a{,2})", "aa", "aaa"),
         ] {
             let compiled = whole(pattern).unwrap();
             assert!(compiled.is_full_match(matching), "{pattern}");

@@ -125,6 +125,18 @@ fn plan_lists_differing_defaults_and_unknown_keys_without_secrets() {
 }
 
 #[test]
+fn plan_explains_a_default_that_changes_data_and_where_to_restore_it() {
+    let class = "org.apache.kafka.connect.json.JsonConverter";
+    let converter = json!({"definition": {"name": "value.converter", "default_value": class}});
+    let answer = json!({"error_count": 0, "configs": [converter]});
+
+    let output = Clusters::validating(&answer, &answer).migrate(&["plan"]);
+    let remark = "a: in Towpath, a null in an optional field stays null; for the original behavior, set \
+                  `value.converter.replace.null.with.default=true` on the workers\n";
+    assert!(output.stdout.contains(remark), "{output:?}");
+}
+
+#[test]
 fn unresolved_reference_blocks_migration_unless_accepted() {
     let warnings = json!([
         {"key": "region", "message": "not resolved", "kind": "UNRESOLVED"},

@@ -89,11 +89,8 @@ impl Worker {
             resolved: &config,
             timeout: Duration::from_secs(60),
         };
-        // The control plane of a standalone process accepts every blocking warning at its start.
-        let accepted_keys = Vec::from_iter(self.is_standalone.then(|| "post.processors".to_owned()));
         let options = Options {
             kept: self.kept,
-            accepted_keys: &accepted_keys,
             ..Options::default()
         };
         validate_with(options, request, &self.plugins(), &worker)

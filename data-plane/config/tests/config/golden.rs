@@ -68,10 +68,11 @@ fn rejection(submitted: &ConfigMap) -> Option<(u64, Value)> {
     }
 }
 
-/// Returns the expected response: the recorded one, corrected where Kafka Connect has a bug.
+/// Returns the expected response: the recorded one, corrected where Kafka Connect has a bug or a harmful default.
 fn wanted(line: &Line) -> (u64, Value) {
     let mut answer = line.answer.clone();
     let mut status = line.status;
+    towpath_testkit::replay::adopt_changed_defaults(&mut answer, &line.body);
     if let Some(message) = answer["message"].as_str() {
         let message = message
             .trim_start_matches("org.apache.kafka.connect.runtime.rest.errors.BadRequestException: ")

@@ -68,6 +68,19 @@ fn read_text(schema: &str, value: &str) -> Result<String, String> {
 }
 
 #[test]
+fn only_a_missing_property_gets_its_default() {
+    let schema = r#"{"properties":{"credit":{"oneOf":[{"type":"null"},{"type":"integer","default":500}]}}}"#;
+    let schema = read_schema(schema, &settings(&[])).unwrap();
+    let credit = |text: &str| {
+        let read = crate::value::read::read(&text.into(), &schema, towpath_connect::NullDefaults::Required);
+        read.ok().unwrap().as_struct().unwrap().values()[0].clone()
+    };
+
+    assert_eq!(credit(r#"{"credit":null}"#), Value::Null);
+    assert_eq!(credit("{}"), Value::Int64(500));
+}
+
+#[test]
 fn missing_non_required_property_is_read_as_null() {
     let schema = r#"{"properties":{"id":{"type":"integer"},"by":{"type":"string"}},"required":["id"]}"#;
     let schema = read_schema(schema, &settings(&[])).unwrap();

@@ -108,7 +108,7 @@ impl Builder<'_> {
                     next - 1
                 }
             };
-            let optional = self.settings.optional_for_nullables && field.schema.is_optional();
+            let optional = self.settings.labels_nullables && field.schema.is_optional();
             let header = FieldHeader {
                 name: self.settings.name(&field.name),
                 number,

@@ -1,6 +1,6 @@
 //! The converter's configuration keys.
 
-use towpath_connect::config_def::{UnsupportedKey, Validator};
+use towpath_connect::config_def::{ConfigValue, UnsupportedKey, Validator};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConverterRole, NullDefaults, ParsedConfig, Result};
 use towpath_connector_kit::key::{DefineAll, flag, int};
 
@@ -29,6 +29,8 @@ pub(crate) struct Settings {
     pub(crate) scrub_invalid_names: bool,
     pub(crate) int_for_enums: bool,
     pub(crate) optional_for_nullables: bool,
+    /// Whether nullable fields are written with the `optional` label, without which a null would be read as zero.
+    pub(crate) labels_nullables: bool,
     pub(crate) optional_for_proto2: bool,
     pub(crate) wrapper_for_nullables: bool,
     pub(crate) wrapper_for_raw_primitives: bool,
@@ -55,6 +57,10 @@ impl Settings {
             scrub_invalid_names: config.boolean(SCRUB),
             int_for_enums: config.boolean(INT_FOR_ENUMS),
             optional_for_nullables: config.boolean(OPTIONAL),
+            labels_nullables: match config.value(OPTIONAL) {
+                ConfigValue::Null => !config.boolean(WRAPPER),
+                _ => config.boolean(OPTIONAL),
+            },
             optional_for_proto2: config.boolean(OPTIONAL_PROTO2),
             wrapper_for_nullables: config.boolean(WRAPPER),
             wrapper_for_raw_primitives: config.boolean(RAW_PRIMITIVES),
@@ -100,12 +106,11 @@ fn own_keys(def: ConfigDef) -> ConfigDef {
                  an error.",
             ),
         flag(INT_FOR_ENUMS, false).doc("Whether enums are read as their numbers instead of their names."),
-        flag(OPTIONAL, false)
-            .doc(
-                "Whether nullable fields are serialized with the `optional` label, and only fields with \
-                 that label are deserialized as nullable. Otherwise, zero and empty strings are serialized \
-                 like null.",
-            ),
+        ConfigKey::boolean(OPTIONAL).default_null().doc(
+            "Whether nullable fields are serialized with the `optional` label, and only fields with that label are \
+             deserialized as nullable. If unset, the label is written unless `wrapper.for.nullables` is set, and all fields \
+             are deserialized as nullable. With `false`, a null is read as zero or an empty string.",
+        ),
         flag(OPTIONAL_PROTO2, true)
             .doc(
                 "Whether `optional` fields of `proto2` files that are not set are read as null instead of their \

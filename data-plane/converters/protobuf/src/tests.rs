@@ -21,6 +21,12 @@ use crate::files::Files;
 use crate::settings::Settings;
 use crate::written::Written;
 
+/// The defaults that the cases were recorded with, and in which Towpath differs.
+const CONFLUENT_DEFAULTS: [(&str, &str); 2] = [
+    ("ignore.default.for.nullables", "false"),
+    ("optional.for.nullables", "false"),
+];
+
 /// One test case, from a line of a `testdata` file.
 struct Case(Json);
 
@@ -37,9 +43,8 @@ impl Case {
 
     fn config(&self) -> ConfigMap {
         let options = self.0["options"].as_object().into_iter().flatten();
-        options
-            .map(|(key, value)| (key.clone(), value.as_str().expect("text").to_owned()))
-            .collect()
+        let options = options.map(|(key, value)| (key.as_str(), value.as_str().expect("text")));
+        CONFLUENT_DEFAULTS.into_iter().chain(options).collect()
     }
 
     /// Parses the schema and value stored under `member` in JsonConverter's envelope format.

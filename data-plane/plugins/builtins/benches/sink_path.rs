@@ -3,7 +3,7 @@
 //!
 //! ```sh
 //! cargo bench -p towpath-builtins --bench sink_path --no-run
-//! valgrind --tool=callgrind target/release/deps/sink_path-* 20000 [schemaless | transforms]
+//! valgrind --tool=callgrind target/release/build/towpath-builtins/*/out/sink_path-* 20000 [schemaless | transforms]
 //! ```
 #![expect(clippy::print_stdout, reason = "the last line shows that all was done")]
 

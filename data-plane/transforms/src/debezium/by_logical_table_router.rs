@@ -8,14 +8,14 @@ use towpath_builtins::transforms::{SchemaCache, require_struct};
 use towpath_connect::config_def::Validator;
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{
-    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, NullDefaults, ParsedConfig, Pattern,
-    Result, Schema, SchemaBuilder, SchemaRef, Struct, Topic, Type, Value,
+    ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, ParsedConfig, Pattern, Result, Schema,
+    SchemaBuilder, SchemaRef, Struct, Topic, Type, Value,
 };
 use towpath_connector_kit::key::{DefineAll, flag, int, optional, text};
 use towpath_connector_kit::schema_names::{Adjustment, CHOICES};
 
+use super::choice;
 use super::envelope::{self, AFTER, BEFORE};
-use super::{choice, release};
 
 const TOPIC_REGEX: &str = "topic.regex";
 const TOPIC_REPLACEMENT: &str = "topic.replacement";
@@ -37,8 +37,6 @@ pub(super) struct ByLogicalTableRouter {
     /// The key field to add. If `None`, only the name of the key schema changes.
     table_field: Option<TableField>,
     adjustment: Adjustment,
-    /// Whether nulls are replaced with their column's default, as before Debezium 3.5.
-    replaces_nulls: bool,
     /// The maximum number of cached routes.
     limit: usize,
     routes: HashMap<Topic, Route>,
@@ -148,10 +146,7 @@ impl ByLogicalTableRouter {
         } else {
             NEW_CACHE_SIZE
         };
-        Ok(Self {
-            replaces_nulls: release::is_before(config, 3, 5) == Some(true),
-            ..Self::from_parsed(&config_def().parse(config)?, cache_key)?
-        })
+        Self::from_parsed(&config_def().parse(config)?, cache_key)
     }
 
     pub(super) fn topic_router(config: &ConfigMap) -> Result<Self> {
@@ -180,7 +175,6 @@ impl ByLogicalTableRouter {
             table_field,
             adjustment: choice::parse(&CHOICES, parsed.string(SCHEMA_NAME_ADJUSTMENT))
                 .unwrap_or(Adjustment::None),
-            replaces_nulls: false,
             limit: parsed.count(cache_key).max(LEAST_ROUTES),
             routes: HashMap::new(),
         })
@@ -228,7 +222,7 @@ impl Transform for ByLogicalTableRouter {
             let field = self.table_field.as_ref().map(|field| &field.name);
             let make = |old: &SchemaRef| key_schema(old, name(".Key"), field);
             let schema = Arc::clone(route.keys.get_or_make(key.schema(), make)?);
-            let mut values = columns(key, &schema, self.replaces_nulls);
+            let mut values = key.into_values();
             values.extend(field.map(|_| route.table.clone()));
             record.key = Value::Struct(Struct::of(Arc::clone(&schema), values)?);
             record.key_schema = Some(schema);
@@ -238,7 +232,7 @@ impl Transform for ByLogicalTableRouter {
             let event = require_struct(std::mem::take(&mut record.value), PURPOSE)?;
             let make = |old: &SchemaRef| envelope_schema(old, name(".Value"), name(envelope::SUFFIX));
             let schema = Arc::clone(route.envelopes.get_or_make(event.schema(), make)?);
-            record.value = Value::Struct(rebuilt(event, &schema, self.replaces_nulls)?);
+            record.value = Value::Struct(rebuilt(event, &schema)?);
             record.value_schema = Some(schema);
         }
 
@@ -286,23 +280,13 @@ fn is_row(field: &str) -> bool {
     field == BEFORE || field == AFTER
 }
 
-fn columns(row: Struct, schema: &Schema, replaces_nulls: bool) -> Vec<Value> {
-    let mut values = row.into_values();
-    if replaces_nulls {
-        NullDefaults::All.replace(schema.fields(), &mut values);
-    }
-    values
-}
-
 /// Rebuilds a change event with its renamed schema.
-fn rebuilt(event: Struct, schema: &SchemaRef, replaces_nulls: bool) -> Result<Struct> {
+fn rebuilt(event: Struct, schema: &SchemaRef) -> Result<Struct> {
     let values = event.into_values().into_iter().zip(schema.fields());
     let values = values.map(|(value, field)| match value {
-        Value::Struct(row) if is_row(&field.name) => Struct::of(
-            Arc::clone(&field.schema),
-            columns(row, &field.schema, replaces_nulls),
-        )
-        .map(Value::Struct),
+        Value::Struct(row) if is_row(&field.name) => {
+            Struct::of(Arc::clone(&field.schema), row.into_values()).map(Value::Struct)
+        }
         Value::Null => Ok(field.schema.default_value().cloned().unwrap_or_default()),
         other => Ok(other),
     });

@@ -2,6 +2,7 @@
 //! operation.
 
 use towpath_connect::{ConnectRecord, Result, Struct, Type, Value};
+use towpath_connector_kit::change_events::row_schema;
 
 pub(super) const BEFORE: &str = "before";
 pub(super) const AFTER: &str = "after";
@@ -18,8 +19,9 @@ pub(super) const SUFFIX: &str = ".Envelope";
 
 /// Whether the record's value is a change event. Heartbeats, schema change events and schemaless records are not.
 pub(super) fn is_change_event(record: &ConnectRecord) -> bool {
-    let name = record.value_schema.as_ref().and_then(|schema| schema.name());
-    name.is_some_and(|name| name.ends_with(SUFFIX))
+    record.value_schema.as_ref().is_some_and(|schema| {
+        schema.name().is_some_and(|name| name.ends_with(SUFFIX)) || row_schema(schema).is_some()
+    })
 }
 
 /// Whether the value looks like a change event but has no schema, in which case it cannot be transformed.

@@ -83,8 +83,8 @@ mod tests {
     }
 
     #[test]
-    fn routing_replaces_nulls_with_defaults_before_3_5() {
-        for (version, note) in [("3.4", "none".into()), ("3.5", Value::Null), ("", Value::Null)] {
+    fn routing_keeps_a_null_that_old_releases_replace_with_its_default() {
+        for version in ["3.4", "3.5", ""] {
             let config = [
                 ("debezium.version", version),
                 ("topic.regex", "t"),
@@ -92,7 +92,7 @@ mod tests {
             ];
             let made = apply("ByLogicalTableRouter", &config, "c").unwrap().unwrap();
             let after = &made.value.as_struct().unwrap().values()[1];
-            assert_eq!(after.as_struct().unwrap().values()[4], note, "{version}");
+            assert_eq!(after.as_struct().unwrap().values()[4], Value::Null, "{version}");
         }
     }
 

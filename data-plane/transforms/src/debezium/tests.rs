@@ -108,8 +108,7 @@ fn timezone_converter_follows_topic_rules_and_the_release() {
             "source.ts_ms",
             Value::Int64(7_200_000),
         ),
-        ("debezium.version=3.6", "after.unset", SHIFTED.into()),
-        ("debezium.version=3.7", "after.unset", Value::Null),
+        ("debezium.version=3.6", "after.unset", Value::Null),
     ] {
         let settings = format!("converted.timezone=+02:00 {settings}");
         let record = apply("TimezoneConverter", &settings, insert(json!({"at": NOON}))).unwrap();

@@ -17,7 +17,6 @@ use towpath_java_time::zone::Zone;
 
 use self::rules::{Rules, Selection};
 use super::envelope::{self, SOURCE};
-use super::release;
 
 const TIMEZONE: &str = "converted.timezone";
 const INCLUDE: &str = "include.list";
@@ -28,8 +27,6 @@ const ZONE_ADVICE: &str = "use a region such as `Europe/Berlin`, or an offset fr
 pub(super) struct TimezoneConverter {
     zone: Zone,
     rules: Rules,
-    /// Whether a null becomes its converted default, as before Debezium 3.7.
-    replaces_nulls: bool,
 }
 
 pub(super) fn config_def() -> ConfigDef {
@@ -104,13 +101,12 @@ impl TimezoneConverter {
         Ok(Self {
             zone,
             rules: Rules::new(parsed.list(INCLUDE), parsed.list(EXCLUDE), config),
-            replaces_nulls: release::is_before(config, 3, 7) == Some(true),
         })
     }
 }
 
 /// Converts the selected fields of `before`, `after` or `source`.
-fn convert(part: Struct, selection: &mut Selection, zone: Zone, replaces_nulls: bool) -> Result<Struct> {
+fn convert(part: Struct, selection: &mut Selection, zone: Zone) -> Result<Struct> {
     let fields = selection.fields(part.schema())?;
     if fields.is_empty() {
         return Ok(part);
@@ -120,11 +116,10 @@ fn convert(part: Struct, selection: &mut Selection, zone: Zone, replaces_nulls: 
     let mut values = part.into_values();
     for &(index, temporal) in fields {
         let field = &schema.fields()[index];
-        let old = match (&values[index], field.schema.default_value()) {
-            (Value::Null, Some(default)) if replaces_nulls => default,
-            (Value::Null, _) => continue,
-            (value, _) => value,
-        };
+        let old = &values[index];
+        if old.is_null() {
+            continue;
+        }
         values[index] = temporal.convert(old, zone).ok_or_else(|| {
             ConnectorError::data(format!(
                 "cannot convert the time zone of field `{}`: its value is malformed or out of range; omit the field \
@@ -156,9 +151,7 @@ impl Transform for TimezoneConverter {
                 continue;
             };
             values[field.index] = match std::mem::take(&mut values[field.index]) {
-                Value::Struct(part) => {
-                    Value::Struct(convert(part, selection, self.zone, self.replaces_nulls)?)
-                }
+                Value::Struct(part) => Value::Struct(convert(part, selection, self.zone)?),
                 other => other,
             };
         }

@@ -6,6 +6,7 @@ mod config;
 pub mod copy;
 pub mod database_url;
 pub mod debezium;
+pub mod defaults;
 mod error_code;
 mod ids;
 mod labels;

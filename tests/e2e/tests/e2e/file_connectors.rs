@@ -228,7 +228,7 @@ async fn standalone_retries_writing_the_offsets_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn standalone_starts_a_connector_despite_a_blocking_config_warning() {
+async fn standalone_stops_at_a_key_that_a_cluster_would_reject() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let standalone = Standalone::new(
         services.kafka_bootstrap(),
@@ -239,8 +239,8 @@ async fn standalone_starts_a_connector_despite_a_blocking_config_warning() {
         &standalone.file("source.properties"),
         &format!("{key}=com.example.ByRegion\n"),
     );
-    append(&standalone.file("in.txt"), "one\n");
-    let process = standalone.start(&["source.properties", "sink.json"], "standalone.log");
-    standalone.wait_for_output("one\n").await;
+
+    let mut process = standalone.start(&["source.properties", "sink.json"], "standalone.log");
+    assert!(!process.wait(TIMEOUT).await.unwrap().success());
     assert!(process.output().unwrap().contains("partitioner.class"));
 }

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from random import Random
 
-from tests.harness.engines import POSTGRES, family
+from tests.harness.engines import POSTGRES, SEARCH, family
 
 from ..cases import Action, Case, Change, engines_of
 from . import connectors
@@ -31,6 +31,7 @@ class Hazard(Enum):
     EXTREME_VALUE = auto()
     RENAME = auto()
     REUSED_UNIQUE_VALUE = auto()
+    ADDED_PARTITIONS = auto()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,13 +71,14 @@ class History:
             self._late_commit,
             self._pooled_ids,
         ]
-        events += [self._aborted_transaction, self._added_partitions, self._added_column]
+        events += [self._aborted_transaction, self._added_column]
+        # A search sink uses offsets as versions, so added partitions are a hazard for it.
+        if family(self._connectors.target) != SEARCH:
+            events.append(self._added_partitions)
         if self._connectors.capture.is_polled:
             events.append(self._slow_clock)
         else:
             events.append(self._rewrite)
-        if self._connectors.hiding_key:
-            events.append(self._renamed_secret)
 
         steps: Steps = [Action.AWAIT_EQUAL, self._writes("write"), Action.AWAIT_EQUAL]
         for event in self._random.sample(events, 3):
@@ -132,12 +134,17 @@ class History:
             statements = application.set_extreme(extreme) + application.sign_up()
             return [Change("write an extreme value", statements, 0)], (extreme.name,)
         if hazard is Hazard.RECREATED_TOPICS:
-            return [Action.RECREATE_TOPICS, self._writes("write to recreated topics")], ("recreated",)
+            causes = ("recreated", "topic was deleted")
+            return [Action.RECREATE_TOPICS, self._writes("write to recreated topics")], causes
         if hazard is Hazard.TRUNCATION:
             return [self._writes("truncate", application.truncate())], ("truncat",)
         if hazard is Hazard.CASCADE:
-            causes = () if self._connectors.source == POSTGRES else ("cascad",)
-            return [self._writes("cascade", application.leave())], causes
+            is_logged = self._connectors.source == POSTGRES
+            return [self._writes("cascade", application.leave())], () if is_logged else ("cascad",)
+        if hazard is Hazard.ADDED_PARTITIONS:
+            return self._added_partitions(), ("partitions",) * (family(self._connectors.target) == SEARCH)
+        if hazard is Hazard.RENAME and self._connectors.hiding_key:
+            return self._renamed_secret(), ("earlier names",)
         if hazard is Hazard.RENAME:
             statements, name = application.rename(AMOUNT.name)
             return [self._writes("rename a column", statements)], (name,)
@@ -150,7 +157,8 @@ class History:
 
 def choose_hazard(random: Random, capture: Capture) -> Hazard:
     """Polling sees none of the changes that the other hazards make."""
-    return random.choice((Hazard.NONE, Hazard.RECREATED_TOPICS) if capture.is_polled else list(Hazard))
+    of_topics = (Hazard.NONE, Hazard.RECREATED_TOPICS, Hazard.ADDED_PARTITIONS)
+    return random.choice(of_topics if capture.is_polled else list(Hazard))
 
 
 def generate(seed: int) -> DefaultsCase:

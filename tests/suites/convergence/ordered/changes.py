@@ -1,7 +1,6 @@
 """Generates the changes of ordered cases. A change that does not apply returns no statements."""
 
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 
 from .. import cases, row_changes
 from ..column_changes import add, alter, set_type
@@ -10,7 +9,6 @@ from ..row_changes import any_write, insert_rows, some_rows
 from ..table_changes import drop_key_clause
 from .model import BASE, SCHEMAS, OrderedModel
 
-M = TypeVar("M", bound=Model)
 Change = Callable[[OrderedModel, Table], list[str]]
 NEEDS_KEY = ("change key", "change key in two statements", "create table as", "remove key", "change identity")
 NEEDS_NO_KEY = ("duplicate rows", "change one duplicate", "add key")
@@ -212,7 +210,9 @@ SCHEMA_CHANGES: dict[str, Change] = {
 }
 
 
-def choose(model: M, choices: Mapping[str, Callable[[M, Table], list[str]]]) -> tuple[str, list[str]]:
+def choose[M: Model](
+    model: M, choices: Mapping[str, Callable[[M, Table], list[str]]]
+) -> tuple[str, list[str]]:
     """Returns the kind and the statements of a change that applies."""
     while True:
         table = model.random.choice(model.tables)

@@ -66,7 +66,7 @@ class Table:
     key: list[Column]
     is_keyless: bool
     has_nullable_key: bool = False
-    references: list["Reference"] = field(default_factory=list)
+    references: list[Reference] = field(default_factory=list)
 
     def columns(self) -> list[Column]:
         return [self.own, *(column for each in self.references for column in each.columns)]

@@ -22,9 +22,9 @@ class Test:
     comparison: str
     is_text: bool
     # A row also passes if it passes this test.
-    alternative: "Test | None" = None
+    alternative: Test | None = None
 
-    def alternatives(self) -> list["Test"]:
+    def alternatives(self) -> list[Test]:
         return [self, *(self.alternative.alternatives() if self.alternative else ())]
 
     def __str__(self) -> str:
@@ -84,7 +84,7 @@ class Rules:
         )
         return [*conditions, *(f"--embed={each}" for each in self.embeddings)]
 
-    def patch_options(self, old: "Rules") -> list[str]:
+    def patch_options(self, old: Rules) -> list[str]:
         fields = {(each.root, each.field) for each in self.embeddings}
         removed = (each for each in old.embeddings if (each.root, each.field) not in fields)
         return [

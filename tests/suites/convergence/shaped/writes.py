@@ -106,7 +106,8 @@ class Writes:
 
     def _choose_row(self, table: str, columns: list[str]) -> tuple[str, ...]:
         literals = ", ".join(f"quote({column})" for column in columns)
-        return self._random.choice(sorted(self._database.execute(f"SELECT {literals} FROM {table}")) or [()])
+        rows: list[tuple[str, ...]] = sorted(self._database.execute(f"SELECT {literals} FROM {table}"))
+        return self._random.choice(rows or [()])
 
     def _value(self, table: str, column: str) -> str:
         random = self._random

@@ -27,7 +27,7 @@ use serde::de::DeserializeOwned;
 use towpath_testkit::{Service, Services, repository_root};
 
 use self::case::Case;
-use self::compare::{Difference, differences};
+use self::compare::{Difference, differences, without_leaks};
 use self::registry::Registry;
 use self::run::Runner;
 use self::settings::Settings;
@@ -135,7 +135,7 @@ async fn compare_area(
 
         records += run.outputs[0].records.len();
         rejected.extend(run.rejected);
-        for (case, differences) in differences(&run.outputs, group.dialect) {
+        for (case, differences) in without_leaks(differences(&run.outputs, group.dialect), &group.settings) {
             let group = case.map_or_else(
                 || group.clone(),
                 |case| group.with_cases(&group.cases[case..=case]),
@@ -202,7 +202,8 @@ async fn shrink(runner: &Runner<'_>, mut mismatch: Mismatch) -> Outcome<Mismatch
 
     // Returns the smallest part of a group that still differs at that path.
     let reproduce = async |group: Group| -> Outcome<Option<Mismatch>> {
-        let found = differences(&runner.run(&group).await?.outputs, group.dialect).into_iter();
+        let found = differences(&runner.run(&group).await?.outputs, group.dialect);
+        let found = without_leaks(found, &group.settings).into_iter();
         let found = found.filter(|(_, differences)| differences.iter().any(|found| found.path == path));
         let found = found.map(|(case, differences)| Mismatch {
             group: case.map_or_else(

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
+use towpath_testkit::replay::adopt_changed_defaults;
 
 use crate::Outcome;
 use crate::answers::difference;
@@ -85,7 +86,17 @@ async fn compare(systems: &Systems, step: &Step) -> Outcome<Compared> {
     let is_read = step.request.request.starts_with("GET");
     loop {
         let [java, towpath] = Side::BOTH.map(|side| ask(systems, side, &step.request));
-        let (java, towpath) = futures::try_join!(java, towpath)?;
+        let (mut java, mut towpath) = futures::try_join!(java, towpath)?;
+        // Change both responses, because a Java plugin keeps its own defaults in Towpath.
+        let request = step
+            .request
+            .body
+            .as_ref()
+            .map(Json::to_string)
+            .unwrap_or_default();
+        for answer in [&mut java, &mut towpath] {
+            adopt_changed_defaults(&mut answer.body, &request);
+        }
         let is_there = |answer: &Answer| {
             let wanted = step.until.as_deref().unwrap_or_default();
             answer.body.to_string().contains(wanted)

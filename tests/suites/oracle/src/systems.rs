@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use towpath_testkit::{Process, Service, Services, wait_until};
 
-pub(crate) use self::rest::{Answer, Request, Rest};
+pub(crate) use self::rest::{Answer, Request, Rest, with_original_defaults};
 
 use crate::Outcome;
 

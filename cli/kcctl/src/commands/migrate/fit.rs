@@ -1,5 +1,6 @@
 //! Determines how Towpath would run a configuration, by comparing the validation results of both clusters.
 
+use towpath_types::defaults::{self, CHANGED_DEFAULTS, ChangedDefault, Scope};
 use towpath_types::{ConnectorConfig, Implementation, TargetState};
 
 use super::args::AcceptedRisks;
@@ -81,6 +82,10 @@ pub(super) async fn check(
         Err(error) => vec![format!("the settings could not be compared: {error}")],
     };
 
+    if let Some(implementation) = implementation {
+        differences.extend(changed_defaults(config, &here, implementation));
+    }
+
     for warning in &here.warnings {
         match warning.kind {
             WarningKind::Unresolved if !accepted.accept_unresolved => problems.push(format!(
@@ -125,6 +130,42 @@ fn other_converters(config: &ConnectorConfig, there: &ConfigInfos, here: &Config
     CONVERTERS.into_iter().filter_map(differs).collect()
 }
 
+/// Describes each default that gives other data than in Kafka Connect, with the setting that restores the original.
+fn changed_defaults(
+    config: &ConnectorConfig,
+    here: &ConfigInfos,
+    implementation: Implementation,
+) -> Vec<String> {
+    let inherited = CONVERTERS.into_iter().filter(|key| config.get(key).is_none());
+    let inherited: Vec<&str> = inherited.collect();
+    let mut whole = config.clone();
+    for (key, class) in here.defaults() {
+        if inherited.contains(&key) {
+            whole.insert(key, class);
+        }
+    }
+
+    // A connector that runs from its jar keeps its own defaults. The worker sets those of MirrorMaker.
+    let keeps_defaults = |changed: &ChangedDefault| {
+        implementation == Implementation::Java
+            && matches!(changed.scope, Scope::Connectors(_))
+            && !changed.key.ends_with("isolation.level")
+    };
+    let mut found = defaults::affecting(&whole);
+    found.retain(|(_, changed)| !keeps_defaults(changed));
+
+    let describe = |(key, changed): (String, &ChangedDefault)| {
+        let is_inherited = inherited.iter().any(|converter| key.starts_with(converter));
+        format!(
+            "in Towpath, {}; for the original behavior, set `{key}={}`{}",
+            changed.behavior,
+            changed.original,
+            if is_inherited { " on the workers" } else { "" }
+        )
+    };
+    found.into_iter().map(describe).collect()
+}
+
 /// Determines whether Towpath would run the connector natively or in Java, which a validation response does not say.
 /// The connector is native if validating with `java.host=none` gives the same result.
 async fn implementation(
@@ -158,6 +199,7 @@ fn differences(
     implementation: Option<Implementation>,
 ) -> Vec<String> {
     let has_warning = |key: &str| here.warnings.iter().any(|warning| warning.key == key);
+    let is_explained = |key: &str| CHANGED_DEFAULTS.iter().any(|changed| key.ends_with(changed.key));
     let here = here.defaults();
 
     // Native plugins have their own version numbers, which are unrelated to those of the jars.
@@ -175,11 +217,13 @@ fn differences(
 
     let difference = |(key, old): (&str, &str)| match (config.contains_key(key), here.get(key)) {
         (true, None) if !has_warning(key) => Some(format!("`{key}` is set, but Towpath does not know it")),
-        (false, Some(&new)) if !new.eq_ignore_ascii_case(old) && is_comparable(key) => Some(format!(
-            "`{key}` defaults to {} in Kafka Connect and to {} in Towpath",
-            shown(old),
-            shown(new)
-        )),
+        (false, Some(&new)) if !new.eq_ignore_ascii_case(old) && is_comparable(key) && !is_explained(key) => {
+            Some(format!(
+                "`{key}` defaults to {} in Kafka Connect and to {} in Towpath",
+                shown(old),
+                shown(new)
+            ))
+        }
         _ => None,
     };
     there.defaults().into_iter().filter_map(difference).collect()

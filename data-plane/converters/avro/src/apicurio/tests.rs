@@ -128,7 +128,7 @@ fn apicurio_keys_that_change_the_schema_or_serializer_are_reported() {
     for url in [V2, V3] {
         assert_eq!(config_def().warnings(&config(url, &[default])), []);
         assert_eq!(config_def().warnings(&config(url, &CONFLUENT_KEYS)), []);
-        let warnings = config_def().warnings(&config(url, &[("ignore.default.for.nullables", "true")]));
+        let warnings = config_def().warnings(&config(url, &[("scrub.invalid.names", "true")]));
         assert!(
             matches!(&warnings[..], [found] if !found.is_blocking),
             "{warnings:?}"

@@ -4,13 +4,19 @@ use bytes::Bytes;
 use towpath_builtins::converters::JsonConverter;
 use towpath_connect::{ConfigMap, Converter, ConverterRole, Result, SchemaAndValue};
 
-use super::{avro, from_hex, hex, message, read_by, settings, written};
+use super::{avro, from_hex, hex, message, read_by, written};
 use crate::anything;
 use crate::from_connect;
 use crate::schema::{self, Json};
 
 fn json() -> JsonConverter {
-    JsonConverter::new(&ConfigMap::new(), ConverterRole::Value).unwrap()
+    let config = ConfigMap::from_iter([("replace.null.with.default", "true")]);
+    JsonConverter::new(&config, ConverterRole::Value).unwrap()
+}
+
+/// Parses a case's settings, with Confluent's default for nulls.
+fn settings(config: &str) -> crate::settings::Settings {
+    super::settings(&format!("ignore.default.for.nullables=false,{config}"))
 }
 
 fn from_json(text: &str) -> SchemaAndValue {

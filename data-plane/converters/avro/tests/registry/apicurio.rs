@@ -37,11 +37,16 @@ impl Registry {
             .iter()
             .map(|(key, _)| format!("apicurio.registry.{key}"))
             .collect();
-        let config: Vec<_> = names
+        let mut config: Vec<_> = names
             .iter()
             .zip(keys)
             .map(|(name, (_, value))| (name.as_str(), value))
             .collect();
+        // The expected messages are those of the Java converters.
+        config.extend([
+            ("ignore.default.for.nullables", "false"),
+            ("replace.null.with.default", "true"),
+        ]);
         let mut converter = testing::converter(&towpath_avro::plugins(), class, &config).unwrap();
         converter
             .create_delegates(&|_, config, role| Ok(Box::new(JsonConverter::new(config, role)?)))
@@ -88,8 +93,8 @@ fn parse(envelope: &str) -> SchemaAndValue {
 }
 
 fn payload(record: &SchemaAndValue) -> Bytes {
-    let config = [("schemas.enable", "false")].into_iter().collect();
-    let mut json = JsonConverter::new(&config, ConverterRole::Value).unwrap();
+    let config = [("schemas.enable", "false"), ("replace.null.with.default", "true")];
+    let mut json = JsonConverter::new(&config.into_iter().collect(), ConverterRole::Value).unwrap();
     json.from_connect("", record.schema.as_ref(), &record.value)
         .unwrap()
         .unwrap()

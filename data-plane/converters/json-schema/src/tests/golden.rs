@@ -23,10 +23,14 @@ fn settings_of(case: &Json) -> Settings {
     let config = config
         .iter()
         .map(|(key, value)| (key.as_str(), value.as_str().unwrap()));
-    // Use Confluent's default, which differs from Towpath's.
-    let config: Vec<(&str, &str)> = std::iter::once(("use.optional.for.nonrequired", "false"))
-        .chain(config)
-        .collect();
+    // Use Confluent's defaults, which differ from Towpath's.
+    let config: Vec<(&str, &str)> = [
+        ("use.optional.for.nonrequired", "false"),
+        ("ignore.default.for.nullables", "false"),
+    ]
+    .into_iter()
+    .chain(config)
+    .collect();
     settings(&config)
 }
 

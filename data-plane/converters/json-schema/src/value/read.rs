@@ -304,9 +304,8 @@ impl ValueReader<'_, '_> {
         let mut values = vec![Value::Null; fields.len()];
         let mut others = AdditionalProperties::new(schema);
 
-        // The fields that were read as null because their JSON value was not a string. These must not get their
-        // defaults.
-        let mut wrong = Vec::new();
+        // The fields that are present, and were read as null. Unlike missing ones, they must not get their defaults.
+        let mut nulls = Vec::new();
         // Properties usually arrive in field order, so try the next field first.
         let mut next = 0;
         if !self.cursor.open(b'}', 0)? {
@@ -319,11 +318,10 @@ impl ValueReader<'_, '_> {
                 match field {
                     Some(field) => {
                         next = field.index + 1;
-                        let nulls_before = self.unexpected_nulls;
                         let value = self.field(field);
                         let value = value.inspect_err(|_| self.path.push(&field.name))?;
-                        if value.is_null() && self.unexpected_nulls > nulls_before {
-                            wrong.push(field.index);
+                        if value.is_null() && field.schema.default_value().is_some() {
+                            nulls.push(field.index);
                         }
                         values[field.index] = value;
                     }
@@ -337,7 +335,7 @@ impl ValueReader<'_, '_> {
 
         others.put(&mut values);
         for (value, field) in values.iter_mut().zip(fields) {
-            if value.is_null() && !wrong.contains(&field.index) {
+            if value.is_null() && !nulls.contains(&field.index) {
                 *value = self.missing(&field.schema)?;
             }
         }

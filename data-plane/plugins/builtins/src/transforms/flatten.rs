@@ -33,7 +33,8 @@ pub(super) fn config_def() -> ConfigDef {
                 .default(".")
                 .doc("The separator between parent and child field names in a flattened name."),
         )
-        .define(NullDefaults::replace_key())
+        // Kafka Connect's Flatten has no such key, so the REST API does not list it.
+        .define(NullDefaults::replace_key().internal())
 }
 
 impl Flatten {

@@ -222,7 +222,7 @@ fn records_are_changed_as_kafka_connect_does() {
         let config = line[1];
         let name = line[2];
         let expected = line[3];
-        let got = match made(class, config) {
+        let got = match made(class, &format!("replace.null.with.default=true;{config}")) {
             Err(error) => vec![format!("CONFIG ERROR {}", error.message())],
             // Apply the transform twice, so that the second run uses the schema cache.
             Ok(mut transform) => (0..2)

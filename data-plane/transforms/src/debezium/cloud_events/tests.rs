@@ -50,8 +50,11 @@ impl Converter for StandIn {
 
 fn config_map(config: &Json) -> ConfigMap {
     let entries = config.as_object().unwrap().iter();
-    entries
-        .map(|(key, value)| (key.as_str(), value.as_str().unwrap()))
+    let entries = entries.map(|(key, value)| (key.as_str(), value.as_str().unwrap()));
+    // Debezium's default, with which the cases were recorded.
+    [("json.replace.null.with.default", "true")]
+        .into_iter()
+        .chain(entries)
         .collect()
 }
 

@@ -2,6 +2,7 @@
 //! is stale. The text around these blocks is written by hand.
 
 mod commands;
+mod defaults;
 mod families;
 mod grpc;
 mod handwritten;
@@ -46,6 +47,7 @@ async fn the_generated_pages_are_current() {
     let mut unused = Blocks::new();
     for blocks in [
         commands::blocks(),
+        defaults::blocks(),
         grpc::blocks(),
         metrics::blocks(),
         plugins::blocks(),

@@ -17,7 +17,7 @@ import ssl
 import sys
 import threading
 from collections.abc import Callable
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, quote, urlencode
 
@@ -41,7 +41,7 @@ class Sts(BaseHTTPRequestHandler):
             with contextlib.suppress(OSError):
                 upstreams.pop().shutdown(socket.SHUT_RDWR)
         token, secret = (f"hush/{secrets.token_hex()}+" for _ in range(2))
-        expiry = datetime.now(timezone.utc) + timedelta(seconds=30)
+        expiry = datetime.now(UTC) + timedelta(seconds=30)
         sessions[token] = (secret, expiry)
         self.send_response(200)
         self.end_headers()
@@ -71,7 +71,7 @@ def is_valid(token: bytes, user: bytes, client: socket.socket) -> bool:
     for part in [*scope.split("/"), content]:
         key = hmac.digest(key, part.encode(), "sha256")
     end = datetime.strptime(date, "%Y%m%dT%H%M%S%z") + timedelta(seconds=int(parameters["X-Amz-Expires"]))
-    return key.hex() == signature and datetime.now(timezone.utc) < min(expiry, end)
+    return key.hex() == signature and datetime.now(UTC) < min(expiry, end)
 
 
 def read(stream: socket.socket, count: int) -> bytes:

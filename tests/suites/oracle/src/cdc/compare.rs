@@ -8,12 +8,15 @@ use serde_json::Value as Json;
 use super::Dialect;
 use super::capture::Output;
 use super::case::tagged;
+use super::settings::Settings;
 
 /// The fields that hold the time at which an event was processed or, in a snapshot's `source`, was read.
 const TIMES: [&str; 3] = ["ts_ms", "ts_us", "ts_ns"];
 /// The positions in a PostgreSQL snapshot's `source`, which depend on when the connector started.
 const POSITIONS: [&str; 3] = ["sequence", "txId", "lsn"];
 const MASK: &str = "masked";
+/// The start of a column's name after a rename.
+const RENAMED: &str = "renamed";
 /// Longer values are truncated when a difference is printed.
 const MOST_CHARACTERS: usize = 400;
 
@@ -90,6 +93,38 @@ pub(super) fn differences(
         }
         _ => found,
     }
+}
+
+/// Removes the differences in which Debezium shows a column that the settings hide: a masked column that is not text, or
+/// a hidden column after a rename. No key restores that.
+pub(super) fn without_leaks(
+    mut found: BTreeMap<Option<usize>, Vec<Difference>>,
+    settings: &Settings,
+) -> BTreeMap<Option<usize>, Vec<Difference>> {
+    let rules = || settings.iter().filter(|(key, _)| key.starts_with("column.mask."));
+    let hides = rules().next().is_some() || settings.contains_key("column.exclude.list");
+
+    let is_leak = |Difference {
+                       path, java, towpath, ..
+                   }: &Difference| {
+        let is_masked = |name: &str| rules().any(|(_, columns)| columns.ends_with(&format!(".{name}")));
+        let is_blank = towpath
+            .to_string()
+            .trim_matches(['"', '0', '.', 'A', '=', '[', ']'])
+            .is_empty()
+            || matches!(towpath, Json::Null | Json::Bool(false));
+        let renamed = |side: &Json| side.to_string().matches(RENAMED).count();
+        let is_value = path.starts_with("value.payload.");
+
+        (is_value && is_blank && path.split('.').any(is_masked))
+            || (hides && renamed(java) > renamed(towpath))
+            || (is_value && path.contains(RENAMED) && rules().next().is_some())
+    };
+    found.retain(|_, differences| {
+        differences.retain(|difference| !is_leak(difference));
+        !differences.is_empty()
+    });
+    found
 }
 
 /// Assigns records to cases by the tag in their topic, message prefix or DDL, or else by their transaction.

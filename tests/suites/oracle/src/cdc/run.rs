@@ -17,7 +17,7 @@ use crate::Outcome;
 use crate::avro;
 use crate::keys::FUNNEL;
 use crate::records::Topics;
-use crate::systems::{Side, Systems};
+use crate::systems::{Side, Systems, with_original_defaults};
 
 /// A change in this table marks the end of a round. Row 0 is in the snapshot.
 const MARKER: &str = "round_marker";
@@ -160,6 +160,7 @@ impl<'s> Runner<'s> {
             }
         }
 
+        let config = with_original_defaults(side, config);
         let consumer = self.topics.follow(&name).await?;
         let failure = rest.create(&name, &config).await?.err();
         Ok(Capture {

@@ -17,7 +17,7 @@ use super::topics::{Topics, from_json, outgoing, to_json};
 use super::{Case, Way, java_errors};
 use crate::Outcome;
 use crate::keys::{INPUT, JOURNAL, SINK, SOURCE, TOPIC_PREFIX};
-use crate::systems::{Side, Systems};
+use crate::systems::{Side, Systems, with_original_defaults};
 
 /// How long the records of a batch may take.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -176,7 +176,7 @@ impl<'s> Runner<'s> {
         for (key, text) in &case.config {
             config[key] = text.as_str().into();
         }
-        config
+        with_original_defaults(side, config)
     }
 
     /// The dead letter topic of a system in this batch.

@@ -5,7 +5,9 @@ use std::time::Duration;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
+use towpath_types::defaults;
 
+use super::Side;
 use crate::Outcome;
 
 /// The request timeout.
@@ -118,6 +120,21 @@ impl Rest {
             .await?;
         Ok(())
     }
+}
+
+/// Adds to a configuration for Towpath the keys that the manual gives for the original behavior.
+pub(crate) fn with_original_defaults(side: Side, mut config: Json) -> Json {
+    if side != Side::Towpath {
+        return config;
+    }
+
+    let members = config.as_object().into_iter().flatten();
+    let given = members.map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()));
+
+    for (key, changed) in defaults::affecting(&given.collect()) {
+        config[key] = changed.original.into();
+    }
+    config
 }
 
 impl Request {

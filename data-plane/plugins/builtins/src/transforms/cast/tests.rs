@@ -273,7 +273,10 @@ fn cast_field_schema_keeps_only_optionality_and_default() {
     let timestamp = "INT64?/name=org.apache.kafka.connect.data.Timestamp/version=1";
     for (config, expected) in [
         (
-            &[("spec", "i:string,s:int64")][..],
+            &[
+                ("spec", "i:string,s:int64"),
+                ("replace.null.with.default", "true"),
+            ][..],
             format!(
                 "STRUCT(i:STRING?/default=\"42\",ts:{timestamp},s:INT64?)?/name=row/doc=kept \
                  struct{{i=\"42\",ts=date:1566570894346,s=i64:12}}"
@@ -289,7 +292,7 @@ fn cast_field_schema_keeps_only_optionality_and_default() {
         (
             &[("spec", "ts:string, zz:int8")],
             "STRUCT(i:INT32?/doc=lost/default=i32:42,ts:STRING?,s:STRING?)?/name=row/doc=kept \
-             struct{i=i32:42,ts=\"2019-08-23T14:34:54.346Z\",s=\"12\"}"
+             struct{i=null,ts=\"2019-08-23T14:34:54.346Z\",s=\"12\"}"
                 .to_owned(),
         ),
     ] {

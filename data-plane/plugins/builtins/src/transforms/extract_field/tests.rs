@@ -78,8 +78,8 @@ fn a_field_is_extracted_by_name_or_path() {
         ("a", "v2", Ok(INNER), Ok(INNER_MAP)),
         ("a.b", "V1", Ok("INT8? i8:2"), Ok("none i32:2")),
         ("a.b", "V2", Ok("INT32 i32:1"), Ok("none i32:1")),
-        ("d", "V1", Ok("INT32?/default=i32:7 i32:7"), Ok("none null")),
-        ("d", "V2", Ok("INT32?/default=i32:7 i32:7"), Ok("none null")),
+        ("d", "V1", Ok("INT32?/default=i32:7 null"), Ok("none null")),
+        ("d", "V2", Ok("INT32?/default=i32:7 null"), Ok("none null")),
         ("zz", "V1", unknown("zz"), Ok("none null")),
         ("a.zz", "V2", unknown("a.zz"), Ok("none null")),
         ("a.`c.d`", "V1", unknown("a.`c.d`"), Ok("none null")),
@@ -130,12 +130,12 @@ fn null_value_or_parent_yields_null_with_the_field_schema() {
 }
 
 #[test]
-fn null_field_stays_null_if_replace_null_with_default_is_false() {
+fn null_field_becomes_its_default_if_replace_null_with_default_is_true() {
     let (schema, value) = row();
-    let config = [("field", "d"), ("replace.null.with.default", "false")];
+    let config = [("field", "d"), ("replace.null.with.default", "true")];
     assert_eq!(
         extract(&config, Some(schema), value).unwrap(),
-        "INT32?/default=i32:7 null"
+        "INT32?/default=i32:7 i32:7"
     );
 }
 

@@ -159,7 +159,7 @@ fn null_field_follows_replace_null_with_default() {
     let null = || Value::Struct(Struct::new(SchemaRef::clone(&schema)).unwrap());
 
     for (config, expected) in [
-        (&[][..], Value::Int64(7)),
+        (&[][..], Value::Null),
         (&[("replace.null.with.default", "true")], Value::Int64(7)),
         (&[("replace.null.with.default", "false")], Value::Null),
     ] {

@@ -65,11 +65,11 @@ fn a_key_has_the_fields_in_the_configured_order() {
         "STRUCT(id:INT64) struct{id=i64:1}"
     );
     assert_eq!(
-        of_row(&[("fields", "d, id")]).unwrap(),
+        of_row(&[("fields", "d, id"), ("replace.null.with.default", "true")]).unwrap(),
         "STRUCT(d:INT32?/default=i32:7,id:INT64) struct{d=i32:7,id=i64:1}"
     );
     assert_eq!(
-        of_row(&[("fields", "d"), ("replace.null.with.default", "false")]).unwrap(),
+        of_row(&[("fields", "d")]).unwrap(),
         "STRUCT(d:INT32?/default=i32:7) struct{d=null}"
     );
     assert_eq!(

@@ -63,7 +63,7 @@ fn json_deserialization_matches_kafka_connect() {
             panic!("a vector without an answer: {vector}");
         };
         seen += 1;
-        let got = answer(config, text);
+        let got = answer(&format!("replace.null.with.default=true;{config}"), text);
         let is_fine = match expected.strip_prefix("ERROR ") {
             // Towpath may append a hint to Kafka Connect's message.
             Some(_) => got.starts_with(expected),

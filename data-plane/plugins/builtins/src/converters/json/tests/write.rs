@@ -71,7 +71,9 @@ fn null_serialization_follows_the_schema_and_config() {
         text(ON, Some(&required), &Value::Null),
         r#"{"schema":{"type":"int32","optional":false,"default":7},"payload":7}"#
     );
-    assert_eq!(text(OFF, Some(&optional), &Value::Null), "7");
+    assert_eq!(text(OFF, Some(&optional), &Value::Null), "null");
+    let replace = &[("schemas.enable", "false"), ("replace.null.with.default", "true")];
+    assert_eq!(text(replace, Some(&optional), &Value::Null), "7");
     assert_eq!(text(OFF_NO_REPLACE, Some(&optional), &Value::Null), "null");
     assert_eq!(
         text(ON_NO_REPLACE, Some(&optional), &Value::Null),
@@ -342,7 +344,7 @@ fn defaults_in_schemas_are_written_like_values() {
         .unwrap();
     assert_eq!(
         text(ON, Some(&timestamp), &Value::Null),
-        r#"{"schema":{"type":"int64","optional":true,"name":"org.apache.kafka.connect.data.Timestamp","version":1,"default":5},"payload":5}"#
+        r#"{"schema":{"type":"int64","optional":true,"name":"org.apache.kafka.connect.data.Timestamp","version":1,"default":5},"payload":null}"#
     );
 }
 

@@ -1,0 +1,26 @@
+"""Sets the keys whose defaults have changed since the recordings, as `CHANGELOG.md` advises."""
+
+JSON = "org.apache.kafka.connect.json.JsonConverter"
+REPLACES_NULLS = {"replace.null.with.default": "true"}
+FILLS_NULLS = {"ignore.default.for.nullables": "false"}
+# By a part of the plugin's class name. The first match applies.
+OLD_DEFAULTS = {
+    "JsonConverter": REPLACES_NULLS,
+    "CloudEventsConverter": {"json.replace.null.with.default": "true"},
+    "AvroConverter": FILLS_NULLS,
+    "JsonSchemaConverter": FILLS_NULLS,
+    "ProtobufConverter": FILLS_NULLS | {"optional.for.nullables": "false"},
+    "ExtractNewRecordState": REPLACES_NULLS,
+    ".connect.jdbc.JdbcSinkConnector": REPLACES_NULLS,
+}
+
+
+def with_old_defaults(config: dict[str, str]) -> dict[str, str]:
+    config = {"key.converter": JSON, "value.converter": JSON} | config
+    added = {}
+    for key, value in config.items():
+        if key.endswith(("connector.class", ".converter", ".type")):
+            prefix = "" if key == "connector.class" else f"{key.removesuffix('.type')}."
+            old = next((keys for part, keys in OLD_DEFAULTS.items() if part in value), {})
+            added |= {prefix + name: default for name, default in old.items()}
+    return added | config
