@@ -3,6 +3,7 @@
 use towpath_connect::data::logical;
 use towpath_connect::{FindingKind, Schema, SchemaBuilder, SchemaRef, Severity, Type, Value};
 
+use crate::pipeline::DEADLINE;
 use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite, is_mysql};
 use crate::ddl_proxy::DdlProxy;
 use crate::events::{EVOLVE, SourceTable, assert_fails, decimal, rows, semantic, servers, start};
@@ -325,15 +326,18 @@ async fn event_with_a_new_key_waits_for_its_parent() {
             old.event("c", 1, &[Value::Int32(1)]),
             new.event("c", 1, &[Value::Int32(2)]),
         ];
-        let mut sink = start(&db, &[EVOLVE, ("max.retries", "1")]).await;
-        // The second event waits for its parent, and is then delivered again.
+        let mut sink = start(&db, &[EVOLVE, ("max.retries", "100000"), ("retry.backoff.ms", "10")]).await;
         sink.put_once(&events).await.unwrap();
         assert_eq!(rows(&db, "id, tenant").await, ["1 1"]);
         // The old key could not be restored with this row.
         db.run("INSERT INTO parent VALUES (2), (3); INSERT INTO t VALUES (1, 3)")
             .await;
-        sink.put_once(&events[1..]).await.unwrap();
-        assert_eq!(rows(&db, "id, tenant").await, ["1 1", "1 2", "1 3"]);
+        let retried = async {
+            while rows(&db, "id, tenant").await != ["1 1", "1 2", "1 3"] {
+                sink.put(&[]).await;
+            }
+        };
+        tokio::time::timeout(DEADLINE, retried).await.unwrap();
     }
 }
 
