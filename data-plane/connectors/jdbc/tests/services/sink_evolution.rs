@@ -3,10 +3,10 @@
 use towpath_connect::data::logical;
 use towpath_connect::{FindingKind, Schema, SchemaBuilder, SchemaRef, Severity, Type, Value};
 
-use crate::pipeline::DEADLINE;
 use crate::databases::{AnyDatabase, MariaDb, Postgres, Sqlite, is_mysql};
 use crate::ddl_proxy::DdlProxy;
 use crate::events::{EVOLVE, SourceTable, assert_fails, decimal, rows, semantic, servers, start};
+use crate::pipeline::DEADLINE;
 
 fn with_default(schema: SchemaBuilder, default: impl Into<Value>) -> SchemaRef {
     schema.default_value(default.into()).build().unwrap()
@@ -326,7 +326,11 @@ async fn event_with_a_new_key_waits_for_its_parent() {
             old.event("c", 1, &[Value::Int32(1)]),
             new.event("c", 1, &[Value::Int32(2)]),
         ];
-        let mut sink = start(&db, &[EVOLVE, ("max.retries", "100000"), ("retry.backoff.ms", "10")]).await;
+        let mut sink = start(
+            &db,
+            &[EVOLVE, ("max.retries", "100000"), ("retry.backoff.ms", "10")],
+        )
+        .await;
         sink.put_once(&events).await.unwrap();
         assert_eq!(rows(&db, "id, tenant").await, ["1 1"]);
         // The old key could not be restored with this row.
