@@ -1,7 +1,6 @@
 """Source servers of the observer's own, which it can restart and reconfigure."""
 
 import os
-import select
 import signal
 import subprocess
 import tempfile
@@ -14,6 +13,7 @@ from pathlib import Path
 from tests.harness.comparison import connect_sql
 from tests.harness.engines import POSTGRES
 from tests.harness.servers import Servers
+from tests.harness.waiting import wait_until
 
 from .application import require
 from .waits import MYSQL_OPTIONS, MYSQL_USER
@@ -33,6 +33,14 @@ class Shutdown:
     failure: str | None = None
 
 
+def is_running(process: int) -> bool:
+    """Reads `/proc`, because portable builds of Python lack `os.pidfd_open`. A zombie has ended."""
+    try:
+        return "\nState:\tZ" not in Path(f"/proc/{process}/status").read_text()
+    except OSError:
+        return False
+
+
 class Sources(Servers):
     def __init__(self, engines: Iterable[str], parent: Servers) -> None:
         self._folder = Path(parent.addresses["TOWPATH_SERVICES_DIR"], "private-observed")
@@ -46,12 +54,11 @@ class Sources(Servers):
         """Sends the signal itself, because `tests/services stop` kills a server before the limit."""
         with closing(connect_sql(self.url(engine, ""))) as client:
             sessions = client.query(POSTGRES_SESSIONS if engine == POSTGRES else MYSQL_SESSIONS)
-        process = os.pidfd_open(int((self._folder / engine / "pid").read_text().split()[0]))
+        process = int((self._folder / engine / "pid").read_text().split()[0])
         started = time.monotonic()
-        signal.pidfd_send_signal(process, signal.SIGINT if engine == POSTGRES else signal.SIGTERM)
-        has_ended = select.select([process], [], [], MAX_SHUTDOWN_SECONDS)[0]
+        os.kill(process, signal.SIGINT if engine == POSTGRES else signal.SIGTERM)
+        has_ended = wait_until(lambda: not is_running(process), MAX_SHUTDOWN_SECONDS)
         seconds = time.monotonic() - started
-        os.close(process)
         failure = None
         if not has_ended:
             # The server no longer answers, but each of PostgreSQL's sessions is a process.
