@@ -17,7 +17,7 @@ OLD_DEFAULTS = {
 
 def with_old_defaults(config: dict[str, str]) -> dict[str, str]:
     config = {"key.converter": JSON, "value.converter": JSON} | config
-    added = {}
+    added: dict[str, str] = {}
     for key, value in config.items():
         if key.endswith(("connector.class", ".converter", ".type")):
             prefix = "" if key == "connector.class" else f"{key.removesuffix('.type')}."
