@@ -345,6 +345,10 @@ async fn a_cluster_whose_workers_cannot_reach_kafka_is_not_healthy() {
         worker.say(FromWorker::KafkaState(v1::KafkaState { error }))
     };
     say(Some("refused")).await;
+    // The worker's answer follows that message. An earlier health check would find the cluster ready.
+    let validation = cluster.request(Method::PUT, "/connector-plugins/FileStreamSink/config/validate");
+    let config = json!({"connector.class": "FileStreamSink", "topics": "t"});
+    assert_eq!(validation.json(&config).send().await.unwrap().status(), 200);
     let starting = health("starting").await;
     assert_eq!(starting.status.as_u16(), 503, "nobody has reached it yet");
     say(None).await;
