@@ -42,6 +42,7 @@ class Copy:
         self._target = cleanup.enter_context(servers.database(CLICKHOUSE, self._name))
         self._client = ClickHouseClient(self._target)
         self._columns = COLUMNS[engine]
+        self._has_early_types = False
         self.create_table("orders")
 
     def execute(self, statement: str) -> None:
@@ -53,6 +54,7 @@ class Copy:
         run_program(programs / "kcctl", cluster, command, self._name, *arguments)
 
     def create(self, programs: Path) -> None:
+        self._has_early_types = "0.1.0" in run_program(programs / "kcctl", "--version")
         self.kcctl(
             programs, "replicate", f"--from={self.source}", f"--to={self._target}", "--ordered", "--wait"
         )
@@ -90,7 +92,8 @@ class Copy:
             WHERE database = currentDatabase() AND table = '{table}' AND name != 'id'"""
         eventually(f"the copy of {table}", lambda: self._client.query(query))
         self.await_source()
-        expected = {name: column[2 if are_new else 1] for name, column in self._columns.items()}
+        index = 1 if self._has_early_types and not are_new else 2
+        expected = {name: column[index] for name, column in self._columns.items()}
         expect(f"the types of {self._name}'s {table}", dict(self._client.query(query)), expected)
 
     def lose_slot(self) -> None:
