@@ -1,6 +1,7 @@
 //! Known loss on the leader. These pure functions decide what to store and to clear, and describe what is stored.
 
 mod advice;
+mod holds;
 mod mirrors;
 mod reports;
 #[cfg(test)]
@@ -11,6 +12,7 @@ use towpath_state::{Connector, GapScope, Loss};
 use towpath_types::{ConnectorName, TaskNumber};
 
 pub(crate) use self::advice::Pipelines;
+pub(crate) use self::holds::held_topics;
 pub(crate) use self::reports::origins_for_report;
 pub(crate) use self::verified::cleared_by_verification;
 

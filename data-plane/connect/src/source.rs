@@ -218,6 +218,12 @@ pub trait SourceTask: Send {
         Vec::new()
     }
 
+    /// Whether the last `poll` has found a gap that sinks must learn of before they get its records. The runtime then
+    /// stores the task's [`findings`](Self::findings) first. Called after every successful `poll`.
+    fn has_urgent_gap(&self) -> bool {
+        false
+    }
+
     /// Returns a source partition and an offset to commit without a record, so that a source can advance past data that
     /// produces no records. Called after every successful `poll`, even an empty one.
     ///

@@ -159,6 +159,8 @@ pub struct UnitSpec {
     pub tenant: Option<Arc<Tenant>>,
     /// For a task, the run in which it starts.
     pub run: Option<AssignedRun>,
+    /// For a sink task, the topics that it must not read at first. See [`Units::set_held_topics`].
+    pub held_topics: Vec<Topic>,
 }
 
 /// The run that a task takes part in. In a run, a connector catches up and then stops.

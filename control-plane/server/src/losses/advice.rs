@@ -10,6 +10,7 @@ use towpath_types::debezium::native_connector;
 use towpath_types::{ConnectorKind, ConnectorName};
 use towpath_wire::v1::{HealthReason, Severity};
 
+use super::holds::holding_loss;
 use crate::copies::{Named, connectors};
 
 /// The limit in an advised repair. With more extra keys, `kcctl verify` deletes none and prints the command that would.
@@ -42,7 +43,7 @@ impl<'a> Pipelines<'a> {
             let gaps = || loss.open_gaps().map(|(_, gap)| gap);
             let tasks: BTreeSet<_> = gaps().filter_map(|gap| Some(gap.task?.get())).collect();
             let exists = |task: &u32| (*task as usize) < connector.tasks.len();
-            HealthReason {
+            let mut reason = HealthReason {
                 code: loss.text.code.clone(),
                 severity: Severity::Degraded.into(),
                 message: super::message(loss),
@@ -50,7 +51,13 @@ impl<'a> Pipelines<'a> {
                 key: loss.text.key.clone(),
                 tasks: tasks.into_iter().filter(exists).collect(),
                 since_ms: gaps().map(|gap| gap.since_ms.cast_signed()).min(),
+            };
+
+            if holding_loss(connector) == Some(loss) {
+                reason.severity = Severity::Failing.into();
+                reason.fix = self.hold_fix((name, connector), loss, may_view);
             }
+            reason
         };
         connector.losses.open().map(reason).collect()
     }
@@ -73,6 +80,19 @@ impl<'a> Pipelines<'a> {
         }
     }
 
+    /// Names the command that applies a truncation, and the one that keeps the rows.
+    fn hold_fix(&self, (name, sink): Named<'_>, loss: &Loss, may_view: &dyn Fn(&str) -> bool) -> String {
+        let acknowledge = acknowledge_command(name);
+        let apply = match self.source_of(sink, loss, may_view) {
+            Some((source, _)) => format!("run {}", verify_command(source, Some(name), &repair_options())),
+            None => format!("delete them yourself, and run {acknowledge}"),
+        };
+        format!(
+            "to delete the old rows in the target too, {apply}. To keep them, run {acknowledge}. Also: {}",
+            loss.text.fix
+        )
+    }
+
     fn repair(
         &self,
         (name, connector): Named<'_>,
@@ -91,9 +111,15 @@ impl<'a> Pipelines<'a> {
             ));
         }
 
-        let (scope, _) = loss.open_gaps().next().filter(|_| is_copy_sink(connector))?;
+        let source = self.source_of(connector, loss, may_view)?;
+        Some(repair_commands(source, &[name]))
+    }
+
+    /// Returns the CDC source of the topic in which a sink has a loss.
+    fn source_of(&self, sink: &Connector, loss: &Loss, may_view: &dyn Fn(&str) -> bool) -> Option<Named<'a>> {
+        let (scope, _) = loss.open_gaps().next().filter(|_| is_copy_sink(sink))?;
         let topic = Some(&scope.name).filter(|name| !name.is_empty());
-        let topic = topic.or_else(|| connector.topics.first())?;
+        let topic = topic.or_else(|| sink.topics.first())?;
 
         let sources = self.sources.get_or_init(|| {
             connectors(self.state)
@@ -104,9 +130,9 @@ impl<'a> Pipelines<'a> {
             .iter()
             .filter(|(name, source)| writes_topic(source, topic) && may_view(name.as_str()));
         // Prefer a source that has tasks, because a source that was replaced may still exist without any.
-        let source =
-            writers.min_by_key(|(_, source)| (source.tasks.is_empty(), !source.topics.contains(topic)))?;
-        Some(repair_commands(*source, &[name]))
+        writers
+            .min_by_key(|(_, source)| (source.tasks.is_empty(), !source.topics.contains(topic)))
+            .copied()
     }
 }
 
@@ -117,21 +143,16 @@ const SWITCHED_FIX: &str = "the switch to the ordered format reloads every table
 
 /// Describes how to repair the copies. A backfill is not enough, because it sends no deletes.
 fn repair_commands((name, source): Named<'_>, sinks: &[&ConnectorName]) -> String {
-    let name = shell_word(name.as_str());
     let verify = |options: &str| {
-        let with_sink = |sink: &&ConnectorName| {
-            format!(
-                "`kcctl verify {name} --sink {}{options}`",
-                shell_word(sink.as_str())
-            )
-        };
+        let with_sink = |sink: &&ConnectorName| verify_command(name, Some(sink), options);
         match sinks {
-            [] => format!("`kcctl verify {name}{options}`"),
+            [] => verify_command(name, None, options),
             _ => sinks.iter().map(with_sink).collect::<Vec<_>>().join(" and "),
         }
     };
 
-    let repair = verify(&format!(" --repair --delete-extra --max-deletes {MAX_DELETES}"));
+    let name = shell_word(name.as_str());
+    let repair = verify(&repair_options());
     let otherwise = if source.reloads_tables() {
         let is_postgres = source.class().contains("Postgres");
         let truncate =
@@ -148,6 +169,16 @@ fn repair_commands((name, source): Named<'_>, sinks: &[&ConnectorName]) -> Strin
     format!(
         "run {repair}. If that does not end equal, and only if nothing else writes to the target tables, {otherwise}"
     )
+}
+
+fn verify_command(source: &ConnectorName, sink: Option<&ConnectorName>, options: &str) -> String {
+    let sink = sink.map(|sink| format!(" --sink {}", shell_word(sink.as_str())));
+    let source = shell_word(source.as_str());
+    format!("`kcctl verify {source}{}{options}`", sink.unwrap_or_default())
+}
+
+fn repair_options() -> String {
+    format!(" --repair --delete-extra --max-deletes {MAX_DELETES}")
 }
 
 pub(super) fn acknowledge_command(name: &ConnectorName) -> String {

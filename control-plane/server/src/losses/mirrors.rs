@@ -1,5 +1,7 @@
 //! Finds the *mirrors* of a CDC source: the sinks that apply its deletes, and so are wrong if a delete has no record.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use towpath_state::{ClusterState, Connector};
 use towpath_wire::v1::ReportedGap;
 
@@ -26,45 +28,69 @@ pub(super) fn sinks<'a>(state: &'a ClusterState, source: &'a Connector) -> impl 
     named.filter(move |(_, sink)| deletes(sink))
 }
 
-/// Turns the gaps of a source's tables into gaps of the topics that the sink reads. If the source has renamed its
-/// topics, each of them may have the table's rows.
+/// Turns the gaps of a source's tables into gaps of the topics that the sink reads.
 pub(super) fn gaps_by_topic(source: &Connector, sink: &Connector, gaps: &[ReportedGap]) -> Vec<ReportedGap> {
-    let prefix = format!(
-        "{}.",
-        source.config.get("topic.prefix").unwrap_or_default().trim()
-    );
-    let has_own_naming = source.config.contains_key("topic.naming.strategy");
+    let written: BTreeSet<&str> = (source.topics.iter().chain(&sink.topics))
+        .map(String::as_str)
+        .filter(|topic| writes_topic(source, topic))
+        .collect();
 
-    let mut found = Vec::new();
-    for (index, topic) in (0_u64..).zip(&sink.topics) {
-        let table = topic
-            .strip_prefix(&prefix)
-            .filter(|table| !has_own_naming && table.contains('.'));
-        let affects =
-            |gap: &&ReportedGap| gap.name.is_empty() || table.is_none_or(|table| is_named(table, &gap.name));
-        let ids = gaps.iter().filter(affects).map(|gap| gap.id);
-
-        if let Some(id) = ids
-            .reduce(u64::wrapping_add)
-            .filter(|_| writes_topic(source, topic))
-        {
-            found.push(ReportedGap {
-                name: topic.clone(),
-                partition: None,
-                // The ID of a gap must be unique within its connector.
-                id: if table.is_some() {
-                    id
-                } else {
-                    id.wrapping_add(index)
-                },
-            });
+    let mut ids = BTreeMap::<&str, u64>::new();
+    for gap in gaps {
+        // The ID of a gap must be unique within its connector.
+        for (index, topic) in (0_u64..).zip(topics_of(source, &written, &gap.name)) {
+            let id = ids.entry(topic).or_default();
+            *id = id.wrapping_add(gap.id).wrapping_add(index);
         }
     }
-    found
+
+    ids.into_iter()
+        .filter(|(topic, _)| sink.topics.contains(*topic))
+        .map(|(topic, id)| ReportedGap {
+            name: topic.to_owned(),
+            partition: None,
+            id,
+        })
+        .collect()
 }
 
-/// Compares a table's name with its part of a topic's name, in which other characters have become underscores.
-fn is_named(in_topic: &str, table: &str) -> bool {
-    let letters = |name: &str| name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
-    letters(in_topic).eq_ignore_ascii_case(&letters(table))
+/// Returns the `written` topics that can have a table's rows. If the source may have renamed the table's topic, those
+/// are the ones that end with the table's name, or else all of them. An empty name stands for every table.
+fn topics_of<'t>(source: &Connector, written: &BTreeSet<&'t str>, table: &str) -> Vec<&'t str> {
+    let matching = |matches: &dyn Fn(String) -> bool| -> Vec<&str> {
+        let topics = written.iter().copied();
+        topics
+            .filter(|topic| table.is_empty() || matches(normalized(topic)))
+            .collect()
+    };
+
+    let prefix = source.config.get("topic.prefix").unwrap_or_default().trim();
+    let default_name = normalized(&format!("{prefix}.{table}"));
+    let named = matching(&|topic| topic == default_name);
+    if !named.is_empty() || !may_rename_topics(source) {
+        return named;
+    }
+
+    let ending = format!("_{}", normalized(table.rsplit('.').next().unwrap_or_default()));
+    let renamed = matching(&|topic| format!("_{topic}").ends_with(&ending));
+    if renamed.is_empty() {
+        matching(&|_| true)
+    } else {
+        renamed
+    }
+}
+
+fn may_rename_topics(source: &Connector) -> bool {
+    source.config.iter().any(|(key, value)| {
+        let value = value.unwrap_or_default();
+        let is_transform = key.starts_with("transforms.") && key.ends_with(".type");
+        key == "topic.naming.strategy"
+            || (is_transform && (value.contains("Rout") || value.contains("Topic")))
+    })
+}
+
+/// In a topic's name, most other characters than letters and digits have become underscores.
+fn normalized(name: &str) -> String {
+    name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
+        .to_ascii_lowercase()
 }

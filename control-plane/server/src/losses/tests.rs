@@ -275,24 +275,56 @@ fn interrupted_verification_clears_nothing() {
     assert_eq!(cluster.open("source"), ["a"]);
 }
 
-#[test]
-fn delete_without_a_record_is_a_loss_of_the_sinks_that_apply_the_tables_deletes() {
+/// Makes `sink` a mirror of these topics, which `other` reads too.
+fn with_mirror(topics: &[&str], transform: &str) -> Cluster {
     let mut cluster = Cluster::new();
     let mut snapshot: serde_json::Value = serde_json::from_slice(&cluster.state.encode()).unwrap();
     let connectors = &mut snapshot["body"]["connectors"];
     connectors["sink"]["config"]["delete.enabled"] = "true".into();
-    for sink in ["sink", "other"] {
-        connectors[sink]["topics"] =
-            serde_json::json!(["db.shop.carts", "db.shop.old_carts", "db.shop.users"]);
+    connectors["source"]["config"]["transforms.t.type"] = transform.into();
+    for connector in ["source", "sink", "other"] {
+        connectors[connector]["topics"] = topics.into();
     }
-    cluster.state = ClusterState::decode(snapshot.to_string().as_bytes()).unwrap();
 
-    let mut report = detected(&["shop.carts", "shop.old carts", "shop.logs"], 1);
+    cluster.state = ClusterState::decode(snapshot.to_string().as_bytes()).unwrap();
+    cluster
+}
+
+fn for_mirrors(cause: &str, tables: &[&str]) -> v1::GapReport {
+    let mut report = detected(tables, 1);
     report.detected[0].is_for_mirrors = true;
+    report.detected[0].cause = cause.to_owned();
+    report
+}
+
+#[test]
+fn delete_without_a_record_is_a_loss_of_the_sinks_that_apply_the_tables_deletes() {
+    let topics = ["db.shop.carts", "db.shop.old_carts", "db.shop.users"];
+    let mut cluster = with_mirror(&topics, "ExtractNewRecordState");
+
+    let report = for_mirrors("cascade", &["shop.carts", "shop.old carts", "shop.logs"]);
     assert_eq!(cluster.report("source", report.clone()), 1);
-    assert_eq!(cluster.open("sink"), ["db.shop.carts", "db.shop.old_carts"]);
+    assert_eq!(cluster.open("sink"), topics[..2]);
     assert!(cluster.open("source").is_empty() && cluster.open("other").is_empty());
+    assert!(held_topics(&cluster.state, "sink").is_empty());
     assert_eq!(cluster.report("source", report), 0);
+}
+
+#[test]
+fn truncation_holds_the_topics_that_can_have_the_tables_rows() {
+    for (topics, transform, held) in [
+        (["db.shop.carts", "db.shop.users"], "RegexRouter", 1),
+        (["carts", "users"], "RegexRouter", 1),
+        (["shop-carts", "shop-gocarts"], "RegexRouter", 1),
+        (["db.shop.all", "db.shop.rest"], "ByLogicalTableRouter", 2),
+        (["db.shop.logs", "db.shop.users"], "ExtractNewRecordState", 0),
+    ] {
+        let mut cluster = with_mirror(&topics, transform);
+        cluster.report("source", for_mirrors("truncation", &["shop.carts"]));
+
+        assert_eq!(held_topics(&cluster.state, "sink"), topics[..held]);
+        assert!(held_topics(&cluster.state, "other").is_empty());
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ use towpath_wire::v1::worker_request::Request;
 use super::decide::{Progress, has_settled, settings_of};
 use super::saved_offsets::{save, saved_offsets};
 use crate::copies::{source_name, source_of};
-use crate::losses::run_failure;
+use crate::losses::{held_topics, run_failure};
 use crate::sessions::{Directory, LiveSession};
 use crate::tenants::Tenant;
 
@@ -108,6 +108,12 @@ pub(super) async fn follow(
                     failure => (Some(RunOutcome::Failed), failure),
                 },
                 Err(Unfinished::Failed(reason)) => (Some(RunOutcome::Failed), Some(reason)),
+                // A sink cannot catch up with a topic that it holds.
+                Err(Unfinished::Waiting(_))
+                    if store.read_local(|state| !held_topics(state, name.as_str()).is_empty()) =>
+                {
+                    (Some(RunOutcome::Failed), run_failure(&name, &connector))
+                }
                 Err(Unfinished::Waiting(reason)) => (None, Some(reason)),
             };
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use towpath_raft::Reads as _;
 use towpath_state::{ClusterState, DesiredUnit, Release};
-use towpath_types::{ConnectorName, Revision, UnitId};
+use towpath_types::{ConnectorKind, ConnectorName, Revision, UnitId};
 use towpath_wire::parts::PART_BYTES;
 use towpath_wire::v1::control_message::Message;
 use towpath_wire::{features, v1};
@@ -17,6 +17,7 @@ use super::end::SessionEnd;
 use super::live::LiveSession;
 use super::messages::{desired_unit, release, text_bytes};
 use super::questions::AskError;
+use crate::losses::held_topics;
 use crate::runs::assigned_run;
 use crate::tenants::TenantSet;
 use crate::traces::TracedChanges;
@@ -28,6 +29,9 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// The approximate size of a unit in a message, excluding its configurations.
 const FRAME_BYTES: usize = 100;
 
+/// The topics that sink tasks must not read. They depend on losses, which change no revision.
+type Holds = BTreeMap<UnitId, Vec<String>>;
+
 /// The units that a worker should run and those that it should release.
 #[derive(Debug, Default, PartialEq)]
 struct Wanted {
@@ -36,6 +40,7 @@ struct Wanted {
     tenants: Arc<TenantSet>,
     /// The runs in which the tasks start.
     runs: BTreeMap<ConnectorName, v1::AssignedRun>,
+    holds: Holds,
 }
 
 pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionEnd {
@@ -58,7 +63,8 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
             shares.layout = None;
         }
 
-        let Some(now) = store.read_local(|state| look(state, session, seen, &tenants)) else {
+        let Some(now) = store.read_local(|state| look(state, session, seen.zip(said.as_ref()), &tenants))
+        else {
             return SessionEnd::Over;
         };
         seen = Some(now.revision);
@@ -150,7 +156,7 @@ struct Now {
 fn look(
     state: &ClusterState,
     session: &LiveSession,
-    seen: Option<Revision>,
+    seen: Option<(Revision, &Wanted)>,
     tenants: &Arc<TenantSet>,
 ) -> Option<Now> {
     let worker = &session.reporter.worker;
@@ -179,14 +185,28 @@ fn look(
         });
         Wanted {
             runs: runs.collect(),
+            holds: holds(state, &units),
             units,
             releases: state.releases(worker),
             tenants: Arc::clone(tenants),
         }
     };
 
-    let news = (seen != Some(revision)).then(|| (state.revision(), wanted()));
+    let is_current =
+        seen.is_some_and(|(seen, said)| seen == revision && said.holds == holds(state, &said.units));
+    let news = (!is_current).then(|| (state.revision(), wanted()));
     Some(Now { revision, news })
+}
+
+fn holds(state: &ClusterState, units: &BTreeMap<UnitId, DesiredUnit>) -> Holds {
+    units
+        .values()
+        .filter(|desired| desired.kind == ConnectorKind::Sink && desired.unit.task_number().is_some())
+        .filter_map(|desired| {
+            let topics = held_topics(state, desired.unit.connector_name().as_str());
+            (!topics.is_empty()).then(|| (desired.unit.clone(), topics))
+        })
+        .collect()
 }
 
 impl Wanted {
@@ -199,6 +219,7 @@ impl Wanted {
             tenant: self.rules_for(&desired.unit),
             run: (desired.unit.task_number())
                 .and_then(|_| self.runs.get(desired.unit.connector_name()).cloned()),
+            held_topics: self.holds.get(&desired.unit).cloned().unwrap_or_default(),
             ..desired_unit(desired)
         }
     }
@@ -229,10 +250,10 @@ async fn tell_change(
 
     let is_reloaded = !Arc::ptr_eq(&before.tenants, &now.tenants);
     let has_new_rules = |unit: &UnitId| is_reloaded && before.rules_for(unit) != now.rules_for(unit);
-    let changed = now
-        .units
-        .iter()
-        .filter(|(unit, desired)| before.units.get(unit) != Some(desired) || has_new_rules(unit));
+    let has_new_holds = |unit: &UnitId| before.holds.get(unit) != now.holds.get(unit);
+    let changed = now.units.iter().filter(|(unit, desired)| {
+        before.units.get(unit) != Some(desired) || has_new_rules(unit) || has_new_holds(unit)
+    });
 
     for (_, desired) in changed {
         let config = text_bytes(&desired.config);

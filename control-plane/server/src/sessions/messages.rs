@@ -118,6 +118,7 @@ pub(super) fn desired_unit(desired: &DesiredUnit) -> v1::DesiredUnit {
         trace_context: None,
         tenant: None,
         run: None,
+        held_topics: Vec::new(),
     }
 }
 

@@ -211,6 +211,7 @@ impl SinkLoop {
 
     /// Handles pauses, the task's requests and due commits. Runs between consumer polls, even during a retry wait.
     async fn housekeep(&mut self) -> Result<()> {
+        self.follow_holds()?;
         self.follow_target().await?;
         self.apply_requests().await?;
 
@@ -271,6 +272,19 @@ impl SinkLoop {
 
         self.task.activity.report(state, &self.context);
         Ok(())
+    }
+
+    fn follow_holds(&mut self) -> Result<()> {
+        if !self.has_new_holds() {
+            return Ok(());
+        }
+        let topics = self.context.held_topics.borrow().clone();
+        info!(?topics, "the held topics have changed");
+        self.consumer.hold(topics, self.batch.is_waiting())
+    }
+
+    fn has_new_holds(&self) -> bool {
+        *self.context.held_topics.borrow() != self.consumer.held_topics()
     }
 
     /// Applies the requests that the task made through its context.
@@ -354,6 +368,12 @@ impl SinkLoop {
             _changed = self.context.target.changed() => return Ok(None),
         };
 
+        // The records may belong to a topic that was held during the poll.
+        if self.has_new_holds()
+            && let Some(buffer) = self.batch.buffer_if_idle()
+        {
+            late.append(buffer);
+        }
         if !late.is_empty() {
             self.consumer.seek_back_to(&late).await?;
             return Ok(Some(ConsumerEvent::Idle));
@@ -433,7 +453,7 @@ impl SinkLoop {
         if self.consumer.is_paused_by_user || self.batch.is_waiting() {
             self.consumer.pause(partitions)?;
         }
-        Ok(())
+        self.consumer.pause_held()
     }
 
     /// Adds partitions to the assignment, and returns the offsets at which the consumer must start them.

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use towpath_config::handling::Handling;
 use towpath_config::secrets::SecretScope;
 use towpath_config::tenant::Tenant;
-use towpath_connect::ConnectorError;
+use towpath_connect::{ConnectorError, Topic};
 use towpath_plugin_catalog::Constructor;
 use towpath_types::{Epoch, TargetState, TaskNumber, UnitId, UnitState};
 use tracing::{Instrument, error, info, warn};
@@ -37,6 +37,7 @@ pub(super) struct UnitContext {
     pub(super) spec: Arc<UnitSpec>,
     pub(super) handling: Handling,
     pub(super) target: watch::Receiver<TargetState>,
+    pub(super) held_topics: watch::Receiver<Vec<Topic>>,
     pub(super) stop: CancellationToken,
     pub(super) history: Arc<UnitHistory>,
     /// The last report. A std mutex: held briefly, never across an await.
@@ -127,6 +128,7 @@ pub struct UnitHandle {
     /// Identifies the run.
     pub epoch: Epoch,
     target: watch::Sender<TargetState>,
+    held_topics: watch::Sender<Vec<Topic>>,
     stop: CancellationToken,
     abort: AbortHandle,
     tenant: Option<Arc<Tenant>>,
@@ -154,6 +156,7 @@ impl Units {
     pub fn start(&mut self, environment: &Environment, spec: UnitSpec) -> RetainedOffsets {
         let retained = RetainedOffsets::default();
         let (target, receiver) = watch::channel(spec.target);
+        let held_topics = watch::Sender::new(spec.held_topics.clone());
         let stop = CancellationToken::new();
         let unit = spec.unit.clone();
         let epoch = spec.epoch;
@@ -167,6 +170,7 @@ impl Units {
             handling: Handling::from_config(&spec.connector_config),
             spec: Arc::new(spec),
             target: receiver,
+            held_topics: held_topics.subscribe(),
             stop: stop.clone(),
             history: environment.diagnostics.begin(&unit),
             last_report: Arc::default(),
@@ -203,6 +207,7 @@ impl Units {
             UnitHandle {
                 epoch,
                 target,
+                held_topics,
                 stop,
                 abort,
                 tenant,
@@ -234,6 +239,15 @@ impl Units {
             handle
                 .target
                 .send_if_modified(|now| std::mem::replace(now, target) != target);
+        }
+    }
+
+    /// Sets the topics that a sink task must not read. It continues with its other topics.
+    pub fn set_held_topics(&self, unit: &UnitId, topics: &[Topic]) {
+        if let Some(handle) = self.running.get(unit)
+            && *handle.held_topics.borrow() != topics
+        {
+            handle.held_topics.send_replace(topics.to_vec());
         }
     }
 

@@ -433,6 +433,43 @@ async fn partitions_open_only_after_committed_offsets_are_fetched() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn held_topic_waits_through_pauses_and_rebalances_while_others_continue() {
+    let mut harness = Harness::new("sink-held");
+    harness.start_sink_with(&[("topics", "in,other")]);
+    harness.kafka.append("in", "a");
+    harness.until("the first record", |h| h.taken() == "a").await;
+
+    harness.units.set_held_topics(&harness.unit(), &["in".into()]);
+    harness.kafka.append("in", "b");
+    harness.kafka.append("other", "c");
+    harness
+        .until("the other topic", |h| h.taken().ends_with('c'))
+        .await;
+
+    for (target, state) in [
+        (TargetState::Paused, UnitState::Paused),
+        (TargetState::Running, UnitState::Running),
+    ] {
+        harness.units.set_target(&harness.unit(), target);
+        harness
+            .until("the state", |h| h.last_state() == Some(state))
+            .await;
+    }
+    harness.kafka.rebalance();
+    harness.kafka.append("other", "d");
+    harness
+        .until("the other topic", |h| h.taken().ends_with('d'))
+        .await;
+    assert!(!harness.taken().contains('b'), "{}", harness.taken());
+
+    harness.units.set_held_topics(&harness.unit(), &[]);
+    harness
+        .until("the held record", |h| h.taken().ends_with('b'))
+        .await;
+    harness.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn task_can_be_stopped_while_fetching_committed_offsets() {
     let mut harness = Harness::new("sink-no-answer");
     appended(&harness, 0..3);

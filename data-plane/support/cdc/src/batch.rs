@@ -21,6 +21,8 @@ pub struct Batch {
     bytes: usize,
     /// The run in progress.
     pub run: Option<u64>,
+    /// Whether the poll has passed a truncation that has no record.
+    pub has_skipped_truncation: bool,
 }
 
 impl Batch {
@@ -42,6 +44,7 @@ impl Batch {
             configured_size: max_records,
             bytes: 0,
             run: None,
+            has_skipped_truncation: false,
         }
     }
 

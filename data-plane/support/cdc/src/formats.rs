@@ -48,6 +48,10 @@ impl SourceTask for EitherFormat {
         self.task.findings()
     }
 
+    fn has_urgent_gap(&self) -> bool {
+        self.task.has_urgent_gap()
+    }
+
     fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {
         self.task.take_offset()
     }

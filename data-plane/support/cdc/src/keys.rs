@@ -96,7 +96,7 @@ fn selection() -> Vec<ConfigKey> {
         optional("message.key.columns")
             .doc("The key columns of tables, as `table:column1,column2;table2:column3`."),
         list("skipped.operations", "t")
-            .doc("The operations to skip: `c`, `u`, `d`, `t` (truncate), or `none`. If unset, a skipped truncation degrades the sinks that apply deletes."),
+            .doc("The operations to skip: `c`, `u`, `d`, `t` (truncate), or `none`. If unset, a skipped truncation stops its topic in the sinks that apply deletes."),
         int("guardrail.collections.max", 0)
             .valid(Validator::AtLeast(0))
             .low()

@@ -55,11 +55,16 @@ pub trait Running: Send + Sized + 'static {
 pub struct CaptureTask<R: Running> {
     class: R::Class,
     running: Option<(R, Polls)>,
+    has_skipped_truncation: bool,
 }
 
 impl<R: Running> CaptureTask<R> {
     pub fn new(class: R::Class) -> Self {
-        Self { class, running: None }
+        Self {
+            class,
+            running: None,
+            has_skipped_truncation: false,
+        }
     }
 }
 
@@ -82,6 +87,7 @@ impl<R: Running> SourceTask for CaptureTask<R> {
         };
         let mut batch = polls.begin()?;
         let outcome = capture.read(&mut batch, Instant::now() + max_wait).await;
+        self.has_skipped_truncation = batch.has_skipped_truncation;
         let records = polls.finish(batch, outcome, &|| capture.offset());
         let polled = records.as_ref().map_or(0, Vec::len);
         capture.metrics().status().end_poll(count(polled));
@@ -98,6 +104,10 @@ impl<R: Running> SourceTask for CaptureTask<R> {
         let mut findings = running.map_or_else(Vec::new, |(capture, _)| capture.findings());
         findings.sort_by_key(|finding| Reverse(finding.severity));
         findings
+    }
+
+    fn has_urgent_gap(&self) -> bool {
+        self.has_skipped_truncation
     }
 
     fn take_offset(&mut self) -> Option<(Arc<OffsetMap>, OffsetMap)> {

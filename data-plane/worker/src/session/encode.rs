@@ -272,6 +272,7 @@ pub(super) fn desired(unit: v1::DesiredUnit, connector_config: ConfigMap) -> Res
             number: run.number,
             saved_offsets: saved_topics(run.saved_offsets),
         }),
+        held_topics: unit.held_topics.into_iter().map(Into::into).collect(),
     };
     Ok(Desired { spec, kind })
 }

@@ -426,7 +426,7 @@ impl Decoder {
             state.tables.reconsider(statement.sql, statement.session);
             let previous = applied.previous.as_ref();
             let catalog = state.schemas.catalog();
-            unlogged::report_truncations(&self.settings, &applied.truncated, records);
+            unlogged::report_truncations(&self.settings, &applied.truncated, records, batch);
             unlogged::follow(
                 &self.settings,
                 [previous.unwrap_or(catalog), catalog],

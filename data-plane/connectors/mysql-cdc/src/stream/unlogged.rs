@@ -1,13 +1,18 @@
 //! Handles statements that change rows without logging them, if `auto.backfill` is unset.
 
-use towpath_cdc::TableId;
+use towpath_cdc::{Batch, TableId};
 use towpath_mysql_ddl::{Catalog, Known, Session, TableDef, Unlogged};
 
 use crate::auto_backfill::has_column;
 use crate::records::Records;
 use crate::settings::Settings;
 
-pub(super) fn report_truncations(settings: &Settings, tables: &[TableId], records: &mut Records) {
+pub(super) fn report_truncations(
+    settings: &Settings,
+    tables: &[TableId],
+    records: &mut Records,
+    batch: &mut Batch,
+) {
     let is_reported = |id: &&TableId| settings.common.reports_truncations && settings.captures_data(id);
     for id in tables.iter().filter(is_reported) {
         let position = records.position.to_string();
@@ -15,6 +20,7 @@ pub(super) fn report_truncations(settings: &Settings, tables: &[TableId], record
             .common
             .requests
             .report_truncation(id.to_string(), position);
+        batch.has_skipped_truncation = true;
     }
 }
 

@@ -186,6 +186,7 @@ impl Decoder {
                     if let Some(table) = self.relations.get(relation)? {
                         let name = table.layout.name.to_string();
                         records.common.requests.report_truncation(name, lsn.to_string());
+                        batch.has_skipped_truncation = true;
                     }
                 }
             }

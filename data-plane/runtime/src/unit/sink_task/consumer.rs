@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_connect::sink::{ConsumerGroup, SinkRequests};
-use towpath_connect::{ConnectorError, Finding, Result, TopicPartition, TopicPartitionOffsets};
+use towpath_connect::{ConnectorError, Finding, Result, Topic, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
     AssignedTopic, BatchLimit, ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, LostRecords,
     SinkPosition,
@@ -26,6 +26,8 @@ pub(super) struct Consumer {
     pub(super) assignment: Assignment,
     /// Whether the target state was PAUSED or STOPPED when the loop last checked.
     pub(super) is_paused_by_user: bool,
+    /// The topics that the control plane holds, when the loop last checked.
+    held_topics: Vec<Topic>,
     /// The timeout that the task requested through its context. It applies to the next poll only.
     requested_timeout: Option<Duration>,
     connection: Connection,
@@ -40,6 +42,7 @@ impl Consumer {
             client,
             assignment: Assignment::default(),
             is_paused_by_user: true,
+            held_topics: Vec::new(),
             requested_timeout: None,
             connection: Connection::default(),
             needs_restart: false,
@@ -167,12 +170,34 @@ impl Consumer {
         self.pause(&self.assignment.partitions())
     }
 
-    /// Resumes the partitions that neither the task nor the user has paused.
+    pub(super) fn held_topics(&self) -> &[Topic] {
+        &self.held_topics
+    }
+
+    /// Pauses these topics, and resumes those that are no longer held unless a batch awaits a retry.
+    pub(super) fn hold(&mut self, topics: Vec<Topic>, is_batch_waiting: bool) -> Result<()> {
+        self.held_topics = topics;
+        self.pause_held()?;
+        if is_batch_waiting { Ok(()) } else { self.resume() }
+    }
+
+    pub(super) fn pause_held(&mut self) -> Result<()> {
+        let mut held = self.assignment.partitions();
+        held.retain(|partition| self.held_topics.contains(&partition.topic));
+        if held.is_empty() {
+            Ok(())
+        } else {
+            self.pause(&held)
+        }
+    }
+
+    /// Resumes the partitions that are not held, and that neither the task nor the user has paused.
     pub(super) fn resume(&mut self) -> Result<()> {
         if self.is_paused_by_user {
             return Ok(());
         }
-        let partitions = self.assignment.not_paused_by_task();
+        let mut partitions = self.assignment.not_paused_by_task();
+        partitions.retain(|partition| !self.held_topics.contains(&partition.topic));
         self.client.resume(&partitions).map_err(client_error)
     }
 

@@ -144,7 +144,8 @@ impl HealthCheck {
         let history = &context.history;
         history.set_missing_topics(consumer.missing_input());
 
-        if consumer.is_paused_by_user || consumer.is_blocked() || is_batch_waiting {
+        let has_holds = !consumer.held_topics().is_empty();
+        if consumer.is_paused_by_user || consumer.is_blocked() || is_batch_waiting || has_holds {
             self.restart_idle_period();
         }
         let read = history.meter.read.get();

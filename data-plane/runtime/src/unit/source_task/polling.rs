@@ -154,6 +154,12 @@ impl Polling {
                     context.history.clear_wait();
                     self.backoff.reset();
                 }
+                if self.task.has_urgent_gap() {
+                    self.collect_findings(context);
+                    // The records are sent even if the control plane is unavailable. The gap stays queued.
+                    let _is_stored = context.history.await_gaps_stored().await;
+                }
+
                 self.offset = self.task.take_offset();
                 if records.is_empty() {
                     return Ok(None);

@@ -137,7 +137,7 @@ impl Gaps {
         let tables = &self.truncations;
         (!tables.is_empty()).then(|| {
             let names = listed(&Vec::from_iter(tables.keys().cloned()));
-            let message = format!("the source has truncated {names}, but sends no truncate events, so the target keeps the rows");
+            let message = format!("the source has truncated {names}, but sends no truncate events, so the sink holds back the later changes");
             let fix = "set the source's `skipped.operations` to `none` to send later truncations, or to `t` to ignore them";
             let gaps = tables.iter().map(|(table, position)| table_gap(table, position));
             incomplete_copy(message, fix).with_gaps("truncation", gaps).for_mirrors()

@@ -1,8 +1,10 @@
-//! Follows the printed advice after Kafka has deleted a copy's unread changes, and after its source is deleted.
+//! Follows the printed advice after Kafka has deleted a copy's unread changes, after its source is deleted, and after a
+//! truncation that has no record.
 
 use std::time::Duration;
 
-use serde_json::Value;
+use reqwest::Method;
+use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until, wait_until_eq};
 
 use crate::cluster::Cluster;
@@ -81,10 +83,10 @@ impl Replica {
         assert!(!self.is_equal().await);
     }
 
-    async fn advised_commands(&self) -> Vec<String> {
+    async fn advised_commands(&self, code: &str) -> Vec<String> {
         let health = self.sink_health().await;
         let mut reasons = health["reasons"].as_array().unwrap().iter();
-        let loss = reasons.find(|reason| reason["code"] == "records-lost").unwrap();
+        let loss = reasons.find(|reason| reason["code"] == code).unwrap();
         let quoted = loss["fix"].as_str().unwrap().split('`');
         quoted
             .filter_map(|text| text.strip_prefix("kcctl "))
@@ -111,7 +113,7 @@ async fn lost_records_are_reported_until_the_advice_has_made_the_copy_equal() {
         .kcctl(&format!("patch connector {sink} --set batch.size=1000"))
         .await;
     replica.cluster.kill_control_plane().await;
-    let commands = replica.advised_commands().await;
+    let commands = replica.advised_commands("records-lost").await;
     replica.kcctl(&format!("resume connector {sink}")).await;
     replica.cluster.rest.wait_running(&sink, 1).await;
     replica.kcctl(&commands[0]).await;
@@ -119,7 +121,7 @@ async fn lost_records_are_reported_until_the_advice_has_made_the_copy_equal() {
     assert_eq!(replica.sink_health().await["verdict"], "healthy");
 
     replica.lose("DELETE FROM t WHERE id > 40", 10).await;
-    let commands = replica.advised_commands().await;
+    let commands = replica.advised_commands("records-lost").await;
     let [_repair, new_snapshot @ .., verify, _acknowledge] = commands.as_slice() else {
         panic!("{commands:?}")
     };
@@ -150,4 +152,53 @@ async fn lost_records_are_reported_until_the_advice_has_made_the_copy_equal() {
         .sql("from", warning.split('`').nth(1).expect(&warning))
         .await;
     assert_eq!(activity().await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn truncated_table_is_held_until_the_user_applies_the_truncation_or_keeps_the_rows() {
+    let replica = Box::pin(Replica::start()).await;
+    let source = format!("{}-source", replica.name);
+    let defaults = json!({"skipped.operations": null, "auto.backfill": null, "snapshot.truncate": null});
+    let rest = &replica.cluster.rest;
+    rest.call(
+        Method::PATCH,
+        &format!("/connectors/{source}/config"),
+        Some(&defaults),
+    )
+    .await;
+    let tasks = format!("/connectors/{source}/tasks");
+    let has_defaults = || async { !rest.get(&tasks).await.to_string().contains("skipped.operations") };
+    wait_until("the new task", TIMEOUT, has_defaults).await.unwrap();
+    rest.wait_running(&source, 1).await;
+
+    let ids = || async {
+        replica
+            .sql("to", "SELECT max(id), count(*) FROM t")
+            .await
+            .trim()
+            .to_owned()
+    };
+    for (new_id, choice, before, after) in [(1000, 0, "200|200", "1000|1"), (2000, 1, "1000|1", "2000|2")] {
+        let (topic, topics) = (format!("{}.public.t", replica.name), replica.services.topics());
+        let end = topics.end_offset(&topic).await.unwrap();
+        replica
+            .sql("from", &format!("TRUNCATE t; INSERT INTO t VALUES ({new_id}, 0)"))
+            .await;
+        let is_written = || async { topics.end_offset(&topic).await.unwrap() > end };
+        wait_until("the new row's record", TIMEOUT, is_written)
+            .await
+            .unwrap();
+
+        let is_failing = || async { replica.sink_health().await["verdict"] == "failing" };
+        wait_until("the hold", TIMEOUT, is_failing).await.unwrap();
+        assert_eq!(ids().await, before);
+
+        replica
+            .kcctl(&replica.advised_commands("incomplete-copy").await[choice])
+            .await;
+        wait_until_eq("the rows", TIMEOUT, after.to_owned(), ids)
+            .await
+            .unwrap();
+        assert_eq!(replica.sink_health().await["verdict"], "healthy");
+    }
 }
