@@ -10,6 +10,7 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use towpath_raft::{ClusterStore, Reads as _};
+use towpath_schedule::IDLE;
 use towpath_state::{Connector, RunOutcome, Unit, cause_in};
 use towpath_types::{ConnectorKind, ConnectorName, Epoch, Revision, TargetState, WorkerId};
 use towpath_wire::v1;
@@ -243,10 +244,28 @@ impl Follower {
         if !connector.has_current_tasks() {
             waiting.get_or_insert_with(|| "the connector has generated no tasks yet".to_owned());
         }
+        if self.awaits_first_record(connector) {
+            let others = waiting.map(|reason| format!(" ({reason})")).unwrap_or_default();
+            waiting = Some(format!(
+                "the source has no offset yet, and may be preparing its first record; if it has no data, set `{IDLE}`{others}"
+            ));
+        }
         waiting.map_or(backlog, |reason| Err(Unfinished::Waiting(reason)))?;
         self.check_loads(connector)?;
         self.failure(connector)
             .map_or(Ok(()), |reason| Err(Unfinished::Failed(reason)))
+    }
+
+    /// Whether a Java source's empty polls say nothing yet. Some work in the background for minutes before their first
+    /// record, as Debezium does before a snapshot.
+    fn awaits_first_record(&self, connector: &Connector) -> bool {
+        connector.kind == ConnectorKind::Source
+            && connector.runs_in_java()
+            && !connector.config.contains_key(IDLE)
+            && self.total(|unit| unit.records_read) == 0
+            && self
+                .store
+                .read_local(|state| state.offsets(self.name.as_str()).next().is_none())
     }
 
     /// Returns what the sink of an ordered copy awaits from its source. With one schedule for both connectors, the sink
@@ -340,6 +359,7 @@ impl Follower {
             run,
             idle_ms: match connector.kind {
                 ConnectorKind::Sink => 0,
+                _ if self.awaits_first_record(connector) => u64::MAX,
                 _ => settings.idle.as_millis().try_into().unwrap_or(u64::MAX),
             },
             is_blocked_idle: settings.is_blocked_idle,
