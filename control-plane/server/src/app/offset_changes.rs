@@ -26,6 +26,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The prefix of a sink's notes about its target. A reset removes these notes, because the sink then refills the
 /// target. The notes with its topics' IDs are kept, because a replay cannot bring back the records of a deleted topic.
 const TARGET_NOTES: &str = "target/";
+/// The prefix of the notes with which a sink replaces expired offsets. They must not undo the user's change.
+const STOP_NOTES: &str = "stopped/";
 
 /// The requested offset change.
 #[derive(Debug)]
@@ -91,10 +93,12 @@ impl App {
         match stopped.kind {
             ConnectorKind::Source => self.keep(stopped.name, is_reset, answer).await?,
             ConnectorKind::Sink | ConnectorKind::Unknown => {
-                let step = (is_reset && stopped.has_notes).then(|| LossStep::RemoveNotes {
-                    prefix: TARGET_NOTES.to_owned(),
-                });
-                self.note_change(stopped.name.clone(), &stopped.saved, unchanged, step)
+                let outdated_notes: &[&str] = match (stopped.has_notes, is_reset) {
+                    (false, _) => &[],
+                    (true, false) => &[STOP_NOTES],
+                    (true, true) => &[STOP_NOTES, TARGET_NOTES],
+                };
+                self.note_change(stopped.name.clone(), &stopped.saved, unchanged, outdated_notes)
                     .await?;
                 if !is_reset {
                     self.node.runs.save_altered_offsets(&stopped.name).await;
@@ -106,21 +110,25 @@ impl App {
 
     /// Records the event for a sink's offset change, since sink offsets are not stored in the control plane. Proposes
     /// an empty `AlterOffsets` instead of a reset, to preserve any offsets left by an earlier source with the same
-    /// name. The command also replaces the `saved` offsets with the `unchanged` ones, and carries `step`. If it does
-    /// either, it must not fail.
+    /// name. The command also replaces the `saved` offsets with the `unchanged` ones, and removes the notes with
+    /// the `outdated_notes` prefixes. If it does either, it must not fail.
     async fn note_change(
         &self,
         connector: ConnectorName,
         saved: &SavedOffsets,
         mut unchanged: SavedOffsets,
-        step: Option<LossStep>,
+        outdated_notes: &[&str],
     ) -> Result<(), ApiError> {
         let mut origin = self.origin(None);
-        let is_only_event = saved.topics.is_empty() && step.is_none();
-        origin.losses.extend(step.map(|step| LossChange {
-            connector: connector.clone(),
-            step,
-        }));
+        let is_only_event = saved.topics.is_empty() && outdated_notes.is_empty();
+        origin
+            .losses
+            .extend(outdated_notes.iter().map(|&prefix| LossChange {
+                connector: connector.clone(),
+                step: LossStep::RemoveNotes {
+                    prefix: prefix.to_owned(),
+                },
+            }));
 
         if !unchanged.topics.is_empty() {
             unchanged.as_of_ms = origin.at_ms;

@@ -144,7 +144,7 @@ async fn run_once(
     let mut sink = SinkLoop {
         growth: Growth::new(consumer.default_batch_records().filter(|_| may_grow)),
         context: context.clone(),
-        notes: Notes::new(context, &requests, subscription, start.number),
+        notes: Notes::new(context, &requests, subscription, &owner),
         task: Task::new(task, requests, context, version),
         consumer: Consumer::new(consumer, memory),
         batch: Batch::new(),
@@ -415,10 +415,10 @@ impl SinkLoop {
                 .environment
                 .check_topic(&partition.topic, TopicAccess::Read)?;
         }
-        let Some(offsets) = self.fetch_start_offsets(partitions).await? else {
+        let Some(mut offsets) = self.fetch_start_offsets(partitions).await? else {
             return Ok(());
         };
-        let mut start = self.add_partitions(partitions, &offsets).await;
+        let mut start = self.add_partitions(partitions, &mut offsets).await;
 
         let (task, beside) = self.split();
         // With Kafka Connect's call semantics, call `open` even for an empty assignment, because its context then
@@ -460,17 +460,22 @@ impl SinkLoop {
     async fn add_partitions(
         &mut self,
         partitions: &[TopicPartition],
-        offsets: &StartOffsets,
+        offsets: &mut StartOffsets,
     ) -> TopicPartitionOffsets {
         let mut start = offsets.committed.clone();
         self.consumer.assignment.add(partitions, &start);
+        offsets.restore(self.notes.open(&mut self.consumer, partitions, &start).await);
         if self.task.calls == SinkCalls::KafkaConnect {
             self.consumer.assignment.record_positions(&offsets.committed);
             self.consumer.assignment.record_positions(&offsets.beginnings);
         }
-        self.notes.open(&mut self.consumer, partitions, &start).await;
 
         if !offsets.restored.is_empty() {
+            warn!(
+                partitions = offsets.restored.len(),
+                "the consumer group has lost its offsets; resuming from those that the sink has saved. To deliver the \
+                 records again, use `kcctl reset offsets`"
+            );
             // Commit the restored offsets now, because the plugin may read the group's offsets in `open`. If this
             // commit fails, the next one writes them.
             self.try_commit_offsets(offsets.restored.clone()).await;

@@ -91,3 +91,33 @@ async fn replaced_topic_is_a_gap_for_a_copy_or_a_lagging_sink_and_otherwise_a_no
         harness.stop().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn sink_continues_where_it_stopped_only_if_its_group_has_expired() {
+    const DAY_MS: i64 = 86_400_000;
+    for (name, topic_id, days, group, expected) in [
+        ("expiry-expired", "b/east", 8, "", "c"),
+        ("expiry-deleted", "b/east", 3, "", "abc"),
+        ("expiry-replaced", "b/east", 8, "former", "abc"),
+        ("expiry-recreated", "a/east", 8, "", "abc"),
+    ] {
+        let mut harness = Harness::new(name);
+        harness.environment.diagnostics.gap_queue().begin_session(true);
+        harness.kafka.set_topic_id("b/east");
+        let stopped_ms = towpath_clock::now_ms() - days * DAY_MS;
+        harness.store.notes.lock().unwrap().extend([
+            ("topic/in/0".to_owned(), format!("2,2,2@{topic_id}")),
+            ("stopped/in/0".to_owned(), format!("{stopped_ms}@{group}")),
+        ]);
+        for value in ["a", "b", "c"] {
+            harness.kafka.append("in", value);
+        }
+
+        harness.start_sink();
+        harness
+            .until("the last record", |h| h.taken().ends_with('c'))
+            .await;
+        assert_eq!(harness.taken().replace([',', ' '], ""), expected, "{name}");
+        harness.stop().await;
+    }
+}

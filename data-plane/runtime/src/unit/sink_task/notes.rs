@@ -1,7 +1,8 @@
 //! A sink's *notes*, which it stores in the control plane: each partition's topic ID and final position, and what the
 //! plugin records about its target. The consumer group cannot keep these, because Kafka expires a group's offsets, and
-//! deletes them with their topic. Notes are used only to detect lost records; they never decide where a task starts.
+//! deletes them with their topic. Notes reveal lost records, and decide where a task starts only if its group has expired.
 
+mod stop_note;
 mod topic_note;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,9 +10,10 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
+use towpath_clock::now_ms;
 use towpath_connect::sink::TopicChange;
 use towpath_connect::{Pattern, SinkTaskContext, TopicPartition, TopicPartitionOffsets};
-use towpath_kafka_api::{LossCause, LostRecords, SinkPosition, Subscription};
+use towpath_kafka_api::{ClientOwner, LossCause, LostRecords, SinkPosition, Subscription};
 
 use self::topic_note::{DELETED, TopicNote};
 use super::consumer::Consumer;
@@ -42,6 +44,8 @@ pub(super) struct Notes {
     /// The plugin's context, which holds its notes on its target.
     requests: SinkTaskContext,
     subscription: Subscription,
+    /// The connector's own `group.id`, or an empty string.
+    group: String,
     /// The assigned partitions whose notes could not be read, and so must not be replaced.
     unread: BTreeSet<TopicPartition>,
     /// Whether the group had an offset for an assigned partition. If the Kafka cluster has changed, such an offset
@@ -90,18 +94,19 @@ impl Notes {
         context: &UnitContext,
         requests: &SinkTaskContext,
         subscription: Subscription,
-        task: u32,
+        owner: &ClientOwner,
     ) -> Self {
         Self {
             context: context.clone(),
             requests: requests.clone(),
             subscription,
+            group: owner.overrides.get("group.id").unwrap_or_default().to_owned(),
             unread: BTreeSet::new(),
             has_group_offsets: false,
             backoff: ReadBackoff::new(Instant::now()),
             positions: TopicPartitionOffsets::new(),
             is_subscription_noted: false,
-            needs_sweep: task == 0,
+            needs_sweep: owner.task == 0,
         }
     }
 
@@ -114,17 +119,18 @@ impl Notes {
     }
 
     /// Reports what has happened to newly assigned partitions since their last task. Call it before the plugin's `open`.
+    /// Returns the last task's final offsets in the partitions whose committed offsets have expired.
     pub(super) async fn open(
         &mut self,
         consumer: &mut Consumer,
         partitions: &[TopicPartition],
         committed: &TopicPartitionOffsets,
-    ) {
+    ) -> TopicPartitionOffsets {
         self.unread.extend(partitions.iter().cloned());
         self.has_group_offsets |= committed.values().any(|offset| *offset > 0);
 
         let Some(stored) = self.read(consumer).await else {
-            return;
+            return TopicPartitionOffsets::new();
         };
 
         for partition in partitions {
@@ -137,6 +143,17 @@ impl Notes {
             committed.get(partition).is_none_or(|offset| *offset == next)
         };
         let mut positions = self.review_topics(consumer, partitions, &notes, is_current);
+
+        let stops = self.take_stop_notes(partitions, &stored);
+        let has_expired = |partition: &TopicPartition| {
+            let is_old = |text: &&str| stop_note::may_have_expired(text, &self.group, now_ms());
+            !committed.contains_key(partition) && stops.get(partition).is_some_and(is_old)
+        };
+        let expired = positions
+            .iter()
+            .filter(|(partition, _)| has_expired(partition))
+            .map(|(partition, position)| (partition.clone(), position.next))
+            .collect();
 
         self.is_subscription_noted = stored.get(SUBSCRIPTION_KEY) == Some(&self.subscription_digest());
         if self.is_subscription_noted {
@@ -157,6 +174,30 @@ impl Notes {
             consumer.restore_position(partition, position);
         }
         self.sweep(consumer, &notes).await;
+        expired
+    }
+
+    /// Returns the stop notes of these partitions, and removes them, because the group now has a member again.
+    fn take_stop_notes<'s>(
+        &self,
+        partitions: &[TopicPartition],
+        stored: &'s BTreeMap<String, String>,
+    ) -> BTreeMap<TopicPartition, &'s str> {
+        let stops: BTreeMap<_, _> = partitions
+            .iter()
+            .filter_map(|partition| {
+                Some((
+                    partition.clone(),
+                    stored.get(&stop_note::key(partition))?.as_str(),
+                ))
+            })
+            .collect();
+
+        let removals = stops
+            .keys()
+            .map(|partition| (stop_note::key(partition), String::new()));
+        self.context.history.set_notes(removals.collect());
+        stops
     }
 
     /// Reviews the partitions that were assigned while the notes were unavailable.
@@ -178,6 +219,7 @@ impl Notes {
         }
 
         let notes = topic_notes(&stored);
+        self.take_stop_notes(&partitions, &stored);
         self.review_topics(consumer, &partitions, &notes, |_, _| false);
         self.sweep(consumer, &notes).await;
     }
@@ -312,8 +354,12 @@ impl Notes {
             {
                 report_loss(&self.context, &self.requests, &note.lost_with_topic(partition));
             }
-            changes
-                .extend([TopicNote::key(partition), target_key(partition)].map(|key| (key, String::new())));
+            let keys = [
+                TopicNote::key(partition),
+                target_key(partition),
+                stop_note::key(partition),
+            ];
+            changes.extend(keys.map(|key| (key, String::new())));
         }
 
         self.context.history.set_notes(changes);
@@ -376,6 +422,7 @@ impl Notes {
                     position: Some(position),
                 };
                 changes.insert(TopicNote::key(&partition), note.to_string());
+                changes.insert(stop_note::key(&partition), stop_note::text(&self.group, now_ms()));
             }
         }
         let is_wanted = !changes.is_empty() && self.requests.keeps_copy() && !self.is_subscription_noted;

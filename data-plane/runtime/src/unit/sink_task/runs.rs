@@ -46,14 +46,6 @@ impl SavedOffsets {
     ) -> Result<TopicPartitionOffsets, ClientError> {
         let is_missing =
             |partition: &TopicPartition| !committed.contains_key(partition) && partitions.contains(partition);
-        let restored = saved::restore(&*self.clients, &self.owner, &self.topics, is_missing).await?;
-        if !restored.is_empty() {
-            tracing::warn!(
-                partitions = restored.len(),
-                "the consumer group has lost its offsets; resuming from those saved after the last run. To deliver the \
-                 records again, use `kcctl reset offsets`"
-            );
-        }
-        Ok(restored)
+        saved::restore(&*self.clients, &self.owner, &self.topics, is_missing).await
     }
 }

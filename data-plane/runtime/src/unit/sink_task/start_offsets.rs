@@ -11,7 +11,7 @@ use super::runs::SavedOffsets;
 #[derive(Default)]
 pub(super) struct StartOffsets {
     pub(super) committed: TopicPartitionOffsets,
-    /// The offsets that were saved after the last run, and that the group has lost.
+    /// The offsets that were saved after the last run or stop, and that the group has lost.
     pub(super) restored: TopicPartitionOffsets,
     /// The positions that `auto.offset.reset` has chosen, if they skip older records.
     pub(super) skipped_to: TopicPartitionOffsets,
@@ -45,5 +45,14 @@ impl StartOffsets {
             offsets.beginnings = consumer.reset_positions(&new).await?;
         }
         Ok(offsets)
+    }
+
+    /// Starts these partitions at saved offsets, unless a run has already supplied theirs.
+    pub(super) fn restore(&mut self, saved: TopicPartitionOffsets) {
+        for (partition, offset) in saved {
+            self.skipped_to.remove(&partition);
+            self.beginnings.remove(&partition);
+            self.restored.entry(partition).or_insert(offset);
+        }
     }
 }
