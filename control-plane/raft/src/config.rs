@@ -1,12 +1,14 @@
 //! Configuration of a Raft node.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::SnapshotPolicy;
 use towpath_transport::Dialer;
 use towpath_types::NodeId;
 
+use crate::logins::GroupLogins;
 use crate::types::Member;
 
 #[derive(Debug, Clone)]
@@ -19,6 +21,7 @@ pub struct RaftConfig {
     pub log: LogLimits,
     /// Opens connections to the other nodes.
     pub dialer: Dialer,
+    pub logins: Arc<GroupLogins>,
 }
 
 impl RaftConfig {
@@ -30,6 +33,7 @@ impl RaftConfig {
             timing: Timing::default(),
             log: LogLimits::default(),
             dialer: Dialer::default(),
+            logins: Arc::default(),
         }
     }
 }

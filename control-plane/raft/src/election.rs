@@ -73,6 +73,9 @@ pub(crate) struct PreVoteAnswer {
     /// The node records known loss, backfill requests and behavior versions. Older versions omit this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) keeps_losses: bool,
+    /// The node asks its users for a login.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) requires_logins: bool,
     /// How long the node promises to vote for nobody else, if it has renewed the leader's lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) promised_ms: Option<u64>,
@@ -177,6 +180,7 @@ pub(crate) fn answer(raft: &Raft, timer: &ElectionTimer, asked: &PreVote) -> Pre
         keeps_user_state: true,
         keeps_verifications: true,
         keeps_losses: true,
+        requires_logins: false,
         promised_ms: None,
     }
 }

@@ -25,6 +25,7 @@ mod golden;
 mod handover;
 mod lead;
 mod log_store;
+mod logins;
 mod machine;
 mod members;
 mod memory;
@@ -49,6 +50,7 @@ mod types;
 
 pub use config::{DEFAULT_ELECTION_TIMEOUT, LogLimits, RaftConfig, Timing};
 pub use disk::DiskError;
+pub use logins::GroupLogins;
 pub use machine::LoadError;
 pub use memory::MemoryStore;
 pub use node::RaftStore;

@@ -22,6 +22,7 @@ use crate::election::{self, ElectionTimer};
 use crate::error_mapper::ErrorMapper;
 use crate::lead::{LeaderLease, Renewal};
 use crate::log_store::LogStore;
+use crate::logins::GroupLogins;
 use crate::machine::{Applied, Machine};
 use crate::network::Network;
 use crate::opening::{OpenError, open_disk};
@@ -64,6 +65,7 @@ pub struct RaftStore {
     errors: ErrorMapper,
     unsupported: Arc<origins::Unsupported>,
     reachability: Arc<Reachability>,
+    logins: Arc<GroupLogins>,
     stop: CancellationToken,
     /// Cancelled when the disk is closed.
     closed: CancellationToken,
@@ -118,11 +120,13 @@ impl RaftStore {
         let trimming = trimming::run(store.raft.clone(), log_size, config.log, store.stop.clone());
         store.tasks().spawn(trimming);
         store.tasks().spawn(purging::run(disk, store.stop.clone()));
+        store.logins.expect_answers();
         let asking = origins::run(
             store.raft.clone(),
             store.peer_disks.clone(),
             store.unsupported.clone(),
             store.reachability.clone(),
+            store.logins.clone(),
             store.stop.clone(),
         );
         store.tasks().spawn(asking);
@@ -189,6 +193,7 @@ impl RaftStore {
             errors,
             unsupported: Arc::default(),
             reachability: Arc::new(Reachability::new(node.get())),
+            logins: config.logins.clone(),
             stop,
             closed,
             tasks: Mutex::new(tasks),
@@ -345,6 +350,7 @@ impl RaftStore {
             self.election_timer.clone(),
             self.promise.clone(),
             self.peer_disks.clone(),
+            self.logins.clone(),
         )
     }
 

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use towpath_state::Origin;
 
 use crate::election::PreVoteAnswer;
+use crate::logins::GroupLogins;
 use crate::members;
 use crate::peer_disks::PeerDisks;
 use crate::reachability::Reachability;
@@ -91,12 +92,18 @@ pub(crate) async fn run(
     peer_disks: Arc<PeerDisks>,
     unsupported: Arc<Unsupported>,
     reachability: Arc<Reachability>,
+    logins: Arc<GroupLogins>,
     stop: CancellationToken,
 ) {
     let ask = async {
         loop {
             let answers = members::ask_all(&raft, &peer_disks, RESPONSE_TIMEOUT).await;
             reachability.note(answers.iter().map(|(node, answer)| (*node, answer.is_some())));
+            logins.note(
+                answers
+                    .iter()
+                    .map(|(node, answer)| (*node, answer.map(|answer| answer.requires_logins))),
+            );
             if unsupported.note(&answers) {
                 let node = peer_disks.node();
                 tracing::info!(node, ?unsupported, "the versions in the group have changed");

@@ -127,6 +127,7 @@ impl Peer {
                 keeps_user_state: false,
                 keeps_verifications: false,
                 keeps_losses: false,
+                requires_logins: false,
                 promised_ms: None,
             }),
             answer => self.answer(answer).await,

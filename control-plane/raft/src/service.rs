@@ -12,6 +12,7 @@ use towpath_wire::v1::{PeerAnswer, PeerRequest};
 
 use crate::election::{self, ElectionTimer, PreVote};
 use crate::handover;
+use crate::logins::GroupLogins;
 use crate::peer_disks::PeerDisks;
 use crate::peers::{FORMAT_VERSION, MESSAGE_BYTES, check_format, encode};
 use crate::promise::Promise;
@@ -25,6 +26,7 @@ pub struct PeerService {
     election_timer: Arc<ElectionTimer>,
     promise: Arc<Promise>,
     peer_disks: Arc<PeerDisks>,
+    logins: Arc<GroupLogins>,
 }
 
 impl std::fmt::Debug for PeerService {
@@ -41,6 +43,7 @@ impl PeerService {
         election_timer: Arc<ElectionTimer>,
         promise: Arc<Promise>,
         peer_disks: Arc<PeerDisks>,
+        logins: Arc<GroupLogins>,
     ) -> RaftPeersServer<Self> {
         let service = Self {
             node: peer_disks.node(),
@@ -48,6 +51,7 @@ impl PeerService {
             election_timer,
             promise,
             peer_disks,
+            logins,
         };
         RaftPeersServer::new(service)
             .max_decoding_message_size(MESSAGE_BYTES)
@@ -148,6 +152,7 @@ impl RaftPeers for PeerService {
         let message: PreVote = self.open(request.get_ref())?;
         self.check_may_vote(message.last_log_id)?;
         let mut answer = election::answer(&self.raft, &self.election_timer, &message);
+        answer.requires_logins = self.logins.is_required_here();
 
         if let Some(leader) = message.leader
             && let Some(promised) = self.promise.renew(leader).await

@@ -83,7 +83,7 @@ impl ControlPlane {
         let ports = Ports::bind(&config).await?;
         let rest_address = ports.rest_address;
         let grpc_address = ports.grpc_address;
-        let opened = open_storage(&config, grpc_address).await?;
+        let opened = open_storage(&config, &ports).await?;
         let measured = MeteredStore::new(opened.cluster);
         let store: Arc<dyn ClusterStore> = Arc::clone(&measured) as _;
         let scheduler = Scheduler::new(
@@ -148,12 +148,14 @@ impl ControlPlane {
     }
 }
 
-async fn open_storage(config: &Config, grpc_address: SocketAddr) -> Result<storage::Opened, StartError> {
+async fn open_storage(config: &Config, ports: &Ports<'_>) -> Result<storage::Opened, StartError> {
     if config.lacks_kafka && !config.storage.is_alone() {
         return Err(ConfigError::NeedsKafka.into());
     }
     let timing = Timing::with_election_timeout(config.election_timeout);
-    let opened = storage::open(&config.storage, grpc_address, config.security.dialer(), timing).await?;
+    let dialer = config.security.dialer();
+    let logins = ports.guard.group_logins();
+    let opened = storage::open(&config.storage, ports.grpc_address, dialer, timing, logins).await?;
     // Refuse to run without Kafka if the group has several members. It may have grown while it still used Kafka.
     if config.lacks_kafka && opened.cluster.members().len() > 1 {
         return Err(ConfigError::NeedsKafka.into());

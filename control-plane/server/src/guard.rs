@@ -19,6 +19,7 @@ mod session_error;
 use std::sync::Arc;
 
 use http::request::Parts;
+use towpath_raft::GroupLogins;
 use towpath_transport::{Connection, SettingError, Subject};
 
 use self::audit::Audit;
@@ -44,6 +45,9 @@ pub(crate) use session_error::SessionError;
 pub(crate) struct Guard {
     /// The authenticator for users. `None` without an access file.
     logins: Option<Arc<Logins>>,
+    group_logins: Arc<GroupLogins>,
+    /// Whether the node serves anyone although other nodes require logins, as it must while a cluster moves to TLS.
+    is_moving_to_tls: bool,
     limits: Limits,
     audit: Arc<Audit>,
 }
@@ -52,7 +56,13 @@ impl Guard {
     pub(crate) fn new(security: &Security) -> Result<Arc<Self>, SettingError> {
         security.check()?;
         let logins = security.access_file.as_deref().map(Logins::open).transpose()?;
+        let group_logins = match logins {
+            Some(_) => GroupLogins::required_here(),
+            None => GroupLogins::default(),
+        };
         Ok(Arc::new(Self {
+            group_logins: Arc::new(group_logins),
+            is_moving_to_tls: security.allows_plain_text,
             logins: logins.map(Arc::new),
             limits: Limits::new(security),
             audit: Arc::new(Audit::open(security.audit_log.clone())?),
@@ -61,6 +71,10 @@ impl Guard {
 
     pub(crate) fn audit(&self) -> Arc<Audit> {
         Arc::clone(&self.audit)
+    }
+
+    pub(crate) fn group_logins(&self) -> Arc<GroupLogins> {
+        Arc::clone(&self.group_logins)
     }
 
     pub(crate) fn issue_own_token(&self) -> Option<String> {
@@ -106,6 +120,13 @@ impl Guard {
             (Need::Node, _) => return Err(Denial::NotA("node")),
             (Need::Worker, _) => return Err(Denial::NotA("worker")),
             _ => {}
+        }
+
+        // Health probes stay open, so that a rollout can give each node its access file.
+        let may_bypass_logins =
+            self.logins.is_none() && !self.is_moving_to_tls && need != Need::Probe(Probe::Health);
+        if may_bypass_logins && let Some(node) = self.group_logins.other_member().await {
+            return Err(Denial::LacksAccessFile(node));
         }
 
         if let Some(logins) = self.logins.as_ref().filter(|logins| !logins.is_open(need)) {

@@ -6,15 +6,13 @@ mod joining;
 mod restoring;
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
 use towpath_raft::{
-    ClusterStore, Member, MemoryStore, OpenError, PeerService, RaftConfig, RaftStore, Timing,
+    ClusterStore, GroupLogins, Member, MemoryStore, OpenError, PeerService, RaftConfig, RaftStore, Timing,
 };
 use towpath_transport::Dialer;
-use towpath_types::NodeId;
 use towpath_wire::v1::raft_peers_server::RaftPeersServer;
 
 use crate::config::{Group, Storage};
@@ -43,6 +41,7 @@ pub(crate) async fn open(
     grpc_address: SocketAddr,
     dialer: Dialer,
     timing: Timing,
+    logins: Arc<GroupLogins>,
 ) -> Result<Opened, StartError> {
     let alone = |cluster| Opened {
         cluster,
@@ -70,7 +69,13 @@ pub(crate) async fn open(
         restoring::restore(backup, &config, &members.unwrap_or_else(alone)).await?;
     }
 
-    let opened = open_disk(data_dir, node, member, group, dialer, timing).await;
+    let config = RaftConfig {
+        dialer,
+        timing,
+        logins,
+        ..RaftConfig::new(node, member, data_dir)
+    };
+    let opened = open_disk(config, group).await;
     let (store, joining) = opened.map_err(|source| StartError::Store {
         data_dir: data_dir.clone(),
         source: Box::new(source),
@@ -101,30 +106,19 @@ fn member(advertised_host: Option<&str>, peer: SocketAddr, grpc: SocketAddr) -> 
     }
 }
 
-async fn open_disk(
-    data_dir: &Path,
-    node: NodeId,
-    member: Member,
-    group: &Group,
-    dialer: Dialer,
-    timing: Timing,
-) -> Result<(RaftStore, Option<Joining>), OpenError> {
-    let config = |member| RaftConfig {
-        dialer: dialer.clone(),
-        timing: timing.clone(),
-        ..RaftConfig::new(node, member, data_dir)
-    };
-
+async fn open_disk(mut config: RaftConfig, group: &Group) -> Result<(RaftStore, Option<Joining>), OpenError> {
+    let node = config.node;
     match group {
-        Group::Alone => Ok((RaftStore::open_single(config(member)).await?, None)),
+        Group::Alone => Ok((RaftStore::open_single(config).await?, None)),
         Group::Restored { members, .. } if members.is_empty() => {
-            Ok((RaftStore::open_single(config(member)).await?, None))
+            Ok((RaftStore::open_single(config).await?, None))
         }
         // The restored state already has the members.
-        Group::Restored { .. } => Ok((RaftStore::open(config(member)).await?, None)),
+        Group::Restored { .. } => Ok((RaftStore::open(config).await?, None)),
         Group::Members(members) => {
             let own = members.get(&node).ok_or(OpenError::NotAMember { node })?;
-            let store = RaftStore::open(config(own.clone())).await?;
+            config.member = own.clone();
+            let store = RaftStore::open(config).await?;
             // A node that has lost its disk must not restart under the same node ID.
             store.check_disk_identity(members).await?;
             // Only one node forms the group.
@@ -134,15 +128,15 @@ async fn open_disk(
             Ok((store, None))
         }
         Group::Join(via) => {
-            let store = RaftStore::open(config(member.clone())).await?;
+            let store = RaftStore::open(config.clone()).await?;
             let joining = if store.is_in_group().await? {
                 None
             } else {
                 Some(Joining {
                     via: via.clone(),
                     node,
-                    member,
-                    dialer,
+                    member: config.member,
+                    dialer: config.dialer,
                 })
             };
             Ok((store, joining))

@@ -54,6 +54,10 @@ pub(crate) enum Denial {
     TooMany { limit: u32, unit: &'static str },
     #[error("The credentials cannot be checked right now: {0}; try again")]
     Unchecked(&'static str),
+    #[error(
+        "A node has no access file, but node {0} requires logins: restart every node with `--access-file`, or every node without it"
+    )]
+    LacksAccessFile(u64),
 }
 
 impl Denial {
@@ -69,7 +73,9 @@ impl Denial {
                 (StatusCode::FORBIDDEN, Code::PermissionDenied)
             }
             Self::TooMany { .. } => (StatusCode::TOO_MANY_REQUESTS, Code::ResourceExhausted),
-            Self::Unchecked(_) => (StatusCode::SERVICE_UNAVAILABLE, Code::Unavailable),
+            Self::Unchecked(_) | Self::LacksAccessFile(_) => {
+                (StatusCode::SERVICE_UNAVAILABLE, Code::Unavailable)
+            }
         }
     }
 

@@ -86,4 +86,14 @@ async fn records_flow_while_a_cluster_moves_to_tls() {
     // A worker needs no role to hand its own tasks over.
     secured.terminate(TIMEOUT).await.unwrap();
     shell.prints("grep worker.drain audit", r#""target":"w1","outcome":"done""#);
+
+    // A node that has lost its access file is no way around the logins.
+    nodes[2].terminate(TIMEOUT).await.unwrap();
+    let flags = "--tls-ca certs/ca.pem --tls-cert certs/node-3.pem --require-tls";
+    nodes[2] = shell.node(3, all[2], &format!("{group} {flags}"));
+    let refused = format!(
+        "{CURL} https://127.0.0.1:{}/connectors | grep 'requires logins'",
+        all[2][0]
+    );
+    shell.until(&refused).await;
 }
