@@ -57,10 +57,18 @@ const withoutSource = (config) => Object.fromEntries(Object.entries(config).filt
 async function rollBack(name, { revision, config }, isPassword) {
   const url = path`connectors/${name}/config`;
   const [current, restored] = [withoutSource(await get(url)), withoutSource(config)];
+  const replaced = Object.keys(restored).filter((key) => restored[key] === "[hidden]");
+  for (const key of replaced) {
+    if (key in current) restored[key] = current[key];
+    else delete restored[key];
+  }
+  const kept = replaced.length ? `Replaced passwords are not rolled back: ${replaced.join(", ")}.` : "";
+
   const changes = configChanges(current, restored);
-  if (!changes.length) return announce(`${name} already has the configuration of revision ${revision}.`);
+  if (!changes.length) return announce(kept || `${name} already has the configuration of revision ${revision}.`);
   const content = [
     configDiff(current, restored, isPassword),
+    kept && h("p.warn", kept),
     "java.host" in current &&
       !("java.host" in restored) &&
       h("p.warn", "Without ", h("code", "java.host"), ", the native or Java implementation is selected again."),

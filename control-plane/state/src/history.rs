@@ -1,10 +1,11 @@
-//! The earlier configurations of a connector, complete with their secrets, so that a change can be undone. Nothing else in
-//! the state depends on them.
+//! The earlier configurations of a connector, so that a change can be undone. They keep no password that the connector
+//! no longer has. Nothing else in the state depends on them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use towpath_types::secrets::{HIDDEN, passwords_in};
 use towpath_types::{ConnectorConfig, Revision};
 
 use crate::{Caller, Connector, Origin};
@@ -38,11 +39,19 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Returns the history after a new configuration has replaced `earlier`. A change that is not recorded clears the
+    /// Returns the history after `config` has replaced `earlier`. A change that is not recorded clears the
     /// history, because a gap would make a rollback skip a configuration.
-    pub(crate) fn after(earlier: Vec<ConfigRevision>, origin: Option<&Origin>) -> Option<Arc<Self>> {
+    pub(crate) fn after(
+        earlier: Vec<ConfigRevision>,
+        config: &ConnectorConfig,
+        origin: Option<&Origin>,
+    ) -> Option<Arc<Self>> {
         let origin = origin.filter(|origin| origin.keeps_history)?;
+
         let mut earlier = VecDeque::from(earlier);
+        for kept in &mut earlier {
+            hide_replaced_passwords(&mut kept.config, config);
+        }
         while earlier.len() > MAX_EARLIER || earlier.iter().map(bytes).sum::<usize>() > MAX_BYTES {
             earlier.pop_front();
         }
@@ -64,6 +73,23 @@ impl Connector {
         };
         let earlier = self.history.iter().flat_map(|history| &history.earlier);
         earlier.cloned().chain([current]).collect()
+    }
+}
+
+fn hide_replaced_passwords(earlier: &mut Arc<ConnectorConfig>, current: &ConnectorConfig) {
+    let in_use: BTreeSet<&str> = current
+        .iter()
+        .flat_map(|(key, value)| passwords_in(key, value.unwrap_or_default()))
+        .collect();
+    let is_replaced = |password: &str| {
+        let is_reference = password.contains("${");
+        !password.is_empty() && !is_reference && !in_use.contains(password)
+    };
+
+    for (key, value) in Arc::clone(earlier).iter() {
+        if value.is_some_and(|value| value != HIDDEN && passwords_in(key, value).any(is_replaced)) {
+            Arc::make_mut(earlier).insert(key, HIDDEN);
+        }
     }
 }
 

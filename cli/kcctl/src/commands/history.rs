@@ -4,6 +4,7 @@ use clap::Args;
 use serde_json::json;
 use towpath_rest::events::KeyChange;
 use towpath_rest::shell_word;
+use towpath_types::secrets::HIDDEN;
 use towpath_types::{ConnectorConfig, TargetState};
 
 use super::apply::plan::{SOURCE_KEY, removes_schedule};
@@ -129,12 +130,24 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
     let mut undone = changes(&current.config, &wanted.config);
     // Keep the current `kcctl.source`, because restoring an earlier value would let that source prune the connector.
     undone.retain(|change| change.key != SOURCE_KEY);
+    let is_replaced = |change: &mut KeyChange| change.after.as_deref() == Some(HIDDEN);
+    let replaced: Vec<_> = undone.extract_if(.., is_replaced).collect();
+    if !replaced.is_empty() {
+        session.printer.warning(&format!(
+            "the history keeps no replaced password, so these keys are not rolled back: {}",
+            keys_of(&replaced)
+        ));
+    }
 
     // Submitting an identical configuration would restart the connector needlessly.
     let (action, sentence) = if undone.is_empty() {
         (
             "unchanged",
-            format!("Connector {name} already has the configuration of revision {revision}"),
+            if replaced.is_empty() {
+                format!("Connector {name} already has the configuration of revision {revision}")
+            } else {
+                format!("Connector {name} differs from revision {revision} only in its passwords")
+            },
         )
     } else {
         // Send a patch, because a full update could recreate a just-deleted connector or undo a concurrent change to

@@ -66,7 +66,7 @@ impl ClusterState {
             most_tasks: 0,
             topics: BTreeSet::new(),
             implementation: submitted.implementation,
-            history: History::after(Vec::new(), submitted.origin),
+            history: History::after(Vec::new(), submitted.config, submitted.origin),
             runs: None,
             behavior_version: submitted.origin.and_then(|origin| origin.behavior_version),
             losses: Losses::default(),
@@ -89,7 +89,7 @@ impl ClusterState {
                 .unwrap_or(connector.config_revision);
             connector.only_limits_changed_since =
                 RateLimit::is_only_difference(&connector.config, submitted.config).then_some(since);
-            connector.history = History::after(connector.revisions(), submitted.origin);
+            connector.history = History::after(connector.revisions(), submitted.config, submitted.origin);
             connector.config_revision = revision;
         }
         // Replace the configuration even if it is equal: the key order may differ, and it is displayed as submitted.

@@ -6,9 +6,13 @@ use towpath_types::{ConnectorKind, TargetState};
 use crate::cluster::{config, name};
 
 fn put(topic: &str) -> Command {
+    put_config(&[("topic", topic)])
+}
+
+fn put_config(entries: &[(&str, &str)]) -> Command {
     Command::PutConnector {
         name: name("orders"),
-        config: config(&[("topic", topic)]),
+        config: config(entries),
         kind: ConnectorKind::Source,
         expect: Expect::Any,
         initial_state: TargetState::Running,
@@ -72,4 +76,38 @@ fn history_restarts_after_a_change_by_an_older_version() {
     state.apply_from(&put("c"), Some(&Origin::default())).unwrap();
     submit(&mut state, "d");
     assert_eq!(kept(&state), "cd");
+}
+
+#[test]
+fn history_and_backups_keep_only_the_passwords_that_are_still_in_use() {
+    let origin = Origin {
+        keeps_history: true,
+        ..Origin::default()
+    };
+    let before = [
+        ("db.password", "leaked-1"),
+        ("db.url", "postgresql://me:leaked-2@db/shop"),
+        ("api.token", "leaked-3"),
+        ("registry.password", "unchanged"),
+        ("store.url", "jdbc:mysql://old/shop?password=unchanged"),
+        ("proxy.password", "${env:OLD}"),
+    ];
+    let after = [
+        ("db.password", "new"),
+        ("db.url", "postgresql://me:new@db/shop"),
+        ("registry.password", "unchanged"),
+        ("store.url", "jdbc:mysql://new/shop?password=unchanged"),
+        ("proxy.password", "${env:NEW}"),
+    ];
+
+    let mut state = ClusterState::new();
+    for entries in [&before[..], &after] {
+        state.apply_from(&put_config(entries), Some(&origin)).unwrap();
+    }
+
+    let revisions = state.connector("orders").unwrap().revisions();
+    let kept = before.map(|(key, _)| revisions[0].config.get(key).unwrap());
+    assert_eq!(kept[..3], ["[hidden]"; 3]);
+    assert_eq!(kept[3..], before.map(|(_, value)| value)[3..]);
+    assert!(!String::from_utf8_lossy(&state.encode()).contains("leaked"));
 }

@@ -82,6 +82,47 @@ pub fn is_secret(key: &str, value: &str) -> bool {
         || (value.contains([':', '/']) && value.contains('@'))
 }
 
+/// Finds the passwords in a setting: its whole value, or parts of a URL, a connection string or a header.
+pub fn passwords_in<'v>(key: &str, value: &'v str) -> impl Iterator<Item = &'v str> + use<'v> {
+    let whole = is_password_key(key).then_some(value);
+    whole.into_iter().chain(in_urls(value)).chain(in_options(value))
+}
+
+/// Finds passwords of the form `scheme://user:password@host`.
+fn in_urls(value: &str) -> impl Iterator<Item = &str> {
+    value.split("://").skip(1).filter_map(|rest| {
+        let (login, _) = rest.split(['/', '?', ';']).next()?.rsplit_once('@')?;
+        Some(login.split_once(':')?.1)
+    })
+}
+
+/// Finds `password=…` in a connection string or JAAS entry, and `Bearer …` or `Basic …` in a header value.
+fn in_options(value: &str) -> impl Iterator<Item = &str> {
+    let leads = [
+        "password=",
+        "Password=",
+        "PASSWORD=",
+        "pwd=",
+        "Pwd=",
+        "PWD=",
+        "Secret=",
+        "secretKey=",
+        "Bearer ",
+        "bearer ",
+        "password = ",
+        "Basic ",
+    ];
+
+    let rests = leads
+        .into_iter()
+        .flat_map(|lead| value.split(lead).skip(1).map(move |rest| (lead, rest)));
+    rests.filter_map(|(lead, rest)| match rest.split_at_checked(1)? {
+        (quote @ ("\"" | "'"), rest) => rest.split(quote).next(),
+        _ if lead.contains('=') => rest.split(['&', ';', ' ']).next(),
+        _ => rest.split([';', ' ', '|', ',']).next(),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,5 +163,11 @@ mod tests {
         }
         assert!(is_secret("connection.url", "jdbc:databricks://h;UID=token;PWD=x"));
         assert!(!is_secret("key.converter", "x"));
+    }
+
+    #[test]
+    fn a_password_in_an_odbc_style_connection_string_is_found() {
+        let found: Vec<_> = in_options("jdbc:databricks://h;UID=token;PWD=dapi123;SSL=1").collect();
+        assert_eq!(found, ["dapi123"]);
     }
 }

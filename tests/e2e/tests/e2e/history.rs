@@ -13,7 +13,7 @@ async fn output(cluster: &Cluster, expected_code: i32, line: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn config_history_and_rollback_preserve_secrets_across_a_crash() {
+async fn config_history_survives_a_crash_and_rollback_keeps_the_new_password() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let mut cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
     let mut config = connector(
@@ -49,7 +49,7 @@ async fn config_history_and_rollback_preserve_secrets_across_a_crash() {
     assert!(
         output(&cluster, 0, "diff orders --show-secrets")
             .await
-            .contains("s3cret → other")
+            .contains("[hidden] → other")
     );
     assert!(
         output(&cluster, 1, &against_file)
@@ -63,7 +63,17 @@ async fn config_history_and_rollback_preserve_secrets_across_a_crash() {
     );
 
     output(&cluster, 0, "rollback orders").await;
-    output(&cluster, 0, &against_file).await;
+    let remaining = output(&cluster, 1, &against_file).await;
+    assert!(
+        remaining.contains("db.password") && !remaining.contains("batch.size"),
+        "{remaining}"
+    );
+    assert_eq!(
+        cluster.rest.get("/connectors/orders/config").await["db.password"],
+        "other"
+    );
+    let stored = cluster.rest.get("/connectors/orders/history").await;
+    assert!(!stored.to_string().contains("s3cret"), "{stored}");
     let listed = output(&cluster, 0, "history orders -o json").await;
     assert!(!listed.contains("s3cret"), "{listed}");
     let over_rest = format!("history orders -o json --cluster {}", cluster.rest.base);
@@ -73,10 +83,14 @@ async fn config_history_and_rollback_preserve_secrets_across_a_crash() {
     assert!(
         output(&cluster, 0, &back_to(&first))
             .await
-            .contains("already has")
+            .contains("only in its passwords")
     );
     output(&cluster, 0, &back_to(&second)).await;
-    output(&cluster, 1, &against_file).await;
+    assert!(
+        output(&cluster, 1, &against_file)
+            .await
+            .contains("- batch.size: 7")
+    );
     assert!(
         output(&cluster, 1, "rollback orders --to 0")
             .await
