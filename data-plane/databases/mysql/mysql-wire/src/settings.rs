@@ -179,6 +179,7 @@ fn tls_settings(config: &ConfigMap, properties: &Properties) -> Result<TlsSettin
         message: error.message,
     })?;
 
+    let authority = tls::store(properties, &[("ssl.truststore", "ssl.truststore.password")]);
     let mode = match properties.get("ssl.mode") {
         Some(word) => options::parse_tls_mode(word).ok_or_else(|| {
             let expected = if is_mariadb {
@@ -188,11 +189,11 @@ fn tls_settings(config: &ConfigMap, properties: &Properties) -> Result<TlsSettin
             };
             SettingError::new(SSL_MODE, expected)
         })?,
+        None if authority.is_some() && !driver.mode.verifies() => TlsMode::VerifyAuthority,
         None if driver.mode == TlsMode::Off && !is_mariadb => TlsMode::Prefer,
         None => driver.mode,
     };
 
-    let authority = tls::store(properties, &[("ssl.truststore", "ssl.truststore.password")]);
     let key = tls::store(properties, &[("ssl.keystore", "ssl.keystore.password")]);
     Ok(TlsSettings {
         mode,

@@ -44,7 +44,14 @@ mod tests {
             ("requireSSL=false", TlsMode::Prefer),
             ("requireSSL=true", TlsMode::Require),
             ("verifyServerCertificate=true", TlsMode::VerifyAuthority),
-            ("trustCertificateKeyStoreUrl=file:/ca.jks", TlsMode::Prefer),
+            (
+                "trustCertificateKeyStoreUrl=file:/ca.jks",
+                TlsMode::VerifyAuthority,
+            ),
+            (
+                "trustCertificateKeyStoreUrl=file:/ca.jks&sslMode=PREFERRED",
+                TlsMode::Prefer,
+            ),
             (
                 "useSSL=true&verifyServerCertificate=true",
                 TlsMode::VerifyAuthority,

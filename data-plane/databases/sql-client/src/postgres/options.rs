@@ -112,6 +112,8 @@ mod tests {
                 TlsMode::Require,
             ),
             ("sslmode=disable", TlsMode::Off),
+            ("sslrootcert=/ca.pem", TlsMode::VerifyAuthority),
+            ("sslrootcert=/ca.pem&sslmode=prefer", TlsMode::Prefer),
             ("sslrootcert=system", TlsMode::VerifyHost),
             ("sslmode=require&ssl=true", TlsMode::Require),
             ("sslmode=verify-ca&sslrootcert=/ca.pem", TlsMode::VerifyAuthority),

@@ -108,8 +108,8 @@ const KEYS: [(&str, &str); 4] = [
 /// Interprets the TLS properties. The two drivers have different defaults.
 pub fn tls(properties: &Properties, is_mariadb: bool) -> Result<TlsSettings, PropertyError> {
     let authority = tls::store(properties, &AUTHORITIES);
-    // A truststore alone does not make the drivers verify the server's certificate.
-    let names_certificate = tls::store(properties, &AUTHORITIES[..2]).is_some();
+    // Unlike in the drivers, a truststore alone turns verification on, because it has no other purpose.
+    let names_certificate = authority.is_some();
     let mode = match properties.get("sslMode") {
         Some(word) => parse_tls_mode(word).ok_or_else(|| {
             PropertyError::new(

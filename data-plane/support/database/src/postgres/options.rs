@@ -97,9 +97,12 @@ pub enum ChannelBinding {
 pub fn tls(properties: &Properties) -> Result<TlsSettings, PropertyError> {
     // As in libpq, `system` selects the default root certificates, and makes `verify-full` the default mode.
     let uses_system_roots = properties.get("sslrootcert") == Some("system");
+    let authority = tls::store(properties, &AUTHORITIES).filter(|_| !uses_system_roots);
     let mode = match properties.get("sslmode") {
         Some(word) => mode_of(word)?,
         None if uses_system_roots || properties.flag("ssl") == Some(true) => TlsMode::VerifyHost,
+        // A CA has no other purpose.
+        None if authority.is_some() => TlsMode::VerifyAuthority,
         None => TlsMode::Prefer,
     };
     let trusts_all = properties
@@ -112,7 +115,7 @@ pub fn tls(properties: &Properties) -> Result<TlsSettings, PropertyError> {
         } else {
             mode
         },
-        authority: tls::store(properties, &AUTHORITIES).filter(|_| !uses_system_roots),
+        authority,
         certificate: tls::store(properties, &[("sslcert", "")]),
         key: tls::store(properties, &KEYS),
     })
