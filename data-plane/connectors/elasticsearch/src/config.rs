@@ -10,6 +10,7 @@ mod unsupported;
 
 use towpath_connect::config_def::KeyResult;
 use towpath_connect::{ConfigDef, ConfigMap, ConnectorError, Result};
+use towpath_connector_kit::change_events::Placeholder;
 use towpath_search_client::config::{Batching, Connection, read_batching, read_connection};
 use towpath_search_client::flavour::Flavour;
 
@@ -98,7 +99,7 @@ pub(crate) struct Documents {
     /// How many times the search engine retries an update that conflicts with a concurrent one.
     pub(crate) retry_on_conflict: u8,
     /// A document keeps its stored value for a field that has this value.
-    pub(crate) placeholder: Option<String>,
+    pub(crate) placeholder: Option<Placeholder>,
 }
 
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 
 use towpath_connect::data::{Schema, Value};
 use towpath_connect::{NullDefaults, Result, SchemaBuilder, Struct};
-use towpath_connector_kit::change_events::is_placeholder_for;
+use towpath_connector_kit::change_events::Placeholder;
 use towpath_json::{DecimalFormat, Format, MapFormat, Nulls, Text};
 
 /// The format for records whose schema is ignored.
@@ -41,8 +41,8 @@ pub(crate) fn write_time(
 }
 
 /// Returns the struct or map without its members that are `placeholder`, or `None` if it has no such member.
-pub(crate) fn without_placeholders(value: &Value, placeholder: &str) -> Result<Option<Value>> {
-    let is_kept = |member: &Value| !is_placeholder_for(member, placeholder);
+pub(crate) fn without_placeholders(value: &Value, placeholder: &Placeholder) -> Result<Option<Value>> {
+    let is_kept = |member: &Value| !placeholder.matches(member);
     Ok(match value {
         Value::Struct(row) if !row.values().iter().all(is_kept) => {
             let mut schema = SchemaBuilder::new_struct();
@@ -66,9 +66,8 @@ pub(crate) fn without_placeholders(value: &Value, placeholder: &str) -> Result<O
 }
 
 /// Returns the names of the members of a struct or map that are `placeholder`.
-pub(crate) fn placeholders<'v>(value: &'v Value, placeholder: &str) -> Vec<&'v str> {
-    let name_if_placeholder =
-        |(name, member)| is_placeholder_for(member, placeholder).then_some(name).flatten();
+pub(crate) fn placeholders<'v>(value: &'v Value, placeholder: &Placeholder) -> Vec<&'v str> {
+    let name_if_placeholder = |(name, member)| placeholder.matches(member).then_some(name).flatten();
     match value {
         Value::Struct(row) => {
             let names = row.schema().fields().iter().map(|field| Some(&*field.name));

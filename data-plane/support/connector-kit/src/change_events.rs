@@ -12,7 +12,7 @@ use towpath_connect::{ConnectRecord, SchemaRef, Struct, Type, Value};
 pub use beginning::{may_seek_beginning, seek_beginning};
 pub use gaps::TopicGaps;
 pub use names::{SOURCE_PLACEHOLDERS, SourceTable, uses_source};
-pub use placeholder::{UNCHANGED, is_placeholder, is_placeholder_for};
+pub use placeholder::{Placeholder, UNCHANGED, is_placeholder};
 pub use sources::{MERGED_TABLE_FIELD, Routing, Sources};
 
 /// The last part of a change event's schema name. By default, the Protobuf converter reads only this part.

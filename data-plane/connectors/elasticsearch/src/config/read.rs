@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use towpath_connect::{ConfigMap, ParsedConfig};
+use towpath_connector_kit::change_events::Placeholder;
 use towpath_search_client::flavour::Flavour;
 
 use super::{Documents, IdWithoutKey, Ignored, NullValues, OnRejection, Routing, WriteMethod};
@@ -62,7 +63,7 @@ pub(super) fn documents(flavour: Flavour, parsed: &ParsedConfig) -> Documents {
         keeps_timestamp: flavour == Flavour::OpenSearch,
         retry_on_conflict: u8::try_from(parsed.count("max.in.flight.requests"))
             .map_or(5, |count| count.min(5)),
-        placeholder: (!placeholder.is_empty()).then(|| placeholder.to_owned()),
+        placeholder: Placeholder::from_setting(placeholder),
     }
 }
 

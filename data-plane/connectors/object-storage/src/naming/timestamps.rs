@@ -40,7 +40,7 @@ impl Timestamps {
                     super::field_error(record, name, message, |schema| {
                         schema.kind().is_primitive()
                             && schema.kind() != Type::Boolean
-                            && Temporal::from_schema(schema) != Some(Temporal::Partial)
+                            && Temporal::from_schema(schema).is_none_or(Temporal::has_date)
                     })
                 })
             }

@@ -1,45 +1,113 @@
 //! Recognizes Debezium's placeholder for a large (TOAST) PostgreSQL value that an update did not change.
 
+use std::sync::LazyLock;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use md5::{Digest as _, Md5};
 use towpath_connect::Value;
 
 /// The default of `unavailable.value.placeholder`.
 pub const UNCHANGED: &str = "__debezium_unavailable_value";
-/// The other texts that stand for [`UNCHANGED`].
-const ENCODINGS: [&str; 4] = [
-    // In an array of UUIDs: its name-based UUID.
-    "b68a35a7-17ad-35b3-af2a-ae46edb4545a",
-    // An `hstore` as JSON.
-    r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
-    // Bytes in Base64 and in hexadecimal, from `binary.handling.mode` or from JSON without schemas.
-    "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
-    "5f5f646562657a69756d5f756e617661696c61626c655f76616c7565",
-];
+
+static DEFAULT: LazyLock<Placeholder> = LazyLock::new(|| Placeholder::from_bytes(UNCHANGED.into()));
+
+/// A source's placeholder, in the forms that it takes for the different column types.
+#[derive(Clone, Debug)]
+pub struct Placeholder {
+    bytes: Vec<u8>,
+    text: String,
+    /// The other texts that stand for it.
+    encodings: Vec<String>,
+}
+
+impl Placeholder {
+    /// Parses the value of `unavailable.value.placeholder`, which is text, or `hex:` and bytes. Returns `None` if it is
+    /// empty.
+    pub fn from_setting(setting: &str) -> Option<Self> {
+        let decoded = setting
+            .strip_prefix("hex:")
+            .and_then(|digits| hex::decode(digits).ok());
+        let bytes = decoded.unwrap_or_else(|| setting.into());
+        (!bytes.is_empty()).then(|| Self::from_bytes(bytes))
+    }
+
+    fn from_bytes(bytes: Vec<u8>) -> Self {
+        let text = String::from_utf8_lossy(&bytes).into_owned();
+        let uuid = uuid::Builder::from_md5_bytes(Md5::digest(&bytes).into()).into_uuid();
+
+        let mut encodings = vec![
+            // The element of an array of UUIDs.
+            uuid.to_string(),
+            // An `hstore` as JSON.
+            serde_json::json!({ &text: &text }).to_string(),
+            // Bytes under `binary.handling.mode`, or in JSON without schemas.
+            hex::encode(&bytes),
+            STANDARD.encode(&bytes),
+            URL_SAFE.encode(&bytes),
+        ];
+        encodings.dedup();
+
+        Self {
+            bytes,
+            text,
+            encodings,
+        }
+    }
+
+    /// Whether a value is this placeholder, in any of its forms.
+    #[inline]
+    pub fn matches(&self, value: &Value) -> bool {
+        match value {
+            Value::String(text) => {
+                **text == *self.text || self.encodings.iter().any(|encoding| **text == **encoding)
+            }
+            Value::Bytes(bytes) => *bytes == self.bytes,
+            Value::Map(map) => {
+                map.len() == 1 && map.get(&self.text).and_then(Value::as_str) == Some(&self.text)
+            }
+            Value::Array(elements) => {
+                // In an array of integers or dates, the placeholder's bytes are the elements.
+                let numbers = self.bytes.iter().map(|byte| Some(i64::from(byte.cast_signed())));
+                matches!(&elements[..], [only] if self.matches(only))
+                    || elements.iter().map(Value::as_integer).eq(numbers)
+            }
+            _ => false,
+        }
+    }
+}
 
 /// Whether a value is the default placeholder, in any of its forms.
 #[inline]
 pub fn is_placeholder(value: &Value) -> bool {
-    is_placeholder_for(value, UNCHANGED)
+    DEFAULT.matches(value)
 }
 
-/// Whether a value is the placeholder of a source whose `unavailable.value.placeholder` is `placeholder`.
-#[inline]
-pub fn is_placeholder_for(value: &Value, placeholder: &str) -> bool {
-    match value {
-        Value::String(text) => {
-            text == placeholder || (ENCODINGS.contains(&&**text) && placeholder == UNCHANGED)
-        }
-        Value::Bytes(bytes) => bytes == placeholder,
-        Value::Map(map) => {
-            map.len() == 1 && map.get(placeholder).and_then(Value::as_str) == Some(placeholder)
-        }
-        Value::Array(elements) => match &elements[..] {
-            [only] => is_placeholder_for(only, placeholder),
-            // In an array of integers or dates, the placeholder's bytes are the elements.
-            numbers => {
-                let bytes = placeholder.bytes().map(|byte| Some(i64::from(byte)));
-                numbers.iter().map(Value::as_integer).eq(bytes)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn custom_placeholder_is_recognized_in_every_form() {
+        let forms = [
+            "abc".into(),
+            "YWJj".into(),
+            "616263".into(),
+            r#"{"abc":"abc"}"#.into(),
+            Value::Bytes("abc".into()),
+            Value::Array(vec!["abc".into()]),
+            Value::Array(vec!["90015098-3cd2-3fb0-9696-3f7d28e17f72".into()]),
+            Value::Array([97, 98, 99].map(Value::Int32).to_vec()),
+        ];
+
+        for setting in ["abc", "hex:616263"] {
+            let placeholder = Placeholder::from_setting(setting).unwrap();
+            for form in &forms {
+                assert!(placeholder.matches(form) && !is_placeholder(form), "{form:?}");
             }
-        },
-        _ => false,
+            assert!(!placeholder.matches(&UNCHANGED.into()));
+            assert!(!placeholder.matches(&Value::Array(Vec::new())));
+        }
+        assert!(Placeholder::from_setting("").is_none());
     }
 }
