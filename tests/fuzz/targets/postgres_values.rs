@@ -46,7 +46,7 @@ fuzz_target!(|input: &[u8]| {
         },
         hstore_as_map: is_set(5),
         interval_as_string: is_set(5),
-        includes_unknown: true,
+        unknown_types: towpath_postgres_types::UnknownTypes::Binary,
         money_scale: if is_set(5) { 0 } else { 2 },
     };
     // The modifier 6 gives `numeric` a scale of 2.

@@ -56,6 +56,10 @@ impl Running for BinlogTask {
             .open_signal_topic(&settings.common, context, stored.as_ref())
             .await?;
         common.requests.add_unread(&unread);
+        for table in filters.added_tables(&unread) {
+            let reason = "it was added to the filters";
+            common.requests.backfill_unread(&table, &settings.common, reason);
+        }
         if !capture.has_rebuilt_history() {
             filters.defer_report(unread);
         }

@@ -4,6 +4,8 @@
 //! A check surveys the catalog, lets the stream reach the position of that survey, and only then acts on the
 //! differences, so no older change can follow a truncate event. The stream also reveals columns and partitions that
 //! were added and removed again between two surveys.
+//!
+//! If the key is unset, a [`Watch`] makes the same survey and comparison, but only backfills.
 
 mod baseline;
 mod check;
@@ -14,6 +16,7 @@ pub(crate) mod inheritance;
 pub(crate) mod probes;
 mod publishing;
 pub(crate) mod survey;
+mod watch;
 
 pub(crate) use self::baseline::{Baseline, TableKey, select_for_snapshot, stale_tables, take_if_missing};
 pub(crate) use self::check::Check;
@@ -21,3 +24,4 @@ pub(crate) use self::fingerprint::Reaction;
 pub(crate) use self::probes::has_unchecked_key;
 pub(crate) use self::publishing::{publishable, update_publication};
 pub(crate) use self::survey::CatalogSnapshot;
+pub(crate) use self::watch::{Arrival, Watch};

@@ -77,6 +77,9 @@ impl Gap {
         if settings.common.auto_backfill.is_some() {
             return true;
         }
+        if slot.is_some_and(|slot| skipped_changes(slot, &position, settings).is_some()) {
+            return true;
+        }
         // Treat an error as missed changes instead of retrying. A standby may never reach the position, and that must
         // not block a connector that has been reset.
         !matches!(
@@ -132,6 +135,20 @@ impl Gap {
     }
 }
 
+/// Describes the changes that are lost if the task continues from a slot that is ahead of `position`. Towpath advances a
+/// slot only to stored offsets, so another client has advanced it, or the offset is outdated. An offset without a server
+/// is Debezium's, whose driver routinely advances the slot over changes that are not captured.
+pub(crate) fn skipped_changes(slot: &Slot, position: &Position, settings: &Settings) -> Option<String> {
+    let is_skipped = slot.confirmed > position.resume && position.server.is_some();
+    (is_skipped && settings.slot.when_ahead == WhenAhead::Report).then(|| {
+        format!(
+            "the topics can lack the changes from {} to {}, because the slot `{}` was ahead of the stored offset: another \
+             client, such as a connector with the same `slot.name`, has advanced it, or the offset is from a backup",
+            position.resume, slot.confirmed, settings.slot.name
+        )
+    })
+}
+
 fn check_slot(
     slot: Option<&Slot>,
     position: &Position,
@@ -159,7 +176,7 @@ fn check_slot(
         WhenAhead::TrustSlot => false,
         // Report a gap only if the slot's restart position is ahead too. Debezium's driver can advance a slot over
         // changes that are not captured, so a confirmed position that is ahead does not prove a loss.
-        WhenAhead::Warn => restart > resume.max(position.lsn),
+        WhenAhead::Report | WhenAhead::Warn => restart > resume.max(position.lsn),
     };
     if is_gap {
         return Some(Gap::Ahead(format!(
@@ -168,7 +185,7 @@ fn check_slot(
         )));
     }
 
-    if settings.slot.when_ahead == WhenAhead::Warn && last_seen.is_some_and(|seen| confirmed > seen) {
+    if settings.slot.when_ahead != WhenAhead::TrustSlot && last_seen.is_some_and(|seen| confirmed > seen) {
         return Some(Gap::Consumed(format!(
             "another client, such as a connector with the same `slot.name`, advanced the slot `{name}` to {confirmed} \
              while the task was not reading it"

@@ -127,7 +127,7 @@ fn replication() -> Vec<ConfigKey> {
             &["no_validation", "trust_offset", "trust_slot", "trust_greater_lsn"],
         )
         .low()
-        .doc("What happens if the slot is ahead of the stored offset. `trust_offset` fails the task."),
+        .doc("What happens if the slot is ahead of the stored offset. `trust_offset` fails the task. If unset, the connector reports a known loss."),
         long("xmin.fetch.interval.ms", 0)
             .valid(Validator::AtLeast(0))
             .low()
@@ -156,7 +156,7 @@ fn content() -> Vec<ConfigKey> {
             .low()
             .doc("How `interval` values are represented."),
         flag("include.unknown.datatypes", false)
-            .doc("Whether a column of an unsupported type is included as bytes instead of being omitted."),
+            .doc("Whether a column of an unsupported type is included as bytes instead of being omitted. If unset, PostgreSQL's text is sent."),
         ConfigKey::short("money.fraction.digits")
             .default("2")
             .low()

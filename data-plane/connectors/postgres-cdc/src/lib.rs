@@ -22,7 +22,6 @@ mod publication;
 mod record_key;
 mod records;
 mod resources;
-mod rewrites;
 mod row_reader;
 mod server_history;
 mod settings;

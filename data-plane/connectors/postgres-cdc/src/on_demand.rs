@@ -24,7 +24,7 @@ use tracing::warn;
 pub(crate) use self::backfills::check_backfills;
 pub(crate) use self::chunks::{Reader, is_locked};
 use self::visibility::{Horizon, Until};
-use crate::auto_backfill::{Baseline, Check, has_unchecked_key};
+use crate::auto_backfill::{Baseline, Check, Watch, has_unchecked_key};
 use crate::records::Records;
 use crate::stream::Stream;
 
@@ -124,15 +124,18 @@ impl OnDemand {
     /// Whether `auto.backfill` may still find a change that was made before now.
     pub(crate) fn is_checking(&self, records: &Records) -> bool {
         let is_wanted = |baseline: &Baseline| baseline.is_check_wanted || self.checked_at.is_none();
-        self.check.is_some() || records.baseline.as_ref().is_some_and(is_wanted)
+        let is_pending = |watch: &Watch| watch.has_requests() || self.checked_at.is_none();
+        self.check.is_some()
+            || records.baseline.as_ref().is_some_and(is_wanted)
+            || records.watch.as_ref().is_some_and(is_pending)
     }
 
     fn is_check_due(&self, stream: &Stream, records: &Records) -> bool {
         let settings = &stream.database.settings.common;
         let (Some(interval), Some(baseline)) = (settings.auto_backfill, &records.baseline) else {
-            let interval = settings.watch_interval.filter(|_| settings.follows_rewrites());
-            return interval
-                .is_some_and(|interval| self.checked_at.is_none_or(|at| at.elapsed() >= interval));
+            let is_due = |interval| self.checked_at.is_none_or(|at| at.elapsed() >= interval);
+            return settings.watch_interval.is_some_and(is_due)
+                || records.watch.as_ref().is_some_and(Watch::has_requests);
         };
         let pause = if baseline.is_check_wanted {
             interval.min(CHECK_PAUSE)
@@ -145,10 +148,11 @@ impl OnDemand {
     /// Surveys the catalog. If anything has changed, the stream has to reach the survey before the check is finished.
     async fn begin_check(&mut self, stream: &mut Stream, records: &mut Records) -> Result<()> {
         let Some(baseline) = &mut records.baseline else {
-            records
-                .rewrites
-                .check(&mut stream.database, &mut records.common.requests)
-                .await?;
+            if let Some(watch) = &mut records.watch {
+                watch
+                    .check(&mut stream.database, &mut records.common.requests)
+                    .await?;
+            }
             self.checked_at = Some(Instant::now());
             return Ok(());
         };

@@ -216,6 +216,16 @@ impl Position {
         }
     }
 
+    /// Records that the slot sends no transaction that commits before `confirmed`.
+    pub(crate) fn skip_to(&mut self, confirmed: Lsn) {
+        self.resume = self.resume.max(confirmed);
+        // Until the stream has delivered something, the offset has only `lsn`.
+        if !self.has_streamed() {
+            self.lsn = self.resume;
+            self.processed = self.resume;
+        }
+    }
+
     /// The position to which the slot may advance once this offset is stored. An idle position is confirmed one byte
     /// early, because the slot's `restart_lsn` can reach the confirmed position, and Debezium refuses an offset whose
     /// `lsn_proc` is behind `restart_lsn`.

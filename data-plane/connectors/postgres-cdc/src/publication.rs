@@ -241,8 +241,8 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
         run(database, &format!("ALTER PUBLICATION {name} ADD TABLE {added}")).await?;
         info!(
             publication = name,
-            "added tables to the publication; unless a snapshot follows, read their existing rows with \
-             `kcctl backfill CONNECTOR TABLE`"
+            tables = added,
+            "added tables to the publication"
         );
     }
 

@@ -5,10 +5,9 @@ use towpath_cdc::{Batch, Change, CommonState, Marker, SourceBlock, intern};
 use towpath_connect::{OffsetMap, Result, Schema, Type, Value};
 use towpath_postgres_wire::Lsn;
 
-use crate::auto_backfill::Baseline;
+use crate::auto_backfill::{Baseline, Watch};
 use crate::captured::Captured;
 use crate::position::{Position, signed};
-use crate::rewrites::Rewrites;
 use crate::settings::Settings;
 use crate::snapshot::Yields;
 
@@ -20,7 +19,8 @@ pub(crate) struct Records {
     pub(crate) baseline: Option<Baseline>,
     /// Whether the task started from an offset. If that has no baseline, it was stored without `auto.backfill`.
     pub(crate) is_resumed: bool,
-    pub(crate) rewrites: Rewrites,
+    /// Set if `auto.backfill` is unset.
+    pub(crate) watch: Option<Watch>,
     pub(crate) reports_truncations: bool,
     pub(crate) yields: Yields,
     pub(crate) source: SourceBlock,
@@ -55,7 +55,7 @@ impl Records {
             common: CommonState::new(&settings.common, &source, "postgres")?,
             baseline: None,
             is_resumed: false,
-            rewrites: Rewrites::default(),
+            watch: None,
             reports_truncations: settings.common.reports_truncations,
             yields: Yields::default(),
             source,
@@ -78,7 +78,9 @@ impl Records {
         if let Some(baseline) = &self.baseline {
             baseline.store(&mut offset);
         }
-        self.rewrites.store(&mut offset);
+        if let Some(watch) = &self.watch {
+            watch.store(&mut offset);
+        }
         offset
     }
 

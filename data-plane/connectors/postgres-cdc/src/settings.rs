@@ -7,7 +7,7 @@ use towpath_cdc::{CommonSettings, Operation, QueryTimeout, SnapshotWhen, TableId
 use towpath_connect::{ConfigMap, Result};
 use towpath_connector_kit::{SettingError, Values};
 use towpath_copy::conditions::Conditions;
-use towpath_postgres_types::{Catalog, KeyChoice, TypeOptions};
+use towpath_postgres_types::{Catalog, KeyChoice, TypeOptions, UnknownTypes};
 
 use crate::keys::Postgres;
 use crate::ordered::{self, OrderedSettings};
@@ -69,6 +69,8 @@ pub(crate) struct SlotSettings {
 /// What happens if the slot has advanced past the stored offset (`offset.mismatch.strategy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WhenAhead {
+    /// Like `Warn`, but report a known loss if Towpath wrote the offset. This is the default.
+    Report,
     /// Fail only if the slot no longer retains the offset's part of the log.
     Warn,
     Fail,
@@ -136,7 +138,7 @@ impl Settings {
                 modes: common.modes.clone(),
                 hstore_as_map: values.is("hstore.handling.mode", "map"),
                 interval_as_string: values.is("interval.handling.mode", "string"),
-                includes_unknown: values.flag("include.unknown.datatypes"),
+                unknown_types: unknown_types(values),
                 money_scale: i32::try_from(values.long("money.fraction.digits")).unwrap_or_default(),
             },
             message_prefixes: Selection::read(values, "message.prefix")?,
@@ -227,6 +229,17 @@ fn read_common(values: &Values<'_, Postgres>) -> Result<CommonSettings, SettingE
     Ok(common)
 }
 
+fn unknown_types(values: &Values<'_, Postgres>) -> UnknownTypes {
+    const KEY: &str = "include.unknown.datatypes";
+    if !values.given.contains_key(KEY) {
+        UnknownTypes::Text
+    } else if values.flag(KEY) {
+        UnknownTypes::Binary
+    } else {
+        UnknownTypes::Omitted
+    }
+}
+
 /// Reads `snapshot.truncate`. A truncation could empty a preloaded or shared target, so the default is true only with
 /// the slot name and settings of `kcctl replicate`, which owns its target.
 fn truncates_copies(values: &Values<'_, Postgres>, common: &CommonSettings) -> Result<bool, SettingError> {
@@ -286,7 +299,8 @@ impl SlotSettings {
             when_ahead: match values.word("offset.mismatch.strategy").as_str() {
                 "trust_offset" => WhenAhead::Fail,
                 "trust_slot" | "trust_greater_lsn" => WhenAhead::TrustSlot,
-                _ => WhenAhead::Warn,
+                _ if values.given.contains_key("offset.mismatch.strategy") => WhenAhead::Warn,
+                _ => WhenAhead::Report,
             },
             retention_threshold: values.long(RETENTION_KEY).unsigned_abs(),
             options: options.map(option).collect::<Result<_, _>>()?,

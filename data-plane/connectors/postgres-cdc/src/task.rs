@@ -15,6 +15,7 @@ use towpath_connect::{ConfigMap, Finding, OffsetMap, Result, SourceTaskContext};
 
 use self::backlog::Backlog;
 use self::capture::Capture;
+use crate::auto_backfill::Arrival;
 use crate::database::{Database, quoted};
 use crate::settings::{Settings, WhenAhead};
 use crate::validation;
@@ -51,6 +52,7 @@ impl Running for PostgresTask {
         if filters.may_have_unread_tables() {
             let unread = Box::pin(unread_tables(&settings, &filters)).await?;
             capture.common_mut().requests.add_unread(&unread);
+            capture.request_backfills(filters.added_tables(&unread), Arrival::Filters);
         }
 
         match capture.connect().await {
@@ -84,8 +86,10 @@ impl Running for PostgresTask {
         self.backlog.note_read(self.capture.is_in_snapshot());
         let requests = &mut self.capture.common_mut().requests;
         self.server.forget_dropped_tables(requests, &|_| false);
-        self.server
+        let late = self
+            .server
             .report_late_tables(requests, &self.settings.common, &|_| true);
+        self.capture.request_backfills(late, Arrival::Published);
         outcome
     }
 

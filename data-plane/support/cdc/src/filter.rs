@@ -168,10 +168,11 @@ impl Filters {
         self.columns.admits(&name) && !earlier.is_some_and(|earlier| self.columns.excluded.matches(&earlier))
     }
 
-    /// The qualified name by which masks match a column.
-    pub(crate) fn masked_name(&self, id: &TableId, column: &str) -> String {
+    /// The qualified names by which masks match a column: its own, and an earlier one.
+    pub(crate) fn masked_names(&self, id: &TableId, column: &str) -> Vec<String> {
         let name = format!("{id}.{column}");
-        self.hidden.earlier_name(&name).unwrap_or(name)
+        let earlier = self.hidden.earlier_name(&name);
+        earlier.into_iter().chain([name]).collect()
     }
 
     /// Whether `message.key.columns` names the column.

@@ -1,6 +1,6 @@
 //! Detects the tables that a filter change has added after the initial snapshot. They are *unread*: their existing rows
-//! are missing from the topics. With `auto.backfill`, the connector reads such tables itself. A table that is already
-//! unread stays unread, whatever the settings are.
+//! are missing from the topics until a backfill has read them. `auto.backfill=true` finds such tables itself. A table that
+//! is already unread stays unread, whatever the settings are.
 //!
 //! The offset at the end of each batch stores the filters and the available tables. No table is reported for an offset
 //! that lacks them, such as Debezium's.
@@ -13,7 +13,7 @@ use crate::filter::{Patterns, Selection};
 use crate::requests::{Requests, UNREAD};
 use crate::snapshot::{Progress, select_tables};
 use crate::validation::{MAX_LISTED, ServerFindings, listed};
-use crate::{CommonSettings, CommonState, SnapshotWhen, TableId};
+use crate::{CommonSettings, CommonState, SnapshotSettings, SnapshotWhen, TableId};
 
 const FILTERS: &str = "towpath_table_filters";
 const KNOWN_TABLES: &str = "towpath_known_tables";
@@ -28,6 +28,7 @@ pub(crate) const MAX_ADDED_TABLES: usize = 1000;
 #[derive(Debug, Default)]
 pub struct FilterHistory {
     connector: String,
+    snapshot: Option<SnapshotSettings>,
     /// The server's findings, which list the available tables. `None` if those are not stored.
     server: Option<ServerFindings>,
     /// The current filters as JSON. `None` if they are not stored.
@@ -62,6 +63,7 @@ impl FilterHistory {
             let unread = stored.as_ref().and_then(|stored| field(stored, UNREAD));
             return Self {
                 connector: connector.to_owned(),
+                snapshot: Some(settings.snapshot.clone()),
                 unread: unread.unwrap_or_default(),
                 ..Self::default()
             };
@@ -78,6 +80,7 @@ impl FilterHistory {
 
         let mut history = Self {
             connector: connector.to_owned(),
+            snapshot: Some(settings.snapshot.clone()),
             server: Some(server.clone()),
             filters: json.map(|json| json.as_str().into()),
             is_snapshot_empty: server.has_no_table(),
@@ -135,6 +138,13 @@ impl FilterHistory {
         });
         unread.extend(Self::reportable(others, settings));
         unread
+    }
+
+    /// Returns the `unread` tables that the filters have added since the stored offset. Only these are backfilled by
+    /// default, because the user may have declined or canceled the backfill of the others.
+    pub fn added_tables(&self, unread: &[TableId]) -> Vec<TableId> {
+        let is_added = |id: &&TableId| !self.is_all_unread && !self.unread.contains(&id.to_string());
+        unread.iter().filter(is_added).cloned().collect()
     }
 
     /// After an empty snapshot, delays the report of these unread tables until [`Self::forget_new_tables`] has decided.
@@ -197,7 +207,7 @@ impl FilterHistory {
 
         let message = format!(
             "the existing rows of {} have not been read, for example because they were not captured during the initial \
-             snapshot",
+             snapshot, or a migration has changed them",
             listed(&names)
         );
         let finding = |fix: &str| {
@@ -207,16 +217,25 @@ impl FilterHistory {
 
         let being_read = requests.tables_being_read();
         let unrequested = names.iter().filter(|name| !being_read.contains(name));
-        let tables = unrequested
-            .take(MAX_LISTED)
-            .map(|name| shell_word(name))
-            .collect::<Vec<_>>()
-            .join(" ");
+        let unrequested: Vec<_> = unrequested.take(MAX_LISTED).collect();
+        let tables = Vec::from_iter(unrequested.iter().map(|name| shell_word(name))).join(" ");
         if tables.is_empty() {
             return Some(finding("keep the connector running until its backfill has ended").being_repaired());
         }
 
         let connector = shell_word(&self.connector);
+        let is_restricted = |name: &&String| {
+            self.snapshot
+                .as_ref()
+                .is_some_and(|snapshot| !snapshot.reads_all(name))
+        };
+        if unrequested.iter().any(is_restricted) {
+            return Some(finding(&format!(
+                "the snapshot settings exclude rows that a backfill would send. If all rows may be sent, run `kcctl \
+                 backfill {connector} {tables}`. Otherwise select the rows with that command's `--where`, and then run \
+                 `kcctl acknowledge {connector} {tables}`"
+            )));
+        }
         Some(finding(&format!(
             "run `kcctl backfill {connector} {tables}`; for a table without a key, first set `message.key.columns`, or \
              send a blocking snapshot signal instead. If you need only new changes, run `kcctl acknowledge {connector} \

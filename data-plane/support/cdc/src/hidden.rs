@@ -1,7 +1,7 @@
 //! Keeps a column hidden after it, or its table, is renamed. `column.exclude.list` and the masks match names, so a
 //! renamed column is matched by its earlier name too, until that rule is removed. The offset stores those names.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use serde::{Deserialize, Serialize};
@@ -34,7 +34,10 @@ struct State {
     ids: BTreeMap<String, String>,
     /// The same, by the later names of the column.
     renamed: BTreeMap<String, String>,
-    /// The JSON of both maps, or `None` if it is outdated.
+    /// The names in `renamed` that may belong to other columns.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    guessed: BTreeSet<String>,
+    /// The JSON of the other fields, or `None` if it is outdated.
     #[serde(skip)]
     json: Option<OffsetValue>,
 }
@@ -65,6 +68,11 @@ impl HiddenColumns {
                 state: RwLock::default(),
             })
         })))
+    }
+
+    /// Whether any rule hides columns.
+    pub fn has_rules(&self) -> bool {
+        self.0.is_some()
     }
 
     /// The name by which a rule has matched this column, if the column has been renamed since.
@@ -109,9 +117,32 @@ impl HiddenColumns {
                 Some(successor) if is_new(successor) => vec![*successor],
                 _ => new.columns.iter().copied().filter(is_new).collect(),
             };
-            for successor in successors {
-                shared.rename(&ruled, format!("{}.{successor}", new.table));
+            for successor in &successors {
+                let name = format!("{}.{successor}", new.table);
+                if successors.len() == 1 {
+                    shared.rename(&ruled, name);
+                } else {
+                    shared.guess(&ruled, name);
+                }
             }
+        }
+    }
+
+    /// Hides a column of a logged change if it can be a hidden column that was renamed and then dropped, so that its ID
+    /// is unknown. `may_be` accepts the IDs that the column can have had.
+    pub fn suspect(&self, logged: Names<'_>, column: &str, may_be: impl Fn(&str) -> bool) {
+        let Some(shared) = &self.0 else { return };
+        let qualified = |column: &str| format!("{}.{column}", logged.table);
+        let present = logged
+            .columns
+            .iter()
+            .filter_map(|column| shared.ruled_name(qualified(column)));
+        let present: Vec<String> = present.collect();
+
+        let mut missing = shared.read().ids.clone();
+        missing.retain(|id, ruled| may_be(id) && !present.contains(ruled));
+        for ruled in missing.values() {
+            shared.guess(ruled, qualified(column));
         }
     }
 
@@ -122,13 +153,13 @@ impl HiddenColumns {
         };
         let mut stored: State = serde_json::from_str(json).unwrap_or_default();
         stored.ids.retain(|_, ruled| shared.matches(ruled));
-        stored
-            .renamed
-            .retain(|name, ruled| shared.matches(ruled) && !shared.matches(name));
+        stored.renamed.retain(|name, ruled| !shared.covers(name, ruled));
+        stored.guessed.retain(|name| stored.renamed.contains_key(name));
 
         shared.change(|state| {
             state.ids.extend(stored.ids);
             state.renamed.extend(stored.renamed);
+            state.guessed.extend(stored.guessed);
         });
     }
 
@@ -146,23 +177,33 @@ impl HiddenColumns {
         }
     }
 
-    /// Asks for the new names in the configuration, because a reset of the offsets forgets the earlier ones.
+    /// Asks for the new names in the configuration, because a reset of the offsets forgets the earlier ones. Only a guess
+    /// degrades the connector, because it can hide a column that the user wants.
     pub(crate) fn finding(&self) -> Option<Finding> {
         let state = self.0.as_ref()?.read();
-        let renamed = state
-            .renamed
-            .iter()
-            .map(|(name, ruled)| format!("{name} (was {ruled})"));
-        let renamed: Vec<String> = renamed.collect();
+        let renamed = state.renamed.iter();
+        let renamed = renamed.filter(|(name, _)| state.guessed.is_empty() || state.guessed.contains(*name));
+        let renamed: Vec<_> = renamed
+            .map(|(name, ruled)| format!("{name} (was {ruled})"))
+            .collect();
+        if renamed.is_empty() {
+            return None;
+        }
 
-        (!renamed.is_empty()).then(|| {
-            let message = format!(
-                "these columns are hidden only by their earlier names, which a reset of the offsets forgets: {}",
-                listed(&renamed)
-            );
-            let fix = "put the new names in `column.exclude.list` or the mask, or remove the earlier names to publish the columns";
-            Finding::new(FindingKind::Setting, Severity::Degraded, message, fix)
-        })
+        let (severity, cause) = if state.guessed.is_empty() {
+            (
+                Severity::Notice,
+                "by their earlier names, which a reset of the offsets forgets",
+            )
+        } else {
+            (
+                Severity::Degraded,
+                "because each of them may be a hidden column with a new name",
+            )
+        };
+        let message = format!("these columns are hidden {cause}: {}", listed(&renamed));
+        let fix = "in `column.exclude.list` or the mask, replace the earlier names with those of the columns to hide";
+        Some(Finding::new(FindingKind::Setting, severity, message, fix))
     }
 }
 
@@ -181,17 +222,34 @@ impl Shared {
         self.rules.iter().any(|rule| rule.matches(name))
     }
 
-    /// The name by which a rule matches the column: its own, or an earlier one.
-    fn ruled_name(&self, name: String) -> Option<String> {
-        if self.matches(&name) {
-            return Some(name);
-        }
-        self.read().renamed.get(&name).cloned()
+    /// Whether every rule that matches `ruled` also matches `name`. Any one rule is not enough, because a truncation of all
+    /// columns would then replace an exclusion.
+    fn covers(&self, name: &str, ruled: &str) -> bool {
+        self.rules
+            .iter()
+            .all(|rule| !rule.matches(ruled) || rule.matches(name))
     }
 
-    fn rename(&self, ruled: &str, name: String) {
-        if self.ruled_name(name.clone()).is_none() {
+    /// The name by which a rule matches the column: an earlier one, or else its own.
+    fn ruled_name(&self, name: String) -> Option<String> {
+        let earlier = self.read().renamed.get(&name).cloned();
+        earlier.or_else(|| self.matches(&name).then_some(name))
+    }
+
+    /// Applies the rules of `ruled` to `name`, and returns whether they did not apply yet.
+    fn rename(&self, ruled: &str, name: String) -> bool {
+        let earlier = self.read().renamed.get(&name).cloned();
+        let is_covered =
+            self.covers(&name, ruled) || earlier.is_some_and(|earlier| self.covers(&earlier, ruled));
+        if !is_covered {
             self.change(|state| state.renamed.extend([(name, ruled.to_owned())]));
+        }
+        !is_covered
+    }
+
+    fn guess(&self, ruled: &str, name: String) {
+        if self.rename(ruled, name.clone()) {
+            self.change(|state| state.guessed.extend([name]));
         }
     }
 }
@@ -229,13 +287,9 @@ mod tests {
         second.observe(|| "1.3".to_owned(), &table("people"), "name");
         assert_eq!(second.earlier_name("app.people.code").unwrap(), "app.users.pin");
         assert_eq!(second.earlier_name("app.people.name"), None);
-        assert!(
-            second
-                .finding()
-                .unwrap()
-                .message
-                .ends_with("app.people.code (was app.users.pin)")
-        );
+        let finding = second.finding().unwrap();
+        assert!(finding.message.ends_with("app.people.code (was app.users.pin)"));
+        assert_eq!(finding.severity, Severity::Notice);
 
         for (list, is_renamed) in [
             ("app.users.pin,app.x.y", true),
@@ -279,6 +333,9 @@ mod tests {
                 Vec::from_iter(columns.iter().copied().filter(is_renamed)),
                 expected
             );
+            let finding = restarted(&hidden, "app.users.pin").finding();
+            let is_degraded = finding.is_some_and(|finding| finding.severity == Severity::Degraded);
+            assert_eq!(is_degraded, expected.len() > 1, "{columns:?}");
         }
     }
 }

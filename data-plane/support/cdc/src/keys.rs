@@ -206,7 +206,7 @@ fn snapshots() -> Vec<ConfigKey> {
         long("snapshot.lock.timeout.ms", 10_000).valid(Validator::AtLeast(0)).low().doc("The timeout for a snapshot's table locks."),
         flag(auto_backfill::KEY, false).doc(
             "Whether a table is read again when its rows change without being logged, as in some schema changes. It needs \
-             `skipped.operations=none`. If unset, a table is read again only after a column was rewritten or renamed.",
+             `skipped.operations=none`. If unset, only added and replaced tables are read, and those with a rewritten or renamed column.",
         ),
         long(auto_backfill::INTERVAL_KEY, 10_000).valid(Validator::AtLeast(1)).low()
             .doc("The interval at which the catalog is checked, and at which `auto.backfill` retries withheld tables."),

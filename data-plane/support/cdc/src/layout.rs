@@ -17,6 +17,9 @@ pub struct Layout {
     pub(crate) envelope_schema: SchemaRef,
     row_schema: SchemaRef,
     key_columns: Vec<usize>,
+    /// The position and the hash of each masked field of the key.
+    key_masks: Vec<(usize, Mask)>,
+    has_private_key: bool,
     /// The value of the key's last field, if the naming strategy adds one.
     table_identifier: Option<Value>,
     /// The column and the mask of each field of a row.
@@ -124,6 +127,11 @@ impl Layout {
             envelope_schema: envelope(named("Envelope"), &row_schema, source)?,
             topic: topic.into(),
             row_schema,
+            key_masks: key_masks(table, &key_columns, settings),
+            has_private_key: key_columns
+                .iter()
+                .chain(&table.key)
+                .any(|&index| mask_of(table, index, settings).is_some()),
             key_columns,
             table_identifier: key_field.map(|(_, value)| value.as_str().into()),
             is_complete: fields.len() == is_used.len() && fields.iter().all(|(_, mask)| mask.is_none()),
@@ -146,6 +154,16 @@ impl Layout {
         self.key_columns.contains(&index)
     }
 
+    /// Whether a mask hides a column of the record key or the primary key. Offsets and notifications are written to Kafka
+    /// too, so they must not show a position in such a table.
+    pub fn has_private_key(&self) -> bool {
+        self.has_private_key
+    }
+
+    pub(crate) fn has_hashed_key(&self) -> bool {
+        !self.key_masks.is_empty()
+    }
+
     /// Builds a row from one value for each of the table's columns.
     ///
     /// # Errors
@@ -164,8 +182,11 @@ impl Layout {
         let key = match &self.key_schema {
             Some(schema) => {
                 let key = self.key_columns.iter().map(|&index| values[index].clone());
-                let key = key.chain(self.table_identifier.clone());
-                Value::Struct(Struct::of(schema.clone(), key.collect())?)
+                let mut key: Vec<_> = key.chain(self.table_identifier.clone()).collect();
+                for (position, mask) in &self.key_masks {
+                    key[*position] = mask.apply(mem::take(&mut key[*position]));
+                }
+                Value::Struct(Struct::of(schema.clone(), key)?)
             }
             None => Value::Null,
         };
@@ -182,19 +203,30 @@ impl Layout {
     }
 }
 
-/// Describes a mask on a column of the record key, if there is one. Backfills and verifications look up rows by key, so
-/// a key cannot be masked.
+/// The rule that hides a column's whole value.
+fn mask_of<'a>(table: &Table, index: usize, settings: &'a CommonSettings) -> Option<&'a Rule> {
+    let rule = settings.rule(&table.id, &table.columns[index]);
+    rule.filter(|rule| rule.is_mask())
+}
+
+fn key_masks(table: &Table, key: &[usize], settings: &CommonSettings) -> Vec<(usize, Mask)> {
+    let mask = |(position, &index): (usize, &usize)| {
+        let mask = mask_of(table, index, settings)?.key_mask(&table.columns[index])?;
+        Some((position, mask))
+    };
+    key.iter().enumerate().filter_map(mask).collect()
+}
+
+/// Describes a mask that would give different rows the same record key, if there is one.
 pub(crate) fn masked_key(table: &Table, settings: &CommonSettings) -> Option<String> {
-    let mut key = settings
-        .filters
-        .key_of(table)
-        .into_iter()
-        .map(|index| &table.columns[index]);
-    let masked = key.find(|column| settings.rule(&table.id, column).is_some_and(Rule::is_mask))?;
+    let is_ambiguous = |index: &usize| {
+        mask_of(table, *index, settings).is_some_and(|rule| rule.key_mask(&table.columns[*index]).is_none())
+    };
+    let index = settings.filters.key_of(table).into_iter().find(is_ambiguous)?;
     Some(format!(
-        "the masked column {}.{} is part of the record key, which would show its values; name other unique columns in \
-         `message.key.columns`, or remove the column from the mask",
-        table.id, masked.name
+        "the masked column {}.{} is part of the record key, so its mask must be a hash, and the column must be text that \
+         is long enough for the whole hash; name other unique columns in `message.key.columns`, or change the mask",
+        table.id, table.columns[index].name
     ))
 }
 

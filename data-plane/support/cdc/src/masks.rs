@@ -79,11 +79,13 @@ impl Rules {
 
 impl CommonSettings {
     pub(crate) fn rule(&self, table: &TableId, column: &Column) -> Option<&Rule> {
-        let masked_name = self.filters.masked_name(table, &column.name);
+        let names = self.filters.masked_names(table, &column.name);
         let matches = |(patterns, rule): &&(Patterns, Rule)| match rule {
             Rule::PropagateType => patterns.matches(&format!("{table}.{}", column.type_name)),
             Rule::PropagateColumn => patterns.matches(&format!("{table}.{}", column.name)),
-            Rule::Truncate(_) | Rule::Asterisks(_) | Rule::Hash(_) => patterns.matches(&masked_name),
+            Rule::Truncate(_) | Rule::Asterisks(_) | Rule::Hash(_) => {
+                names.iter().any(|name| patterns.matches(name))
+            }
         };
         self.rules.0.iter().find(matches).map(|(_, rule)| rule)
     }
@@ -112,7 +114,7 @@ impl CommonSettings {
     }
 
     fn text_masks(&self, table: &TableId, column: &str) -> impl Iterator<Item = TextMask> {
-        let name = self.filters.masked_name(table, column);
+        let names = self.filters.masked_names(table, column);
         self.rules.0.iter().filter_map(move |(patterns, rule)| {
             let mask = match rule {
                 Rule::Truncate(length) => TextMask::Truncate(*length),
@@ -120,7 +122,7 @@ impl CommonSettings {
                 Rule::Hash(hash) => TextMask::Hash(Arc::clone(hash)),
                 Rule::PropagateColumn | Rule::PropagateType => return None,
             };
-            patterns.matches(&name).then_some(mask)
+            names.iter().any(|name| patterns.matches(name)).then_some(mask)
         })
     }
 }
@@ -186,6 +188,13 @@ impl Rule {
     /// Whether the rule hides the whole value.
     pub(crate) fn is_mask(&self) -> bool {
         matches!(self, Self::Asterisks(_) | Self::Hash(_))
+    }
+
+    /// Returns the mask for a key column, if distinct values stay distinct. The column must hold the whole hash: a cut one
+    /// can collide, and would change when the column is lengthened.
+    pub(crate) fn key_mask(&self, column: &Column) -> Option<Mask> {
+        let (_, mask) = self.apply(column, SchemaBuilder::like(column.schema.as_ref()?));
+        mask.filter(|mask| matches!(mask, Mask::Hash(hash, limit) if hash.of("").len() <= *limit))
     }
 
     /// Adds the rule's parameters to a column's schema, and returns what happens to its values.

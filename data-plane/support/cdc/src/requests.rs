@@ -209,6 +209,29 @@ impl Requests {
         self.refresh();
     }
 
+    pub fn is_unread(&self, table: &TableId) -> bool {
+        self.unread.names().contains(&table.to_string())
+    }
+
+    /// If `auto.backfill` is unset, queues a backfill of an unread table, which replaces its other reads. Does nothing if
+    /// the snapshot settings exclude any of its rows. The table is reported until a read succeeds, so the user may cancel
+    /// this one.
+    pub fn backfill_unread(&mut self, table: &TableId, settings: &CommonSettings, reason: &str) {
+        let name = table.to_string();
+        if settings.watch_interval.is_none() || !self.is_unread(table) || !settings.snapshot.reads_all(&name)
+        {
+            return;
+        }
+
+        tracing::info!(table = name, reason, "the table is backfilled automatically");
+        self.remove_reads(|read| read.name == name);
+        self.queue.push(Collection {
+            automatic: None,
+            ..Collection::automatic(&name, Extent::Table)
+        });
+        self.refresh();
+    }
+
     /// Forgets the unread tables whose names `is_obsolete` accepts.
     pub(crate) fn remove_unread(&mut self, is_obsolete: &dyn Fn(&str) -> bool) {
         if self.unread.remove(is_obsolete) {

@@ -25,7 +25,7 @@ pub struct CommonSettings {
     /// The value of `auto.backfill.interval.ms`, or `None` if `auto.backfill` is off.
     pub auto_backfill: Option<Duration>,
     /// If `auto.backfill` is unset, the value of `auto.backfill.interval.ms`. The connector then reads a table again after
-    /// a migration has rewritten or renamed a column, and reports cascades.
+    /// a migration, backfills added tables, and reports cascades.
     pub watch_interval: Option<Duration>,
     /// Whether truncations are skipped only by default, so that each is reported.
     pub reports_truncations: bool,
@@ -99,12 +99,6 @@ pub enum TableOrder {
 }
 
 impl CommonSettings {
-    /// Whether a table is read again after a migration has rewritten or renamed a column. A connector that takes no snapshot
-    /// sends only changes.
-    pub fn follows_rewrites(&self) -> bool {
-        self.watch_interval.is_some() && !matches!(self.snapshot.mode.when, SnapshotWhen::Never)
-    }
-
     /// Reads the settings. `namespace` is `schema` or `database`: the first word of the keys that select namespaces.
     ///
     /// # Errors
@@ -237,6 +231,16 @@ fn skipped_operations<F>(values: &Values<'_, F>) -> Result<Vec<Operation>, Setti
 }
 
 impl SnapshotSettings {
+    /// Whether the configuration asks for any of the table's existing rows.
+    pub fn reads(&self, table: &str) -> bool {
+        self.mode.when != SnapshotWhen::Never && (self.tables.is_empty() || self.tables.matches(table))
+    }
+
+    /// Whether the configuration asks for all of the table's rows and columns. An override can omit either.
+    pub(crate) fn reads_all(&self, table: &str) -> bool {
+        self.reads(table) && !self.overrides.keys().any(|name| name.eq_ignore_ascii_case(table))
+    }
+
     fn read<F>(values: &Values<'_, F>) -> Result<Self, SettingError> {
         Ok(Self {
             mode: snapshot_mode(values)?,

@@ -233,10 +233,10 @@ impl Reader {
 
     /// Makes the cursor refer to this table. Returns whether its position had to be discarded.
     pub(super) fn bind(&self, cursor: &mut Cursor) -> bool {
-        cursor.bind(
-            &format!("{}: {}", self.captured.table.id, self.key.signature),
-            self.java_types.as_deref(),
-        )
+        let signature = format!("{}: {}", self.captured.table.id, self.key.signature);
+        let is_discarded = cursor.bind(&signature, self.java_types.as_deref());
+        cursor.is_private = self.captured.layout.has_private_key();
+        is_discarded
     }
 
     /// Fails if the user may not read the table or the condition is invalid.

@@ -168,7 +168,8 @@ pub(super) async fn plan(
         let rows = table.estimated_rows;
         let custom_statement = snapshot.overrides.get(&name.to_string()).cloned();
         let key = RangeKey::primary(&captured, &live)
-            .filter(|key| snapshot.uses_key_ranges && key.padded.is_empty() && custom_statement.is_none());
+            .filter(|key| snapshot.uses_key_ranges && key.padded.is_empty() && custom_statement.is_none())
+            .filter(|_| !captured.layout.has_private_key());
         let signature = key.as_ref().map(|key| key.signature.clone());
         let ranges = match (
             signature.as_ref().and_then(|key| progress.ranges_left(id, key)),

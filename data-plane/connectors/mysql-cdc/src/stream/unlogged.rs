@@ -1,5 +1,7 @@
 //! Handles statements that change rows without logging them, if `auto.backfill` is unset.
 
+use std::slice;
+
 use towpath_cdc::{Batch, TableId};
 use towpath_mysql_ddl::{Catalog, Known, Session, TableDef, Unlogged};
 
@@ -24,7 +26,8 @@ pub(super) fn report_truncations(
     }
 }
 
-/// Follows the foreign keys, and backfills each table in which the statement has renamed a column or changed its values.
+/// Follows the foreign keys, and backfills each table that the statement has replaced, or in which it has renamed a
+/// column or changed its values.
 pub(super) fn follow(
     settings: &Settings,
     [previous, current]: [&Catalog; 2],
@@ -35,22 +38,62 @@ pub(super) fn follow(
     if settings.common.watch_interval.is_some() && !settings.server.logs_cascades {
         records.cascades.follow_statement(sql, session, settings);
     }
-    if !settings.common.follows_rewrites() {
+    if settings.common.watch_interval.is_none() {
         return;
     }
 
-    for (id, change) in previous.unlogged_changes(current, sql, session) {
-        if let (Unlogged::Rewritten(name), Some(Known::Table(table))) = (change, previous.get(&id))
-            && (has_column(table, &name) || has_lost_column(table, current.get(&id)))
-            && settings.captures_data(&table.id)
-        {
-            let name = previous.key(&id).to_string();
-            records
-                .common
-                .requests
-                .backfill(&name, "a migration has changed a column");
-        }
+    let changes = previous.unlogged_changes(current, sql, session);
+    let is_removed = |id: &TableId| {
+        let mut removed = changes
+            .iter()
+            .filter(|(_, change)| matches!(change, Unlogged::Removed));
+        removed.any(|(other, _)| previous.key(other) == previous.key(id))
+    };
+    let is_rename = changes
+        .iter()
+        .any(|(_, change)| matches!(change, Unlogged::Removed));
+
+    for (id, change) in changes.iter().filter(|(id, _)| settings.captures_data(id)) {
+        // Prefer the definition's name, because a statement can spell it in another case.
+        let name = match current.get(id) {
+            Some(Known::Table(table)) => settings.server_name(&table.id).into_owned(),
+            _ => settings.server_name(id).into_owned(),
+        };
+        let reason = match (change, previous.get(id)) {
+            (Unlogged::Rewritten(column), Some(Known::Table(table)))
+                if has_column(table, column) || has_lost_column(table, current.get(id)) =>
+            {
+                "a migration has changed a column"
+            }
+            (Unlogged::Replaced, Some(Known::Table(table)))
+                if is_removed(id)
+                    && (has_lost_column(table, current.get(id)) || !helpers(id).iter().any(is_removed)) =>
+            {
+                "another table has replaced it"
+            }
+            // A wildcard is not enough, because the table may have been excluded under its earlier name.
+            (Unlogged::Replaced, None)
+                if is_rename
+                    && settings.common.filters.names_table(&name)
+                    && settings.common.snapshot.reads(&name.to_string()) =>
+            {
+                "it was renamed"
+            }
+            _ => continue,
+        };
+
+        let requests = &mut records.common.requests;
+        requests.add_missed(slice::from_ref(&name));
+        requests.backfill_unread(&name, &settings.common, reason);
     }
+}
+
+/// The tables that gh-ost and pt-online-schema-change fill with this table's rows, and then swap in.
+fn helpers(id: &TableId) -> [TableId; 2] {
+    ["gho", "new"].map(|suffix| TableId {
+        namespace: id.namespace.clone(),
+        name: format!("_{}_{suffix}", id.name),
+    })
 }
 
 /// Tells a renamed column from an added one, whose default the sinks apply themselves.

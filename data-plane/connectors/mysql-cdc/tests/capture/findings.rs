@@ -218,3 +218,55 @@ async fn background_check_that_cannot_connect_is_reported_until_it_can() {
     task.stop().await;
     database.sql("DROP USER @").await;
 }
+
+#[tokio::test]
+async fn added_swapped_and_rewritten_tables_are_backfilled_by_default_unless_rows_are_excluded() {
+    let create = |name: &str, id: u32| {
+        format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY, v varchar(5)); INSERT INTO {name} VALUES ({id}, 'a')"
+        )
+    };
+    let tables = [
+        ("t", 1),
+        ("_t_gho", 1),
+        ("shadow", 2),
+        ("added", 3),
+        ("private", 4),
+    ];
+    let tables = tables.map(|(name, id)| create(name, id)).join("; ");
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, &tables).await;
+        database.config.remove("auto.backfill");
+        database.set(&[
+            (LIST, "@.t,@.private"),
+            ("snapshot.include.collection.list", "@.t,@.added"),
+        ]);
+        let task = database.start_streaming().await;
+
+        let mut task = database.restart(task, &[(LIST, "@.t,@.private,@.added")]).await;
+        assert_eq!(lines(&task.until_idle().await), [r#"added r {"id":3,"v":"a"}"#]);
+        assert_eq!(task.missing_data(), None);
+
+        for (migration, expected) in [
+            ("ALTER TABLE t MODIFY v varchar(500)", &[][..]),
+            ("RENAME TABLE t TO _t_del, _t_gho TO t", &[]),
+            (
+                "RENAME TABLE t TO t_old, shadow TO t",
+                &[r#"t r {"id":2,"v":"a"}"#],
+            ),
+            ("ALTER TABLE private CHANGE v w varchar(5)", &[]),
+        ] {
+            database.sql(migration).await;
+            let mut records = database.catch_up(&mut task).await;
+            records.extend(task.until_idle().await);
+            assert_eq!(lines(&records), expected, "{migration}");
+        }
+        let command = format!("`kcctl backfill cdc {}.private`", database.name);
+        assert!(
+            task.missing_data().unwrap().contains(&command),
+            "{:?}",
+            task.findings()
+        );
+        task.stop().await;
+    }
+}

@@ -124,8 +124,7 @@ impl Baseline {
     }
 
     fn encode(&mut self) {
-        let tables = self.tables.iter().map(|(key, print)| print.encode(key.0));
-        self.text = tables.collect::<Vec<_>>().join(";").into();
+        self.text = encode(&self.tables).into();
     }
 
     /// Makes the next check apply at least this reaction to the table.
@@ -254,7 +253,12 @@ impl Baseline {
     }
 }
 
-fn decode(text: &str) -> Option<BTreeMap<TableKey, Fingerprint>> {
+pub(super) fn encode(tables: &BTreeMap<TableKey, Fingerprint>) -> String {
+    let tables = tables.iter().map(|(key, print)| print.encode(key.0));
+    tables.collect::<Vec<_>>().join(";")
+}
+
+pub(super) fn decode(text: &str) -> Option<BTreeMap<TableKey, Fingerprint>> {
     let entry = |text| Fingerprint::decode(text).map(|(table, print)| (TableKey(table), print));
     text.split_terminator(';').map(entry).collect()
 }

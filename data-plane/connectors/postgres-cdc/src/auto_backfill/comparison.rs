@@ -37,6 +37,23 @@ impl Comparison<'_> {
         found.filter(|found| found.0 >= evidence.0).unwrap_or(evidence)
     }
 
+    /// The part of [`Self::verdict`] that applies if `auto.backfill` is unset: why the topic's rows no longer match the
+    /// table's. A type change without a rewrite, such as a longer `varchar`, keeps all values.
+    pub(crate) fn migration(&self) -> Option<&'static str> {
+        let is_renamed = |(old, Attribute { column, .. }): (&Column, &Attribute)| {
+            !column.is_dropped() && old.treatment != EXCLUDED && old.name != column.name
+        };
+
+        if self.old.oid != self.new.oid {
+            Some("another table has replaced it")
+        } else if self.pairs().any(is_renamed) {
+            Some("a column was renamed")
+        } else {
+            let is_altered = self.old.columns_version != self.new.columns_version;
+            (is_altered && self.is_rewritten(self.intact)).then_some("it was rewritten")
+        }
+    }
+
     /// Whether a task that restarts from the fingerprint `stored` is certain to reload the table too. `streamed` has the
     /// partitions that had changes.
     pub(crate) fn is_reload_repeated(&self, stored: &Fingerprint, streamed: &BTreeSet<u64>) -> bool {

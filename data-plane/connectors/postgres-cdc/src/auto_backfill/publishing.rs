@@ -55,6 +55,11 @@ pub(crate) async fn update_publication(database: &mut Database, survey: &Catalog
         let Some(action) = survey.publication_action(table) else {
             continue;
         };
+        // Without `auto.backfill`, a table that only gets inserts may be published without a replica identity.
+        if action == "DROP" && database.settings.common.auto_backfill.is_none() {
+            continue;
+        }
+
         let statement = format!(
             "ALTER PUBLICATION {publication} {action} TABLE ONLY {}",
             quoted(&table.listed.id)

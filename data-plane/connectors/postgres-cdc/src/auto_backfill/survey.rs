@@ -1,11 +1,12 @@
 //! Reads the catalog rows of the tables that are copied. No query locks a table.
 
 use std::collections::{BTreeSet, HashMap};
+use std::iter::once;
 
 use futures::{TryFutureExt, try_join};
 use towpath_cdc::TableId;
 use towpath_connect::Result;
-use towpath_postgres_types::{ListedTable, TypeOptions};
+use towpath_postgres_types::{ListedTable, TypeOptions, UnknownTypes};
 use towpath_postgres_wire::{Connection, Tuple, quote_literal};
 
 use super::fingerprint::{Column, EXCLUDED, Fingerprint, Storage, digest, hash};
@@ -78,7 +79,7 @@ pub(crate) struct Surveyed {
     /// The qualified name without quotes.
     pub(crate) name: String,
     pub(crate) own: Relation,
-    /// The partitions at all levels. Empty unless the table is published through its root.
+    /// The partitions at all levels whose changes are sent under this table's name.
     pub(crate) partitions: Vec<Relation>,
     /// See [`Fingerprint::publication`].
     pub(crate) publication: Option<u64>,
@@ -151,6 +152,14 @@ impl CatalogSnapshot {
         let members = |table: &ListedTable| {
             if is_via_root && table.is_partitioned {
                 partitions.tree(table.oid).collect()
+            } else if table.is_partitioned && settings.renames_partitions() {
+                let nearest = |oid| {
+                    once(oid)
+                        .chain(partitions.ancestors(oid))
+                        .find(|oid| captured.contains(oid))
+                };
+                let tree = partitions.tree(table.oid);
+                tree.filter(|oid| nearest(*oid) == Some(table.oid)).collect()
             } else {
                 vec![table.oid]
             }
@@ -249,6 +258,13 @@ impl Publication {
         )
     }
 
+    /// Whether the publication has the table or any of its partitions.
+    pub(super) fn has(&self, table: &Surveyed) -> bool {
+        let has_entry =
+            |one: &Relation| u32::try_from(one.storage.oid).is_ok_and(|oid| self.entry(oid).is_some());
+        table.own.is_logged && (table.publication.is_some() || table.partitions.iter().any(has_entry))
+    }
+
     fn entry(&self, table: u32) -> Option<u64> {
         self.for_all_tables.or(self.entries.get(&table).copied())
     }
@@ -257,7 +273,7 @@ impl Publication {
 impl Surveyed {
     /// The table, followed by its partitions.
     pub(crate) fn relations(&self) -> impl Iterator<Item = &Relation> {
-        std::iter::once(&self.own).chain(&self.partitions)
+        once(&self.own).chain(&self.partitions)
     }
 
     pub(crate) fn key(&self) -> impl Iterator<Item = &Attribute> {
@@ -398,7 +414,7 @@ fn modes_digest(options: &TypeOptions) -> u64 {
         modes.keeps_lossy_as_text.into(),
         options.hstore_as_map.into(),
         options.interval_as_string.into(),
-        options.includes_unknown.into(),
+        (options.unknown_types == UnknownTypes::Binary).into(),
         options.money_scale.cast_unsigned().into(),
     ])
 }

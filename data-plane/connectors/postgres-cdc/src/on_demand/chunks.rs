@@ -131,7 +131,9 @@ impl Reader {
             self.key_columns()
                 .map(|column| format!("{} {}", column.name, column.type_name)),
         );
-        cursor.bind(&format!("{}: {columns}", self.oid), self.java_types.as_deref())
+        let is_discarded = cursor.bind(&format!("{}: {columns}", self.oid), self.java_types.as_deref());
+        cursor.is_private = self.captured.layout.has_private_key();
+        is_discarded
     }
 
     fn key_columns(&self) -> impl Iterator<Item = &Column> {

@@ -208,7 +208,7 @@ pub(super) async fn plan(
         let key = keys
             .remove(&listed.oid)
             .flatten()
-            .filter(|_| custom_statement.is_none())
+            .filter(|_| custom_statement.is_none() && !captured.layout.has_private_key())
             .and_then(|mut key| {
                 let index = |name: &String| {
                     captured

@@ -112,6 +112,11 @@ impl Relations {
             self.parents.remove(&relation.oid);
             if let Some(parent) = parent {
                 id = parent.id.clone();
+                // The partition's columns have other IDs, so only the parent shows that a hidden column was renamed.
+                database
+                    .catalog
+                    .observe_table(&mut database.connection, parent.oid, &id)
+                    .await?;
                 relation.schema.clone_from(&id.namespace);
                 relation.name.clone_from(&id.name);
                 self.parents.insert(relation.oid, parent);

@@ -8,25 +8,24 @@ use tokio::time::{Instant, sleep_until};
 use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::requests::Requests;
 use towpath_cdc::snapshot::Progress;
-use towpath_cdc::{Batch, CommonState, FilterHistory, Metrics, Operation, SnapshotWhen};
+use towpath_cdc::{Batch, CommonState, FilterHistory, Metrics, Operation, SnapshotWhen, TableId};
 use towpath_connect::source::SourceActivity;
 use towpath_connect::{ConnectorError, Finding, OffsetMap, Result, SourceTaskContext};
 use towpath_postgres_wire::Lsn;
 use tracing::{info, warn};
 
 use super::without_empty_tables;
-use crate::auto_backfill::{self, Baseline};
+use crate::auto_backfill::{self, Arrival, Baseline, Watch};
 use crate::database::{Database, UNDEFINED_TABLE};
-use crate::gap::{DelayedFailure, Gap};
+use crate::gap::{DelayedFailure, Gap, skipped_changes};
 use crate::monitor::Monitor;
 use crate::on_demand::OnDemand;
-use crate::position::Position;
+use crate::position::{Position, ServerId};
 use crate::publication::{self, Prepared};
 use crate::records::Records;
-use crate::rewrites::Rewrites;
 use crate::server_history::{FormerPrimary, Server};
 use crate::settings::Settings;
-use crate::slot::{self, Created, PendingSlot};
+use crate::slot::{self, Created, PendingSlot, Slot};
 use crate::snapshot::{Snapshot, YieldingSnapshot};
 use crate::stream::Stream;
 
@@ -91,9 +90,6 @@ impl Capture {
         )?;
         records.common.requests = Requests::restore(&mut records.common.emitter, stored)?;
         records.is_resumed = stored.is_some();
-        if let Some(stored) = stored.filter(|_| settings.common.follows_rewrites()) {
-            records.rewrites = Rewrites::from_offset(stored);
-        }
 
         let mut discarded_baseline = None;
         if settings.common.auto_backfill.is_none() {
@@ -106,6 +102,12 @@ impl Capture {
         }
 
         let snapshot = Progress::at_start(settings.common.snapshot.mode.when, stored);
+        if settings.common.watch_interval.is_some() {
+            // A new snapshot reads the tables as they are now, so it needs no earlier fingerprints.
+            let earlier = stored.filter(|_| snapshot != Some(Progress::default()));
+            records.watch = Some(earlier.map(Watch::from_offset).transpose()?.unwrap_or_default());
+        }
+
         let status = if snapshot.is_some() { "STARTED" } else { "SKIPPED" };
         records.common.notifier.snapshot(status);
         let delay = snapshot
@@ -225,14 +227,12 @@ impl Capture {
             self.discarded_baseline = None;
         }
 
-        let records = &mut self.records;
-        if self.settings.common.follows_rewrites() && !records.rewrites.has_checked() {
-            Box::pin(
-                records
-                    .rewrites
-                    .check(&mut database, &mut records.common.requests),
-            )
-            .await?;
+        // The survey needs the catalogs of PostgreSQL 12.
+        self.records
+            .watch
+            .take_if(|_| database.connection.server_version() < 120_000);
+        if let Some(watch) = &mut self.records.watch {
+            Box::pin(watch.take_baseline(&mut database)).await?;
         }
 
         let created = if streams {
@@ -304,8 +304,16 @@ impl Capture {
                 unread = without_empty_tables(other, unread).await;
             }
             self.records.common.requests.add_missed(&unread);
+            self.request_backfills(unread, Arrival::Published);
         }
         Ok(())
+    }
+
+    /// See [`Watch::request_backfills`].
+    pub(super) fn request_backfills(&mut self, tables: Vec<TableId>, arrival: Arrival) {
+        if let Some(watch) = &mut self.records.watch {
+            watch.request_backfills(tables, arrival);
+        }
     }
 
     pub(super) fn is_creating_slot(&self) -> bool {
@@ -340,17 +348,10 @@ impl Capture {
             let stored = position.server.as_ref().and_then(|stored| stored.run);
             self.former_primary
                 .note_runs(stored, server.id().run, &settings.slot.name);
-            let is_first_snapshot = self.snapshot.is_some() && !position.has_streamed();
             let gap = Gap::find(database, &server, found.as_ref(), position, self.seen_slot).await?;
             let Some(gap) = gap else {
-                self.seen_slot = usable;
-                position.server = Some(server.id());
-                position.gap = None;
-                // When Debezium repeats a snapshot, its offset skips the changes to rows that it has already emitted.
-                if let Some(confirmed) =
-                    usable.filter(|confirmed| is_first_snapshot && *confirmed < position.resume)
-                {
-                    self.start_at(confirmed);
+                if let Some(slot) = &found {
+                    self.continue_from(slot, server.id());
                 }
                 return Ok(None);
             };
@@ -389,6 +390,40 @@ impl Capture {
         }
         self.pending_slot = Some(PendingSlot::request(database).await?);
         self.wait_for_slot(database).await.map(Some)
+    }
+
+    /// Adopts a slot in which [`Gap::find`] has found no gap.
+    fn continue_from(&mut self, slot: &Slot, server: ServerId) {
+        let Records {
+            position,
+            common,
+            watch,
+            ..
+        } = &mut self.records;
+        if let Some(message) = skipped_changes(slot, position, &self.settings) {
+            common
+                .requests
+                .report_loss_after(position.resume.to_string(), message);
+        }
+        // The catalog of another server cannot be compared with the stored fingerprints.
+        let is_other_server = position
+            .server
+            .as_ref()
+            .is_some_and(|stored| stored.system != server.system);
+        if let Some(watch) = watch.as_mut().filter(|_| is_other_server) {
+            watch.forget_baseline();
+        }
+
+        self.seen_slot = Some(slot.confirmed);
+        position.server = Some(server);
+        position.gap = None;
+        // When Debezium repeats a snapshot, its offset skips the changes to rows that it has already emitted.
+        if self.snapshot.is_some() && !position.has_streamed() && slot.confirmed < position.resume {
+            self.start_at(slot.confirmed);
+        } else {
+            // Otherwise the next offset would be behind the slot too, and look like a new loss.
+            position.skip_to(slot.confirmed);
+        }
     }
 
     fn start_over(&mut self) {

@@ -226,7 +226,8 @@ impl<'a> Columns<'a> {
                 "these columns have unsupported types, so records omit them: {}",
                 listed(&omitted)
             );
-            let fix = "set `include.unknown.datatypes=true` to get their bytes, or exclude the columns";
+            let fix = "set `include.unknown.datatypes=true` to get their bytes, remove that key to get their text, or exclude \
+                       the columns";
             let finding = Finding::new(FindingKind::Setting, Severity::Notice, message, fix);
             findings.running_only(finding.with_key("include.unknown.datatypes"));
         }

@@ -11,8 +11,9 @@ use crate::support::{Database, Task, lines, printed_sql};
 const TABLES: &str = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); \
     CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (2); CREATE TABLE empty (id int PRIMARY KEY)";
 const LIST: &str = "table.include.list";
+const NO_AUTO_BACKFILL: (&str, &str) = ("auto.backfill", "false");
 
-async fn restart(database: &mut Database, task: Task, entries: &[(&str, &str)]) -> Task {
+pub(crate) async fn restart(database: &mut Database, task: Task, entries: &[(&str, &str)]) -> Task {
     let offset = task.offset.clone();
     task.stop().await;
     database.set(entries);
@@ -74,7 +75,7 @@ async fn snapshot_of_no_table_is_repeated_after_the_filter_is_corrected() {
 #[tokio::test]
 async fn added_table_with_rows_is_reported_across_restarts_until_it_is_backfilled() {
     let mut database = Database::create(TABLES).await;
-    database.set(&[(LIST, "public.t")]);
+    database.set(&[(LIST, "public.t"), NO_AUTO_BACKFILL]);
     let mut task = database.start(None).await;
     task.until_idle().await;
     let before = task.offset.clone().unwrap();
@@ -117,7 +118,10 @@ async fn unpublished_table_and_lossy_setting_are_reported_and_the_missed_rows_ne
     let publication =
         "CREATE PUBLICATION dbz_publication FOR TABLE t, u, empty, keyless WITH (publish = 'insert, update')";
     database.sql(publication).await;
-    database.set(&[(LIST, "public.t,public.u,public.keyless,public.empty")]);
+    database.set(&[
+        (LIST, "public.t,public.u,public.keyless,public.empty"),
+        NO_AUTO_BACKFILL,
+    ]);
     let mut task = database.start(None).await;
     assert_eq!(task.missing_data(), None);
 
@@ -244,7 +248,11 @@ async fn connector_for_logical_messages_needs_no_table() {
 async fn table_with_rows_that_a_restart_publishes_needs_a_backfill() {
     let parent = "CREATE TABLE t_parent (id int PRIMARY KEY) PARTITION BY LIST (id)";
     let mut database = Database::create(&format!("{TABLES}; {parent}")).await;
-    database.set(&[(LIST, "public.t.*"), ("publication.autocreate.mode", "filtered")]);
+    database.set(&[
+        (LIST, "public.t.*"),
+        ("publication.autocreate.mode", "filtered"),
+        NO_AUTO_BACKFILL,
+    ]);
     let mut task = database.start(None).await;
     task.until_idle().await;
     let added = "CREATE TABLE t_2 (id int PRIMARY KEY); INSERT INTO t_2 VALUES (1); \
@@ -293,6 +301,7 @@ async fn retained_wal_above_the_threshold_is_reported_only_while_the_task_does_n
 async fn table_that_is_republished_during_a_stop_is_reported_until_all_rows_are_backfilled() {
     let setup = "ALTER TABLE u ADD v int; CREATE PUBLICATION dbz_publication FOR TABLE t, u, empty";
     let mut database = Database::create(&format!("{TABLES}; {setup}")).await;
+    database.set(&[NO_AUTO_BACKFILL]);
     let mut task = database.start(None).await;
     task.stream_until(|offset| offset.get("towpath_known_tables").is_some())
         .await;

@@ -54,7 +54,7 @@ async fn change_of_a_captured_partition_is_not_dropped_with_its_uncaptured_root(
     assert_permanent(&task.until_error().await.1, "the partition public.t_low");
     let offset = task.offset.clone();
     task.stop().await;
-    database.set(&[("table.include.list", "public.t")]);
+    database.set(&[("table.include.list", "public.t"), ("auto.backfill", "false")]);
     let mut task = database.start(offset).await;
     assert_eq!(
         lines(&database.catch_up(&mut task).await),

@@ -78,26 +78,30 @@ async fn unchanged_toast_value_without_a_placeholder_is_read_from_the_table() {
 }
 
 #[tokio::test]
-async fn table_is_read_again_only_after_a_column_was_rewritten_or_renamed() {
+async fn column_of_an_unknown_type_is_optional_text() {
     let mut database = Database::create(
-        "CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE other (id int PRIMARY KEY, v int); \
-         INSERT INTO t VALUES (1, 20); INSERT INTO other VALUES (1, 20)",
+        "CREATE TYPE pair AS (a int, b text); CREATE TABLE t (id int PRIMARY KEY, p pair NOT NULL, i interval[]); \
+         INSERT INTO t VALUES (1, '(1,x)', '{1 day}')",
     )
     .await;
     let mut task = database.start(None).await;
-    database.catch_up(&mut task).await;
-    let offset = task.offset.clone();
-    task.stop().await;
-
-    database.sql("VACUUM FULL other").await;
-    database.sql("ALTER TABLE t ALTER v TYPE int USING v * 100").await;
-    let mut task = database.start(offset).await;
-    let mut records = task.take(1).await;
+    let mut records = database.catch_up(&mut task).await;
+    database
+        .sql("INSERT INTO t VALUES (2, '(2,y)'); DELETE FROM t WHERE id = 1")
+        .await;
     records.extend(database.catch_up(&mut task).await);
-    assert_eq!(lines(&records), [r#"t r {"id":1,"v":2000}"#]);
 
-    database.sql("ALTER TABLE other RENAME v TO w").await;
-    assert_eq!(lines(&task.take(1).await), [r#"other r {"id":1,"w":20}"#]);
+    assert_eq!(
+        lines(&records[..2]),
+        [
+            r#"t r {"id":1,"p":"(1,x)","i":"{\"1 day\"}"}"#,
+            r#"t c {"id":2,"p":"(2,y)","i":null}"#
+        ]
+    );
+    assert_eq!(
+        to_json(&records[2].record.value)["before"],
+        json!({"id": 1, "p": null, "i": null})
+    );
     task.stop().await;
 }
 

@@ -1,9 +1,10 @@
 //! Tests when the slot advances, and what happens if it is lost.
 
 use tokio::time::Instant;
-use towpath_connect::ErrorKind;
+use towpath_connect::{ErrorKind, OffsetMap};
 use towpath_postgres_wire::Lsn;
 
+use crate::findings::restart;
 use crate::support::{
     DEADLINE, Database, Task, connect, connector, lines, offset_after, printed_sql, resume_position,
 };
@@ -246,4 +247,55 @@ async fn start_without_an_offset_reports_missed_deletes_unless_the_slot_is_intac
         }
         task.stop().await;
     }
+}
+
+#[tokio::test]
+async fn slot_that_another_client_has_advanced_is_a_known_loss_once() {
+    let mut database = Database::create(TABLES).await;
+    let mut task = database.start(None).await;
+    // An open transaction makes the slot retain the offset's part of the log, so that no start fails.
+    let mut writer = connect(&database.config).await;
+    writer.query("BEGIN; INSERT INTO other VALUES (1)").await.unwrap();
+    database.sql("INSERT INTO t VALUES (1, 0)").await;
+    database.catch_up(&mut task).await;
+    let own = task.offset.clone().unwrap();
+    task.commit(&own).await;
+    task.stop().await;
+
+    let task = database.start(Some(own.clone())).await;
+    assert_eq!(task.missing_data(), None, "an ordinary restart");
+    task.stop().await;
+
+    database.sql("INSERT INTO t VALUES (2, 0)").await;
+    database.wait_for_release().await;
+    database
+        .slot("pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn())")
+        .await;
+    writer.query("ROLLBACK").await.unwrap();
+
+    let mut task = database.start(Some(own.clone())).await;
+    let loss = task.missing_data().unwrap();
+    assert!(loss.contains("was ahead of the stored offset"), "{loss}");
+    task.poll().await.unwrap();
+    let mut task = restart(&mut database, task, &[]).await;
+    assert_eq!(task.missing_data(), None, "the cluster remembers the loss");
+    database.sql("INSERT INTO t VALUES (3, 0)").await;
+    assert_eq!(
+        lines(&database.catch_up(&mut task).await),
+        [r#"t c {"id":3,"v":0}"#]
+    );
+    task.stop().await;
+
+    let fields = own.iter().filter(|(key, _)| !key.starts_with("towpath_"));
+    let debezium = fields.fold(OffsetMap::new(), |offset, (key, value)| {
+        offset.with(key, value.clone())
+    });
+    let task = database.start(Some(debezium)).await;
+    assert_eq!(task.missing_data(), None, "Debezium's driver advances the slot");
+    task.stop().await;
+
+    database.set(&[("offset.mismatch.strategy", "no_validation")]);
+    let task = database.start(Some(own)).await;
+    assert_eq!(task.missing_data(), None);
+    task.stop().await;
 }

@@ -89,7 +89,7 @@ async fn changes_to_the_published_tables_are_logged() {
     ]);
     let task = database.start(None).await;
     assert!(
-        log().contains("dropping tables") && log().contains("kcctl backfill"),
+        log().contains("dropping tables") && log().contains("added tables"),
         "{}",
         log()
     );
@@ -231,6 +231,7 @@ async fn masks_hide_columns_of_any_type_and_a_truncation_without_an_effect_is_na
 async fn column_of_an_unknown_type_is_captured_with_the_advised_setting() {
     let table = "CREATE TYPE pair AS (a int, b int); CREATE TABLE t (id int PRIMARY KEY, v pair)";
     let mut database = Database::create(table).await;
+    database.set(&[("include.unknown.datatypes", "false")]);
     let mut task = database.start(None).await;
     let is_omitted = |found: &[towpath_connect::Finding]| {
         has_finding(

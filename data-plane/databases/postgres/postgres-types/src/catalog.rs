@@ -130,6 +130,16 @@ impl Catalog {
             },
         );
 
+        self.suspect_dropped(
+            relation.oid,
+            Names {
+                table: &id,
+                columns: &then,
+            },
+            &attributes,
+            &current,
+        );
+
         let has_generated_column = current.iter().any(|column| column.is_generated);
         let omitted = current
             .into_iter()
@@ -143,6 +153,43 @@ impl Catalog {
             has_generated_column,
             ..self.describe(id, &attributes, Origin::Stream)?
         })
+    }
+
+    /// Reports the current names of a table's columns to the hidden columns.
+    ///
+    /// # Errors
+    /// If a query fails.
+    pub async fn observe_table(
+        &self,
+        connection: &mut Connection,
+        oid: u32,
+        table: &TableId,
+    ) -> Result<(), ConnectorError> {
+        if self.hidden.has_rules() {
+            let attributes = queries::attributes(connection, &[oid], self.key_choice).await?;
+            attributes
+                .values()
+                .for_each(|columns| self.observe(table, columns));
+        }
+        Ok(())
+    }
+
+    /// Handles the `logged` columns that the table no longer has. Columns keep their order, so the number of such a column
+    /// lies between those of its neighbors.
+    fn suspect_dropped(&self, oid: u32, names: Names<'_>, logged: &[Attribute], current: &[Attribute]) {
+        let number = |column: &Attribute| (column.id.0 == oid).then_some(column.id.1);
+        let prefix = format!("{oid}.");
+
+        for (index, column) in logged.iter().enumerate().filter(|(_, column)| column.id.0 == 0) {
+            let after = logged[..index].iter().rev().find_map(number).unwrap_or(0);
+            let before = logged[index..].iter().find_map(number).unwrap_or(i16::MAX);
+            let is_dropped = |candidate: i16| current.iter().all(|column| column.id != (oid, candidate));
+            self.hidden.suspect(names, &column.name, |id| {
+                let candidate = id.strip_prefix(&prefix).and_then(|text| text.parse().ok());
+                candidate
+                    .is_some_and(|candidate| after < candidate && candidate < before && is_dropped(candidate))
+            });
+        }
     }
 
     fn observe(&self, table: &TableId, columns: &[Attribute]) {

@@ -8,7 +8,7 @@ use crate::mapping::Kind;
 use crate::queries::Attribute;
 use crate::size::{NO_MODIFIER, Size};
 use crate::types::{Class, PgType};
-use crate::{Converter, TypeOptions, defaults, lossless, schemas};
+use crate::{Converter, TypeOptions, UnknownTypes, defaults, lossless, schemas};
 
 /// Where rows come from. Debezium describes some columns differently in each case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +37,7 @@ pub(crate) fn describe(
         Some(Kind::Money(DecimalMode::String, _)) if origin == Origin::Snapshot && !options.is_since_3(6) => {
             Some(Kind::DoubleText)
         }
+        None if options.unknown_types == UnknownTypes::Text => Some(Kind::Literal),
         kind => kind,
     };
 
@@ -44,8 +45,9 @@ pub(crate) fn describe(
         let mut field = schemas::builder(&kind, options)?;
         // Make the field optional if its type has no zero value to replace NULL. Even a required column can be NULL in
         // an old row, or in a change that was logged before `SET NOT NULL`.
-        let keeps_null =
-            is_lossless && attribute.key_position.is_none() && lossless::lacks_zero(&kind, pg_type);
+        let keeps_null = (is_lossless || kind == Kind::Literal)
+            && attribute.key_position.is_none()
+            && lossless::lacks_zero(&kind, pg_type);
         let is_required = attribute.is_required && !keeps_null;
         if !is_required {
             field = field.optional();

@@ -30,10 +30,20 @@ pub struct TypeOptions {
     pub hstore_as_map: bool,
     /// Whether `interval.handling.mode` is `string`.
     pub interval_as_string: bool,
-    /// The value of `include.unknown.datatypes`.
-    pub includes_unknown: bool,
+    pub unknown_types: UnknownTypes,
     /// The value of `money.fraction.digits`.
     pub money_scale: i32,
+}
+
+/// How records show a column whose type has no mapping, by the value of `include.unknown.datatypes`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnknownTypes {
+    /// The key is unset: the server's text, in an optional field.
+    Text,
+    /// `false`.
+    Omitted,
+    /// `true`: the server's text as binary data.
+    Binary,
 }
 
 impl TypeOptions {

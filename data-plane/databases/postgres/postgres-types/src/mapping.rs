@@ -3,9 +3,9 @@
 use towpath_cdc::modes::{BinaryMode, DecimalMode};
 use towpath_cdc::temporal::Unit;
 
-use crate::TypeOptions;
 use crate::size::{ANY_NUMERIC, Size};
 use crate::types::{Class, PgType};
+use crate::{TypeOptions, UnknownTypes};
 
 /// A type together with its representation. It decides both the schema and the parser.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,8 @@ pub(crate) enum Kind {
     Float64,
     /// Text that is passed on unchanged, with the name of its logical type after `io.debezium.data.`.
     Text(Option<&'static str>),
-    /// The server's text of a type that is not a string, with `lossy.type.handling.mode=string`.
+    /// The server's text of a type that is not a string, with `lossy.type.handling.mode=string` or
+    /// [`UnknownTypes::Text`].
     Literal,
     Enum(Vec<String>),
     Bytea(BinaryMode),
@@ -84,13 +85,10 @@ pub(crate) enum Shape {
 }
 
 impl Kind {
-    /// Returns `None` if columns of this type are omitted from records.
+    /// Returns `None` if Debezium omits columns of this type from records.
     pub(crate) fn new(pg_type: &PgType, size: Size, options: &TypeOptions) -> Option<Self> {
-        let unknown = || {
-            options
-                .includes_unknown
-                .then_some(Self::Unknown(options.modes.binary))
-        };
+        let unknown =
+            || (options.unknown_types == UnknownTypes::Binary).then_some(Self::Unknown(options.modes.binary));
         match &pg_type.class {
             Class::Base => Self::of_base(&pg_type.name, size, options).or_else(unknown),
             Class::Enum(labels) => Some(Self::Enum(labels.clone())),
@@ -188,8 +186,7 @@ impl Kind {
             "halfvec" if options.is_since_3(0) => Self::FloatVector,
             "sparsevec" if options.is_since_3(0) => Self::SparseVector,
             "box" | "lseg" | "path" | "polygon" | "circle" | "line" if !options.is_since_3(7) => {
-                return options
-                    .includes_unknown
+                return (options.unknown_types == UnknownTypes::Binary)
                     .then_some(Self::UnknownShape(modes.binary));
             }
             "box" => Self::Shape(Shape::Box),

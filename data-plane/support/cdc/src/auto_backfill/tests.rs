@@ -213,3 +213,34 @@ fn unread_table_gets_another_occurrence_from_a_new_loss_but_not_from_a_restart()
     restored.add_missed(&tables);
     assert_ne!(restored.unread.gap("a.t"), requests.unread.gap("a.t"));
 }
+
+#[test]
+fn unread_table_is_backfilled_by_default_only_if_a_snapshot_would_read_all_of_it() {
+    let tables = [crate::TableId {
+        namespace: "a".to_owned(),
+        name: "t".to_owned(),
+    }];
+    for (entries, is_read) in [
+        ("", true),
+        ("snapshot.mode=always snapshot.include.collection.list=a.t", true),
+        (
+            "snapshot.select.statement.overrides=a.u snapshot.select.statement.overrides.a.u=q",
+            true,
+        ),
+        (
+            "snapshot.select.statement.overrides=a.T snapshot.select.statement.overrides.a.T=q",
+            false,
+        ),
+        ("snapshot.include.collection.list=a.u", false),
+        ("snapshot.mode=no_data", false),
+        ("auto.backfill=false", false),
+    ] {
+        let mut requests = Requests::default();
+        requests.add_missed(&tables);
+
+        requests.backfill_unread(&tables[0], &settings(entries), "test");
+        requests.finish_table("SUCCEEDED", &mut Notifier::new(&settings("")).unwrap());
+
+        assert_eq!(requests.is_unread(&tables[0]), !is_read, "{entries}");
+    }
+}

@@ -25,6 +25,9 @@ pub struct Cursor {
     /// How many of `rows` could not be converted, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     skipped_rows: Option<usize>,
+    /// Whether the keys are hidden. They are then neither stored nor reported, so a restart reads the table again.
+    #[serde(skip)]
+    pub is_private: bool,
     /// `after` and `maximum` in Debezium's form.
     #[serde(skip)]
     serialized: Option<[String; 2]>,

@@ -131,7 +131,10 @@ impl Requests {
 
     /// Reports that a chunk of the table has been emitted.
     pub fn report_chunk(&self, table: &str, notifier: &mut Notifier) {
-        let key = |key: &Option<Vec<String>>| key.as_deref().unwrap_or_default().join(",");
+        let key = |key: &Option<Vec<String>>| {
+            let shown = key.as_deref().filter(|_| !self.cursor.is_private);
+            shown.unwrap_or_default().join(",")
+        };
         let data = [
             ("current_collection_in_progress", table),
             ("data_collections", &self.names().join(",")),

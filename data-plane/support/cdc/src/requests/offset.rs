@@ -109,12 +109,19 @@ fn queue_fields(requests: &Requests) -> Vec<Field> {
         return Vec::new();
     }
 
+    let start = Cursor::default();
+    let cursor = if requests.cursor.is_private {
+        &start
+    } else {
+        &requests.cursor
+    };
+
     let mut fields = Vec::new();
     if !automatic.is_empty() {
         fields.push((AUTOMATIC, json(&automatic)));
     }
     if tables.iter().all(|table| table.has_name_that_debezium_parses()) {
-        let [after, maximum] = requests.cursor.java_keys();
+        let [after, maximum] = cursor.java_keys();
         fields.extend([
             (COLLECTIONS, json(&tables)),
             (LAST_KEY, after.into()),
@@ -129,7 +136,7 @@ fn queue_fields(requests: &Requests) -> Vec<Field> {
         CORRELATION_ID,
         correlation_id.map_or(OffsetValue::Null, Into::into),
     ));
-    fields.push((CURSOR, json(&requests.cursor)));
+    fields.push((CURSOR, json(cursor)));
     if requests.is_paused {
         fields.push((PAUSED, OffsetValue::Boolean(true)));
     }

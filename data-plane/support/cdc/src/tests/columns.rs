@@ -105,6 +105,29 @@ fn hash_is_salted_and_cut_to_the_column_length() {
 }
 
 #[test]
+fn key_column_is_masked_only_by_a_whole_hash_that_equals_its_value() {
+    let key = "message.key.columns=s.t:v";
+    let row = Fixture::new(&format!("{key} column.mask.hash.v2.MD5.with.salt.pepper=s.t.v")).row(1, "hello");
+    assert_eq!(
+        to_json(&row.key),
+        json!({"v": "9eb6a420a8ce68a4042e31f4bae0a7f9"})
+    );
+    assert_eq!(to_json(&row.value)["v"], to_json(&row.key)["v"]);
+
+    for rules in [
+        format!("{key} column.mask.with.3.chars=s.t.v"),
+        format!("{key} column.mask.hash.v2.SHA-256.with.salt.pepper=s.t.v"),
+        "column.mask.hash.v2.MD5.with.salt.pepper=s.t.id".to_owned(),
+    ] {
+        let error = Layout::new(&table(), &settings(&rules), Fixture::new("").source.schema()).unwrap_err();
+        assert!(
+            error.message().contains("is part of the record key"),
+            "{rules}: {error}"
+        );
+    }
+}
+
+#[test]
 fn hash_takes_precedence_over_type_propagation() {
     let hash = "column.mask.hash.v2.MD5.with.salt.x=s.t.v";
     let both = format!("column.propagate.source.type=.* {hash} datatype.propagate.source.type=.*");

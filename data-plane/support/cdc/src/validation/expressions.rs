@@ -159,7 +159,7 @@ impl Expressions<'_> {
         }
     }
 
-    /// Rejects a mask on a key, and names the columns that a truncation matches but does not change.
+    /// Rejects a mask that makes a key ambiguous, and names the columns that a truncation matches but does not change.
     pub fn check_masks(&self, settings: &CommonSettings, tables: &[Table], findings: &mut Findings) {
         for (key, list) in self.config.iter().filter(|(key, _)| is_mask(key)) {
             let list = list.unwrap_or_default();

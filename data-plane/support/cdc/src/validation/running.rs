@@ -206,20 +206,24 @@ impl ServerFindings {
     }
 
     /// Marks as unread the tables that had rows when they became available, unless a snapshot has read them since, or
-    /// `is_missed` returns false because the stream has their rows.
+    /// `is_missed` returns false because the stream has their rows. Returns those tables.
     pub fn report_late_tables(
         &self,
         requests: &mut Requests,
         settings: &CommonSettings,
         is_missed: &dyn Fn(&TableId) -> bool,
-    ) {
+    ) -> Vec<TableId> {
         let mut late = std::mem::take(&mut self.lock().late);
         late.retain(|id, since| {
             is_missed(id) && !self.lacks_table(&id.to_string()) && !requests.unread.was_read_since(id, *since)
         });
-        if !late.is_empty() {
-            requests.add_missed(&FilterHistory::reportable(late.into_keys().collect(), settings));
+        if late.is_empty() {
+            return Vec::new();
         }
+
+        let tables = FilterHistory::reportable(late.into_keys().collect(), settings);
+        requests.add_missed(&tables);
+        tables
     }
 
     fn newly_available(&self, current: Option<&[Available]>) -> Vec<TableId> {

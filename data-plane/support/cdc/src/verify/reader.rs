@@ -207,6 +207,10 @@ impl<S: Session> RowReader for CaptureReader<S> {
 
         let opened = retry!(session, session.open(id).await)?;
         let (table, variations) = content(opened, name)?.ok_or_else(|| altered(name))?;
+        if table.layout().has_hashed_key() {
+            let reason = "its record key is hashed, so its rows cannot be looked up; name the other tables";
+            return Err(incomparable(id, reason));
+        }
         let sample = retry!(session, session.fetch(&table, Wanted::AnyRow).await)?;
         let rows = content(sample, name)?.unwrap_or_default();
 

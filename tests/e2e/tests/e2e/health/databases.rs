@@ -31,15 +31,11 @@ const BREAKAGES: &[Breakage] = &[
         set_up: PostgresCdc.with(&[(TABLES, "public.orders,public.customers")]),
         fault: &[Sql("ALTER PUBLICATION {name} DROP TABLE orders"), Write],
         expected: Degraded("incomplete-copy", &["public.orders", "publication"]),
-        fix: &[
-            Sql("ALTER PUBLICATION {name} ADD TABLE orders"),
-            Backfill("public.orders"),
-            Write,
-        ],
+        fix: &[Sql("ALTER PUBLICATION {name} ADD TABLE orders"), Write],
     },
     Breakage {
         name: "postgres table added to the filter",
-        set_up: PostgresCdc.defaults(),
+        set_up: PostgresCdc.with(&[("auto.backfill", "false")]),
         fault: &[Set(TABLES, "public.orders,public.customers")],
         expected: Degraded("needs-backfill", &["public.customers", "backfill"]),
         fix: &[Advised("backfill"), Write],
@@ -118,7 +114,7 @@ const BREAKAGES: &[Breakage] = &[
     },
     Breakage {
         name: "mariadb table added to the filter",
-        set_up: MariaDbCdc.defaults(),
+        set_up: MariaDbCdc.with(&[("auto.backfill", "false")]),
         fault: &[Set(TABLES, "{name}.orders,{name}.customers")],
         expected: Degraded("needs-backfill", &["{name}.customers", "backfill"]),
         fix: &[Advised("backfill"), Write],

@@ -152,7 +152,7 @@ async fn backfill_button_reads_an_added_table_and_never_leaves_the_connector_sto
     browser.sees(".records", "Snapshot").await;
     ledger.sql("INSERT INTO t VALUES (2)").await;
     browser.sees(".records", "Insert").await;
-    let both = json!({TABLES: "public.t,public.added"});
+    let both = json!({TABLES: "public.t,public.added", "auto.backfill": "false"});
     let changed = cluster
         .rest
         .call(Method::PATCH, "/connectors/cdc/config", Some(&both));

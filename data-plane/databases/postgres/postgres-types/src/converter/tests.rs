@@ -55,7 +55,7 @@ fn options(release: Release, decimal: DecimalMode, time: TimeMode, flag: bool) -
         },
         hstore_as_map: flag,
         interval_as_string: flag,
-        includes_unknown: true,
+        unknown_types: crate::UnknownTypes::Binary,
         money_scale: if flag { -1 } else { 2 },
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use towpath_cdc::Release;
 use towpath_cdc::modes::{BinaryMode, DecimalMode, FailureMode, TimeMode, ValueModes};
 use towpath_connect::ConfigMap;
-use towpath_postgres_types::{Catalog, Described, TypeOptions, list_tables};
+use towpath_postgres_types::{Catalog, Described, TypeOptions, UnknownTypes, list_tables};
 use towpath_postgres_wire::{Connection, Message, Received, Settings};
 use towpath_testkit::{Service, Services};
 
@@ -132,7 +132,11 @@ pub(crate) fn options(settings: &str) -> TypeOptions {
         },
         hstore_as_map: get("hstore.handling.mode") == "map",
         interval_as_string: get("interval.handling.mode") == "string",
-        includes_unknown: get("include.unknown.datatypes") == "true",
+        unknown_types: if get("include.unknown.datatypes") == "true" {
+            UnknownTypes::Binary
+        } else {
+            UnknownTypes::Omitted
+        },
         money_scale: get("money.fraction.digits").parse().unwrap_or(2),
     }
 }
