@@ -13,11 +13,14 @@ use towpath_mysql_wire::column_type::{BLOB, BLOB_COMPRESSED, GEOMETRY, JSON, LON
 use towpath_mysql_wire::{Cell, Image, LoggedColumn, TableMap};
 
 use crate::keys::Class;
+use crate::reselect::Current;
 use crate::settings::Settings;
 use crate::snapshot::tables::quoted;
 
-/// The logged types that `binlog_row_image=NOBLOB` leaves out. `BLOB` includes `TEXT`.
-const LARGE_TYPES: [u8; 4] = [BLOB, BLOB_COMPRESSED, GEOMETRY, JSON];
+/// Whether `binlog_row_image=NOBLOB` omits the column. `BLOB` includes `TEXT`.
+pub(crate) fn is_large(logged: LoggedColumn) -> bool {
+    [BLOB, BLOB_COMPRESSED, GEOMETRY, JSON].contains(&logged.kind)
+}
 
 pub(crate) fn versioning_problem(id: &TableId) -> String {
     format!(
@@ -172,8 +175,15 @@ impl Captured {
         corrected
     }
 
-    /// Converts a row image. For the new row of an update, `old` supplies what the image leaves out.
-    pub(crate) fn row(&self, logged: &[LoggedColumn], image: &Image, old: Option<&Image>) -> Result<Row> {
+    /// Converts a row image. For the new row of an update, `old` supplies what the image leaves out. `current` has
+    /// the generated columns that both lack.
+    pub(crate) fn row(
+        &self,
+        logged: &[LoggedColumn],
+        image: &Image,
+        old: Option<&Image>,
+        current: Current<'_>,
+    ) -> Result<Row> {
         let is_null = |index: &&usize| matches!(image.cells().nth(**index), Some(Cell::Null));
         if let Some(&index) = self.nullable_key.iter().find(is_null) {
             return Err(self.null_in_key(index));
@@ -184,6 +194,7 @@ impl Captured {
             let index = values.len();
             values.push(match cell {
                 _ if !is_used => Value::Null,
+                Cell::Absent if current.covers(index) => self.reselected(index, current)?,
                 Cell::Absent | Cell::JsonDiff(_) => self.complete(index, logged, cell, image, old)?,
                 _ => match converter.from_log(logged, cell, image.buffer()) {
                     Ok(value) => value,
@@ -216,6 +227,12 @@ impl Captured {
         self.layout.row(values)
     }
 
+    #[cold]
+    fn reselected(&self, index: usize, current: Current<'_>) -> Result<Value> {
+        let converted = self.converters[index].from_text(current.cell(index), &current.buffer());
+        converted.or_else(|error| self.replace(index, &error))
+    }
+
     /// Converts a cell that does not hold its whole value.
     #[cold]
     fn complete(
@@ -233,17 +250,8 @@ impl Captured {
             (Cell::Absent, Some((kept @ (Cell::Null | Cell::Value(_)), buffer))) => {
                 converter.from_log(logged, kept, buffer)
             }
-            (Cell::Absent, _) if LARGE_TYPES.contains(&logged.kind) && !self.layout.is_key_column(index) => {
+            (Cell::Absent, _) if is_large(logged) && !self.layout.is_key_column(index) => {
                 converter.from_log(logged, cell, image.buffer())
-            }
-            _ if self.is_mariadb && !self.layout.is_key_column(index) => {
-                return Err(ConnectorError::data(format!(
-                    "the binlog lacks the value of the column {}.{}. Some MariaDB releases never log a generated column in \
-                     updates and deletes: if it is one, add it to `column.exclude.list`, and the task continues with this \
-                     change. Otherwise set `binlog_row_image=FULL` for every session, skip the incomplete rows with \
-                     `event.processing.failure.handling.mode=warn`, and backfill the table",
-                    self.table.id, self.table.columns[index].name
-                )));
             }
             _ => {
                 return Err(ConnectorError::data(format!(

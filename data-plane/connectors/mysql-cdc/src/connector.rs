@@ -15,6 +15,7 @@ use crate::auto_backfill::cascades::Cascades;
 use crate::auto_backfill::{Prepared, Published};
 use crate::claims;
 use crate::keys::Class;
+use crate::losses::Losses;
 use crate::on_demand::check_backfills;
 use crate::ordered::{self, OrderedTask};
 use crate::restores::Restores;
@@ -86,6 +87,7 @@ impl SourceConnector for BinlogConnector {
             Cascades::from_offset(offset)?;
             Prepared::from_offset(offset)?;
             Restores::from_offset(offset)?;
+            Losses::from_offset(offset)?;
             Box::pin(check_backfills(self.class, config, offset)).await?;
         }
         Ok(true)

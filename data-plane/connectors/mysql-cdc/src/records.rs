@@ -1,14 +1,18 @@
 //! Builds the records of changes, with the binlog's `source` block and with offsets.
 
+use std::collections::BTreeSet;
+
 use bytestring::ByteString;
 use towpath_cdc::auto_backfill::size_finding;
 use towpath_cdc::{Batch, Change, CommonState, Marker, SourceBlock, TableId, intern};
 use towpath_connect::{ConnectorError, Finding, OffsetMap, Result, Schema, Type, Value};
+use towpath_mysql_ddl::Known;
 use towpath_mysql_history::{SchemaChange, Schemas};
 
 use crate::auto_backfill::cascades::Cascades;
 use crate::auto_backfill::{Prepared, Published};
 use crate::captured::Captured;
+use crate::losses::Losses;
 use crate::position::Position;
 use crate::restores::Restores;
 use crate::settings::Settings;
@@ -20,7 +24,8 @@ pub(crate) struct Records {
     pub(crate) common: CommonState,
     pub(crate) source: SourceBlock,
     pub(crate) restores: Restores,
-    /// This and the next two fields are empty without `auto.backfill`.
+    pub(crate) losses: Losses,
+    /// Empty without `auto.backfill`.
     pub(crate) published: Published,
     pub(crate) cascades: Cascades,
     pub(crate) prepared: Prepared,
@@ -78,6 +83,7 @@ impl Records {
             common,
             source,
             restores: Restores::default(),
+            losses: Losses::default(),
             published: Published::default(),
             cascades: Cascades::default(),
             prepared: Prepared::default(),
@@ -97,6 +103,7 @@ impl Records {
         self.cascades.store(&mut offset);
         self.prepared.store(&mut offset);
         self.restores.store(&mut offset);
+        self.losses.store(&mut offset);
         offset
     }
 
@@ -108,6 +115,15 @@ impl Records {
         Ok(())
     }
 
+    /// Forgets the losses of tables that are dropped or no longer captured, because no verification could clear them.
+    pub(crate) fn forget_uncaptured_losses(&mut self, settings: &Settings, schemas: &Schemas) {
+        if !self.losses.is_empty() {
+            let captured = captured_tables(settings, schemas);
+            let names: BTreeSet<_> = captured.map(|id| settings.state_name(id)).collect();
+            self.losses.retain(|name| names.contains(name));
+        }
+    }
+
     /// Returns findings for the tables whose copies may differ from the source, with reasons and fixes.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let requests = &self.common.requests;
@@ -115,6 +131,7 @@ impl Records {
         let mut findings = self.common.findings();
         findings.extend(self.cascades.finding(self.has_auto_backfill));
         findings.extend(self.restores.findings());
+        findings.extend(self.losses.findings());
         findings.extend(size_finding(bytes).filter(|_| self.published.has_baseline()));
         findings
     }
@@ -180,4 +197,16 @@ impl Records {
         ]);
         self.source.finish(values)
     }
+}
+
+/// The tables whose rows are captured, as their definitions spell them.
+pub(crate) fn captured_tables<'a>(
+    settings: &Settings,
+    schemas: &'a Schemas,
+) -> impl Iterator<Item = &'a TableId> {
+    let tables = schemas.catalog().tables().map(|(id, known)| match known {
+        Known::Table(table) => &table.id,
+        Known::Unknown(_) => id,
+    });
+    tables.filter(|id| settings.captures_data(id))
 }

@@ -162,6 +162,12 @@ impl Settings {
         self.common.auto_backfill.is_some() && self.captures_data(id)
     }
 
+    /// Whether rollbacks and statements are reported or repaired. With `auto.backfill=false`, they are only logged.
+    #[inline]
+    pub(crate) fn follows_losses(&self) -> bool {
+        self.common.auto_backfill.is_some() || self.common.watch_interval.is_some()
+    }
+
     /// Whether the table is captured for its rows, and not for signals.
     pub(crate) fn captures_data(&self, id: &TableId) -> bool {
         self.captures(id) && !self.common.signals.is_table(id)

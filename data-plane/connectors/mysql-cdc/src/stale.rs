@@ -66,6 +66,12 @@ impl StaleTables {
         self.refresh();
     }
 
+    /// Notes a change of these tables now. Its time is later than all others, so that it counts as a new gap.
+    pub(crate) fn mark(&mut self, names: impl IntoIterator<Item = String>) {
+        let now = towpath_clock::now_ms().max(self.latest().saturating_add(1));
+        self.extend(names.into_iter().map(|name| (name, now)));
+    }
+
     pub(crate) fn retain(&mut self, is_kept: impl Fn(&str, i64) -> bool) {
         self.times
             .retain(|name, time| name == OTHERS || is_kept(name, *time));

@@ -1,11 +1,13 @@
 //! Reads the changes of the binlog.
 
 mod decoder;
+mod generated;
 mod lookups;
 mod renames;
 pub(crate) mod rollbacks;
 mod rows;
 pub(crate) mod start;
+pub(crate) mod statements;
 mod tables;
 mod transaction;
 mod unlogged;
@@ -70,14 +72,14 @@ impl Stream {
         start: Start,
         records: &Records,
     ) -> Result<Result<Self, Gap>> {
-        let decoder = Decoder::new(settings, &start, records);
+        let mut database = Database::open(settings).await?;
+        let decoder = Decoder::new(settings, &start, database.connection.flavor(), records);
         let request = DumpRequest {
             server_id: settings.server_id,
             start,
             heartbeat: settings.replication_timeout / HEARTBEATS_PER_TIMEOUT,
             wants_queries: settings.includes_query,
         };
-        let mut database = Database::open(settings).await?;
         database.check_binlog().await?;
         let reader = match database.connection.start_replication(&request).await {
             Ok(reader) => reader,
@@ -264,6 +266,7 @@ impl Stream {
 
     pub(crate) async fn close(self) {
         self.reader.close().await;
+        Box::pin(self.decoder.close()).await;
     }
 }
 

@@ -36,6 +36,8 @@ pub(super) struct Group {
     pub(super) has_ended: bool,
     /// The ID of an XA transaction, which is empty until `XA END`.
     pub(super) xa: Option<String>,
+    /// Whether the rows are those of an XA transaction that an earlier group has prepared.
+    pub(super) commits_xa: bool,
     pub(super) held: HeldRows,
 }
 

@@ -14,9 +14,11 @@ use towpath_mysql_wire::{Connection, Flavor, Gtid, GtidSet, LogPosition};
 use super::schema::Schema;
 use crate::hash::stable_hash;
 use crate::keys::Class;
+use crate::losses::Loss;
 use crate::position::Position;
 use crate::restores::Restores;
 use crate::settings::Settings;
+use crate::stale::StaleTables;
 
 #[derive(Default)]
 pub(super) struct Offset {
@@ -43,6 +45,8 @@ pub(super) struct Offset {
     /// The GTIDs that the server last applied without logging them.
     pub(super) unlogged: Option<Arc<str>>,
     pub(super) restores: Restores,
+    /// The tables that a statement may have changed through a table that is not copied.
+    pub(super) suspected: StaleTables,
     /// The last request to resync all tables.
     pub(super) resync: u64,
     /// The last request to resync any table.
@@ -83,6 +87,7 @@ impl Offset {
             loss: text(offset, "loss"),
             unlogged: text(offset, "unlogged"),
             restores: Restores::from_offset(offset)?,
+            suspected: StaleTables::from_offset(offset, Loss::Statement.field())?,
             resync: number(offset, "resync")?,
             request: number(offset, "request")?,
             tables: required("tables")?,
@@ -119,6 +124,7 @@ impl Offset {
         ]);
 
         self.restores.store(&mut map);
+        self.suspected.store(&mut map, Loss::Statement.field());
         map
     }
 

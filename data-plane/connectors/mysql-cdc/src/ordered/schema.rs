@@ -31,11 +31,13 @@ use self::cascades::Cascades;
 use self::catalog::Catalogs;
 pub(crate) use self::definition::Definition;
 use self::foldings::Foldings;
-use self::rows::{Emit, Mapped, Maps};
+pub(crate) use self::rows::Mapped;
+use self::rows::{Emit, Maps};
 use self::server::{Request, Scope};
 use self::state::{Flaw, State};
 pub(crate) use self::surveys::CatalogSnapshot;
 use self::tables::Tables;
+use crate::reselect::Reselected;
 use crate::row_reader::hidden::{candidates, included};
 use crate::settings::Settings;
 
@@ -263,31 +265,21 @@ impl Schema {
         self.catalogs.take(&mut self.tables, &self.foldings)
     }
 
-    /// Whether [`Self::changes`] needs the table's rows.
-    pub(crate) fn follows(&mut self, map: &Arc<TableMap>) -> bool {
-        self.mapped(map).is_some()
-    }
-
     /// Emits each row's change, followed by its cascades.
     pub(crate) fn changes(
         &mut self,
         rows: Rows,
-        checks_foreign_keys: bool,
+        reselected: &Reselected,
         emit: Emit<'_>,
     ) -> Result<(), Unreadable> {
         let Some(mapped) = self.mapped(rows.table()) else {
             return Ok(());
         };
-        mapped.emit(
-            &mut self.tables,
-            self.catalogs.children(),
-            rows,
-            checks_foreign_keys,
-            emit,
-        )
+        mapped.emit(&mut self.tables, self.catalogs.children(), rows, reselected, emit)
     }
 
-    fn mapped(&mut self, map: &Arc<TableMap>) -> Option<Arc<Mapped>> {
+    /// Returns `None` if [`Self::changes`] does not need the table's rows.
+    pub(crate) fn mapped(&mut self, map: &Arc<TableMap>) -> Option<Arc<Mapped>> {
         self.maps
             .get(map, &mut self.tables, &self.catalogs, &self.foldings)
     }

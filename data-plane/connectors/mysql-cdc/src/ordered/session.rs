@@ -33,6 +33,7 @@ use super::loads::Loads;
 use super::offset::Offset;
 use super::schema::Schema;
 use crate::database::Database;
+use crate::reselect::Reselector;
 use crate::snapshot::barrier::compare;
 use crate::stream::silence_error;
 
@@ -43,6 +44,7 @@ pub(super) struct Session {
     schema: Schema,
     checks: Checks,
     loads: Loads,
+    reselector: Option<Reselector>,
     /// The state after the last group.
     pub(super) offset: Offset,
     group: Option<Group>,
@@ -120,6 +122,7 @@ impl Session {
             reader,
             schema,
             offset,
+            reselector: None,
             group: None,
             prepared: BTreeMap::new(),
             is_seeking: true,
@@ -263,6 +266,9 @@ impl Session {
         drop(self.loads);
         self.reader.close().await;
         self.checks.close().await;
+        if let Some(reselector) = self.reselector {
+            reselector.close().await;
+        }
     }
 }
 

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use towpath_cdc::{Batch, Change, Marker, Operation, TableId};
 use towpath_connect::{ConnectorError, Result, Value};
 use towpath_mysql_ddl::{Session, StatementKind, classify, emptied_table, mentioned_tables, rebuilt_tables};
-use towpath_mysql_wire::{Body, Event, Gtid, Rows, RowsKind, Start, TableMap, charset_of_collation};
+use towpath_mysql_wire::{Body, Event, Flavor, Gtid, Rows, RowsKind, Start, TableMap, charset_of_collation};
 use tracing::warn;
 
+use super::generated::Generated;
 use super::rollbacks::{Changed, xa_id};
 use super::rows::PendingRows;
+use super::statements::reached_tables;
 use super::tables::{Found, table_id};
 use super::transaction::{Opening, Transaction};
 use super::unlogged;
@@ -17,7 +19,9 @@ use super::{State, lookups, renames};
 use crate::auto_backfill::Planner;
 use crate::captured::{Captured, versioning_problem};
 use crate::keys::Class;
-use crate::records::Records;
+use crate::losses::Loss;
+use crate::records::{Records, captured_tables};
+use crate::reselect::Commit;
 use crate::settings::Settings;
 use crate::snapshot::tables::quoted;
 
@@ -26,6 +30,8 @@ pub(super) struct Decoder {
     transaction: Transaction,
     rows: Option<PendingRows>,
     changed: Changed,
+    /// `None` unless the server is MariaDB.
+    generated: Option<Box<Generated>>,
     /// Whether a stream that started by GTID is still skipping transactions that it already has. The files that it
     /// reads meanwhile precede the stored position.
     is_seeking: bool,
@@ -37,6 +43,8 @@ pub(super) struct Decoder {
     skips_rows: bool,
     /// Whether the current group is the start or the rollback of a two-phase `ALTER TABLE`, which changes nothing.
     is_void: bool,
+    /// Whether the current group prepares an XA transaction of MariaDB.
+    prepares_xa: bool,
     /// Whether this stream has warned about writes that are logged as statements.
     has_reported_statements: bool,
 }
@@ -53,17 +61,19 @@ struct Statement<'a> {
 }
 
 impl Decoder {
-    pub(super) fn new(settings: &Arc<Settings>, start: &Start, records: &Records) -> Self {
+    pub(super) fn new(settings: &Arc<Settings>, start: &Start, flavor: Flavor, records: &Records) -> Self {
         Self {
             settings: Arc::clone(settings),
             transaction: Transaction::new(&records.position),
             rows: None,
             changed: Changed::default(),
+            generated: (flavor == Flavor::MariaDb).then(|| Box::new(Generated::new(settings))),
             is_seeking: matches!(start, Start::Gtids(_)),
             is_in_group: false,
             has_commit_time: false,
             skips_rows: false,
             is_void: false,
+            prepares_xa: false,
             has_reported_statements: false,
         }
     }
@@ -112,9 +122,10 @@ impl Decoder {
                 commit_time_us,
                 opens_transaction,
                 is_void,
-                ..
+                opens_xa,
             } => {
                 self.is_void = is_void;
+                self.prepares_xa = opens_xa;
                 self.is_in_group = true;
                 self.start_group(gtid, commit_time_us, records);
                 if !self.has_commit_time {
@@ -150,6 +161,9 @@ impl Decoder {
                 return self.execute(&statement, state, batch).await;
             }
             Body::RowsQuery(sql) if self.settings.includes_query => records.origin.query = Value::string(sql),
+            Body::Rows(rows) if rows.omits_columns() => {
+                return Box::pin(self.start_partial_rows(rows, event.next_position, state)).await;
+            }
             Body::Rows(rows) => return self.start_rows(rows, state),
             Body::Xid => self.commit(event.next_position, records, batch)?,
             Body::XaPrepare => {
@@ -231,10 +245,13 @@ impl Decoder {
     fn start_rows(&mut self, rows: Rows, state: &mut State<'_>) -> Result<Option<TableId>> {
         let records = &mut *state.records;
         let repeated = self.transaction.repeated_rows();
+        if self.settings.follows_losses() && !self.skips_rows {
+            self.changed.insert(rows.table());
+        }
+
         let mut is_withheld = false;
         if self.settings.common.auto_backfill.is_some() && !self.skips_rows {
             let id = table_id(rows.table());
-            self.changed.insert(rows.table());
             records.cascades.follow_rows(&rows, &id, state.schemas.catalog());
             is_withheld = records.is_withheld(&id, state.schemas);
         } else if !records.cascades.is_empty() && !self.skips_rows {
@@ -268,6 +285,26 @@ impl Decoder {
 
         self.transaction.finish_step(&mut state.records.position);
         Ok(None)
+    }
+
+    /// Starts an event that may lack generated columns. It ends at `end`.
+    async fn start_partial_rows(
+        &mut self,
+        rows: Rows,
+        end: u64,
+        state: &mut State<'_>,
+    ) -> Result<Option<TableId>> {
+        let unknown = self.start_rows(rows, state)?;
+
+        if let (Some(pending), Some(generated)) = (&mut self.rows, &mut self.generated) {
+            let commit = if self.prepares_xa {
+                Commit::Xa
+            } else {
+                Commit::At(&self.transaction.file, end)
+            };
+            pending.supply(generated, commit, state.records).await?;
+        }
+        Ok(unknown)
     }
 
     /// Withholds a table whose rows do not fit its definition, which is then read from the server.
@@ -321,13 +358,17 @@ impl Decoder {
                 if kind == StatementKind::XaRollback {
                     tables.extend(records.prepared.remove(xa_id(statement.sql)));
                 }
-                Planner::new(&self.settings, state.schemas, records).follow_rollback(&tables);
+                if self.settings.common.auto_backfill.is_some() {
+                    Planner::new(&self.settings, state.schemas, records).follow_rollback(&tables);
+                } else {
+                    records.losses.report(Loss::Rollback, tables);
+                }
                 if kind != StatementKind::RollbackToSavepoint {
                     self.commit(statement.end, records, batch)?;
                 }
             }
             StatementKind::XaEnd => self.changed.end_xa(statement.sql),
-            StatementKind::Savepoint => self.changed.set_savepoint(statement.sql, &self.settings),
+            StatementKind::Savepoint => self.changed.set_savepoint(statement.sql),
             StatementKind::Begin | StatementKind::XaStart => {}
         }
         Ok(None)
@@ -349,16 +390,16 @@ impl Decoder {
             let sql = &format!("TRUNCATE TABLE {}", quoted(&id));
             return self.define(&Statement { sql, ..*statement }, state, batch).await;
         }
-        self.check_unlogged_rows(statement, state.records)?;
+        if !self.skips_rows && self.transaction.repeated_rows() != i64::MAX {
+            self.check_unlogged_rows(statement, state.records)?;
+            self.report_indirect_writes(statement, state).await?;
+        }
         self.finish_statement(statement, state.records, batch)?;
         Ok(None)
     }
 
     /// Fails if a statement may have changed a captured table without logging its rows.
     fn check_unlogged_rows(&mut self, statement: &Statement<'_>, records: &mut Records) -> Result<()> {
-        if self.skips_rows || self.transaction.repeated_rows() == i64::MAX {
-            return Ok(());
-        }
         let mut tables = mentioned_tables(statement.sql, statement.session).into_iter();
         if let Some(id) = tables.find(|id| self.settings.captures(id)) {
             return records.skip_change(ConnectorError::data(format!(
@@ -372,6 +413,19 @@ impl Decoder {
                 "a session logs statements instead of rows, so what it changes through views, triggers or functions is \
                  not captured; set `binlog_format=ROW` for every session");
         }
+        Ok(())
+    }
+
+    async fn report_indirect_writes(&self, statement: &Statement<'_>, state: &mut State<'_>) -> Result<()> {
+        let settings = &self.settings;
+        if !settings.follows_losses() {
+            return Ok(());
+        }
+
+        let captured = captured_tables(settings, state.schemas).cloned().collect();
+        let reached = reached_tables(settings, statement.sql, statement.session, captured).await?;
+        let names = reached.iter().map(|id| settings.state_name(id));
+        state.records.losses.report(Loss::Statement, names);
         Ok(())
     }
 
@@ -416,6 +470,7 @@ impl Decoder {
             if let Some(previous) = &applied.previous {
                 renames::follow(&self.settings, [previous, state.schemas.catalog()], sql, session);
             }
+            records.forget_uncaptured_losses(&self.settings, state.schemas);
             state.tables.refresh(state.schemas);
             state
                 .tables
@@ -487,6 +542,12 @@ impl Decoder {
             return Ok(());
         }
         self.commit(statement.end, records, batch)
+    }
+
+    pub(super) async fn close(self) {
+        if let Some(generated) = self.generated {
+            generated.close().await;
+        }
     }
 }
 

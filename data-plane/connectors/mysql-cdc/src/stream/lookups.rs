@@ -1,7 +1,7 @@
 //! Asks the server for what a stream needs and the binlog does not have. The answers describe the present, which can be
 //! later than the stream's position.
 
-use towpath_cdc::TableId;
+use towpath_cdc::{Column, Table, TableId};
 use towpath_connect::Result;
 use towpath_mysql_ddl::{Catalog, Session, mentioned_tables};
 use towpath_mysql_wire::{Connection, quote_literal};
@@ -42,6 +42,29 @@ pub(super) async fn is_memory_table(settings: &Settings, id: &TableId) -> Result
         quote_literal(&id.name)
     );
     Ok(query_once(settings, &sql).await?.as_deref() == Some("MEMORY"))
+}
+
+/// For each column of a MariaDB table, whether it is generated, or `None` if the server does not show it.
+pub(super) async fn generated_columns(
+    connection: &mut Connection,
+    table: &Table,
+) -> Result<Vec<Option<bool>>> {
+    let sql = format!(
+        "SELECT column_name, extra LIKE '%GENERATED%' FROM information_schema.columns \
+         WHERE table_schema = {} AND table_name = {}",
+        quote_literal(&table.id.namespace),
+        quote_literal(&table.id.name)
+    );
+    let rows = connection.query(&sql).await?;
+
+    let is_generated = |column: &Column| {
+        let name = column.name.to_lowercase();
+        let row = rows
+            .iter()
+            .find(|row| row.text(0).is_some_and(|shown| shown.to_lowercase() == name))?;
+        Some(row.text(1) == Some("1"))
+    };
+    Ok(table.columns.iter().map(is_generated).collect())
 }
 
 /// The tables, views and sequences of a database that the user can see, each with whether it is a sequence.

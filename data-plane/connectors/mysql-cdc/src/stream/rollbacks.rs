@@ -10,11 +10,12 @@ use super::tables::table_id;
 use crate::auto_backfill::Prepared;
 use crate::settings::Settings;
 
-/// The tables that the current transaction has changed. Stays empty without `auto.backfill`.
+/// The tables that the current transaction has changed.
 #[derive(Default)]
 pub(super) struct Changed {
-    /// The table maps by table ID, each with the number of savepoints before the table's last change.
-    maps: HashMap<u64, (Arc<TableMap>, usize)>,
+    /// The table maps, each with the number of savepoints before the table's last change. Most transactions change few
+    /// tables, so a search is cheaper than a hash.
+    maps: Vec<(Arc<TableMap>, usize)>,
     /// The number of each savepoint, starting at 1. A name that is set again keeps its first number, because a trigger can
     /// set the same name without replacing the transaction's savepoint.
     savepoints: HashMap<String, usize>,
@@ -36,14 +37,17 @@ pub(crate) fn savepoint_name(sql: &str) -> Option<String> {
 }
 
 impl Changed {
+    #[inline]
     pub(super) fn insert(&mut self, map: &Arc<TableMap>) {
-        self.maps.entry(map.id).or_insert_with(|| (Arc::clone(map), 0)).1 = self.savepoints.len();
+        let savepoints = self.savepoints.len();
+        match self.maps.iter_mut().rfind(|(known, _)| known.id == map.id) {
+            Some((_, known)) => *known = savepoints,
+            None => self.maps.push((Arc::clone(map), savepoints)),
+        }
     }
 
-    pub(super) fn set_savepoint(&mut self, sql: &str, settings: &Settings) {
-        if settings.common.auto_backfill.is_some()
-            && let Some(name) = savepoint_name(sql)
-        {
+    pub(super) fn set_savepoint(&mut self, sql: &str) {
+        if let Some(name) = savepoint_name(sql) {
             let number = self.savepoints.len() + 1;
             self.savepoints.entry(name).or_insert(number);
         }
@@ -62,14 +66,14 @@ impl Changed {
         self.names_since(savepoint.unwrap_or_default(), settings)
     }
 
-    /// The names of the tables that were changed after a savepoint, if `auto.backfill` applies to them.
+    /// The names of the captured tables that were changed after a savepoint.
     fn names_since(&self, savepoint: usize, settings: &Settings) -> BTreeSet<String> {
         let changed = self
             .maps
-            .values()
+            .iter()
             .filter(|(_, savepoints)| *savepoints >= savepoint);
         let tables = changed.map(|(map, _)| table_id(map));
-        let captured = tables.filter(|id| settings.backfills_automatically(id));
+        let captured = tables.filter(|id| settings.captures_data(id));
         captured.map(|id| settings.state_name(&id)).collect()
     }
 

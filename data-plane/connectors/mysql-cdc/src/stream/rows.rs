@@ -7,9 +7,11 @@ use towpath_cdc::{Batch, Change};
 use towpath_connect::{ConnectorError, ErrorKind, Result};
 use towpath_mysql_wire::{Cell, Image, Rows, RowsKind};
 
+use super::generated::Generated;
 use super::transaction::Transaction;
 use crate::captured::Captured;
 use crate::records::Records;
+use crate::reselect::{Commit, Reselected};
 
 pub(super) struct PendingRows {
     rows: Rows,
@@ -18,6 +20,8 @@ pub(super) struct PendingRows {
     next: i64,
     /// The number of rows that were emitted before the stream restarted.
     repeated: i64,
+    /// The generated columns that the images lack, or why they cannot be read.
+    generated: Result<Reselected, String>,
 }
 
 impl PendingRows {
@@ -30,7 +34,18 @@ impl PendingRows {
             table,
             next: 0,
             repeated,
+            generated: Ok(Reselected::default()),
         }
+    }
+
+    pub(super) async fn supply(
+        &mut self,
+        generated: &mut Generated,
+        commit: Commit<'_>,
+        records: &mut Records,
+    ) -> Result<()> {
+        self.generated = generated.supply(&self.table, &self.rows, commit, records).await?;
+        Ok(())
     }
 
     /// Emits rows until the batch is full, and returns whether none is left.
@@ -104,19 +119,30 @@ impl PendingRows {
             ) if before.key != after.key => new,
             _ => return false,
         };
-        let mut cells = image.cells().zip(self.table.layout.used_columns());
-        cells.any(|(cell, is_used)| *is_used && cell == Cell::Absent)
+        let is_supplied = |index| {
+            self.generated
+                .as_ref()
+                .is_ok_and(|generated| generated.before().covers(index))
+        };
+        let mut cells = image.cells().zip(self.table.layout.used_columns()).enumerate();
+        cells.any(|(index, (cell, is_used))| *is_used && cell == Cell::Absent && !is_supplied(index))
     }
 
     fn change(&self, image: &Image, new: Option<&Image>) -> Result<Change> {
+        let generated = self
+            .generated
+            .as_ref()
+            .map_err(|reason| ConnectorError::data(reason.clone()))?;
+        let index = usize::try_from(self.next - 1).unwrap_or_default();
         let logged = &self.rows.table().columns;
-        let row = self.table.row(logged, image, None)?;
+
+        let row = self.table.row(logged, image, None, generated.before())?;
         Ok(match (self.rows.kind(), new) {
             (RowsKind::Write, _) => Change::Create(row),
             (RowsKind::Delete, _) => Change::Delete(row),
             (RowsKind::Update, Some(new)) => Change::Update {
                 before: Some(row),
-                after: self.table.row(logged, new, Some(image))?,
+                after: self.table.row(logged, new, Some(image), generated.after(index))?,
             },
             (RowsKind::Update, None) => {
                 return Err(ConnectorError::external("an update in the binlog has no new row"));

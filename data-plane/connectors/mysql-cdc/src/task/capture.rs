@@ -23,9 +23,11 @@ use towpath_mysql_wire::{Connection, LogPosition, ORIGINAL_TIME_ZONE, Start};
 use tracing::warn;
 
 use self::recovery::Recovery;
+use crate::auto_backfill::Prepared;
 use crate::auto_backfill::cascades::Cascades;
 use crate::captured::Captured;
 use crate::database::Database;
+use crate::losses::Losses;
 use crate::on_demand::{Interruption, OnDemand};
 use crate::position::Position;
 use crate::records::Records;
@@ -117,6 +119,7 @@ impl Capture {
         let mut records = Records::new(&settings, position)?;
         records.common.requests = Requests::restore(&mut records.common.emitter, stored)?;
         records.restores = stored.map(Restores::from_offset).transpose()?.unwrap_or_default();
+        records.losses = stored.map(Losses::from_offset).transpose()?.unwrap_or_default();
         match (common.auto_backfill, stored) {
             (Some(_), Some(stored)) => records.restore(stored)?,
             (Some(_), None) => {}
@@ -128,6 +131,7 @@ impl Capture {
 
         if let Some(stored) = stored.filter(|_| common.watch_interval.is_some()) {
             records.cascades = Cascades::from_offset(stored)?;
+            records.prepared = Prepared::from_offset(stored)?;
         }
 
         let scope = scope(&mut database, &records).await?;
@@ -348,6 +352,8 @@ impl Capture {
             self.restore_definitions(start).await?;
         } else {
             stream.backlog_end = Some(database.log_end().await?);
+            self.records
+                .forget_uncaptured_losses(&self.settings, &self.schemas);
             self.phase = Phase::Streaming(Box::new(stream), Box::new(OnDemand::new(&self.settings)));
         }
         Ok(Ok(()))

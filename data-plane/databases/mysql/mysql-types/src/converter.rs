@@ -14,7 +14,7 @@ use crate::json::Notation;
 use crate::mapping::{Kind, split_name};
 use crate::storage::Storage;
 use crate::temporal::{self, Civil};
-use crate::{Parsed, TypeOptions, ValueError, binary, defaults, json, number, string};
+use crate::{Parsed, TextCodec, TypeOptions, ValueError, binary, defaults, json, number, string};
 
 /// Converts the cells of one column. The values are valid for the column's schema.
 ///
@@ -245,6 +245,11 @@ impl Converter {
             Kind::Json => json::patched_text(old, diff, self.notation()),
             _ => Err(ValueError::JsonDiff),
         }
+    }
+
+    /// A codec for the column's values as the server shows them, whatever their form in records.
+    pub fn codec(&self) -> TextCodec {
+        TextCodec::from_kind(&self.kind, self.storage)
     }
 
     /// The expression with which a query reads the column without loss.

@@ -12,6 +12,7 @@ use towpath_mysql_wire::column_type::{BLOB_COMPRESSED, VARCHAR_COMPRESSED};
 use towpath_mysql_wire::{Charset, ColumnAttributes, LoggedColumn, decompress_column, quote_literal};
 
 use crate::json::{self, Notation};
+use crate::mapping::Kind;
 use crate::number::{
     big_endian, decimal_text, little_endian, logged_float, logged_integer, normalized, parse_float,
 };
@@ -91,6 +92,34 @@ impl TextCodec {
         }
     }
 
+    pub(crate) fn from_kind(kind: &Kind, storage: Storage) -> Self {
+        let content = match kind {
+            Kind::Text(string::Encoding::Utf8) => Content::Text(Charset::named("utf8mb4")),
+            Kind::Text(string::Encoding::Other { charset, .. }) => Content::Text(*charset),
+            Kind::Binary { width, .. } => Content::Binary((*width).into()),
+            Kind::Enum(labels) | Kind::Set(labels) => {
+                Content::Labels(labels.iter().map(|label| Some(label.to_string())).collect())
+            }
+            Kind::Uuid => Content::Fixed(string::uuid),
+            Kind::Inet4 => Content::Fixed(string::inet4),
+            Kind::Inet6 => Content::Fixed(string::inet6),
+            _ if storage == Storage::String => Content::Text(None),
+            _ => Content::Typed,
+        };
+
+        Self {
+            storage,
+            content,
+            is_unsigned: matches!(
+                kind,
+                Kind::Integer {
+                    is_unsigned: true,
+                    ..
+                }
+            ),
+        }
+    }
+
     /// Whether the column type in a binlog table map is compatible with this column.
     pub fn fits(&self, logged: LoggedColumn, attributes: ColumnAttributes) -> bool {
         self.storage.fits(logged)
@@ -143,6 +172,24 @@ impl TextCodec {
                 time => Some(quote_literal(time)),
             },
             _ => Some(quote_literal(text)),
+        }
+    }
+
+    /// The SQL that equals a value of a row image. Returns `None` if the value is malformed, or its type cannot be
+    /// compared exactly.
+    pub fn logged_literal(&self, logged: LoggedColumn, cell: &[u8]) -> Option<String> {
+        let mut buffer = Vec::new();
+        let printed = self.print_logged(logged, cell, &mut buffer).ok()?;
+
+        match (&self.content, self.storage) {
+            _ if self.can_be_range_key() => self.key_literal(printed),
+            // Send the stored bytes, because converting the text back can give other ones.
+            (Content::Text(Some(charset)), _) => Some(format!("_{} X'{}'", charset.name(), hex(cell))),
+            (Content::Labels(_), _) | (_, Storage::Time(_)) => {
+                str::from_utf8(printed).ok().map(quote_literal)
+            }
+            (_, Storage::Year | Storage::Bit) => String::from_utf8(printed.to_vec()).ok(),
+            _ => None,
         }
     }
 

@@ -46,6 +46,7 @@ pub(super) struct Field {
     pub(super) treatment: Treatment,
     /// Whether the stream's old rows need the field's value.
     pub(super) identifies: bool,
+    pub(super) is_generated: bool,
 }
 
 pub(super) enum Treatment {
@@ -103,7 +104,14 @@ impl Field {
 
     pub(super) fn problem(&self, error: ValueError) -> Problem {
         let message = match error {
-            ValueError::NoPlaceholder => "the binlog omits its value; set `binlog_row_image` to FULL in the server and in every session. MariaDB can omit a generated column even then, so exclude such a column".to_owned(),
+            ValueError::NoPlaceholder if self.is_generated => {
+                "the binlog omits this generated column, as MariaDB can, and the copy needs its old value; give the \
+                 table a primary key, and do not use the column in a row condition"
+                    .to_owned()
+            }
+            ValueError::NoPlaceholder => {
+                "the binlog omits its value; set `binlog_row_image` to FULL in the server and in every session".to_owned()
+            }
             _ => error.to_string(),
         };
         let (reason, fix) = message
@@ -195,6 +203,7 @@ impl Entry {
                 codec: TextCodec::new(&column.r#type),
                 treatment,
                 identifies: true,
+                is_generated: !column.inputs.is_empty(),
             });
         }
 

@@ -11,16 +11,17 @@ use towpath_copy::source::RowChange;
 use towpath_mysql_ddl::shape::{IndexKind, is_same_name};
 use towpath_mysql_types::{TextCodec, ValueError};
 use towpath_mysql_wire::column_type::LONGLONG;
-use towpath_mysql_wire::{Cell, Image, Rows, RowsKind, TableMap};
+use towpath_mysql_wire::{Cell, Image, Rows, RowsKind, TableMap, quote_identifier};
 
 use super::Unreadable;
 use super::cascades::{Cascades, Children, Event, Trigger};
 use super::catalog::Catalogs;
-use super::definition::View;
+use super::definition::{Field, View};
 use super::foldings::Foldings;
 use super::server::Scope;
 use super::state::Entry;
 use super::tables::Tables;
+use crate::reselect::{Current, KeyColumn, Lookup, Reselected};
 
 /// The most table maps that are remembered. The server assigns a new ID whenever it reopens a table.
 const MAX_MAPS: usize = 1 << 15;
@@ -38,8 +39,11 @@ pub(super) struct Maps {
 pub(super) type Emit<'a> = &'a mut dyn FnMut(&Layout, RowChange);
 
 /// A table whose rows are copied, or cause cascades.
-pub(super) struct Mapped {
+pub(crate) struct Mapped {
     key: TableId,
+    name: TableId,
+    /// Whether a foreign key can change the table's key without an event.
+    has_cascading_key: bool,
     map: Arc<TableMap>,
     view: Arc<View>,
     /// `None` unless the table's own changes are sent.
@@ -52,6 +56,8 @@ pub(super) struct Mapped {
 struct Row<'a> {
     old: &'a [Cell<'a>],
     new: &'a [Cell<'a>],
+    /// The generated columns that the new cells lack.
+    current: Current<'a>,
 }
 
 #[derive(Debug)]
@@ -137,12 +143,26 @@ fn resolve(
     };
 
     Some(Mapped {
+        has_cascading_key: has_cascading_key(entry, &view),
+        name,
         layout: definition.map(|definition| definition.table.layout()),
         triggers: Cascades::new(tables, catalogs.children(), foldings).triggers(&key, catalogs.sent()),
         map: Arc::clone(map),
         key,
         view,
     })
+}
+
+fn has_cascading_key(entry: &Entry, view: &View) -> bool {
+    let cascading = entry
+        .shape
+        .foreign_keys
+        .iter()
+        .filter(|key| key.on_update.is_some());
+    let mut positions = cascading
+        .flat_map(|key| &key.columns)
+        .filter_map(|name| entry.shape.position(name));
+    positions.any(|position| view.fields[position].identifies)
 }
 
 fn fits(scope: &Scope, entry: &Entry, view: &View, map: &TableMap) -> bool {
@@ -172,6 +192,10 @@ fn fits(scope: &Scope, entry: &Entry, view: &View, map: &TableMap) -> bool {
             .all(|(index, field)| field.codec.fits(map.columns[index], map.attributes[index]))
 }
 
+fn causes_cascades(rows: &Rows) -> bool {
+    rows.checks_foreign_keys() && rows.kind() != RowsKind::Write
+}
+
 impl Row<'_> {
     fn changes(self, position: usize) -> bool {
         self.new[position] != Cell::Absent && self.new[position] != self.old[position]
@@ -182,22 +206,55 @@ impl Row<'_> {
         Self {
             old: &[],
             new: self.old,
+            current: Current::default(),
         }
     }
 }
 
 impl Mapped {
-    /// Emits each row's change, followed by its cascades if `checks_foreign_keys`.
+    /// Returns the copied generated columns that the rows lack. Without a key, the copy would need their old values too.
+    pub(crate) fn lookup(&self, rows: &Rows) -> Option<Lookup<'_>> {
+        if self.layout.is_none() || self.view.table.key.is_empty() {
+            return None;
+        }
+
+        let fields = || self.view.fields.iter().enumerate();
+        let is_omitted =
+            |(index, field): &(usize, &Field)| field.is_generated && field.is_copied() && rows.omits(*index);
+        let select =
+            |(index, field): (usize, &Field)| (index, field.codec.select(&quote_identifier(&field.name)));
+        let columns: Vec<_> = fields().filter(is_omitted).map(select).collect();
+        let key = fields()
+            .filter(|(_, field)| field.identifies)
+            .map(|(index, field)| KeyColumn {
+                index,
+                name: &field.name,
+                codec: field.codec.clone(),
+            });
+
+        (!columns.is_empty()).then(|| Lookup {
+            table: &self.name,
+            columns,
+            key: key.collect(),
+        })
+    }
+
+    /// Emits each row's change, followed by its cascades if the session checked foreign keys.
     pub(super) fn emit(
         &self,
         tables: &mut Tables,
         children: &Children,
         rows: Rows,
-        checks_foreign_keys: bool,
+        reselected: &Reselected,
         emit: Emit<'_>,
     ) -> Result<(), Unreadable> {
-        let cascades = checks_foreign_keys && rows.kind() != RowsKind::Write;
-        match self.emit_rows(tables, rows, cascades, emit) {
+        // A cascade may have moved a missing row, and then no later update supplies its values.
+        if self.has_cascading_key && reselected.rows.iter().any(Option::is_none) {
+            tables.mark_stale([&self.key]);
+        }
+
+        let cascades = causes_cascades(&rows);
+        match self.emit_rows(tables, rows, reselected, emit) {
             Ok(()) => {}
             Err(RowError::UnknownLabel) => {
                 tables.lose(&self.key, "a row has a label that its definition lacks");
@@ -218,13 +275,15 @@ impl Mapped {
         &self,
         tables: &mut Tables,
         mut rows: Rows,
-        cascades: bool,
+        reselected: &Reselected,
         emit: Emit<'_>,
     ) -> Result<(), RowError> {
         // Whole seconds can be assumed, because a table map is accepted only if its columns in the old temporal formats
         // have no fractional digits.
         rows.assume_whole_seconds();
         let kind = rows.kind();
+        let cascades = causes_cascades(&rows);
+        let mut index = 0;
         let mut buffer = Vec::new();
         let mut next = || {
             rows.next_image()
@@ -238,7 +297,12 @@ impl Mapped {
                 RowsKind::Delete => (Some(first), None),
             };
             let [old, new] = [&old, &new].map(|image| self.cells(image.as_ref()));
-            let row = Row { old: &old, new: &new };
+            let row = Row {
+                old: &old,
+                new: &new,
+                current: reselected.after(index),
+            };
+            index += 1;
 
             if let Some(layout) = &self.layout
                 && let Some(change) = self.change(row, &mut buffer)?
@@ -380,6 +444,11 @@ impl Mapped {
                 .map(Some),
             (Cell::JsonDiff(diff), Some(Cell::Value(old))) => {
                 TextCodec::print_patched(old, diff, buffer).map(Some)
+            }
+            (Cell::Absent, _) if row.current.covers(position) => {
+                let cell = row.current.cell(position);
+                cell.map(|cell| field.codec.print_queried(cell, buffer))
+                    .transpose()
             }
             (Cell::Absent | Cell::JsonDiff(_), _) => Err(ValueError::NoPlaceholder),
         };

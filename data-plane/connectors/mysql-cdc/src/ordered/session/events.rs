@@ -11,13 +11,17 @@ use towpath_copy::source::RowChange;
 use towpath_mysql_ddl::{
     self as ddl, StatementKind, classify, emptied_table, mentioned_tables, rebuilt_tables,
 };
-use towpath_mysql_wire::{Body, Event, Rows, charset_of_collation};
+use towpath_mysql_wire::{Body, Event, Rows, RowsKind, charset_of_collation};
 
 use super::{Session, has_read};
+use crate::keys::Class;
+use crate::losses::STATEMENT_ADVICE;
 use crate::ordered::group::{Group, HeldRows, MAX_XA_BYTES};
-use crate::ordered::schema::Reload;
+use crate::ordered::schema::{Mapped, Reload};
 use crate::ordered::snapshot::place;
+use crate::reselect::{Commit, ReselectError, Reselected, Reselector};
 use crate::stream::rollbacks::xa_id;
+use crate::stream::statements::reached_tables;
 
 impl Session {
     pub(super) async fn receive(&mut self, event: Event) -> Result<()> {
@@ -166,7 +170,7 @@ impl Session {
                 self.prepared.remove(xa_id(sql));
                 self.offset.prepared.remove(xa_id(sql));
             }
-            StatementKind::Dml => self.follow_write(sql, session),
+            StatementKind::Dml => Box::pin(self.follow_write(sql, session)).await?,
             StatementKind::Other if group.is_void => {}
             StatementKind::Other => Box::pin(self.define(sql, session, time)).await?,
         }
@@ -196,7 +200,7 @@ impl Session {
     }
 
     /// Handles a write that was logged as a statement.
-    fn follow_write(&mut self, sql: &str, session: ddl::Session<'_>) {
+    async fn follow_write(&mut self, sql: &str, session: ddl::Session<'_>) -> Result<()> {
         let mut tables = mentioned_tables(sql, session);
         // Ignore a `DELETE` that empties a non-transactional table, because older servers log one for each `MEMORY`
         // table after a restart.
@@ -206,28 +210,28 @@ impl Session {
             .definitions()
             .any(|one| !one.is_transactional && Some(&one.name) == emptied.as_ref());
 
-        // Treat every table of the database as affected, because triggers, views and functions can write to its other
-        // tables.
-        let is_reached = |database: &String| match &tables[..] {
-            [] => {
-                session.database == database || sql.contains(&towpath_mysql_wire::quote_identifier(database))
-            }
-            named => named
-                .iter()
-                .any(|id| id.namespace.eq_ignore_ascii_case(database) && self.server.settings.captures(id)),
-        };
-        let mut reached = self.copied_tables();
-        reached.retain(|id| !is_routine && is_reached(&id.namespace));
+        let settings = &self.server.settings;
+        let mut reached = Vec::new();
+        if !is_routine {
+            reached = reached_tables(settings, sql, session, self.copied_tables()).await?;
+        }
 
+        // Only report a write to tables that are not copied. It rarely reaches the copied ones, and may recur often.
+        if !tables.is_empty() && !tables.iter().any(|id| settings.captures(id)) {
+            self.offset
+                .suspected
+                .mark(reached.drain(..).map(|id| id.to_string()));
+        }
         if let Some(first) = reached.first() {
             let problem = Problem::new(
                 "a session logged a statement instead of its rows",
-                "set `binlog_format=ROW` for every session",
+                STATEMENT_ADVICE,
             );
             self.report_unreadable(&format!("database \"{}\"", first.namespace), &problem);
         }
         tables.extend(reached);
         self.group().held.unknown.extend(tables);
+        Ok(())
     }
 
     fn copied_tables(&self) -> Vec<TableId> {
@@ -275,6 +279,7 @@ impl Session {
         };
         let group = self.group();
         group.held = held;
+        group.commits_xa = true;
         group.has_ended = true;
         group.has_statement = true;
     }
@@ -296,30 +301,36 @@ impl Session {
 
     pub(super) async fn send_rows(&mut self, rows: Rows) -> Result<()> {
         self.begin()?;
-        if !self.schema.follows(rows.table()) {
+        let Some(mapped) = self.schema.mapped(rows.table()) else {
             self.counts.filtered += 1;
             return self.send_catalog().await;
-        }
+        };
         self.commit_time = self.group().time;
+
+        let mut reselected = Reselected::default();
+        let mut unread = None;
+        if rows.omits_columns() {
+            match Box::pin(self.reselect(&mapped, &rows)).await? {
+                Ok(values) => reselected = values,
+                Err(error) => unread = Some(reselect_problem(&error)),
+            }
+        }
 
         let writer = &mut self.writer;
         let counts = &mut self.counts;
         let mut too_large = None;
-        let checks_foreign_keys = rows.checks_foreign_keys();
-        let outcome = self
-            .schema
-            .changes(rows, checks_foreign_keys, &mut |layout, change| {
-                match change {
-                    RowChange::Insert(_) => counts.created += 1,
-                    RowChange::Update { .. } | RowChange::Upsert(_) => counts.updated += 1,
-                    RowChange::Delete(_) | RowChange::DeleteIfExists(_) => counts.deleted += 1,
-                    RowChange::Truncate | RowChange::Cascade { .. } => {}
-                }
-                counts.streamed += 1;
-                if writer.change(layout, change).is_err() {
-                    too_large = Some(layout.table);
-                }
-            });
+        let outcome = self.schema.changes(rows, &reselected, &mut |layout, change| {
+            match change {
+                RowChange::Insert(_) => counts.created += 1,
+                RowChange::Update { .. } | RowChange::Upsert(_) => counts.updated += 1,
+                RowChange::Delete(_) | RowChange::DeleteIfExists(_) => counts.deleted += 1,
+                RowChange::Truncate | RowChange::Cascade { .. } => {}
+            }
+            counts.streamed += 1;
+            if writer.change(layout, change).is_err() {
+                too_large = Some(layout.table);
+            }
+        });
 
         // Reload a table that has an oversized row. Its loads then fail with that reason, for as long as such a row
         // exists.
@@ -327,7 +338,8 @@ impl Session {
             self.schema
                 .reload(table, Reload::Generation, "a row is too large");
         }
-        if let Err(error) = outcome {
+        if let Err(mut error) = outcome {
+            error.problem = unread.unwrap_or(error.problem);
             self.schema
                 .reload(error.table, Reload::Generation, &error.problem.reason);
             if let Some(name) = self
@@ -339,6 +351,24 @@ impl Session {
             }
         }
         self.send_catalog().await
+    }
+
+    /// Reads the generated columns that MariaDB has omitted from updates.
+    async fn reselect(&mut self, mapped: &Mapped, rows: &Rows) -> Result<Result<Reselected, ReselectError>> {
+        let applies = self.server.settings.class == Class::MariaDb && rows.kind() == RowsKind::Update;
+        let Some(lookup) = applies.then(|| mapped.lookup(rows)).flatten() else {
+            return Ok(Ok(Reselected::default()));
+        };
+
+        let commits_xa = self.group().commits_xa;
+        let (file, position) = self.reader.position();
+        let commit = if commits_xa {
+            Commit::Xa
+        } else {
+            Commit::At(file, position)
+        };
+        let reselector = Reselector::reuse_or_open(&mut self.reselector, self.server.connect()).await?;
+        reselector.select(&lookup, rows, commit).await
     }
 
     /// Ends a group whose rows have all been sent.
@@ -363,4 +393,17 @@ impl Session {
         self.note_boundary();
         Ok(())
     }
+}
+
+fn reselect_problem(error: &ReselectError) -> Problem {
+    let reason =
+        format!("MariaDB has omitted a generated column from an update, and it cannot be read: {error}");
+    let fix = match error {
+        ReselectError::NoKey => "give the table a primary key without a `FLOAT` or `DOUBLE` column",
+        ReselectError::Rejected(_) => "make sure that the user may `SELECT` from the table",
+        ReselectError::Redefined | ReselectError::Uncommitted | ReselectError::Locked => {
+            "if this recurs, exclude the generated columns"
+        }
+    };
+    Problem::new(reason, fix)
 }

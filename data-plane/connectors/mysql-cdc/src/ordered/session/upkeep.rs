@@ -13,8 +13,10 @@ use towpath_copy::connector::{ScheduledRun, hold_finding, withheld_findings};
 use towpath_copy::messages::Catalog;
 
 use super::{Session, has_read};
+use crate::losses::{STATEMENT_ADVICE, STATEMENT_REASON};
 use crate::ordered::checks::{Check, server_time};
 use crate::ordered::schema::Reload;
+use crate::stale::StaleTables;
 use crate::stream::start::unread;
 
 /// How many microseconds the copy of a dropped table waits for a new table with its name.
@@ -162,6 +164,10 @@ impl Session {
     pub(crate) fn resync(&mut self, tables: &[String]) -> bool {
         let is_named = |name: &str| tables.is_empty() || tables.iter().any(|table| table == name);
         self.offset.restores.recreated.retain(|name, _| !is_named(name));
+        if tables.is_empty() {
+            self.offset.suspected = StaleTables::default();
+        }
+        self.offset.suspected.retain(|name, _| !is_named(name));
         let ids = self.find_tables(is_named);
         for &id in &ids {
             self.schema.reload(id, Reload::Refresh, "a resync was requested");
@@ -207,6 +213,8 @@ impl Session {
             ));
         }
 
+        findings.extend(self.statement_finding(connector));
+
         let restores = &self.offset.restores;
         let restored = match (&restores.recreated.names()[..], &self.offset.unlogged) {
             ([], None) => None,
@@ -230,5 +238,21 @@ impl Session {
                 .filter(|finding| finding.severity == Severity::Notice),
         );
         findings
+    }
+
+    fn statement_finding(&self, connector: &str) -> Option<Finding> {
+        let suspected = Some(&self.offset.suspected).filter(|tables| !tables.is_empty())?;
+        let copied = self.schema.copied().map(|(_, name)| name.to_string());
+        let names: Vec<_> = copied.filter(|name| suspected.may_contain(name)).collect();
+
+        (!names.is_empty()).then(|| {
+            incomplete_copy(
+                format!(
+                    "the copies of {} may be stale, because {STATEMENT_REASON}",
+                    listed(&names)
+                ),
+                &format!("{STATEMENT_ADVICE}, and then run `kcctl resync {connector}`"),
+            )
+        })
     }
 }

@@ -185,6 +185,22 @@ impl Rows {
         self.checks_foreign_keys
     }
 
+    /// Whether the first image of each row lacks any column.
+    #[inline]
+    pub fn omits_columns(&self) -> bool {
+        self.first.bitmap.is_some()
+    }
+
+    /// Whether no image has the column.
+    pub fn omits(&self, column: usize) -> bool {
+        let mut bitmaps = self
+            .second
+            .iter()
+            .chain([&self.first])
+            .map(|presence| &presence.bitmap);
+        bitmaps.all(|bitmap| bitmap.as_ref().is_some_and(|bitmap| !is_set(bitmap, column)))
+    }
+
     /// The size of the images that have not been returned yet.
     pub fn byte_len(&self) -> usize {
         self.data.len()

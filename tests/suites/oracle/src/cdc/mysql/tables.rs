@@ -260,7 +260,11 @@ impl<'r> Generator<'r> {
 
         // A generated column cannot refer to an auto-increment column.
         if !constraint.is_empty() && self.rng.random_bool(0.15) {
-            sql = sql.and_for(COLUMNS.len(), format!(", {}", pick(self.rng, &GENERATED_COLUMNS)));
+            let column = pick(self.rng, &GENERATED_COLUMNS);
+            // MariaDB omits generated columns from updates and deletes, at which Debezium stops.
+            if !self.is_mariadb {
+                sql = sql.and_for(COLUMNS.len(), format!(", {column}"));
+            }
         }
         if !constraint.is_empty() {
             sql = sql.and(format!(", {constraint} ("));
