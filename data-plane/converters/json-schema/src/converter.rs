@@ -55,8 +55,12 @@ struct Target {
 }
 
 impl Written {
-    fn new(schema: &Schema, settings: &Settings) -> Result<Self> {
-        let text = schema::write::write(schema, settings)?;
+    fn new(schema: &Schema, settings: &Settings, registry: &RegistrySerde) -> Result<Self> {
+        let mut text = schema::write::write(schema, settings)?;
+        if registry.registers_with_apicurio() {
+            text = schema::with_recognizable_format(text);
+        }
+
         Ok(Self {
             title: title(&text),
             text: Arc::new(SchemaText::new(SchemaType::Json, text)),
@@ -108,7 +112,9 @@ impl JsonSchemaConverter {
 
         let (known, fit) = match schema {
             Some(schema) => {
-                let written = self.written.get(schema, || Written::new(schema, settings));
+                let written = self
+                    .written
+                    .get(schema, || Written::new(schema, settings, &self.registry));
                 let written = written.map_err(unwritable)?;
                 let known = self
                     .registry

@@ -94,6 +94,10 @@ impl Registry {
         &self.settings
     }
 
+    pub(crate) fn is_apicurio(&self) -> bool {
+        self.api.client().is_apicurio()
+    }
+
     pub(crate) fn schema_type(&self) -> SchemaType {
         self.format.schema_type
     }

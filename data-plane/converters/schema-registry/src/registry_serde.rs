@@ -158,6 +158,11 @@ impl RegistrySerde {
         )
     }
 
+    /// Whether the converter registers its schemas with Apicurio's implementation of Confluent's API.
+    pub fn registers_with_apicurio(&self) -> bool {
+        self.registry.settings().write_with == WriteWith::Registered && self.registry.is_apicurio()
+    }
+
     /// Returns the schema to write with. That is either `schema` itself, registered or looked up, or one that the
     /// configuration selects (`use.latest.version`, `use.schema.id` and others). The payload must be written with the
     /// returned schema.

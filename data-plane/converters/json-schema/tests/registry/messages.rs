@@ -86,6 +86,31 @@ async fn values_round_trip_with_their_schema_version() {
 }
 
 #[tokio::test]
+async fn apicurio_accepts_an_optional_struct_and_a_primitive() {
+    let services = registry().await;
+    let config = [
+        ("schema.registry.url", services.schema_registry_url()),
+        ("json.fail.invalid.schema", "true"),
+    ];
+    let optional = SchemaBuilder::like(&order().0).optional().build().unwrap();
+    let row = Struct::of(SchemaRef::clone(&optional), vec![Value::Int32(7), Value::Null]).unwrap();
+
+    for (schema, value, text) in [
+        (optional, Value::Struct(row), "Struct{id=7}"),
+        (Schema::required(Type::Int32), Value::Int32(7), "7"),
+        (Schema::required(Type::String), Value::from("seven"), "seven"),
+    ] {
+        let topic = new_topic("roots");
+        let written = write(&mut *converter(&config), &topic, Some(&schema), &value).await;
+        let bytes = written.unwrap().unwrap();
+
+        let found = read(&mut *converter(&config), &topic, &bytes).await.unwrap();
+        assert_eq!(java_text::to_string(&found.value), text);
+        assert_eq!(found.schema.unwrap().kind(), schema.kind());
+    }
+}
+
+#[tokio::test]
 async fn messages_of_the_python_serializer_are_read() {
     let services = registry().await;
     let url = services.schema_registry_url();
