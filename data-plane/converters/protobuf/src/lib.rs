@@ -12,6 +12,7 @@ mod input;
 mod known;
 mod limits;
 mod names;
+mod null_marker;
 mod output;
 mod parameters;
 mod proto_file;

@@ -10,6 +10,7 @@ use crate::calendar::{self, Date};
 use crate::decimal;
 use crate::input::Input;
 use crate::limits::MAX_VALUES;
+use crate::null_marker;
 use crate::proto_file::WellKnown;
 use crate::scalar::{Scalar, Wire};
 use crate::value_error::{Result, ValueError};
@@ -122,6 +123,7 @@ fn structure(schema: &SchemaRef, values: Vec<Value>) -> Result<Value> {
 impl MessageReader {
     fn fill(&self, input: &mut Input<'_>, values: &mut [Value], budget: &mut Budget) -> Result<()> {
         let mut last = 0;
+        let mut nulls = Vec::new();
         while !input.is_empty() {
             let (number, wire) = input.key()?;
             match self.position(number, last) {
@@ -132,8 +134,15 @@ impl MessageReader {
                         .map_err(|error| error.within(&field.name))?;
                     last = index;
                 }
+                None if number == null_marker::NUMBER && wire == Wire::Varint => {
+                    nulls.push(input.varint32()?);
+                }
                 _ => input.skip(number, wire)?,
             }
+        }
+
+        for number in nulls {
+            self.set_null(number, values);
         }
         if let Some((name, _)) = self.required.iter().find(|(_, slot)| values[*slot].is_null()) {
             return Err(ValueError::new("it is missing, but has to be there").within(name));
@@ -142,6 +151,16 @@ impl MessageReader {
             values[slot] = close_map(std::mem::take(&mut values[slot]));
         }
         Ok(())
+    }
+
+    /// Applies a null marker. Elements take precedence, because a program may have added some and kept the marker.
+    fn set_null(&self, number: u32, values: &mut [Value]) {
+        let field = self.position(number, 0).map(|index| &self.fields[index]);
+        if let Some(slot) = field.and_then(FieldReader::list_slot)
+            && matches!(&values[slot], Value::Array(elements) if elements.is_empty())
+        {
+            values[slot] = Value::Null;
+        }
     }
 
     /// Returns the index of the field with this number. `last`, the previous field's index, is a search hint, because
@@ -168,6 +187,11 @@ impl MessageReader {
                 values[slot] = Value::Array(parts.collect());
             }
         }
+        for slot in self.fields.iter().filter_map(FieldReader::list_slot) {
+            if values[slot].is_null() {
+                values[slot] = Value::Array(Vec::new());
+            }
+        }
         values
     }
 }
@@ -185,6 +209,14 @@ fn close_map(parts: Value) -> Value {
 }
 
 impl FieldReader {
+    /// The index of a repeated field's value.
+    fn list_slot(&self) -> Option<usize> {
+        match self.destination {
+            Destination::Field(slot) if self.repeated => Some(slot),
+            _ => None,
+        }
+    }
+
     fn takes(&self, wire: Wire) -> bool {
         let expected = self.value.wire();
         wire == expected || (self.repeated && wire == Wire::Length)

@@ -31,6 +31,8 @@ pub(crate) struct Settings {
     pub(crate) optional_for_nullables: bool,
     /// Whether nullable fields are written with the `optional` label, without which a null would be read as zero.
     pub(crate) labels_nullables: bool,
+    /// Whether a null array or map is written as a [`null_marker`](crate::null_marker).
+    pub(crate) marks_nulls: bool,
     pub(crate) optional_for_proto2: bool,
     pub(crate) wrapper_for_nullables: bool,
     pub(crate) wrapper_for_raw_primitives: bool,
@@ -61,6 +63,7 @@ impl Settings {
                 ConfigValue::Null => !config.boolean(WRAPPER),
                 _ => config.boolean(OPTIONAL),
             },
+            marks_nulls: *config.value(OPTIONAL) == ConfigValue::Null,
             optional_for_proto2: config.boolean(OPTIONAL_PROTO2),
             wrapper_for_nullables: config.boolean(WRAPPER),
             wrapper_for_raw_primitives: config.boolean(RAW_PRIMITIVES),
@@ -109,7 +112,8 @@ fn own_keys(def: ConfigDef) -> ConfigDef {
         ConfigKey::boolean(OPTIONAL).default_null().doc(
             "Whether nullable fields are serialized with the `optional` label, and only fields with that label are \
              deserialized as nullable. If unset, the label is written unless `wrapper.for.nullables` is set, and all fields \
-             are deserialized as nullable. With `false`, a null is read as zero or an empty string.",
+             are deserialized as nullable. With `false`, a null is read as zero or an empty string. With either value, a \
+             null array or map is read as an empty one.",
         ),
         flag(OPTIONAL_PROTO2, true)
             .doc(

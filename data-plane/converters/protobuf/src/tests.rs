@@ -1,6 +1,7 @@
 //! Tests that compare with the recorded output of Confluent's Java converter.
 
 mod nonstandard_schemas;
+mod null_lists;
 mod property;
 mod registered_schemas;
 

@@ -5,6 +5,7 @@ use towpath_connect::{NullDefaults, Schema, Struct, Value};
 
 use crate::calendar;
 use crate::decimal;
+use crate::null_marker;
 use crate::output;
 use crate::proto_file::WellKnown;
 use crate::scalar::{Scalar, Wire};
@@ -67,7 +68,12 @@ impl Writer<'_> {
 
     fn field(&mut self, field: &FieldWriter, value: &Value) -> Result<()> {
         match (&field.kind, value) {
-            (_, Value::Null) => Ok(()),
+            (_, Value::Null) => {
+                if field.marks_null {
+                    output::integer_field(self.out, null_marker::NUMBER, field.number.into());
+                }
+                Ok(())
+            }
             (ValueWriter::Entry(parts), Value::Map(map)) => {
                 for (key, value) in map.iter() {
                     output::key(self.out, field.number, Wire::Length);

@@ -30,6 +30,8 @@ pub(crate) struct FieldWriter {
     pub(crate) number: u32,
     pub(crate) source: Source,
     pub(crate) repeated: bool,
+    /// Whether a null is written as a [`null_marker`](crate::null_marker).
+    pub(crate) marks_null: bool,
     /// Whether zero and empty values are omitted.
     pub(crate) omits_zero: bool,
     /// The other struct fields that belong to the same `oneof` in a registered message.
@@ -137,6 +139,7 @@ impl<'f> Scope<'f> {
             number: u32::try_from(def.number).map_err(|_| differs(def, schema))?,
             source,
             repeated: is_list,
+            marks_null: is_list && self.settings.marks_nulls,
             omits_zero: def.label == Label::Plain,
             oneof_siblings: Vec::new(),
             kind: self.value(def, element)?,

@@ -10,6 +10,7 @@ use towpath_connect::{ConnectorError, Result, Type};
 use super::{EnumWriter, FieldWriter, MessageWriter, Source, ValueWriter};
 use crate::files::{Symbol, Symbols, resolve};
 use crate::names::unqualified;
+use crate::null_marker;
 use crate::read_plan::{real_oneof, scalar_of};
 use crate::scalar::Scalar;
 
@@ -34,7 +35,9 @@ impl MessageWriter {
             })
             .collect();
 
+        let is_marker_free = with_number(message, null_marker::NUMBER).is_none();
         for (field, known) in self.fields.iter_mut().zip(counterparts) {
+            field.marks_null &= is_marker_free;
             let Some(known) = known else {
                 check_number_is_free(field, message, name)?;
                 continue;
