@@ -18,7 +18,7 @@ use self::deletes::{Delete, Deletes};
 use self::dropped_fields::DroppedFields;
 use self::plan::{Plan, Row};
 use self::reference::Reference;
-use super::envelope;
+use super::{envelope, release};
 
 pub(super) use self::config::config_def;
 
@@ -34,6 +34,7 @@ pub(super) struct ExtractNewRecordState {
     dropped_fields: Option<DroppedFields>,
     plans: SchemaCache<Arc<Plan>>,
     has_warned: bool,
+    has_dropped_delete: bool,
 }
 
 /// The envelope fields to copy into the output record, as fields or as headers.
@@ -81,6 +82,17 @@ impl ExtractNewRecordState {
         record.value_schema = Some(Arc::clone(&row.schema));
         record.value = Value::Struct(value);
         Ok(record)
+    }
+
+    /// Drops a delete whose release does so by default, unless a key decides. Returns whether it is dropped.
+    fn drop_old_delete(&mut self, event: &Struct, topic: &Topic) -> bool {
+        let is_old = |source| release::is_source_before(source, 3, 2) == Some(true);
+        let is_dropped = self.deletes.follows_event && event.get(envelope::SOURCE).is_ok_and(is_old);
+
+        if is_dropped && !std::mem::replace(&mut self.has_dropped_delete, true) {
+            tracing::warn!(%topic, "deletes from Debezium 3.1 or earlier are dropped, as in that release; to pass them on, set `delete.tombstone.handling.mode=tombstone`");
+        }
+        is_dropped
     }
 
     /// Builds the output record for a delete event, according to the configured mode.
@@ -132,6 +144,10 @@ impl Transform for ExtractNewRecordState {
         let rewrites = self.deletes.delete == Delete::Rewrite;
         let make = |schema: &_| Plan::new(schema, additions, rewrites).map(Arc::new);
         let plan = Arc::clone(self.plans.get_or_make(&schema, make)?);
+        if event.values()[plan.after.index].is_null() && self.drop_old_delete(&event, &record.topic) {
+            return Ok(None);
+        }
+
         plan.add_headers(&event, &mut record.headers);
         let added: Vec<Value> = plan
             .fields

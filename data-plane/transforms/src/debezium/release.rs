@@ -1,14 +1,20 @@
 //! The Debezium release whose defaults a transform uses. The runtime copies `debezium.version` from the connector.
 
-use towpath_connect::ConfigMap;
+use towpath_connect::{ConfigMap, Value};
 
 /// Returns whether the release is older than `major.minor`, or `None` if the connector names no release.
 pub(super) fn is_before(config: &ConfigMap, major: u16, minor: u16) -> Option<bool> {
-    let mut numbers = config
-        .get("debezium.version")?
-        .trim()
-        .split('.')
-        .map(str::parse::<u16>);
+    is_version_before(config.get("debezium.version")?, major, minor)
+}
+
+/// Like [`is_before`], for the release that wrote a change event with this `source` block.
+pub(super) fn is_source_before(source: &Value, major: u16, minor: u16) -> Option<bool> {
+    let version = source.as_struct()?.get("version").ok()?.as_str()?;
+    is_version_before(version, major, minor)
+}
+
+fn is_version_before(version: &str, major: u16, minor: u16) -> Option<bool> {
+    let mut numbers = version.trim().split('.').map(str::parse::<u16>);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?) < (major, minor))
 }
 
@@ -34,6 +40,16 @@ mod tests {
 
     /// Applies a transform to the change event of a row whose `note` is null and has the default `none`.
     fn apply(class: &str, config: &[(&str, &str)], op: &str) -> Result<Option<ConnectRecord>> {
+        apply_from("3.7.1.Final", class, config, op)
+    }
+
+    /// Like [`apply`], for an event with this `source.version`.
+    fn apply_from(
+        version: &str,
+        class: &str,
+        config: &[(&str, &str)],
+        op: &str,
+    ) -> Result<Option<ConnectRecord>> {
         let text = |name: &str| json!({"field": name, "type": "string", "optional": true});
         let mut note = text("note");
         note["default"] = json!("none");
@@ -46,7 +62,9 @@ mod tests {
             note
         ]);
         let row = |name| json!({"field": name, "type": "struct", "optional": true, "fields": columns});
-        let fields = json!([row("before"), row("after"), text("op"), {"field": "ts_ms", "type": "int64"}]);
+        let source = json!({"field": "source", "type": "struct", "fields": [text("version")]});
+        let fields =
+            json!([row("before"), row("after"), source, text("op"), {"field": "ts_ms", "type": "int64"}]);
         let schema = json!({"type": "struct", "name": "t.Envelope", "fields": fields});
 
         let row = json!({"id": "1", "aggregatetype": "a", "aggregateid": "1", "payload": "{}", "note": null});
@@ -55,7 +73,8 @@ mod tests {
         } else {
             (Json::Null, row)
         };
-        let event = json!({"before": before, "after": after, "op": op, "ts_ms": 1});
+        let event =
+            json!({"before": before, "after": after, "source": {"version": version}, "op": op, "ts_ms": 1});
         let record = Text::new(json!({"event": schema})).record(&json!({"value": ["event", event]}));
 
         let config: ConfigMap = config.iter().copied().collect();
@@ -80,6 +99,32 @@ mod tests {
             let made = apply("ExtractNewRecordState", &config, "d").unwrap();
             assert_eq!(made.is_some(), is_kept, "{config:?}");
         }
+    }
+
+    #[test]
+    fn the_release_in_the_event_decides_deletes_unless_a_key_does() {
+        for (version, setting, is_kept) in [
+            ("1.9.7.Final", None, false),
+            ("3.1.3.Final", None, false),
+            ("3.2.0.Final", None, true),
+            ("3.10.0.Final", None, true),
+            ("unknown", None, true),
+            (
+                "2.7.4.Final",
+                Some(("delete.tombstone.handling.mode", "tombstone")),
+                true,
+            ),
+            ("2.7.4.Final", Some(("delete.handling.mode", "none")), true),
+            ("2.7.4.Final", Some(("debezium.version", "3.2")), true),
+        ] {
+            let made = apply_from(version, "ExtractNewRecordState", setting.as_slice(), "d").unwrap();
+            assert_eq!(made.is_some(), is_kept, "{version} {setting:?}");
+        }
+        assert!(
+            apply_from("2.7.4.Final", "ExtractNewRecordState", &[], "c")
+                .unwrap()
+                .is_some()
+        );
     }
 
     #[test]

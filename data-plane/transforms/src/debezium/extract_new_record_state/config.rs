@@ -34,9 +34,8 @@ pub(in crate::debezium) fn config_def() -> ConfigDef {
     old_keys(current_keys()).warn_with(unset_mode_warning)
 }
 
-/// Warns if neither a delete handling key nor `debezium.version` is set. The default changed in Debezium 3.2, so a
-/// migrated sink could start to delete rows that it used to keep. Also warns of keys that the release in
-/// `debezium.version` ignores.
+/// Warns if neither a delete handling key nor `debezium.version` is set, because an upgrade of the source then changes
+/// what happens to deletes. Also warns of keys that the release in `debezium.version` ignores.
 fn unset_mode_warning(config: &ConfigMap) -> Vec<ConfigWarning> {
     let keys = [
         DELETE_TOMBSTONE_HANDLING,
@@ -53,8 +52,8 @@ fn unset_mode_warning(config: &ConfigMap) -> Vec<ConfigWarning> {
     if is_old.is_some() || keys.iter().any(|key| config.get(key).is_some()) {
         return Vec::new();
     }
-    let message = "this key is not set, so deletes become tombstones, unless the connector has inherited the format of \
-                   Debezium 3.1 or earlier, which drops them. Set it to `drop` or `tombstone`";
+    let message = "this key is not set, so deletes become tombstones, unless their `source.version` is Debezium 3.1 or \
+                   earlier, which drops them. Set it to `drop` or `tombstone`";
     vec![ConfigWarning::new(DELETE_TOMBSTONE_HANDLING, message)]
 }
 
@@ -65,7 +64,8 @@ fn current_keys() -> ConfigDef {
             .valid(Validator::Custom(|key, value| choice::check(&MODES, key, value)))
             .doc(
                 "How to handle a delete event and the tombstone that follows it. `tombstone` (the default) emits one \
-                 record with a null value. `drop` emits nothing. `rewrite` emits the row's previous state and adds a \
+                 record with a null value. `drop` (the default for events of Debezium 3.1 and earlier) emits nothing. \
+                 `rewrite` emits the row's previous state and adds a \
                  `__deleted` field to every record. `rewrite-with-tombstone` also keeps the tombstone. \
                  `delete-to-tombstone` emits one record with a null value and no schema.",
             ),
@@ -158,5 +158,6 @@ pub(super) fn parse(config: &ConfigMap) -> Result<ExtractNewRecordState> {
         dropped_fields: DroppedFields::from_config(&parsed),
         plans: SchemaCache::new(),
         has_warned: false,
+        has_dropped_delete: false,
     })
 }

@@ -11,6 +11,8 @@ pub(super) struct Deletes {
     pub(super) delete: Delete,
     /// Whether the tombstones that follow delete events are passed on.
     pub(super) keeps_tombstones: bool,
+    /// Whether no key decides, so that a delete from Debezium 3.1 or earlier is dropped, as that release's transform does.
+    pub(super) follows_event: bool,
 }
 
 /// How a delete event is handled.
@@ -29,6 +31,7 @@ const fn deletes(delete: Delete, keeps_tombstones: bool) -> Deletes {
     Deletes {
         delete,
         keeps_tombstones,
+        follows_event: false,
     }
 }
 
@@ -60,7 +63,10 @@ impl Deletes {
         let is_set = |key| *config.value(key) != ConfigValue::Null;
         let has_legacy_key = is_set(DELETE_HANDLING) || is_set(DROP_TOMBSTONES) || is_set(DROP_DELETES);
         if !is_before_3_2.unwrap_or(has_legacy_key) {
-            return deletes(Delete::Null, false);
+            return Self {
+                follows_event: is_before_3_2.is_none(),
+                ..deletes(Delete::Null, false)
+            };
         }
         if has_legacy_key {
             tracing::warn!(
