@@ -267,3 +267,25 @@ fn a_default_that_differs_between_versions_gives_a_warning() {
         assert_eq!(def.warnings(&[(key, value)].into_iter().collect()), []);
     }
 }
+
+#[test]
+fn a_week_year_without_a_week_gives_a_warning_in_every_date_pattern() {
+    let set = PluginSet::new([crate::plugins(), towpath_builtins::plugins()].concat());
+    for (class, key) in [
+        ("MessageTimestampRouter", "topic.timestamp.format"),
+        ("MessageTimestampRouter", "message.timestamp.format"),
+        (
+            "org.apache.kafka.connect.transforms.TimestampConverter$Value",
+            "format",
+        ),
+    ] {
+        let def = (set.find(PluginKind::Transformation, class).unwrap().config_def)();
+        let has_warning = |pattern| {
+            let warnings = def.warnings(&[(key, pattern)].into_iter().collect());
+            warnings.iter().any(|warning| warning.key == key)
+        };
+
+        assert!(has_warning("YYYY-MM-dd"), "{class} {key}");
+        assert!(!has_warning("yyyy-MM-dd"), "{class} {key}");
+    }
+}

@@ -24,7 +24,7 @@ pub use regex_router::RegexRouter;
 pub use replace_field::ReplaceField;
 pub use schema_cache::SchemaCache;
 pub use side::{Side, not_a_struct, require_struct};
-pub use timestamp_router::TimestampRouter;
+pub use timestamp_router::{TimestampRouter, week_year_warning};
 
 use towpath_connect::config_def::{ConfigValue, Validator, invalid};
 use towpath_connect::transform::NewTransform;

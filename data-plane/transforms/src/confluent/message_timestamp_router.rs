@@ -1,6 +1,6 @@
 //! MessageTimestampRouter: derives a record's new topic from its original topic and a timestamp in its value.
 
-use towpath_builtins::transforms::TimestampRouter;
+use towpath_builtins::transforms::{TimestampRouter, week_year_warning};
 use towpath_connect::config_def::{ConfigWarning, Validator};
 use towpath_connect::transform::{RecordOrigin, Transform};
 use towpath_connect::{ConfigDef, ConfigKey, ConfigMap, ConnectRecord, ConnectorError, Result, Value};
@@ -38,6 +38,9 @@ pub(super) fn config_def() -> ConfigDef {
             .doc("The fields that may hold the timestamp. The first one that is present is used."),
     ]);
 
+    let def = def
+        .warn_with(|config| week_year_warning(config, TOPIC_TIMESTAMP))
+        .warn_with(|config| week_year_warning(config, MESSAGE_TIMESTAMP));
     def.warn_with(|config| {
         let message = "this key is not set, so topics are named with `yyyyMMdd`, and Confluent's transform may use \
                        `yyyy.MM.dd`; set it to keep the names of existing topics";

@@ -17,6 +17,7 @@ use towpath_java_time::date_format::DateFormat;
 use self::instant::{Conversion, Form, Precision, TargetSchemas};
 use super::schema_cache::SchemaCache;
 use super::side::{Side, require_map, require_struct};
+use super::timestamp_router::week_year_warning;
 
 const FIELD: &str = "field";
 const TARGET_TYPE: &str = "target.type";
@@ -44,7 +45,8 @@ struct Plan {
 }
 
 pub(super) fn config_def() -> ConfigDef {
-    ConfigDef::new().define_all([
+    let def = ConfigDef::new().warn_with(|config| week_year_warning(config, FORMAT));
+    def.define_all([
         text(FIELD, "")
             .high()
             .doc("The field to be converted; empty for the whole value."),

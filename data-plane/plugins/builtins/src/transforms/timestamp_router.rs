@@ -28,7 +28,8 @@ enum Part {
 }
 
 pub(super) fn config_def() -> ConfigDef {
-    ConfigDef::new().warn_with(week_year_without_week).define_all([
+    let def = ConfigDef::new().warn_with(|config| week_year_warning(config, TIMESTAMP_FORMAT));
+    def.define_all([
         text(TOPIC_FORMAT, "${topic}-${timestamp}").high().doc(
             "The new topic, in which `${topic}` stands for the old one and `${timestamp}` for the timestamp.",
         ),
@@ -38,14 +39,15 @@ pub(super) fn config_def() -> ConfigDef {
     ])
 }
 
-fn week_year_without_week(config: &ConfigMap) -> Vec<ConfigWarning> {
-    let pattern = config.get(TIMESTAMP_FORMAT).unwrap_or_default();
+/// Warns if the Java date pattern in `key` has a week year but no week.
+pub fn week_year_warning(config: &ConfigMap, key: &str) -> Vec<ConfigWarning> {
+    let pattern = config.get(key).unwrap_or_default();
     let unquoted: String = pattern.split('\'').step_by(2).collect();
     if !unquoted.contains('Y') || unquoted.contains('w') {
         return Vec::new();
     }
     let message = "`Y` is the week year, so the last days of December can get the next year; use `y` for the calendar year";
-    vec![ConfigWarning::new(TIMESTAMP_FORMAT, message)]
+    vec![ConfigWarning::new(key, message)]
 }
 
 impl TimestampRouter {
