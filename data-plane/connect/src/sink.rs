@@ -202,6 +202,8 @@ pub struct SinkTaskContext {
     target_notes: Arc<Mutex<TargetNotes>>,
     /// Whether [`SinkTaskContext::keep_copy`] was called.
     keeps_copy: Arc<OnceLock<()>>,
+    /// Whether [`SinkTaskContext::use_lasting_notes`] was called.
+    has_lasting_notes: Arc<OnceLock<()>>,
     is_paused_by_user: Arc<AtomicBool>,
     outbox: Outbox,
     keeps_reports: bool,
@@ -227,6 +229,7 @@ impl SinkTaskContext {
             recreated: Arc::default(),
             target_notes: Arc::default(),
             keeps_copy: Arc::default(),
+            has_lasting_notes: Arc::default(),
             is_paused_by_user: Arc::default(),
             outbox: Outbox::default(),
             keeps_reports: false,
@@ -478,6 +481,18 @@ impl SinkTaskContext {
         self.keeps_copy.get().is_some()
     }
 
+    /// Declares that the task's notes describe its topics' history, which an offset reset does not undo. The notes then
+    /// survive a reset, and the note of a topic's partition 0 is available to the tasks of its other partitions too.
+    /// Call it in `start`.
+    pub fn use_lasting_notes(&self) {
+        self.has_lasting_notes.get_or_init(|| ());
+    }
+
+    /// Whether [`SinkTaskContext::use_lasting_notes`] was called. Used by the runtime.
+    pub fn has_lasting_notes(&self) -> bool {
+        self.has_lasting_notes.get().is_some()
+    }
+
     /// Returns the last note that any task has set for this partition. The note is available once `open` is called,
     /// unless the control plane is unavailable or its version is too old.
     pub fn target_note(&self, partition: &TopicPartition) -> Option<String> {
@@ -487,7 +502,7 @@ impl SinkTaskContext {
 
     /// Stores a note of up to 2 kB about an assigned partition's target, for later tasks to read. The control plane
     /// stores every change, shortly after it stores the task's current gaps. So change the note rarely, and include no
-    /// secret. An offset reset deletes the note.
+    /// secret. An offset reset deletes the note, unless it is [lasting](Self::use_lasting_notes).
     pub fn set_target_note(&self, partition: &TopicPartition, note: String) {
         let mut notes = self.target_notes.lock().unwrap_or_else(PoisonError::into_inner);
         if notes.all.get(partition) != Some(&note) {

@@ -1,5 +1,8 @@
 //! What a sink task can ask about its consumer group.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use async_trait::async_trait;
 
 use super::{TopicPartition, TopicPartitionOffsets};
@@ -47,6 +50,21 @@ pub trait ConsumerGroup: std::fmt::Debug + Send + Sync {
     /// The end offset of an assigned partition in the last fetch response, if it is known. Does not block.
     fn log_end_offset(&self, _partition: &TopicPartition) -> Option<i64> {
         None
+    }
+
+    /// Asks Kafka for the end offsets of these partitions, which need not be assigned. Partitions that hold no records
+    /// are omitted.
+    ///
+    /// # Errors
+    /// `Retriable` if a partition's leader does not respond.
+    async fn end_offsets(&self, _partitions: &[TopicPartition]) -> Result<TopicPartitionOffsets> {
+        Ok(TopicPartitionOffsets::new())
+    }
+
+    /// Asks Kafka how long these topics keep records. The value is `None` for a topic whose records never expire. A topic
+    /// is omitted if no broker responds, or if the consumer may not read its configuration.
+    async fn retentions(&self, _topics: &[Topic]) -> BTreeMap<Topic, Option<Duration>> {
+        BTreeMap::new()
     }
 
     /// See [`SinkTaskContext::subscribed_topics`](super::SinkTaskContext::subscribed_topics).

@@ -10,6 +10,7 @@ pub(crate) mod message;
 mod pipelining;
 mod requests;
 mod sockets;
+mod topic_configs;
 mod topic_ids;
 
 use std::any::Any;
@@ -26,6 +27,8 @@ use crate::producer::layout::note_layout;
 pub(crate) use client::{Client, log};
 pub(crate) use loans::Loans;
 pub(crate) use requests::{Request, RequestObserver};
+pub use topic_configs::TopicConfig;
+pub(crate) use topic_configs::topic_configs;
 pub(crate) use topic_ids::describe_topics;
 pub use topic_ids::{
     TopicDescription, TopicDescriptions, TopicId, cluster_id, describe_topic, describe_topics_with,

@@ -1,12 +1,13 @@
 //! Lets a sink task query its consumer group.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use towpath_connect::sink::{ConsumerGroup, GroupMetadata};
 use towpath_connect::{ConnectorError, ErrorKind, Result, Topic, TopicPartition, TopicPartitionOffsets};
-use towpath_librdkafka::{ConsumerError, GroupView};
+use towpath_librdkafka::{ConsumerError, GroupView, TopicConfig};
 
 use super::convert::{to_rdkafka_partition, to_rdkafka_partitions, to_runtime_offsets};
 use super::identities::Identities;
@@ -54,6 +55,24 @@ impl ConsumerGroup for TaskGroup {
         self.view.known_end(&to_rdkafka_partition(partition))
     }
 
+    async fn end_offsets(&self, partitions: &[TopicPartition]) -> Result<TopicPartitionOffsets> {
+        let found = self
+            .view
+            .ends(to_rdkafka_partitions(partitions), DESCRIBE_TIMEOUT)
+            .await;
+        found.map(to_runtime_offsets).ok_or_else(|| {
+            ConnectorError::retriable("end offsets could not be read: a partition's leader did not respond")
+        })
+    }
+
+    async fn retentions(&self, topics: &[Topic]) -> BTreeMap<Topic, Option<Duration>> {
+        let configs = self.view.topic_configs(topics.to_vec(), DESCRIBE_TIMEOUT).await;
+        configs
+            .into_iter()
+            .map(|(topic, config)| (topic, retention(&config)))
+            .collect()
+    }
+
     async fn subscribed_topics(&self) -> Result<Option<Vec<Topic>>> {
         let mut names = self.named_topics.to_vec();
         if let Some(pattern) = &self.pattern {
@@ -77,6 +96,15 @@ impl ConsumerGroup for TaskGroup {
     }
 }
 
+/// Returns `None` if the topic is only compacted, or if `retention.ms` is -1.
+fn retention(config: &TopicConfig) -> Option<Duration> {
+    let deletes = config
+        .get("cleanup.policy")
+        .is_none_or(|policy| policy.contains("delete"));
+    let millis = config.get("retention.ms")?.parse().ok()?;
+    deletes.then(|| Duration::from_millis(millis))
+}
+
 fn unanswered(cause: ConsumerError) -> ConnectorError {
     let kind = if matches!(cause, ConsumerError::Stopped) {
         ErrorKind::External
@@ -84,4 +112,29 @@ fn unanswered(cause: ConsumerError) -> ConnectorError {
         ErrorKind::Retriable
     };
     ConnectorError::new(kind, "could not query the task's consumer group").with_source(cause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_expire_only_with_the_delete_policy_and_a_finite_retention() {
+        for (policy, millis, expected) in [
+            ("delete", "4000", Some(4)),
+            ("compact,delete", "4000", Some(4)),
+            ("compact", "4000", None),
+            ("delete", "-1", None),
+        ] {
+            let entries = [("cleanup.policy", policy), ("retention.ms", millis)];
+            let config = entries
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .into();
+            assert_eq!(
+                retention(&config),
+                expected.map(Duration::from_secs),
+                "{entries:?}"
+            );
+        }
+    }
 }

@@ -1,16 +1,18 @@
 //! Read-only queries about a consumer's group, which do not borrow the consumer.
 
-use std::sync::Weak;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use rdkafka::Offset;
 use rdkafka::consumer::Consumer;
 use rdkafka_sys as sys;
 
 use super::commit::{CommittedOffset, committed_in};
-use super::partitions::list_of;
+use super::partitions::{list_of, look_up};
 use super::{TopicPartition, blocking};
 use crate::error::ConsumerError;
-use crate::native::{self, TopicDescriptions};
+use crate::native::{self, TopicConfig, TopicDescriptions};
 use crate::rebootstrap::ResilientConsumer;
 
 /// A handle for querying a consumer's group. It does not keep the consumer alive.
@@ -65,6 +67,39 @@ impl GroupView {
     pub async fn describe_topics(&self, names: &[String], timeout: Duration) -> Option<TopicDescriptions> {
         let inner = self.0.upgrade()?;
         super::queries::describe_topics(inner, names, timeout).await
+    }
+
+    /// Returns the configurations of those topics that the client may describe. The names must be distinct.
+    pub async fn topic_configs(
+        &self,
+        names: Vec<Arc<str>>,
+        timeout: Duration,
+    ) -> HashMap<Arc<str>, TopicConfig> {
+        let Some(inner) = self.0.upgrade() else {
+            return HashMap::new();
+        };
+        // SAFETY: `inner` keeps the client alive.
+        let request =
+            move || unsafe { native::topic_configs(inner.client().native_ptr(), &names, -1, timeout) };
+        blocking(request).await.unwrap_or_default()
+    }
+
+    /// Returns the end offsets of those partitions that hold records, or `None` if a leader does not respond.
+    pub async fn ends(
+        &self,
+        wanted: Vec<TopicPartition>,
+        timeout: Duration,
+    ) -> Option<Vec<(TopicPartition, i64)>> {
+        let inner = self.0.upgrade()?;
+        let request = move || {
+            let starts = look_up(&inner, &wanted, Offset::Beginning, timeout).ok()?;
+            let mut ends = look_up(&inner, &wanted, Offset::End, timeout).ok()?;
+            let is_complete = ends.len() == wanted.len();
+
+            ends.retain(|end| !starts.contains(end));
+            is_complete.then_some(ends)
+        };
+        blocking(request).await.ok()?
     }
 
     /// Like [`BatchConsumer::topics`](super::BatchConsumer::topics).

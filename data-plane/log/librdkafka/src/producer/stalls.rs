@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::batches::TopicConfig;
+use super::TopicConfig;
 use super::metadata::{Metadata, PartitionMetadata};
 use super::topic::ProducerTopic;
 use super::{BatchProducer, Shared, limits};

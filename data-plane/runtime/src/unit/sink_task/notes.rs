@@ -134,8 +134,16 @@ impl Notes {
         };
 
         for partition in partitions {
-            self.requests
-                .restore_target_note(partition, stored.get(&target_key(partition)).cloned());
+            self.restore_target_note(partition, &stored);
+        }
+        if self.requests.has_lasting_notes() {
+            let first_partitions = partitions.iter().map(|partition| TopicPartition {
+                topic: partition.topic.clone(),
+                partition: 0,
+            });
+            for first in first_partitions.filter(|first| !consumer.assignment.contains(first)) {
+                self.restore_target_note(&first, &stored);
+            }
         }
 
         let notes = topic_notes(&stored);
@@ -214,14 +222,27 @@ impl Notes {
             .iter()
             .filter(|partition| self.requests.target_note(partition).is_none())
         {
-            self.requests
-                .restore_target_note(partition, stored.get(&target_key(partition)).cloned());
+            self.restore_target_note(partition, &stored);
         }
 
         let notes = topic_notes(&stored);
         self.take_stop_notes(&partitions, &stored);
         self.review_topics(consumer, &partitions, &notes, |_, _| false);
         self.sweep(consumer, &notes).await;
+    }
+
+    fn restore_target_note(&self, partition: &TopicPartition, stored: &BTreeMap<String, String>) {
+        let note = stored.get(&self.plugin_key(partition));
+        let note = note.or_else(|| stored.get(&target_key(partition)));
+        self.requests.restore_target_note(partition, note.cloned());
+    }
+
+    fn plugin_key(&self, partition: &TopicPartition) -> String {
+        if self.requests.has_lasting_notes() {
+            lasting_key(partition)
+        } else {
+            target_key(partition)
+        }
     }
 
     async fn read(&mut self, consumer: &mut Consumer) -> Option<BTreeMap<String, String>> {
@@ -357,6 +378,7 @@ impl Notes {
             let keys = [
                 TopicNote::key(partition),
                 target_key(partition),
+                lasting_key(partition),
                 stop_note::key(partition),
             ];
             changes.extend(keys.map(|key| (key, String::new())));
@@ -404,7 +426,7 @@ impl Notes {
         let changed = changed.into_iter().flatten();
         self.context.history.set_notes(
             changed
-                .map(|(partition, note)| (target_key(&partition), note))
+                .map(|(partition, note)| (self.plugin_key(&partition), note))
                 .collect(),
         );
     }
@@ -452,6 +474,11 @@ impl Notes {
 
 fn target_key(partition: &TopicPartition) -> String {
     format!("target/{}/{}", partition.topic, partition.partition)
+}
+
+/// The key of a plugin's note that an offset reset does not remove.
+fn lasting_key(partition: &TopicPartition) -> String {
+    format!("lasting/{}/{}", partition.topic, partition.partition)
 }
 
 fn topic_notes(stored: &BTreeMap<String, String>) -> TopicNotes {
