@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use rdkafka::admin::{
-    AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication, TopicResult,
+    AdminClient, AdminOptions, AlterConfig, NewPartitions, NewTopic, ResourceSpecifier, TopicReplication,
+    TopicResult,
 };
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
@@ -87,6 +88,16 @@ impl Topics {
             .set("min.insync.replicas", &min_in_sync);
         let results = admin.create_topics([&topic], &AdminOptions::new()).await?;
         succeeded_or(&results, RDKafkaErrorCode::TopicAlreadyExists)
+    }
+
+    /// Adds partitions to a topic until it has `count`.
+    pub async fn grow(&self, topic: &str, count: usize) -> KafkaResult<()> {
+        let admin: AdminClient<_> = self.config.create()?;
+        let grown = NewPartitions::new(topic, count);
+        for result in admin.create_partitions([&grown], &AdminOptions::new()).await? {
+            result.map_err(|(_, code)| KafkaError::AdminOp(code))?;
+        }
+        Ok(())
     }
 
     /// Deletes a topic, if it exists.

@@ -21,7 +21,7 @@ pub(crate) enum Sharing {
     Alone,
     /// The document has no version, so each write must finish before the next one starts.
     InTurn(u64),
-    /// Writes are ordered by the document version, which is the record's offset or, for change events, grows with it.
+    /// Writes are ordered by the document version, which is the record's offset or grows with it.
     ByOffset(u64),
     /// Writes are ordered by a document version that the user supplies.
     ByOwnVersion,

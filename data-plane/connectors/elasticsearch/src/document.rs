@@ -67,6 +67,28 @@ impl Writer {
         !ignored.applies(&record.record.topic, record.original_topic())
     }
 
+    fn has_key_ids(&self, topic: &str, original: &str) -> bool {
+        !self.rules.key_ignored.applies(topic, original)
+            || self.rules.id_without_key == IdWithoutKey::RecordKey
+    }
+
+    /// Whether the IDs of a topic's documents contain offsets.
+    pub(crate) fn has_place_ids(&self, topic: &str) -> bool {
+        !self.has_key_ids(topic, topic) && self.rules.id_without_key == IdWithoutKey::TopicPartitionOffset
+    }
+
+    /// Whether the position of a topic's record in Kafka decides which document of a key an index keeps.
+    pub(crate) fn versions_by_offset(&self, topic: &str) -> bool {
+        self.has_key_ids(topic, topic)
+            && self.rules.write_method == WriteMethod::Insert
+            && self.rules.version_header.is_none()
+    }
+
+    /// Whether the target has one document for the record's key, which later records change.
+    pub(crate) fn keeps_by_key(&self, record: &SinkRecord, target: &Target) -> bool {
+        !target.is_data_stream && self.has_key_ids(&record.record.topic, record.original_topic())
+    }
+
     /// Whether the record is a tombstone that should be skipped.
     fn is_left_out(&self, record: &SinkRecord) -> Result<bool> {
         if !record.record.value.is_null() {
@@ -82,14 +104,15 @@ impl Writer {
         }
     }
 
-    /// Appends a record's action line and document to a bulk body. Returns `None` if there is nothing to write.
+    /// Appends a record's action line and document to a bulk body. Returns `None` if there is nothing to write. `order`
+    /// is the record's offset or time version.
     ///
     /// # Errors
     /// Fails if the record cannot become a document. The caller must truncate any partial output.
     pub(crate) fn append(
         &self,
         out: &mut Vec<u8>,
-        record: &SinkRecord,
+        (record, order): (&SinkRecord, i64),
         target: &Target,
         stored: &mut StoredDocuments,
     ) -> Result<Option<Entry>, EntryError> {
@@ -107,7 +130,7 @@ impl Writer {
             (false, false, WriteMethod::Insert) => Action::Index,
             (false, false, WriteMethod::Upsert) => Action::Update,
         };
-        let version = self.version(record, &id, target)?;
+        let version = self.version(record, order, &id, target)?;
         let line = Line {
             action,
             id: &id,
@@ -187,7 +210,7 @@ impl Writer {
     }
 
     /// Returns the external version. Only documents with key-based IDs have one, and upserts never do.
-    fn version(&self, record: &SinkRecord, id: &Id, target: &Target) -> Result<Option<i64>> {
+    fn version(&self, record: &SinkRecord, order: i64, id: &Id, target: &Target) -> Result<Option<i64>> {
         if !matches!(id, Id::Key(_))
             || target.is_data_stream
             || self.rules.write_method == WriteMethod::Upsert
@@ -196,7 +219,7 @@ impl Writer {
         }
 
         let Some(name) = &self.rules.version_header else {
-            return Ok(Some(record.original_offset()));
+            return Ok(Some(order));
         };
 
         let header = record
@@ -248,10 +271,9 @@ impl Writer {
             Id::Place => {
                 let topic = record.original_topic();
                 let partition = record.original_partition();
-                let offset = record.original_offset();
                 out.push(b",\"_id\":");
                 let suffix = self.recreated.suffix(topic, partition).unwrap_or_default();
-                out.string(&format!("{topic}+{partition}+{offset}{suffix}"));
+                out.string(&place_id(record, record.original_offset(), suffix));
             }
         }
 
@@ -377,6 +399,13 @@ struct Line<'a> {
     action: Action,
     id: &'a Id,
     version: Option<i64>,
+}
+
+/// Returns the ID for an offset of the record's partition.
+pub(crate) fn place_id(record: &SinkRecord, offset: i64, suffix: &str) -> String {
+    let topic = record.original_topic();
+    let partition = record.original_partition();
+    format!("{topic}+{partition}+{offset}{suffix}")
 }
 
 fn key_text(key: &Value) -> Result<String> {

@@ -181,6 +181,12 @@ impl Events {
         self.indexes.watch.close(partitions);
     }
 
+    /// Prepares for the partition's events to be redelivered, and gives all later events higher versions.
+    pub(crate) fn start_epoch(&mut self, partition: &TopicPartition) {
+        self.accepted.remove(partition);
+        self.indexes.end_epochs();
+    }
+
     /// Checks the indexes if that is due. An error does not fail the task.
     pub(crate) async fn check_indexes(&mut self) {
         if self.check.is_due() {
@@ -365,7 +371,7 @@ impl Events {
     }
 }
 
-fn partition_of(record: &SinkRecord) -> TopicPartition {
+pub(crate) fn partition_of(record: &SinkRecord) -> TopicPartition {
     TopicPartition {
         topic: Arc::clone(record.original_topic()),
         partition: record.original_partition(),

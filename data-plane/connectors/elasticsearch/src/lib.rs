@@ -1,12 +1,15 @@
 //! The Elasticsearch and OpenSearch sink connector. It writes records as documents in bulk requests, and retries do not
 //! create duplicates. It accepts the configurations of Confluent's and Aiven's connectors.
 
+mod added_partitions;
 mod bulk;
+mod clock;
 mod config;
 mod connector;
 mod deliver;
 mod document;
 mod events;
+mod history;
 mod identity;
 mod live;
 mod mapping;

@@ -59,6 +59,11 @@ pub(crate) struct Naming {
 }
 
 impl Naming {
+    pub(crate) fn has_data_streams(&self) -> bool {
+        let existing = self.existing.as_ref();
+        existing.map_or(self.data_streams.is_some(), |existing| existing.data_streams)
+    }
+
     /// Returns the target for a record in `topic`, which was `original` before transforms. Returns `None` if topics are
     /// mapped to [`Existing`] resources and this topic has no mapping.
     pub(crate) fn target(&self, topic: &str, original: &str) -> Option<Target> {

@@ -93,6 +93,10 @@ impl RejectionHandler {
         self.decide(self.conflict, record, error)
     }
 
+    pub(crate) fn has_conflict_behavior(&self) -> bool {
+        self.conflict != OnRejection::Unset
+    }
+
     /// Reports an ignored tombstone only if there is a dead letter topic, since logging each would flood the log.
     pub(crate) fn empty(&self, record: &RecordReference) {
         if self.reports_null_values && record.original().is_some() {

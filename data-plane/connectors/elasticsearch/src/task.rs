@@ -1,7 +1,10 @@
 //! The sink task. It batches records into bulks and reports which offsets can be committed.
 
 mod take;
+mod versioning;
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +12,9 @@ use async_trait::async_trait;
 use tokio::time::Instant;
 use towpath_connect::{
     ConfigMap, ConnectorError, ErrorKind, Finding, FindingKind, Result, Severity, SinkRecord, SinkTask,
-    SinkTaskContext, TopicPartition, TopicPartitionOffsets,
+    SinkTaskContext, Topic, TopicPartition, TopicPartitionOffsets,
 };
+use towpath_connector_kit::IgnoredTombstones;
 use towpath_connector_kit::change_events::{may_seek_beginning, seek_beginning};
 use towpath_search_client::admin::Admin;
 use towpath_search_client::client::Client;
@@ -18,15 +22,17 @@ use towpath_search_client::config::Batching;
 use towpath_search_client::flavour::Flavour;
 use tracing::warn;
 
+use crate::added_partitions::AddedPartitions;
 use crate::config::Settings;
 use crate::deliver::Policy;
 use crate::document;
-use crate::events::{Events, Output};
+use crate::events::{Events, Output, partition_of};
+use crate::history::History;
 use crate::naming::Naming;
 use crate::prepare::Preparation;
 use crate::rejections::RejectionHandler;
 use crate::targets::Targets;
-use crate::tracker::Tracker;
+use crate::tracker::{Conflicts, Tracker};
 use crate::writer::Writer;
 
 /// How long `put` waits for buffer space before it returns a retriable error. Returning lets the runtime stop the task
@@ -63,6 +69,18 @@ struct Started {
     preparation: Preparation,
     writer: Writer,
     tracker: Tracker,
+    history: History,
+    added: AddedPartitions,
+    /// Version conflicts that wait for Kafka to report their topic's partitions.
+    conflicts: Vec<Conflicts>,
+    /// The topics of change events that have several partitions, so that other tasks may write to the same index.
+    shared_topics: BTreeSet<Topic>,
+    /// The partitions for which the index has not been searched for IDs with a suffix yet.
+    unprobed: BTreeSet<TopicPartition>,
+    /// `None` if `behavior.on.null.values` is set.
+    tombstones: Option<IgnoredTombstones>,
+    /// Whether the targets are indexes, not data streams.
+    writes_indexes: bool,
     targets: Targets,
     batching: Batching,
     rejections: RejectionHandler,
@@ -97,6 +115,9 @@ impl SinkTask for ElasticsearchSinkTask {
         let policy = Policy::new(&settings, context.clone());
         let admin = Admin::new(Arc::clone(&client), &settings.connection);
         let events = |events| Events::new(events, admin.clone(), &context);
+        if settings.events.is_none() {
+            context.use_lasting_notes();
+        }
 
         self.started = Some(Started {
             needs_beginning: settings.events.as_ref().is_some_and(|events| events.reloads)
@@ -105,6 +126,13 @@ impl SinkTask for ElasticsearchSinkTask {
             context,
             rejections: policy.rejections.clone(),
             writer: Writer::start(client, policy, settings.batching.clone()),
+            history: History::default(),
+            added: AddedPartitions::default(),
+            conflicts: Vec::new(),
+            shared_topics: BTreeSet::new(),
+            unprobed: BTreeSet::new(),
+            tombstones: IgnoredTombstones::from_config(config),
+            writes_indexes: !settings.naming.has_data_streams(),
             naming: settings.naming,
             documents: document::Writer::new(settings.documents),
             preparation: Preparation::new(admin),
@@ -127,17 +155,29 @@ impl SinkTask for ElasticsearchSinkTask {
         if let Some(group) = task.context.consumer_group().filter(|_| !new.is_empty()) {
             seek_beginning(&task.context, &new, &group.committed(&new).await?);
         }
-        match &mut task.events {
-            Some(events) => events.open(partitions),
-            None => task.documents.recreated.open(&task.context, partitions),
+        if let Some(events) = &mut task.events {
+            events.open(partitions);
+            return task.open_event_topics(partitions).await;
         }
-        Ok(())
+
+        let has_place_ids = |partition: &&TopicPartition| task.documents.has_place_ids(&partition.topic);
+        task.unprobed
+            .extend(partitions.iter().filter(has_place_ids).cloned());
+        task.open_topics(partitions).await
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let task = self.started()?;
         task.writer.check()?;
-        task.report_conflicts(records.is_empty())?;
+        task.added.check(&task.context).await?;
+        let rewound = task.resolve_conflicts(records.is_empty()).await?;
+        let mut records = Cow::Borrowed(records);
+        if !rewound.is_empty() {
+            records
+                .to_mut()
+                .retain(|record| !rewound.contains(&partition_of(record)));
+        }
+        let records = &*records;
 
         if let Some(events) = &mut task.events {
             events.check_indexes().await;
@@ -163,6 +203,7 @@ impl SinkTask for ElasticsearchSinkTask {
         }
 
         let problems = task.prepare(records).await?;
+        task.probe_suffixes(records).await?;
         let stored = task.read_stored(records, &problems).await?;
         task.take(records, &problems, stored)
     }
@@ -179,9 +220,9 @@ impl SinkTask for ElasticsearchSinkTask {
             warn!("the flush did not finish within `flush.timeout.ms`; committing only the written offsets");
         }
         // The next `put` reports any failure. Offsets written before that failure can be committed now.
-        let committable = task.tracker.committable(delivered);
+        let mut committable = task.tracker.committable(delivered);
         if task.events.is_none() {
-            task.documents.recreated.note_stored(&task.context, &committable);
+            task.confirm_versions(&mut committable).await;
         }
         Ok(committable)
     }
@@ -199,12 +240,16 @@ impl SinkTask for ElasticsearchSinkTask {
         delay
             .into_iter()
             .chain(events.and_then(Events::lost_indexes))
+            .chain(task.added.finding())
+            .chain(task.tombstones.as_ref().and_then(IgnoredTombstones::finding))
             .collect()
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) {
         if let Some(task) = &mut self.started {
             task.tracker.close(partitions);
+            task.history.close(partitions);
+            task.added.close(partitions);
             if let Some(events) = &mut task.events {
                 events.close(partitions);
             }
@@ -256,37 +301,5 @@ impl Started {
         self.context.timeout(STALL_POLL_INTERVAL);
         let error = "the search engine is not accepting documents at the moment; retrying";
         Err(ConnectorError::retriable(error).with_source(ConnectorError::external(stall)))
-    }
-
-    /// Reports records that were dropped because the index has a newer document that this partition did not write.
-    fn report_conflicts(&mut self, is_idle: bool) -> Result<()> {
-        let is_at_end = is_idle && self.last_records_at.elapsed() >= IDLE;
-        // The versions of change events are not plain offsets.
-        let group = self.context.consumer_group().filter(|_| self.events.is_none());
-        let end_of = |partition: &TopicPartition| group?.log_end_offset(partition);
-        for (partition, pending) in self.tracker.take_unexplained(is_at_end, end_of) {
-            let error = ConnectorError::external(self.describe_conflict(pending.current));
-            self.rejections.conflict(&pending.record, error)?;
-            partition.mark_abandoned(pending.record.place().offset, Some(pending.document));
-        }
-        Ok(())
-    }
-
-    fn describe_conflict(&self, current: i64) -> String {
-        if self.events.is_some() {
-            return "something else wrote a newer version of the document; make this connector the index's only \
-                    writer, and restart the task"
-                .to_owned();
-        }
-        let newer = match current {
-            i64::MAX => "a newer version of the document exists".to_owned(),
-            current => {
-                format!("version {current} of the document exists and is newer than this record's offset")
-            }
-        };
-        format!(
-            "{newer}, but no later record wrote it: the index has documents from an earlier topic of this name, or from another topic or partition; if partitions were added to the topic, set `{}` to `upsert`; otherwise delete the index, or write to a new one, and read the topic again, or set `behavior.on.version.conflict` to `ignore`",
-            self.write_method_key
-        )
     }
 }

@@ -14,7 +14,7 @@ const MAX_PENDING_CONFLICTS: usize = 100_000;
 pub(crate) struct Versions {
     /// Keyed by document hash.
     documents: HashMap<u64, Document>,
-    /// The offset of the most recently buffered record.
+    /// The version of the most recently buffered record.
     last: i64,
     pending_conflicts: usize,
     /// Whether the index was found to hold documents that this partition did not write. If so, later conflicts are
@@ -58,6 +58,11 @@ impl Versions {
         self.pending_conflicts -= settled.len();
         state.held -= settled.len();
         settled
+    }
+
+    /// Replaces the latest record's offset with its time version.
+    pub(crate) fn set_last_version(&mut self, version: i64) {
+        self.last = version;
     }
 
     /// Marks a write as resolved.
@@ -107,7 +112,7 @@ impl Versions {
 
         let all = is_at_end || self.has_foreign_documents;
         let last = self.last;
-        // If offset `current` was consumed without resolving the conflict, that record was for another document.
+        // If version `current` was reached without resolving the conflict, that record was for another document.
         let is_unexplained = |pending: &PendingConflict| {
             all || pending.current <= last || end.is_some_and(|end| pending.current >= end)
         };

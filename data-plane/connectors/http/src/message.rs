@@ -76,6 +76,11 @@ impl Encoder {
         })
     }
 
+    /// Whether each request replaces or changes the resource of its record's key.
+    pub(crate) fn keeps_by_key(&self) -> bool {
+        self.method != Method::POST && self.url.uses_key()
+    }
+
     /// Encodes a record. Returns `None` for a tombstone that must be skipped.
     pub(crate) fn encode(&self, consumed: &SinkRecord) -> Result<Option<Message>> {
         let record = &consumed.record;

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use towpath_connect::error::Chain;
 use towpath_connect::record::SinkPlace;
 use towpath_connect::{ConnectorError, Finding, FindingKind, Result, Severity, SinkRecord, SinkTaskContext};
+use towpath_connector_kit::IgnoredTombstones;
 use towpath_http_client::find_cause;
 use tracing::debug;
 
@@ -110,6 +111,9 @@ impl Sender {
                     probed: None,
                 });
             } else {
+                if let Some(tombstones) = &mut self.settings.tombstones {
+                    tombstones.add(record);
+                }
                 self.context.mark_written([record.place()]);
             }
         }
@@ -134,7 +138,16 @@ impl Sender {
         ))
     }
 
-    pub(crate) fn finding(&self) -> Option<Finding> {
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let tombstones = self
+            .settings
+            .tombstones
+            .as_ref()
+            .and_then(IgnoredTombstones::finding);
+        self.delay().into_iter().chain(tombstones).collect()
+    }
+
+    fn delay(&self) -> Option<Finding> {
         let Some(doubt) = &self.doubt else {
             return self.unanswered();
         };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use towpath_connect::{ConfigMap, Result};
-use towpath_connector_kit::SettingError;
+use towpath_connector_kit::{IgnoredTombstones, SettingError};
 
 use crate::body::Framing;
 use crate::endpoint::Endpoint;
@@ -18,6 +18,8 @@ pub(crate) struct Settings {
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) retry: RetryPolicy,
     pub(crate) reporter: Reporter,
+    /// `None` if an ignored tombstone is no loss.
+    pub(crate) tombstones: Option<IgnoredTombstones>,
 }
 
 pub(crate) type Values<'a> = towpath_connector_kit::Values<'a, Flavour>;
@@ -34,6 +36,7 @@ impl Settings {
             RetryPolicy::read(values),
         ) {
             (Ok(encoder), Ok(endpoint), Ok(retry)) => Ok(Self {
+                tombstones: IgnoredTombstones::from_config(values.given).filter(|_| encoder.keeps_by_key()),
                 encoder,
                 framing: Framing::read(values),
                 endpoint: Arc::new(endpoint),

@@ -113,7 +113,10 @@ impl SinkTask for HttpSinkTask {
     }
 
     fn findings(&self) -> Vec<Finding> {
-        Vec::from_iter(self.running.as_ref().and_then(|task| task.sender.finding()))
+        self.running
+            .iter()
+            .flat_map(|task| task.sender.findings())
+            .collect()
     }
 
     async fn close(&mut self, partitions: &[TopicPartition]) {

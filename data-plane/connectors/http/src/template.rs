@@ -65,6 +65,10 @@ impl UrlTemplate {
         self.0.parts.iter().any(|(name, _)| name != "topic")
     }
 
+    pub(crate) fn uses_key(&self) -> bool {
+        self.0.parts.iter().any(|(name, _)| name == "key")
+    }
+
     pub(crate) fn fill(&self, record: &ConnectRecord) -> Result<Url> {
         let mut url = self.0.head.clone();
         for (name, tail) in &self.0.parts {
@@ -88,7 +92,7 @@ impl UrlTemplate {
     /// address the whole collection.
     pub(crate) fn fill_with_key(&self, record: &ConnectRecord) -> Result<Url> {
         let url = self.fill(record)?;
-        if self.0.parts.iter().any(|(name, _)| name == "key") {
+        if self.uses_key() {
             return Ok(url);
         }
         let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();

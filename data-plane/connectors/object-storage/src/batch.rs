@@ -6,8 +6,11 @@ use std::sync::Arc;
 use towpath_connect::{ConnectorError, Result};
 
 use crate::bucket::{Bucket, Lookup, Object, Offsets, Outcome, Upload};
+use crate::expiry::Beginning;
 use crate::format::{FileWriter, Layout, Row};
+use crate::metadata::Metadata;
 use crate::naming::Name;
+use crate::rotation::Rotation;
 use crate::spool::{Rows, Spool, frame, next_frame};
 use crate::stamp::{Content, Stamp};
 
@@ -19,6 +22,8 @@ const NAMES_AT_ONCE: usize = 10;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Existing {
     Replace,
+    /// Replaces the object, unless it holds the records of another topic of the same name.
+    ReplaceOwn,
     Keep,
 }
 
@@ -26,7 +31,12 @@ pub(crate) struct Batch {
     pub(crate) first_offset: i64,
     pub(crate) last_offset: i64,
     pub(crate) first_time: i64,
+    pub(crate) beginning: Beginning,
     pub(crate) deadline: Option<i64>,
+    /// Whether the topic's retention has closed the batch.
+    pub(crate) is_closed_early: bool,
+    /// `None` if the topic has no ID, and with `Existing::Replace`.
+    pub(crate) topic_id: Option<String>,
     /// If this batch replays a stored batch, the last offset of the stored batch. This batch then ends at that offset,
     /// ignoring rotation deadlines.
     pub(crate) stored_end: Option<i64>,
@@ -45,7 +55,7 @@ pub(crate) struct Batch {
 /// headers.
 pub(crate) struct Group {
     offsets: Offsets,
-    /// The size and checksums of the records, for the object's [`Stamp`]. `None` with `Existing::Replace`.
+    /// The size and checksums of the records, for the object's [`Stamp`]. Only with `Existing::Keep`.
     content: Option<Content>,
     objects: Vec<(Arc<Layout>, Rows)>,
     /// How many of the objects are stored; a retry continues with the next.
@@ -59,14 +69,17 @@ impl Batch {
         first_name: Name,
         first_offset: i64,
         first_time: i64,
-        deadline: Option<i64>,
-        existing: Existing,
+        beginning: Beginning,
+        rotation: &Rotation,
     ) -> Self {
         Self {
             first_offset,
             last_offset: first_offset,
             first_time,
-            deadline,
+            beginning,
+            deadline: rotation.deadline(beginning.opened_at),
+            is_closed_early: false,
+            topic_id: None,
             stored_end: None,
             ends_with_tombstone: false,
             records: 0,
@@ -74,7 +87,7 @@ impl Batch {
             bytes_in_memory: 0,
             groups: BTreeMap::new(),
             first_name,
-            existing,
+            existing: rotation.existing,
             spool: Spool::default(),
         }
     }
@@ -118,23 +131,56 @@ impl Batch {
         Ok(())
     }
 
-    /// Sets `stored_end` if the bucket has an object that begins with this batch's first record.
-    pub(crate) async fn find_stored_end(&mut self, bucket: &Bucket) -> Result<()> {
-        let group = &self.groups[&self.first_name];
-        let first_checksum = group.content.map(|content| content.first_checksum);
-        for copy in 0..NAMES_AT_ONCE {
-            let extension = &group.first_layout().extension;
-            let path = self.first_name.path(self.first_offset, copy, extension)?;
-            match bucket.look_up(&path).await? {
-                Lookup::Found(Some(stamp)) if Some(stamp.content.first_checksum) == first_checksum => {
-                    self.stored_end = Some(stamp.batch_end);
-                    break;
-                }
-                Lookup::Found(_) => {}
-                Lookup::Missing | Lookup::Forbidden => break,
-            }
+    /// Whether the bucket shows that the topic was recreated: it has the batch's first object with the topic's `suffix`,
+    /// or has another topic's object without it.
+    pub(crate) async fn finds_recreation(&self, bucket: &Bucket, suffix: &str) -> Result<bool> {
+        if let Lookup::Found(found) = self.look_up_first(bucket, &self.first_name, 0).await?
+            && found.has_other_topic(self.topic_id.as_deref())
+        {
+            return Ok(true);
         }
-        Ok(())
+
+        let mut name = self.first_name.clone();
+        name.add_suffix(suffix);
+        Ok(matches!(
+            self.look_up_first(bucket, &name, 0).await?,
+            Lookup::Found(_)
+        ))
+    }
+
+    pub(crate) fn add_suffix(&mut self, suffix: &str) {
+        self.first_name.add_suffix(suffix);
+        for (mut name, group) in std::mem::take(&mut self.groups) {
+            name.add_suffix(suffix);
+            self.groups.insert(name, group);
+        }
+    }
+
+    /// Returns whether the bucket has an object that begins with this batch's first record. Sets `stored_end` if the
+    /// clock has ended that object's batch.
+    pub(crate) async fn find_stored(&mut self, bucket: &Bucket) -> Result<bool> {
+        let content = self.groups[&self.first_name].content;
+        for copy in 0..NAMES_AT_ONCE {
+            let Lookup::Found(found) = self.look_up_first(bucket, &self.first_name, copy).await? else {
+                break;
+            };
+            self.stored_end = match (content, found.stamp) {
+                (Some(own), Some(stamp)) if stamp.content.first_checksum == own.first_checksum => {
+                    Some(stamp.batch_end)
+                }
+                (None, _) if !found.has_other_topic(self.topic_id.as_deref()) => found.early_end,
+                _ => continue,
+            };
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    async fn look_up_first(&self, bucket: &Bucket, name: &Name, copy: usize) -> Result<Lookup> {
+        let extension = &self.groups[&self.first_name].first_layout().extension;
+        bucket
+            .look_up(&name.path(self.first_offset, copy, extension)?)
+            .await
     }
 
     /// Whether the upload has started: the first group is already stored.
@@ -151,13 +197,23 @@ impl Batch {
         let group = self.groups.get_mut(&name).expect("an empty batch is removed");
 
         let batch_end = self.last_offset;
+        let is_early = self.is_closed_early || self.stored_end.is_some();
+        let metadata = Metadata {
+            stamp: group.content.map(|content| Stamp { batch_end, content }),
+            topic_id: self.topic_id.clone(),
+            early_end: (is_early && self.existing == Existing::ReplaceOwn).then_some(batch_end),
+        };
+
         while let Some((layout, rows)) = group.objects.get(group.uploaded) {
-            // Stamp only the group's first object. Creating it reserves the name for the key and header objects.
-            let content = group.content.filter(|_| group.uploaded == 0);
             let object = Object {
                 path: name.path(group.offsets.first, group.copy, &layout.extension)?,
                 offsets: group.offsets,
-                stamp: content.map(|content| Stamp { batch_end, content }),
+                // Only the group's first object has metadata. It reserves the name for the key and header objects.
+                metadata: if group.uploaded == 0 {
+                    metadata.clone()
+                } else {
+                    Metadata::default()
+                },
             };
 
             let mut upload = bucket.upload(&object);

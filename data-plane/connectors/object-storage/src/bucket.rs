@@ -11,10 +11,11 @@ mod upload;
 pub(crate) use upload::{Object, Offsets, Outcome, Upload};
 
 use std::sync::Once;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use object_store::path::Path;
-use object_store::{Attribute, BackoffConfig, Error, GetOptions, ObjectStore, RetryConfig, TagSet};
+use object_store::{BackoffConfig, Error, GetOptions, ObjectStore, RetryConfig, TagSet};
 use reqwest::Url;
 use towpath_connect::config_def::Validator;
 use towpath_connect::{ConfigKey, ConnectorError, Finding, FindingKind, Severity, identities};
@@ -24,14 +25,13 @@ use towpath_http_client::{FailureKind, check_host};
 use tracing::warn;
 
 use crate::keys::Flavour;
+use crate::metadata::Metadata;
 use crate::settings::{Values, class_name};
-use crate::stamp::{self, Stamp};
 use transport::{RequestError, Transport};
 
 /// How long `object_store` retries a request. The runtime then takes over and shows the error in the task status.
 const CLIENT_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
-const UNREADABLE: &str =
-    "a repeated upload may create a second copy, and a large object may replace an existing one";
+const UNREADABLE: &str = "a repeated upload may create a second copy, and an existing object may be replaced";
 const UNREADABLE_FIX: &str = "allow the sink to read and list the bucket";
 const CLOUD_DOMAINS: [&str; 4] = [
     ".amazonaws.com",
@@ -49,6 +49,8 @@ pub(crate) struct Bucket {
     ignores_tagging_errors: bool,
     /// Ensures that the warning about missing read permission is logged only once.
     unreadable: Once,
+    /// Set once the store has accepted an upload only without a condition.
+    lacks_conditional_writes: AtomicBool,
 }
 
 /// The result of looking up an object by name.
@@ -56,7 +58,7 @@ pub(crate) enum Lookup {
     Missing,
     /// Access was denied. S3 also responds this way for a missing object if the sink may not list the bucket.
     Forbidden,
-    Found(Option<Stamp>),
+    Found(Metadata),
 }
 
 /// The settings that every cloud's client is built from.
@@ -185,6 +187,7 @@ impl Bucket {
             tags: s3::tags(values)?,
             ignores_tagging_errors: values.word(s3::ON_TAGGING_ERROR) != "fail",
             unreadable: Once::new(),
+            lacks_conditional_writes: AtomicBool::new(false),
         })
     }
 
@@ -207,10 +210,7 @@ impl Bucket {
 
     pub(crate) async fn look_up(&self, path: &Path) -> Result<Lookup, ConnectorError> {
         match self.store.get_opts(path, GetOptions::new().with_head(true)).await {
-            Ok(found) => {
-                let text = found.attributes.get(&Attribute::Metadata(stamp::KEY.into()));
-                Ok(Lookup::Found(text.and_then(|text| Stamp::parse(text))))
-            }
+            Ok(found) => Ok(Lookup::Found(Metadata::from_attributes(&found.attributes))),
             Err(Error::NotFound { .. }) => Ok(Lookup::Missing),
             Err(Error::PermissionDenied { .. }) => {
                 self.unreadable
@@ -243,6 +243,9 @@ impl Bucket {
             (_, Some(RequestError::Tagging(_))) => ConnectorError::retriable(format!(
                 "{attempt}; check that the store accepts the object's tags"
             )),
+            (_, Some(RequestError::Conditional(_))) => {
+                permanent("the store has no conditional writes; set `enable.conditional.writes` to `false`")
+            }
             (_, Some(RequestError::MissingChecksum(_))) => permanent(
                 "the bucket requires a checksum, as with Object Lock; set `s3.send.digest` to `true`",
             ),

@@ -4,8 +4,10 @@
 mod batch;
 mod bucket;
 mod connector;
+mod expiry;
 mod format;
 mod keys;
+mod metadata;
 mod naming;
 mod overwrites;
 mod projection;

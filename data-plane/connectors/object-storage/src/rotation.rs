@@ -23,6 +23,8 @@ pub(crate) struct Rotation {
     on_directory_change: bool,
     schedule: Option<(i64, Zone)>,
     pub(crate) on_commit: bool,
+    /// Whether a batch is closed at half its topic's retention.
+    pub(crate) follows_retention: bool,
     /// Whether an upload may replace an existing object. With clock-based rotation it must not, because a stale task's
     /// batch can be shorter than the stored one.
     pub(crate) existing: Existing,
@@ -37,7 +39,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
             .valid(Validator::AtLeast(-1))
             .doc("Upload a partition's objects when this many are open."),
         flag("enable.conditional.writes", true)
-            .doc("Never replace an object when rotation depends on the clock."),
+            .doc("Never replace another topic's object, or any object if rotation depends on the clock."),
     ];
 
     keys.extend(flavour.pick(
@@ -53,7 +55,7 @@ pub(crate) fn keys(flavour: Flavour) -> Vec<ConfigKey> {
                 .doc("With `rotate.interval.ms`, also upload when the directory changes."),
             long("rotate.schedule.interval.ms", -1)
                 .valid(Validator::AtLeast(-1))
-                .doc("Upload at these intervals from midnight in `timezone`."),
+                .doc("Upload at these intervals from midnight in `timezone`. If unset, upload at half the topic's retention."),
         ],
         vec![
             long("file.max.records", 0)
@@ -79,8 +81,14 @@ impl Rotation {
         };
         let uses_wall_clock = interval_ms.is_some() && matches!(timestamps, Some(Timestamps::WallClock));
         let on_commit = values.flavour == Flavour::Aiven;
-        let keeps_existing =
-            (schedule.is_some() || uses_wall_clock || on_commit) && values.flag("enable.conditional.writes");
+        let existing = if !values.flag("enable.conditional.writes") {
+            Existing::Replace
+        } else if schedule.is_some() || uses_wall_clock || on_commit {
+            Existing::Keep
+        } else {
+            Existing::ReplaceOwn
+        };
+        let has_no_timer = schedule.is_none() && values.untrimmed("rotate.schedule.interval.ms").is_some();
 
         Ok(Self {
             max_records: limit(values.flavour.pick("flush.size", "file.max.records")),
@@ -91,11 +99,8 @@ impl Rotation {
             on_directory_change: interval_ms.is_some() && values.flag("rotate.file.on.partition.change"),
             schedule,
             on_commit,
-            existing: if keeps_existing {
-                Existing::Keep
-            } else {
-                Existing::Replace
-            },
+            follows_retention: !on_commit && !has_no_timer,
+            existing,
         })
     }
 

@@ -13,6 +13,7 @@ use towpath_connect::{
 use towpath_connector_kit::RecreatedTopics;
 
 use crate::batch::{Batch, Existing, Group};
+use crate::expiry::{Beginning, Retentions};
 use crate::format::Tombstones;
 use crate::keys::Flavour;
 use crate::overwrites;
@@ -42,10 +43,13 @@ struct Running {
     context: SinkTaskContext,
     settings: Settings,
     recreated: RecreatedTopics,
+    retentions: Retentions,
     open: BTreeMap<TopicPartition, Batch>,
     closed: VecDeque<(TopicPartition, Batch)>,
     /// Partitions that are past any replay: they have started a batch that is not in the bucket, so lookups can stop.
     caught_up: BTreeSet<TopicPartition>,
+    /// Partitions for which the bucket has been searched for signs of a recreated topic.
+    probed: BTreeSet<TopicPartition>,
     /// The partition whose new batch must be looked up in the bucket before the task accepts another record.
     unchecked: Option<TopicPartition>,
     /// Delivered records that wait for a failed bucket lookup to be retried. They come from at most one `put`.
@@ -85,13 +89,16 @@ impl SinkTask for StorageSinkTask {
     async fn start(&mut self, context: SinkTaskContext, config: &ConfigMap) -> Result<()> {
         let values = Values::parse(self.flavour, config)?;
         let settings = Settings::parse(&values)?;
+        context.use_lasting_notes();
         self.running = Some(Running {
             context,
             recreated: RecreatedTopics::new(overwrites::destination(&values)),
+            retentions: Retentions::default(),
             settings,
             open: BTreeMap::new(),
             closed: VecDeque::new(),
             caught_up: BTreeSet::new(),
+            probed: BTreeSet::new(),
             unchecked: None,
             waiting: VecDeque::new(),
             replay_progress_at: Instant::now(),
@@ -108,7 +115,10 @@ impl SinkTask for StorageSinkTask {
     async fn open(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         let task = self.running();
         task.assigned.extend_from_slice(partitions);
-        task.recreated.open(&task.context, partitions);
+        for partition in partitions {
+            let note = task.context.target_note(partition).unwrap_or_default();
+            task.recreated.open(&task.context, partition, &note);
+        }
         Ok(())
     }
 
@@ -122,7 +132,7 @@ impl SinkTask for StorageSinkTask {
         // Close expired batches here only if the task is idle. A busy task does it at commits, because a backlog of
         // expired records would otherwise become many small objects.
         if records.is_empty() {
-            task.close_expired_batches();
+            task.close_expired_batches().await;
         }
         task.upload(UPLOAD_TIME_SLICE).await?;
         task.spill().await?;
@@ -148,7 +158,12 @@ impl SinkTask for StorageSinkTask {
                 *offset = first.min(*offset);
             }
         }
-        task.recreated.note_stored(&task.context, &done);
+
+        for (partition, _) in done.iter().filter(|(_, offset)| **offset > 0) {
+            if let Some(note) = task.recreated.note(&task.context, partition) {
+                task.context.set_target_note(partition, note);
+            }
+        }
         Ok(done)
     }
 
@@ -164,6 +179,7 @@ impl SinkTask for StorageSinkTask {
         task.closed
             .retain(|(partition, _)| !partitions.contains(partition));
         task.caught_up.retain(|partition| !partitions.contains(partition));
+        task.probed.retain(|partition| !partitions.contains(partition));
         task.unchecked.take_if(|partition| partitions.contains(partition));
         task.waiting
             .retain(|record| !partitions.contains(&partition_of(record)));
@@ -214,23 +230,60 @@ impl Running {
             .or_else(|error| self.context.report_or_fail(&record.reference(), error))
     }
 
-    /// Checks whether the new batch replays one that is already in the bucket. If so, it must end at the same offset.
     async fn check_new_batch(&mut self) -> Result<()> {
         let Some(partition) = self.unchecked.clone() else {
             return Ok(());
         };
-        if let Some(batch) = self.open.get_mut(&partition) {
-            let found = batch.find_stored_end(&self.settings.bucket).await;
-            self.has_upload_failed |= found.is_err();
-            self.replay_progress_at = Instant::now();
-            found?;
-            if batch.stored_end.is_none() {
-                self.caught_up.insert(partition);
-            } else if self.settings.rotation.is_full(batch) {
-                self.closed.extend(self.open.remove_entry(&partition));
+        let checked = async {
+            self.probe_suffix(&partition).await?;
+            self.find_replayed_batch(&partition).await
+        };
+        let checked = checked.await;
+
+        self.has_upload_failed |= checked.is_err();
+        self.replay_progress_at = Instant::now();
+        checked?;
+        self.unchecked = None;
+        Ok(())
+    }
+
+    /// Gives a partition its topic's suffix if the bucket shows that it needs one, as after the connector was recreated.
+    async fn probe_suffix(&mut self, partition: &TopicPartition) -> Result<()> {
+        if self.probed.contains(partition)
+            || self
+                .recreated
+                .suffix(&partition.topic, partition.partition)
+                .is_some()
+        {
+            return Ok(());
+        }
+
+        // The partition's first batch has one record, which may already have filled it.
+        let closed = self.closed.iter_mut().find(|(other, _)| other == partition);
+        let batch = self.open.get_mut(partition).or(closed.map(|(_, batch)| batch));
+        if let Some(batch) = batch
+            && let Some(topic_id) = batch.topic_id.clone()
+        {
+            let suffix = RecreatedTopics::suffix_for(&topic_id);
+            if batch.finds_recreation(&self.settings.bucket, &suffix).await? {
+                batch.add_suffix(&suffix);
+                self.recreated.mark_recreated(partition, &topic_id);
             }
         }
-        self.unchecked = None;
+        self.probed.insert(partition.clone());
+        Ok(())
+    }
+
+    /// Checks whether the new batch replays one that is already in the bucket. If so, it must end at the same offset.
+    async fn find_replayed_batch(&mut self, partition: &TopicPartition) -> Result<()> {
+        let Some(batch) = self.open.get_mut(partition) else {
+            return Ok(());
+        };
+        if !batch.find_stored(&self.settings.bucket).await? {
+            self.caught_up.insert(partition.clone());
+        } else if self.settings.rotation.is_full(batch) {
+            self.closed.extend(self.open.remove_entry(partition));
+        }
         Ok(())
     }
 
@@ -273,16 +326,22 @@ impl Running {
             self.closed.extend(self.open.remove_entry(&partition));
         }
         let batch = self.open.entry(partition.clone()).or_insert_with(|| {
-            if rotation.existing == Existing::Keep && !self.caught_up.contains(&partition) {
-                self.unchecked = Some(partition.clone());
+            let beginning = Beginning {
+                opened_at: now,
+                timestamp: record.record.timestamp,
+            };
+            let mut batch = Batch::new(name.clone(), offset, time, beginning, rotation);
+            let needs_lookup = match rotation.existing {
+                Existing::Replace => false,
+                // Topic IDs and retentions both come from the group.
+                Existing::ReplaceOwn => self.context.consumer_group().is_some(),
+                Existing::Keep => true,
+            };
+            if needs_lookup {
+                batch.topic_id = self.context.topic_id(&partition.topic);
+                self.unchecked = (!self.caught_up.contains(&partition)).then(|| partition.clone());
             }
-            Batch::new(
-                name.clone(),
-                offset,
-                time,
-                rotation.deadline(now),
-                rotation.existing,
-            )
+            batch
         });
 
         batch.add(name, offset, &rows);
@@ -325,24 +384,37 @@ impl Running {
         self.closed.extend(due);
     }
 
-    /// Closes the batches whose first record Kafka has deleted, because no other task could read that record again.
-    /// Replayed batches stay open, because they are already in the bucket.
-    fn close_expired_batches(&mut self) {
+    /// Closes the batches whose first record Kafka has deleted or will soon delete, because no other task could read that
+    /// record again. Replayed batches stay open, because they are already in the bucket.
+    async fn close_expired_batches(&mut self) {
         let Some(group) = self.context.consumer_group() else {
             return;
         };
+        if self.settings.rotation.follows_retention {
+            let topics = self
+                .open
+                .keys()
+                .map(|partition| partition.topic.clone())
+                .collect();
+            self.retentions.refresh(group, topics).await;
+        }
+
+        let now = towpath_clock::now_ms();
         let expired = self.open.extract_if(.., |partition, batch| {
-            batch.stored_end.is_none() && batch.first_offset < group.log_start_offset(partition)
+            let is_due = batch.first_offset < group.log_start_offset(partition)
+                || self.retentions.is_due(&partition.topic, batch.beginning, now);
+            batch.is_closed_early = is_due && batch.stored_end.is_none();
+            batch.is_closed_early
         });
         self.closed.extend(expired);
     }
 
     async fn upload_for_commit(&mut self) -> Result<()> {
+        self.check_new_batch().await?;
         if self.settings.rotation.on_commit {
-            self.check_new_batch().await?;
             self.close_batches(|_| true);
         }
-        self.close_expired_batches();
+        self.close_expired_batches().await;
         // Allow extra time to finish a partly stored batch only with clock-based rotation. Without it, the next task
         // simply overwrites that batch's objects.
         let depends_on_clock = self.settings.rotation.depends_on_clock();

@@ -2,6 +2,7 @@
 
 pub mod change_events;
 mod destination;
+mod ignored_tombstones;
 pub mod java_order;
 pub mod key;
 mod recreated_topics;
@@ -14,6 +15,7 @@ pub mod times;
 mod values;
 
 pub use destination::destination_claim;
+pub use ignored_tombstones::IgnoredTombstones;
 pub use recreated_topics::RecreatedTopics;
 pub use setting_error::SettingError;
 pub use target_check::TargetCheck;

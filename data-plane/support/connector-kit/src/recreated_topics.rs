@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use towpath_connect::sink::TopicChange;
-use towpath_connect::{SinkTaskContext, Topic, TopicPartition, TopicPartitionOffsets};
+use towpath_connect::{SinkTaskContext, Topic, TopicPartition};
 
 /// Replaces the topic ID in a note once the names without a suffix belong to a deleted topic.
 const RECREATED: &str = "recreated";
 const SUFFIX_LENGTH: usize = 8;
 
-/// The suffixes of a task's partitions. The state is in the partitions' target notes.
+/// The suffixes of a task's partitions. The sink keeps each partition's [`note`](Self::note) in a lasting target note.
 #[derive(Debug)]
 pub struct RecreatedTopics {
     destination: String,
@@ -26,24 +26,31 @@ impl RecreatedTopics {
         }
     }
 
-    /// Finds out which of the newly assigned partitions belong to a recreated topic.
-    pub fn open(&mut self, context: &SinkTaskContext, partitions: &[TopicPartition]) {
-        for partition in partitions {
-            if let Some(note) = context.target_note(partition)
-                && let Some((destination, stored)) = note.split_once(' ')
-                && destination == self.destination
-                && let Some(current) = context.topic_id(&partition.topic)
-                && (stored == RECREATED
-                    || TopicChange::between(stored, &current) == Some(TopicChange::Recreated))
-            {
-                let short_id = current
-                    .chars()
-                    .filter(char::is_ascii_alphanumeric)
-                    .take(SUFFIX_LENGTH);
-                self.suffixes
-                    .insert(partition.clone(), std::iter::once('-').chain(short_id).collect());
-            }
+    /// Finds out from its stored `note` whether a newly assigned partition belongs to a recreated topic.
+    pub fn open(&mut self, context: &SinkTaskContext, partition: &TopicPartition, note: &str) {
+        if let Some((destination, stored)) = note.split_once(' ')
+            && destination == self.destination
+            && let Some(current) = context.topic_id(&partition.topic)
+            && (stored == RECREATED || TopicChange::between(stored, &current) == Some(TopicChange::Recreated))
+        {
+            self.mark_recreated(partition, &current);
         }
+    }
+
+    /// Gives a partition the suffix of `topic_id`. Notes are deleted with their connector, so a sink also calls this if
+    /// its target shows that the topic was recreated.
+    pub fn mark_recreated(&mut self, partition: &TopicPartition, topic_id: &str) {
+        self.suffixes
+            .insert(partition.clone(), Self::suffix_for(topic_id));
+    }
+
+    /// The suffix that the topic with this ID gets if it has replaced another.
+    pub fn suffix_for(topic_id: &str) -> String {
+        let short_id = topic_id
+            .chars()
+            .filter(char::is_ascii_alphanumeric)
+            .take(SUFFIX_LENGTH);
+        std::iter::once('-').chain(short_id).collect()
     }
 
     /// The text that follows an offset in a name, if the partition's topic was recreated.
@@ -57,17 +64,13 @@ impl RecreatedTopics {
             .map(String::as_str)
     }
 
-    /// Records which topic owns the names without a suffix. Call this with the offsets of each commit.
-    pub fn note_stored(&self, context: &SinkTaskContext, offsets: &TopicPartitionOffsets) {
-        for (partition, _) in offsets.iter().filter(|(_, offset)| **offset > 0) {
-            let owner = if self.suffixes.contains_key(partition) {
-                Some(RECREATED.to_owned())
-            } else {
-                context.topic_id(&partition.topic)
-            };
-            if let Some(owner) = owner {
-                context.set_target_note(partition, format!("{} {owner}", self.destination));
-            }
-        }
+    /// Returns the note that says which topic owns the names without a suffix, or `None` if the topic has no ID.
+    pub fn note(&self, context: &SinkTaskContext, partition: &TopicPartition) -> Option<String> {
+        let owner = if self.suffixes.contains_key(partition) {
+            RECREATED.to_owned()
+        } else {
+            context.topic_id(&partition.topic)?
+        };
+        Some(format!("{} {owner}", self.destination))
     }
 }

@@ -6,11 +6,13 @@
 
 use std::time::Duration;
 
+use reqwest::Method;
 use serde_json::{Value, json};
 use towpath_testkit::{Service, Services, wait_until_eq};
 
 use crate::cluster::Cluster;
 use crate::news_database::{Index, merge, search};
+use crate::object_storage::wait_committed;
 use crate::sequence_load::unique_name;
 
 const EVENTS: &str = include_str!("change_events.jsonl");
@@ -101,5 +103,83 @@ async fn change_events_insert_update_and_delete_search_documents() {
     .await;
     if let Err(error) = done {
         panic!("{error}; {}", cluster.rest.traces("orders").await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn search_documents_follow_their_keys_to_added_partitions() {
+    const KEYS: usize = 30;
+    let services = Services::require(&[Service::Kafka, Service::OpenSearch])
+        .await
+        .unwrap();
+    let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
+    let topics = services.topics();
+    let topic = unique_name("grown");
+    let index = Index::new(&services, &topic);
+    // The last round deletes the odd keys.
+    let write_round = async |round: usize| {
+        let value =
+            |key: usize| (round < 3 || key.is_multiple_of(2)).then(|| json!({ "round": round }).to_string());
+        let records: Vec<_> = (0..KEYS).map(|key| (key.to_string(), value(key))).collect();
+        topics.write(&topic, &records).await.unwrap();
+    };
+    let rounds = || async {
+        if index.count().await == 0 {
+            return Vec::new();
+        }
+        let found = index.search(&json!({ "size": KEYS })).await;
+        let hits = found["hits"]["hits"].as_array().into_iter().flatten();
+        hits.filter_map(|hit| hit["_source"]["round"].as_u64()).collect()
+    };
+
+    topics.create(&topic, 2, "delete").await.unwrap();
+    write_round(1).await;
+    let sink = json!({
+        "connector.class": "ElasticsearchSink", "connection.url": services.opensearch_url(), "topics": topic,
+        "tasks.max": "3", "schema.ignore": "true", "behavior.on.null.values": "delete", "restart.policy": "none",
+        "key.converter": "StringConverter", "value.converter": "JsonConverter", "value.converter.schemas.enable": "false",
+        "consumer.override.metadata.max.age.ms": "1000",
+    });
+    cluster.rest.create(&topic, sink).await;
+    wait_until_eq("the first round", TIMEOUT, vec![1; KEYS], rounds)
+        .await
+        .unwrap();
+
+    let path = format!("/connectors/{topic}");
+    let stop = async || {
+        cluster
+            .rest
+            .call(Method::PUT, &format!("{path}/stop"), None)
+            .await;
+        let stopped = Some(("STOPPED".to_owned(), Vec::new()));
+        wait_until_eq("the stop", TIMEOUT, stopped, || cluster.rest.states(&topic))
+            .await
+            .unwrap();
+    };
+    stop().await;
+    write_round(2).await;
+    topics.grow(&topic, 3).await.unwrap();
+    write_round(3).await;
+
+    // The second pass replays everything after an offset reset.
+    for is_replay in [false, true] {
+        if is_replay {
+            stop().await;
+            let (status, answer) = cluster
+                .rest
+                .call(Method::DELETE, &format!("{path}/offsets"), None)
+                .await;
+            assert!(status.is_success(), "{answer}");
+        }
+        cluster
+            .rest
+            .call(Method::PUT, &format!("{path}/resume"), None)
+            .await;
+
+        wait_committed(&cluster, &topic, "kafka_offset", 3 * KEYS).await;
+        wait_until_eq("the last round", TIMEOUT, vec![3; KEYS / 2], rounds)
+            .await
+            .unwrap();
+        cluster.rest.wait_running(&topic, 3).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Tests sinks that write Parquet files, partitioned by hour, to object stores. The tests kill the worker after it has
+//! Tests the object storage sinks. Most tests write Parquet files, partitioned by hour, and kill the worker after it has
 //! stored an object but before it has committed the offsets of that object's records.
 
 use std::collections::HashSet;
@@ -56,7 +56,7 @@ async fn forward(relay: Arc<Mutex<Relay>>, mut request: Request) -> Response {
 }
 
 /// Waits until the connector's committed offsets add up to `total`.
-async fn wait_committed(cluster: &Cluster, name: &str, key: &str, total: usize) {
+pub(crate) async fn wait_committed(cluster: &Cluster, name: &str, key: &str, total: usize) {
     let path = format!("/connectors/{name}/offsets");
     let committed = || async {
         let (_, answer) = cluster.rest.call(Method::GET, &path, None).await;
@@ -194,4 +194,36 @@ async fn gcs_sink_writes_each_record_once_across_five_worker_kills() {
 #[tokio::test(flavor = "multi_thread")]
 async fn azure_sink_writes_each_record_once_across_five_worker_kills() {
     copy_and_kill(Store::Azure, 2000, None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quiet_partition_is_uploaded_before_its_records_expire() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let directory = Directory::new(Store::S3).await.unwrap();
+    let cluster = Cluster::start(services.kafka_bootstrap(), 1).await;
+    let topics = services.topics();
+    let topic = &directory.name;
+    topics.create(topic, 1, "delete").await.unwrap();
+    let mut sink = directory.config();
+    let more = json!({
+        "topics": topic, "format.class": "JsonFormat", "flush.size": "100",
+        "key.converter": "StringConverter", "value.converter": "StringConverter",
+    });
+    merge(&mut sink, more);
+    cluster.rest.create(topic, sink).await;
+    cluster.rest.wait_running(topic, 1).await;
+
+    topics.configure(topic, "retention.ms", "20000").await.unwrap();
+    topics
+        .write(topic, &[("key".to_owned(), Some("quiet".to_owned()))])
+        .await
+        .unwrap();
+    wait_committed(&cluster, topic, "kafka_offset", 1).await;
+
+    assert_eq!(
+        topics.values(topic).await.unwrap(),
+        ["quiet"],
+        "Kafka still has the record"
+    );
+    assert_eq!(directory.read(None).await.unwrap().len(), 1);
 }

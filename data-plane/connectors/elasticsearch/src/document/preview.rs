@@ -33,7 +33,7 @@ impl Writer {
 
         let id = self.id(record)?;
         self.check_acceptable(record, &id)?;
-        self.version(record, &id, target)?;
+        self.version(record, record.original_offset(), &id, target)?;
         let Id::Key(id) = id else {
             return Ok(None);
         };

@@ -48,7 +48,7 @@ fn try_bulk(
     let mut out = Vec::new();
     let entry = Writer::new(settings.documents).append(
         &mut out,
-        record,
+        (record, record.original_offset()),
         &target,
         &mut super::StoredDocuments::default(),
     )?;

@@ -12,7 +12,7 @@ use towpath_search_client::admin::Admin;
 use towpath_search_client::{json, requests};
 
 use super::{Id, Writer};
-use crate::config::{IdWithoutKey, WriteMethod};
+use crate::config::WriteMethod;
 use crate::naming::Target;
 use crate::payload;
 
@@ -47,13 +47,7 @@ impl StoredDocuments {
 impl Writer {
     /// Whether the record replaces the document of its key.
     pub(super) fn replaces(&self, record: &SinkRecord, target: &Target) -> bool {
-        let rules = &self.rules;
-        let is_key_ignored = rules
-            .key_ignored
-            .applies(&record.record.topic, record.original_topic());
-        rules.write_method == WriteMethod::Insert
-            && !target.is_data_stream
-            && (!is_key_ignored || matches!(rules.id_without_key, IdWithoutKey::RecordKey))
+        self.rules.write_method == WriteMethod::Insert && self.keeps_by_key(record, target)
     }
 
     fn unchanged_fields<'r>(&self, record: &'r SinkRecord, target: &Target) -> Vec<&'r str> {

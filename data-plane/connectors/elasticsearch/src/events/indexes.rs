@@ -108,6 +108,13 @@ impl Indexes {
         }
     }
 
+    /// Makes the next write to each index start a new epoch.
+    pub(super) fn end_epochs(&mut self) {
+        for known in self.known.values_mut() {
+            known.writes = None;
+        }
+    }
+
     /// Looks for watched indexes that were deleted or replaced. Cancel-safe.
     pub(super) async fn check(&mut self) -> Result<()> {
         self.watch.load();

@@ -4,15 +4,23 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 use towpath_connect::error::Chain;
 use towpath_connect::{ConnectorError, RecordReference, Result, SinkRecord};
+use towpath_connector_kit::RecreatedTopics;
+use towpath_search_client::requests::path;
 
 use super::{ROOM_RETRY, ROOM_WAIT, Started};
 use crate::bulk::Operation;
-use crate::document::{EntryError, StoredDocuments};
+use crate::document::{EntryError, StoredDocuments, place_id};
+use crate::events::partition_of;
 use crate::prepare::{Mapping, PrepareError};
 use crate::rejections::{RejectionHandler, task_failure};
+
+/// How many offsets on each side of a partition's first record are searched for IDs with a suffix. Some offsets have no
+/// document, such as those of transaction markers.
+const PROBED_OFFSETS: i64 = 50;
 
 /// The reasons that records in a batch cannot be written, by target name.
 pub(super) type TargetErrors = HashMap<Arc<str>, TargetError>;
@@ -80,6 +88,49 @@ impl Started {
         Mapping::FromSchema(record.record.value_schema.as_ref())
     }
 
+    /// Resumes the suffix of a recreated topic if the index has IDs with it, as after the connector was recreated.
+    pub(super) async fn probe_suffixes(&mut self, records: &[SinkRecord]) -> Result<()> {
+        if self.unprobed.is_empty() {
+            return Ok(());
+        }
+        let is_same_partition = |one: &SinkRecord, next: &SinkRecord| {
+            one.original_partition() == next.original_partition()
+                && one.original_topic() == next.original_topic()
+        };
+
+        for first in records.chunk_by(is_same_partition).map(|run| &run[0]) {
+            let partition = partition_of(first);
+            if self.unprobed.contains(&partition)
+                && let Some(topic_id) = self.context.topic_id(&partition.topic)
+                && self.has_suffixed_ids(first, &topic_id).await?
+            {
+                self.documents.recreated.mark_recreated(&partition, &topic_id);
+            }
+            self.unprobed.remove(&partition);
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if the search is rejected, because the sink may be allowed only to write.
+    async fn has_suffixed_ids(&mut self, record: &SinkRecord, topic_id: &str) -> Result<bool> {
+        let Some(target) = self.targets.for_record(&self.naming, record) else {
+            return Ok(false);
+        };
+        let suffix = RecreatedTopics::suffix_for(topic_id);
+        let offset = record.original_offset();
+        let offsets = (offset - PROBED_OFFSETS).max(0)..offset + PROBED_OFFSETS;
+        let ids: Vec<_> = offsets.map(|offset| place_id(record, offset, &suffix)).collect();
+
+        let query = json!({ "query": { "ids": { "values": ids } } });
+        let answer = self
+            .preparation
+            .admin
+            .search(&path(&target.name, "/_count"), Some(&query))
+            .await?;
+        let body: Json = serde_json::from_slice(&answer.body).unwrap_or_default();
+        Ok(body["count"].as_u64() > Some(0))
+    }
+
     /// Reads the documents that the records' placeholders take their values from.
     pub(super) async fn read_stored(
         &mut self,
@@ -115,6 +166,7 @@ impl Started {
         problems: &TargetErrors,
         mut stored: StoredDocuments,
     ) -> Result<()> {
+        let now_ms = towpath_clock::now_ms();
         let mut filling = self.writer.fill();
         for record in records {
             let Some(target) = self.targets.for_record(&self.naming, record) else {
@@ -138,12 +190,19 @@ impl Started {
             let bulk = filling.bulk();
             let start = bulk.body.len();
             let reference = record.reference();
+            let partition = self.tracker.partition(record);
+            let order = partition.next_version(record, now_ms);
             let entry = match self
                 .documents
-                .append(&mut bulk.body, record, &target, &mut stored)
+                .append(&mut bulk.body, (record, order), &target, &mut stored)
             {
                 Ok(Some(entry)) => entry,
                 Ok(None) => {
+                    if let Some(tombstones) = &mut self.tombstones
+                        && self.documents.keeps_by_key(record, &target)
+                    {
+                        tombstones.add(record);
+                    }
                     self.rejections.empty(&reference);
                     self.context.mark_written([record.place()]);
                     continue;
@@ -157,7 +216,7 @@ impl Started {
 
             let operation = Operation {
                 entry,
-                partition: self.tracker.partition(record),
+                partition,
                 record: reference,
                 text: start..bulk.body.len(),
             };

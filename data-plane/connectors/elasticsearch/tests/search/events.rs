@@ -156,6 +156,11 @@ pub(crate) async fn copy_row(search: &Search, id: i32) {
     .await;
 }
 
+/// Builds an update that sets the column `at` of row 1.
+pub(crate) fn update(search: &Search, at: i32) -> SinkRecord {
+    Table::new(search, 1, &[("id", integer()), ("at", integer())]).write(1, Value::Int32(at))
+}
+
 /// Applies the events in a new task, and checks the parts of the error that fails it.
 async fn assert_fails(search: &Search, more: &[(&str, &str)], events: &[SinkRecord], parts: &[&str]) {
     let mut sink = Sink::start(&config(search, more)).await;

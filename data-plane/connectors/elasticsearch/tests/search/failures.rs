@@ -222,7 +222,7 @@ async fn aiven_version_conflict_fails_the_task_unless_set_to_ignore(search: Sear
     assert!(
         text.contains("version 9 of the document exists")
             && text.contains("`behavior.on.version.conflict`")
-            && text.contains("if partitions were added to the topic, set `index.write.method` to `upsert`"),
+            && text.contains("first read it, set `index.write.method` to `upsert`"),
         "{text}"
     );
     let mut sink = Sink::of_class(

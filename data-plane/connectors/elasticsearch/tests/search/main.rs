@@ -11,5 +11,6 @@ mod logins;
 mod ordered;
 mod outage;
 mod tls_and_auth;
+mod topic_changes;
 mod validation;
 mod writing;

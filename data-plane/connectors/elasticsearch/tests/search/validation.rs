@@ -16,7 +16,11 @@ async fn validate(config: &ConfigMap) -> Vec<KeyResult> {
 async fn valid_configuration_passes_validation() {
     let search = Search::shared("valid").await;
     assert_eq!(validate(&search.config(&[])).await, []);
-    let streams = search.config(&[("data.stream.type", "LOGS"), ("data.stream.dataset", "shop")]);
+    let streams = search.config(&[
+        ("data.stream.type", "LOGS"),
+        ("data.stream.dataset", "shop"),
+        ("key.ignore", "true"),
+    ]);
     assert_eq!(validate(&streams).await, []);
     let dead = format!(
         "http://127.0.0.1:{},{}",

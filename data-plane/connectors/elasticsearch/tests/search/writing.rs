@@ -329,6 +329,7 @@ async fn data_stream_distinguishes_a_reused_key_from_a_redelivery() {
     let config = search.config(&[
         ("data.stream.enabled", "true"),
         ("data.stream.prefix", &search.index),
+        ("key.ignore", "false"),
     ]);
     let event = |offset: i64, key: &str| {
         record(
@@ -462,4 +463,29 @@ async fn fields_that_a_schema_adds_are_mapped_from_it() {
         mapping[&search.index]["mappings"]["properties"]["code"]["type"],
         "text"
     );
+}
+
+#[tokio::test]
+async fn ignored_tombstone_is_a_known_loss_only_by_default_and_with_keys_as_ids() {
+    let search = Search::shared("tombstones").await;
+    for (keys, is_lost) in [
+        (&[][..], true),
+        (&[("behavior.on.null.values", "ignore")], false),
+        (&[("behavior.on.null.values", "delete")], false),
+        (&[("key.ignore", "true")], false),
+    ] {
+        let mut sink = Sink::of_class(AIVEN, &search.config(keys)).await;
+        sink.put(&[record(&search.index, 0, "k".into(), Value::Null)])
+            .await
+            .unwrap();
+        sink.finish().await.unwrap();
+
+        let losses = sink
+            .task
+            .findings()
+            .into_iter()
+            .filter(|finding| finding.gaps.is_some());
+        let keys: Vec<_> = losses.filter_map(|finding| finding.key).collect();
+        assert_eq!(keys, Vec::from_iter(is_lost.then_some("behavior.on.null.values")));
+    }
 }

@@ -140,6 +140,37 @@ async fn tombstones_are_skipped_deleted_or_reported() {
 }
 
 #[tokio::test]
+async fn ignored_tombstone_is_a_known_loss_only_by_default_and_with_a_resource_for_each_key() {
+    let mut records = records(&[""]);
+    records[0].record.value = Value::Null;
+    let by_key = ("http.api.url", "SERVER/rows/${key}");
+    let put = ("request.method", "PUT");
+
+    for (keys, is_lost) in [
+        (&[by_key, put][..], true),
+        (&[by_key, put, ("behavior.on.null.values", "ignore")], false),
+        (&[by_key, put, ("behavior.on.null.values", "delete")], false),
+        (&[by_key], false),
+        (&[put], false),
+    ] {
+        let server = Server::accepting();
+        let run = server.deliver(confluent(), keys, &records).await;
+
+        let losses = run
+            .task
+            .findings()
+            .into_iter()
+            .filter(|finding| finding.gaps.is_some());
+        let named: Vec<_> = losses.filter_map(|finding| finding.key).collect();
+        assert_eq!(
+            named,
+            Vec::from_iter(is_lost.then_some("behavior.on.null.values")),
+            "{keys:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn tombstone_sends_a_delete_request_only_if_it_has_a_key() {
     let mut records = records(&["", ""]);
     for tombstone in &mut records {

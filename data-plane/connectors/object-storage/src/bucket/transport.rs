@@ -54,9 +54,19 @@ pub(super) enum RequestError {
     /// A request with object tags got an error that the tags may have caused.
     #[error("{0}")]
     Tagging(String),
+    /// The store does not implement the condition of an upload.
+    #[error("{0}")]
+    Conditional(String),
     /// The bucket has Object Lock, and the upload had no checksum.
     #[error("{0}")]
     MissingChecksum(String),
+}
+
+/// The parts of a request that some stores refuse.
+#[derive(Clone, Copy)]
+struct Features {
+    has_tags: bool,
+    is_conditional: bool,
 }
 
 impl RequestError {
@@ -64,7 +74,11 @@ impl RequestError {
         find_cause(error)
     }
 
-    fn from_answer(answer: &http::Response<Bytes>, has_tags: bool) -> Option<Self> {
+    fn from_answer(answer: &http::Response<Bytes>, features: Features) -> Option<Self> {
+        let Features {
+            has_tags,
+            is_conditional,
+        } = features;
         let text = String::from_utf8_lossy(answer.body());
         let message = || format!("{}: {}", answer.status(), summary(answer.body()));
         let code = error_code(&text).unwrap_or_default();
@@ -80,6 +94,11 @@ impl RequestError {
                 Some(Self::Tagging(message()))
             }
             StatusCode::NOT_IMPLEMENTED if has_tags => Some(Self::Tagging(message())),
+            status
+                if is_conditional && (status == StatusCode::NOT_IMPLEMENTED || code == "NotImplemented") =>
+            {
+                Some(Self::Conditional(message()))
+            }
             _ => None,
         }
     }
@@ -194,12 +213,15 @@ impl HttpConnector for Transport {
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let has_tags = request.headers().contains_key("x-amz-tagging");
+        let features = Features {
+            has_tags: request.headers().contains_key("x-amz-tagging"),
+            is_conditional: request.headers().contains_key(http::header::IF_NONE_MATCH),
+        };
         // Use `Unknown`, because `object_store` does not retry errors of that kind.
         let classified = |error: RequestError| HttpError::new(HttpErrorKind::Unknown, error);
         match self.send(request.map(Body::wrap), None).await {
             Ok(answer) if answer.status().is_success() => Ok(answer.map(Into::into)),
-            Ok(answer) => match RequestError::from_answer(&answer, has_tags) {
+            Ok(answer) => match RequestError::from_answer(&answer, features) {
                 Some(error) => Err(classified(error)),
                 None => Ok(answer.map(|body| summary(&body).into())),
             },

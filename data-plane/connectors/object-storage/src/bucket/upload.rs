@@ -1,19 +1,19 @@
 //! Stores one object: in a single request if it is small, and otherwise in parts of equal size, one at a time.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use object_store::path::Path;
 use object_store::{
-    Attribute, Attributes, Error, MultipartUpload, PutMode, PutMultipartOptions, PutOptions, PutPayloadMut,
-    TagSet,
+    Error, MultipartUpload, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutPayloadMut, TagSet,
 };
 use towpath_connect::{ConnectorError, Result};
 use tracing::{debug, warn};
 
 use super::transport::RequestError;
 use super::{Bucket, Lookup};
-use crate::stamp::{self, Stamp};
+use crate::metadata::Metadata;
 
 /// The timeout for aborting a multipart upload. It is short, because the store has probably just failed.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,8 +21,7 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Object {
     pub(crate) path: Path,
     pub(crate) offsets: Offsets,
-    /// The metadata that identifies the object's content. If it is set, the upload never replaces an existing object.
-    pub(crate) stamp: Option<Stamp>,
+    pub(crate) metadata: Metadata,
 }
 
 /// The offset range and number of the records in an object.
@@ -106,26 +105,39 @@ impl<'a> Upload<'a> {
     }
 
     async fn put(&mut self) -> Result<Outcome> {
-        let options = PutOptions {
-            mode: self.object.stamp.map_or(PutMode::Overwrite, |_| PutMode::Create),
-            tags: self.tags.clone().unwrap_or_default(),
-            attributes: self.attributes(),
-            ..PutOptions::default()
-        };
         let payload = std::mem::take(&mut self.part).freeze();
+        if self.object.metadata.stamp.is_some() {
+            return self.create(payload).await;
+        }
 
-        match self
-            .bucket
-            .store
-            .put_opts(&self.object.path, payload, options)
-            .await
-        {
-            Ok(_) => Ok(Outcome::Stored),
-            Err(cause @ (Error::AlreadyExists { .. } | Error::Precondition { .. }))
-                if self.object.stamp.is_some() =>
-            {
+        // A conditional write saves the lookup in the ordinary case, in which the name is free.
+        let lacks_conditions = &self.bucket.lacks_conditional_writes;
+        let mut is_refused = false;
+        if self.object.metadata.topic_id.is_some() && !lacks_conditions.load(Ordering::Relaxed) {
+            match self.send(payload.clone(), PutMode::Create).await {
+                Ok(()) => return Ok(Outcome::Stored),
+                Err(Error::AlreadyExists { .. } | Error::Precondition { .. }) => {}
+                Err(cause) if may_be_condition(&cause) => is_refused = true,
+                Err(cause) => return Err(self.creation_failed(&cause)),
+            }
+        }
+        if let Some(outcome) = self.check_existing().await? {
+            return Ok(outcome);
+        }
+
+        let sent = self.send(payload, PutMode::Overwrite).await;
+        sent.map_err(|cause| self.creation_failed(&cause))?;
+        lacks_conditions.fetch_or(is_refused, Ordering::Relaxed);
+        Ok(Outcome::Stored)
+    }
+
+    /// Stores the object unless its name is in use.
+    async fn create(&mut self, payload: PutPayload) -> Result<Outcome> {
+        match self.send(payload, PutMode::Create).await {
+            Ok(()) => Ok(Outcome::Stored),
+            Err(cause @ (Error::AlreadyExists { .. } | Error::Precondition { .. })) => {
                 match self.bucket.look_up(&self.object.path).await? {
-                    Lookup::Found(stamp) => Ok(self.compare(stamp)),
+                    Lookup::Found(existing) => Ok(self.compare(&existing).unwrap_or(Outcome::NameTaken)),
                     Lookup::Forbidden => Ok(Outcome::NameTaken),
                     // No object exists, so the conflict was with a request in flight, possibly an earlier attempt of
                     // this upload.
@@ -136,13 +148,28 @@ impl<'a> Upload<'a> {
         }
     }
 
+    async fn send(&mut self, payload: PutPayload, mode: PutMode) -> Result<(), Error> {
+        let options = PutOptions {
+            mode,
+            tags: self.tags.clone().unwrap_or_default(),
+            attributes: self.object.metadata.to_attributes(),
+            ..PutOptions::default()
+        };
+        let sent = self
+            .bucket
+            .store
+            .put_opts(&self.object.path, payload, options)
+            .await;
+        sent.map(drop)
+    }
+
     async fn send_part(&mut self) -> Result<()> {
         let multipart = match self.multipart.take() {
             Some(multipart) => multipart,
             None => {
                 let options = PutMultipartOptions {
                     tags: self.tags.clone().unwrap_or_default(),
-                    attributes: self.attributes(),
+                    attributes: self.object.metadata.to_attributes(),
                     ..PutMultipartOptions::default()
                 };
                 let created = self
@@ -161,10 +188,8 @@ impl<'a> Upload<'a> {
     async fn complete(&mut self) -> Result<Outcome> {
         self.send_part().await?;
         // `object_store` cannot complete a multipart upload conditionally, so check for an existing object just before.
-        if self.object.stamp.is_some()
-            && let Lookup::Found(stamp) = self.bucket.look_up(&self.object.path).await?
-        {
-            return Ok(self.compare(stamp));
+        if let Some(outcome) = self.check_existing().await? {
+            return Ok(outcome);
         }
         let completed = self.multipart.as_mut().expect("a part was sent").complete().await;
         completed.map_err(|cause| self.part_error(&cause))?;
@@ -172,17 +197,27 @@ impl<'a> Upload<'a> {
         Ok(Outcome::Stored)
     }
 
-    fn attributes(&self) -> Attributes {
-        let stamp = self.object.stamp.iter();
-        stamp
-            .map(|stamp| (Attribute::Metadata(stamp::KEY.into()), stamp.to_string()))
-            .collect()
+    /// Returns the upload's outcome if the bucket has an object of this name that must not be replaced.
+    async fn check_existing(&mut self) -> Result<Option<Outcome>> {
+        let own = &self.object.metadata;
+        if own.stamp.is_none() && own.topic_id.is_none() {
+            return Ok(None);
+        }
+        Ok(match self.bucket.look_up(&self.object.path).await? {
+            Lookup::Found(existing) => self.compare(&existing),
+            Lookup::Missing | Lookup::Forbidden => None,
+        })
     }
 
-    fn compare(&self, existing: Option<Stamp>) -> Outcome {
-        match (existing, self.object.stamp) {
-            (Some(existing), Some(own)) if existing.content == own.content => Outcome::Stored,
-            _ => Outcome::NameTaken,
+    /// Returns `None` if the existing object may be replaced.
+    fn compare(&self, existing: &Metadata) -> Option<Outcome> {
+        let own = &self.object.metadata;
+        match (existing.stamp, own.stamp) {
+            (Some(existing), Some(own)) if existing.content == own.content => Some(Outcome::Stored),
+            (_, Some(_)) => Some(Outcome::NameTaken),
+            (_, None) => existing
+                .has_other_topic(own.topic_id.as_deref())
+                .then_some(Outcome::NameTaken),
         }
     }
 
@@ -205,4 +240,12 @@ impl<'a> Upload<'a> {
             _ => self.bucket.error(cause),
         }
     }
+}
+
+/// A store refuses a condition and tags with the same errors.
+fn may_be_condition(cause: &Error) -> bool {
+    matches!(
+        RequestError::find(cause),
+        Some(RequestError::Conditional(_) | RequestError::Tagging(_))
+    )
 }

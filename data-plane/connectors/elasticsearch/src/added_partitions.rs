@@ -1,0 +1,121 @@
+//! Pauses a topic's added partitions until the consumer group has committed the backlog of the old ones. Versions alone
+//! do not suffice: the search engine soon forgets the version of a deleted document, and a placeholder needs the stored
+//! value.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use towpath_connect::{
+    Finding, FindingKind, Result, Severity, SinkTaskContext, Topic, TopicPartition, TopicPartitionOffsets,
+};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a task commits often after it has found that a topic has grown, because another task may be waiting.
+const FREQUENT_COMMITS: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(crate) struct AddedPartitions {
+    waits: BTreeMap<Topic, Wait>,
+    commits_often_until: Option<Instant>,
+    checked_at: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+struct Wait {
+    paused: Vec<TopicPartition>,
+    /// The offsets that the old partitions have to reach.
+    ends: TopicPartitionOffsets,
+}
+
+impl AddedPartitions {
+    /// Pauses those of these newly assigned partitions of one topic that were added, and have no progress yet.
+    pub(crate) async fn open(
+        &mut self,
+        context: &SinkTaskContext,
+        partitions: &[TopicPartition],
+        old_count: i32,
+    ) -> Result<()> {
+        let mut added = partitions.to_vec();
+        added.retain(|one| (1..=one.partition).contains(&old_count));
+        let (Some(group), Some(first)) = (context.consumer_group(), added.first()) else {
+            return Ok(());
+        };
+        let topic = first.topic.clone();
+
+        let committed = group.committed(&added).await?;
+        added.retain(|partition| committed.get(partition).is_none_or(|offset| *offset == 0));
+        if added.is_empty() {
+            return Ok(());
+        }
+
+        let old = (0..old_count).map(|partition| TopicPartition {
+            topic: topic.clone(),
+            partition,
+        });
+        let ends = group.end_offsets(&old.collect::<Vec<_>>()).await?;
+        if !ends.is_empty() {
+            context.pause(&added);
+            let wait = self.waits.entry(topic).or_default();
+            wait.paused.extend(added);
+            wait.ends = ends;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn close(&mut self, partitions: &[TopicPartition]) {
+        self.waits.retain(|_, wait| {
+            wait.paused.retain(|partition| !partitions.contains(partition));
+            !wait.paused.is_empty()
+        });
+    }
+
+    pub(crate) fn commit_often(&mut self) {
+        self.commits_often_until = Some(Instant::now() + FREQUENT_COMMITS);
+    }
+
+    /// Resumes the partitions that have waited long enough.
+    pub(crate) async fn check(&mut self, context: &SinkTaskContext) -> Result<()> {
+        self.commits_often_until.take_if(|until| *until <= Instant::now());
+        let is_idle = self.waits.is_empty() && self.commits_often_until.is_none();
+        if is_idle || self.checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+            return Ok(());
+        }
+        self.checked_at = Some(Instant::now());
+        context.request_commit();
+
+        let old: Vec<_> = self
+            .waits
+            .values()
+            .flat_map(|wait| wait.ends.keys().cloned())
+            .collect();
+        let Some(group) = context.consumer_group().filter(|_| !old.is_empty()) else {
+            return Ok(());
+        };
+        let committed = group.committed(&old).await?;
+
+        let is_over = |wait: &Wait| {
+            wait.ends
+                .iter()
+                .all(|(partition, end)| committed.get(partition) >= Some(end))
+        };
+        for (_, wait) in self.waits.extract_if(.., |_, wait| is_over(wait)) {
+            context.resume(&wait.paused);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn finding(&self) -> Option<Finding> {
+        let topic = self.waits.keys().next()?;
+        let message = format!(
+            "the partitions that were added to topic \"{topic}\" wait until the old ones have caught up"
+        );
+        let fix = "if this lasts, check the connector's other tasks";
+        Some(Finding::new(
+            FindingKind::NoProgress,
+            Severity::Notice,
+            message,
+            fix,
+        ))
+    }
+}
