@@ -9,8 +9,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use towpath_connect::{ConfigMap, Result};
+use towpath_connect::{ConfigMap, ConnectorError, Result};
 use towpath_plugin_catalog::InstalledPlugins;
+
+use crate::worker_config::config_providers;
 
 pub use mask::{Masking, masked};
 pub use scope::SecretScope;
@@ -73,6 +75,29 @@ impl Resolved {
             provided,
         })
     }
+}
+
+/// Checks that the providers which `worker` declares have resolved their references in `raw`. Any other `${…:…}` stays
+/// literal text, because a password or a template may look like a reference.
+///
+/// # Errors
+/// `Retriable`, because the value may still be on its way to the worker.
+pub fn check_provided(raw: &ConfigMap, provided: &Provided, worker: &ConfigMap) -> Result<()> {
+    let providers = config_providers(worker);
+    for (key, value) in raw.iter() {
+        for reference in references(value.unwrap_or_default()) {
+            if provided.get(reference).is_some_and(|value| value == reference)
+                && let Some(provider) = providers.iter().find(|provider| provider.is_named_in(reference))
+            {
+                return Err(ConnectorError::retriable(format!(
+                    "`{key}` needs `{reference}`, but config provider `{}` has no value for it, or may not read it; \
+                     provide the value on every worker, or correct the reference",
+                    provider.alias
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 impl std::fmt::Debug for Resolved {

@@ -65,6 +65,11 @@ impl ProviderSettings {
         matches!(class.trim_end_matches("ConfigProvider"), "File" | "Directory")
     }
 
+    /// Whether a `${provider:…}` reference names this provider.
+    pub fn is_named_in(&self, reference: &str) -> bool {
+        reference.starts_with(&format!("${{{}:", self.alias))
+    }
+
     /// Whether its values are polled for changes. Other providers are not, because they may charge for each call or
     /// issue new credentials.
     pub fn is_watched(&self) -> bool {

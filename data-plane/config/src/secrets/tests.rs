@@ -101,3 +101,28 @@ proptest! {
         prop_assert_eq!(again.config.get("other"), Some(&*derived));
     }
 }
+
+#[test]
+fn only_a_declared_providers_missing_value_is_an_error() {
+    let worker = ConfigMap::from_iter([
+        ("config.providers", "file"),
+        ("config.providers.file.class", "File"),
+    ]);
+    let check = |value| {
+        let entries = [("topic", value)];
+        check_provided(
+            &entries.into_iter().collect(),
+            &resolved(&entries, "vole-0").provided,
+            &worker,
+        )
+    };
+
+    for value in [REFERENCE, "${topic}", "${files:/s:q}", "pa${ssw:o}rd"] {
+        assert!(check(value).is_ok(), "{value}");
+    }
+    let error = check("${file:/s:p}-${file:/s:q}").unwrap_err();
+    assert!(
+        error.message().starts_with("`topic` needs `${file:/s:q}`"),
+        "{error}"
+    );
+}

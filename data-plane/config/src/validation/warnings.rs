@@ -203,13 +203,15 @@ impl SettingsCheck<'_> {
         let check = |(key, raw): (&str, Option<&str>)| {
             let resolved = self.resolved?.get(key)?;
             let reference = references(raw?).find(|reference| resolved.contains(reference))?;
-            let mut aliases = providers.iter().map(|provider| &provider.alias);
-            let reason = match aliases.find(|alias| reference.starts_with(&format!("${{{alias}:"))) {
-                Some(alias) => format!("config provider `{alias}` has no value for it, or may not read it"),
-                None => "`config.providers` of the worker does not list its provider".to_owned(),
+            let effect = match providers.iter().find(|provider| provider.is_named_in(reference)) {
+                Some(provider) => format!(
+                    ", so the connector cannot start: config provider `{}` has no value for it, or may not read it",
+                    provider.alias
+                ),
+                None => " and is used as text: `config.providers` of the worker does not list its provider"
+                    .to_owned(),
             };
-            let message =
-                format!("a `${{provider:…}}` reference is not resolved and is used as text: {reason}");
+            let message = format!("a `${{provider:…}}` reference is not resolved{effect}");
             Some(Warning::new(key, message, WarningKind::Unresolved))
         };
         self.raw.iter().filter_map(check).collect()

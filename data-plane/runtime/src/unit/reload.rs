@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use towpath_config::secrets::{Masking, Provided, Resolved, references};
+use towpath_config::secrets::{Masking, Provided, Resolved, check_provided, references};
 use towpath_config::worker_config::{ProviderSettings, config_providers};
 use towpath_connect::error::Chain;
 use towpath_connect::{ConfigMap, ConnectorError, Result};
@@ -25,7 +25,7 @@ pub(super) struct UnitSecrets {
 }
 
 impl UnitSecrets {
-    /// Resolves `raw` and remembers the values used. Fails if a config provider cannot read a referenced value.
+    /// Resolves `raw` and remembers the values used. Fails if a config provider cannot supply a referenced value.
     pub(super) fn resolve(&self, environment: &Environment, raw: &ConfigMap) -> Result<ConfigMap> {
         self.remember(environment.resolved(raw), environment, raw)
     }
@@ -46,10 +46,13 @@ impl UnitSecrets {
         if !resolved.provided.is_empty() {
             self.has_references.notify_one();
         }
+        // Remember a missing value too, so that its arrival counts as a change.
+        let checked = check_provided(raw, &resolved.provided, &environment.plugins.worker);
+
         let (provided, masking) = &mut *self.used();
         provided.extend(resolved.provided);
         masking.merge(resolved.masking);
-        Ok(resolved.config)
+        checked.map(|()| resolved.config)
     }
 
     /// Watches values that cannot be read yet, so that they count as changed once they become readable.

@@ -246,6 +246,34 @@ async fn a_changed_secret_reaches_a_running_task_unless_reload_is_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_connector_starts_only_once_its_provider_has_the_value() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), PROVIDER.to_owned()).await;
+    let topic = unique_name("awaited");
+    std::fs::write(cluster.file("secrets"), "other=1").unwrap();
+    produce(&cluster, &topic, "one\n").await;
+    let endpoint = Endpoint::start();
+    let token = reference(&cluster, "token");
+
+    cluster.rest.create(&topic, endpoint.sink(&topic, &token)).await;
+    let path = format!("/connectors/{topic}/status");
+    let is_named = || async {
+        cluster
+            .rest
+            .get(&path)
+            .await
+            .to_string()
+            .contains(&format!("`headers` needs `{token}`"))
+    };
+    wait_until("the missing variable's name", TIMEOUT, is_named)
+        .await
+        .unwrap();
+
+    std::fs::write(cluster.file("secrets"), "token=late").unwrap();
+    assert_eq!(endpoint.wait_for(1).await, ["one Bearer late"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn connectors_reach_only_the_allowed_hosts() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let (allowed, other) = (Endpoint::start(), Endpoint::start());
