@@ -47,6 +47,8 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
     let store = &sessions.store;
     let traced = &sessions.directory.traced_changes;
     let mut changes = store.subscribe();
+    let mut log = store.metrics();
+    let mut flushes = session.requested_flushes.subscribe();
     let mut reloads = sessions.directory.tenants.changes();
     let mut seen: Option<Revision> = None;
     let mut said: Option<Wanted> = None;
@@ -54,6 +56,8 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
 
     loop {
         changes.borrow_and_update();
+        let applied_index = log.borrow().applied_index;
+        let flush = *flushes.borrow_and_update();
         let tenants = sessions.directory.tenants.current();
         if said
             .as_ref()
@@ -78,6 +82,8 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
         if shares.update(sessions, session).await.is_err() {
             return SessionEnd::Closed;
         }
+
+        let mut pause = Duration::ZERO;
         if let Some((revision, wanted)) = now.news
             && said.as_ref() != Some(&wanted)
         {
@@ -93,7 +99,12 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
 
             let units = u32::try_from(wanted.units.len()).unwrap_or(u32::MAX);
             said = Some(wanted);
-            tokio::time::sleep((PAUSE_PER_UNIT * units).min(MAX_PAUSE)).await;
+            pause = (PAUSE_PER_UNIT * units).min(MAX_PAUSE);
+        }
+
+        session.completed_flushes.send_replace(flush);
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
         }
 
         // Biased, so that the simulation is reproducible from its seed.
@@ -105,6 +116,9 @@ pub(super) async fn tell(sessions: &Sessions, session: &LiveSession) -> SessionE
             }
             changed = changes.changed() => changed,
             changed = reloads.changed() => changed,
+            changed = flushes.changed() => changed,
+            // An entry that changes no revision can still begin or end a hold.
+            changed = async { log.wait_for(|now| now.applied_index != applied_index).await.map(drop) } => changed,
         };
         if changed.is_err() {
             return SessionEnd::Stopping;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -39,6 +39,9 @@ pub(crate) struct LiveSession {
     pub(super) questions: Questions,
     /// Notified when the worker's shares of rate limits may have changed, although its assignment has not.
     pub(super) shares_due: Notify,
+    /// The number of times that [`Self::flush_assignment`] was called, and how many of those calls are complete.
+    pub(super) requested_flushes: watch::Sender<u64>,
+    pub(super) completed_flushes: watch::Sender<u64>,
     /// Cancelled to end the session, when a newer session replaces it or this node loses leadership.
     pub(super) over: CancellationToken,
     outbound: Outbound,
@@ -65,6 +68,8 @@ impl LiveSession {
             observations: Observations::default(),
             questions: Questions::default(),
             shares_due: Notify::new(),
+            requested_flushes: watch::Sender::new(0),
+            completed_flushes: watch::Sender::new(0),
             over: CancellationToken::new(),
             outbound,
             run_checks: Semaphore::new(MAX_RUN_CHECKS),
@@ -73,6 +78,14 @@ impl LiveSession {
             is_kafka_verified: AtomicBool::new(false),
             scraped_at: Mutex::default(),
         }
+    }
+
+    /// Waits until the worker has been sent its assignment as of now. Never returns if the session ends first.
+    pub(super) async fn flush_assignment(&self) {
+        self.requested_flushes.send_modify(|count| *count += 1);
+        let requested = *self.requested_flushes.borrow();
+        let mut completed = self.completed_flushes.subscribe();
+        drop(completed.wait_for(|count| *count >= requested).await);
     }
 
     /// Records that the worker has reached Kafka and seen the expected cluster ID. Returns true the first time.

@@ -7,6 +7,7 @@ use towpath_raft::{ClusterStore, StoreError};
 use towpath_state::{Applied, ApplyError, Command, Origin, Outcome};
 use towpath_types::Chain;
 
+use super::directory::Directory;
 use super::end::SessionEnd;
 use super::live::LiveSession;
 use crate::clock::{automatic_origin, now_ms};
@@ -18,6 +19,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy)]
 pub(super) struct SessionLog<'a> {
     pub(super) store: &'a Arc<dyn ClusterStore>,
+    pub(super) directory: &'a Directory,
     pub(super) session: &'a LiveSession,
 }
 

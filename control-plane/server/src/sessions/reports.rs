@@ -1,6 +1,9 @@
 //! Writes a worker's reports (unit states, topics, gaps and offsets) to the log, in the order received. Task
 //! configurations can be large, so [`super::task_sets`] handles them separately.
 
+use std::time::Duration;
+
+use futures::future::join_all;
 use tokio::sync::mpsc;
 use towpath_raft::{Reads as _, StoreError};
 use towpath_state::{
@@ -21,6 +24,8 @@ use crate::losses::origins_for_report;
 const MAX_AT_ONCE: usize = 256;
 /// The approximate size of a report in a command, excluding its variable-length text.
 const FRAME_BYTES: usize = 200;
+/// How long a source waits for a worker that does not read its assignment.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) enum Report {
@@ -117,6 +122,7 @@ async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result
 async fn store_gaps(log: SessionLog<'_>, mut report: v1::GapReport) -> Result<(), SessionEnd> {
     let unit = report.unit.take();
     let is_stored = log.store.keeps_losses();
+    let may_hold_topics = report.detected.iter().any(|group| group.is_for_mirrors);
     if is_stored && let Ok(id) = required_unit(unit.clone()) {
         let worker = &log.session.reporter.worker;
         for origin in log
@@ -126,6 +132,14 @@ async fn store_gaps(log: SessionLog<'_>, mut report: v1::GapReport) -> Result<()
             log.write_from(Command::no_op(), origin).await?;
         }
     }
+
+    if may_hold_topics {
+        // The source sends its later records after the answer, so the sinks' workers must know of their holds first.
+        let sessions = log.directory.sessions();
+        let flushes = join_all(sessions.iter().map(|session| session.flush_assignment()));
+        let _timed_out = tokio::time::timeout(FLUSH_TIMEOUT, flushes).await;
+    }
+
     // Ignore a failure to send, because the reports that follow must be written even if the worker has disconnected.
     let _disconnected = send(
         log,

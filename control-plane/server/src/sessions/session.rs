@@ -208,6 +208,7 @@ async fn serve(sessions: &Sessions, session: &LiveSession, inbound: Inbound) -> 
 
     let log = SessionLog {
         store: &sessions.store,
+        directory: &sessions.directory,
         session,
     };
     let (reports_in, reports) = mpsc::channel(MAX_REPORTS);
