@@ -51,6 +51,7 @@ impl ErrorKind {
 #[derive(Debug)]
 pub struct ConnectorError {
     kind: ErrorKind,
+    is_outage: bool,
     message: String,
     source: Option<Box<dyn StdError + Send + Sync>>,
 }
@@ -60,6 +61,7 @@ impl ConnectorError {
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self {
             kind,
+            is_outage: false,
             message: message.into(),
             source: None,
         }
@@ -68,6 +70,15 @@ impl ConnectorError {
     /// Creates an [`ErrorKind::Retriable`] error.
     pub fn retriable(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Retriable, message)
+    }
+
+    /// Creates an [`ErrorKind::Retriable`] error for a converter whose service is unavailable. The record is not at
+    /// fault, so `errors.tolerance` never skips it.
+    pub fn outage(message: impl Into<String>) -> Self {
+        Self {
+            is_outage: true,
+            ..Self::retriable(message)
+        }
     }
 
     /// Creates an [`ErrorKind::Config`] error.
@@ -99,6 +110,11 @@ impl ConnectorError {
     /// The category of the error.
     pub fn kind(&self) -> ErrorKind {
         self.kind
+    }
+
+    /// Whether [`ConnectorError::outage`] created the error.
+    pub fn is_outage(&self) -> bool {
+        self.is_outage
     }
 
     /// The message without the cause.

@@ -11,6 +11,11 @@ use crate::messages::{Thrown, ThrownCause, ThrownKind};
 
 /// Converts an exception, keeping its chain of causes and their classes.
 pub(crate) fn thrown(thrown: Thrown) -> ConnectorError {
+    if thrown.is_outage {
+        let message = "the converter's service is unavailable; check the service, or set `errors.retry.timeout` to `-1` \
+                       to wait for it";
+        return ConnectorError::outage(message).with_source(exception(thrown));
+    }
     if !thrown.fails_task {
         return exception(thrown);
     }
@@ -130,6 +135,7 @@ mod tests {
         let error = thrown(Thrown {
             kind: ThrownKind::Retriable,
             fails_task: false,
+            is_outage: false,
             stack: None,
             key: None,
             causes: vec![

@@ -496,6 +496,9 @@ pub(crate) struct Thrown {
     /// Whether the call must not be retried even if the cause is transient.
     #[serde(default)]
     pub(crate) fails_task: bool,
+    /// Whether a converter's service is unavailable, so that the record must not be skipped.
+    #[serde(default)]
+    pub(crate) is_outage: bool,
     /// The exception and its causes, outermost first.
     #[serde(default)]
     pub(crate) causes: Vec<ThrownCause>,

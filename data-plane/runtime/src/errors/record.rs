@@ -28,6 +28,9 @@ pub(crate) struct RecordFailure<'a> {
 impl RecordFailure<'_> {
     /// Returns the error that fails the task when bad records are not tolerated.
     pub(crate) fn to_task_error(&self) -> ConnectorError {
+        if self.error.is_outage() {
+            return self.with_advice("");
+        }
         self.with_advice(&self.bad_record_advice())
     }
 

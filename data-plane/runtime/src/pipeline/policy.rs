@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use towpath_backoff::{Backoff, Jitter};
-use towpath_connect::ConfigMap;
+use towpath_connect::{ConfigMap, ConnectorError};
 
 use crate::errors::Tolerance;
 
@@ -55,6 +55,15 @@ impl ErrorPolicy {
             retry_delay_max,
             log: flag("errors.log.enable"),
             log_details: flag("errors.log.include.messages"),
+        }
+    }
+
+    /// Returns the tolerance that applies to the error of a converter or transform.
+    pub fn tolerance_for(&self, error: &ConnectorError) -> Tolerance {
+        if error.is_outage() {
+            Tolerance::None
+        } else {
+            self.tolerance
         }
     }
 

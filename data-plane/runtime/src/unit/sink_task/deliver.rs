@@ -75,7 +75,7 @@ impl SinkLoop {
             match decide(
                 failure.stage,
                 failure.error.kind(),
-                self.policy.tolerance,
+                self.policy.tolerance_for(&failure.error),
                 retries,
             ) {
                 Disposition::Retry => {

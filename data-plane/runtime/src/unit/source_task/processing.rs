@@ -311,7 +311,8 @@ impl Processing {
 
         let wait = tries.next_wait(&policy);
         let retries = wait.map_or(Retries::UsedUp, |_| Retries::Left);
-        match decide(failure.stage, failure.error.kind(), policy.tolerance, retries) {
+        let tolerance = policy.tolerance_for(&failure.error);
+        match decide(failure.stage, failure.error.kind(), tolerance, retries) {
             Disposition::Fail => Err(self.refuse(unprocessed)),
             Disposition::Skip => Ok(None),
             Disposition::Retry => {

@@ -134,6 +134,30 @@ async fn java_sink_gets_converter_objects_and_errors_are_handled_per_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn converter_outage_skips_no_record_and_the_task_recovers() {
+    let services = Services::require(&[Service::Kafka]).await.unwrap();
+    let cluster = start_with(&services, &["picky"], "").await;
+    let topic = topic_with(&cluster, "java-outage", &["one", "bad", "two"]).await;
+    let service = cluster.file("service");
+    let output = cluster.file("outage.out");
+    let mut sink = connector("FileStreamSink", &output, ("topics", &topic));
+    let converter = json!({
+        "value.converter": "towpath.tests.RemoteConverter", "value.converter.service": service,
+        "errors.tolerance": "all",
+    });
+    merge(&mut sink, converter);
+
+    cluster.rest.create(&topic, sink).await;
+    expect_failure(&cluster, &topic, "the converter's service is unavailable").await;
+
+    std::fs::write(service, "").unwrap();
+    let written = || async { std::fs::read_to_string(&output).unwrap_or_default() };
+    wait_until_eq("the good records", TIMEOUT, "one\ntwo\n".to_owned(), written)
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn plugin_setup_error_fails_the_task_without_committing_offsets() {
     let services = Services::require(&[Service::Kafka]).await.unwrap();
     let cluster = start_with(&services, &["picky"], "").await;

@@ -4,6 +4,9 @@ import com.fasterxml.jackson.databind.node.ArrayNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.io.PrintWriter;
 import java.io.StringWriter;
+import java.util.List;
+import java.util.Objects;
+import java.util.stream.Stream;
 import org.apache.kafka.common.config.ConfigException;
 import org.apache.kafka.common.errors.SerializationException;
 import org.apache.kafka.connect.errors.DataException;
@@ -54,6 +57,20 @@ final class Failure {
             return message.put("kind", "config");
         }
         return thrown instanceof ConfigException ? message.put("kind", "data") : message;
+    }
+
+    /** Like {@link #ofStage}, but the record is not at fault if the converter's service is down or rejects it. */
+    static ObjectNode ofConverter(Throwable thrown) {
+        ObjectNode message = ofStage(thrown);
+        List<Throwable> causes =
+                Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(MAX_CAUSES).toList();
+        if (message.path("kind").asText().equals("config") || causes.stream().anyMatch(ServiceErrors::isRejection)) {
+            return message.put("kind", "config");
+        }
+        if (causes.stream().anyMatch(ServiceErrors::isOutage)) {
+            message.put("kind", "retriable").put("is_outage", true);
+        }
+        return message;
     }
 
     /** A record cannot leave the JVM. If its successors will be alike, the task fails instead of skipping them all. */

@@ -45,7 +45,7 @@ final class PartSession implements Session {
         connection.send(Connection.message("started"));
         try {
             for (Connection.Frame frame = connection.read(); frame != null; frame = connection.read()) {
-                answer(connection, step, frame, kind.equals(Kind.PREDICATE.shown));
+                answer(connection, step, frame, kind);
             }
         } finally {
             if (part instanceof AutoCloseable closeable) {
@@ -54,7 +54,8 @@ final class PartSession implements Session {
         }
     }
 
-    private void answer(Connection connection, Step step, Connection.Frame frame, boolean isTest) throws IOException {
+    private void answer(Connection connection, Step step, Connection.Frame frame, String kind) throws IOException {
+        boolean isTest = kind.equals(Kind.PREDICATE.shown);
         List<SourceRecord> processed = new ArrayList<>();
         ObjectNode message = Connection.message("tested");
         ArrayNode tested = message.putArray("results");
@@ -72,7 +73,7 @@ final class PartSession implements Session {
         } catch (Exception | Error e) {
             // The worker decides what becomes of the record, and says it.
             LOG.debug("a record could not be processed", e);
-            connection.send(Failure.ofStage(e));
+            connection.send(kind.equals(Kind.CONVERTER.shown) ? Failure.ofConverter(e) : Failure.ofStage(e));
         }
     }
 

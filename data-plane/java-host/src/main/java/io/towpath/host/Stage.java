@@ -39,6 +39,10 @@ final class Stage<R extends ConnectRecord<R>> {
         return spec.path("plugin").path("class").asText();
     }
 
+    boolean isConverter() {
+        return spec.path("role").asText().endsWith("_converter");
+    }
+
     void start() throws StagePlugins.StartException {
         if (operation == null) {
             operation = switch (spec.path("role").asText()) {

@@ -62,7 +62,7 @@ final class StageRun<R extends ConnectRecord<R>> {
                 result = stages.get(index).apply(record);
             } catch (Exception | Error e) {
                 LOG.debug("a record could not be processed", e);
-                fail(record, index, Failure.ofStage(e));
+                fail(record, index, stages.get(index).isConverter() ? Failure.ofConverter(e) : Failure.ofStage(e));
                 return;
             }
             if (result == null) {
@@ -108,7 +108,7 @@ final class StageRun<R extends ConnectRecord<R>> {
         failures.addArray().add(nextStages.size()).add(error);
         hold(record, index);
         String kind = error.path("kind").asText();
-        isStopped = kind.equals("config") || (retries && kind.equals("retriable"));
+        isStopped = kind.equals("config") || error.has("is_outage") || (retries && kind.equals("retriable"));
     }
 
     private void hold(R record, int index) {
