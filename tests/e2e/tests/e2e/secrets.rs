@@ -258,12 +258,8 @@ async fn a_connector_starts_only_once_its_provider_has_the_value() {
     cluster.rest.create(&topic, endpoint.sink(&topic, &token)).await;
     let path = format!("/connectors/{topic}/status");
     let is_named = || async {
-        cluster
-            .rest
-            .get(&path)
-            .await
-            .to_string()
-            .contains(&format!("`headers` needs `{token}`"))
+        let (_, status) = cluster.rest.call(Method::GET, &path, None).await;
+        status.to_string().contains(&format!("`headers` needs `{token}`"))
     };
     wait_until("the missing variable's name", TIMEOUT, is_named)
         .await
