@@ -25,8 +25,8 @@ use towpath_sql_client::postgres::PostgresClient;
 
 use crate::fence::{Ahead, Upcoming, UpcomingTimes};
 use crate::reused_ids::IdStorage;
-use crate::rows::RowSink;
 use crate::rows::temporal::Temporal;
+use crate::rows::{Purpose, RowSink};
 use crate::session::{ColumnFacts, FoundTable, Session};
 use crate::settings::Selection;
 use crate::statement::Statement;
@@ -39,6 +39,8 @@ pub(crate) struct PostgresSession {
     db: PostgresClient,
     guard: Box<Guard>,
     checked_transactions: standby::CheckedTransactions,
+    /// The columns that this poll's survey has read, which save its next read a catalog query.
+    surveyed: Option<Shape>,
 }
 
 impl PostgresSession {
@@ -47,11 +49,16 @@ impl PostgresSession {
             db: PostgresClient::open(connection).await?,
             guard: Box::new(Guard::new(connection)),
             checked_transactions: standby::CheckedTransactions::default(),
+            surveyed: None,
         })
     }
 
-    async fn stream(&self, statement: &Statement, sink: &mut RowSink) -> Result<(), DbError> {
-        let shape = self.shape(statement).await?;
+    async fn stream(&mut self, statement: &Statement, sink: &mut RowSink) -> Result<(), DbError> {
+        let mut may_be_outdated = self.surveyed.is_some();
+        let shape = match self.surveyed.take() {
+            Some(shape) => shape,
+            None => self.shape(statement).await?,
+        };
         sink.begin(&shape.columns)?;
         let moments = shape.moment_type(sink.timestamps())?;
         let binds = shape.with_rounded_end(&statement.binds, sink.timestamps());
@@ -76,6 +83,9 @@ impl PostgresSession {
             let mut rows = std::pin::pin!(rows.map_err(|error| self.db.running(error))?);
             while let Some(row) = self.db.with_socket_timeout(rows.next()).await? {
                 let row = row.map_err(|error| self.db.running(error))?;
+                if std::mem::take(&mut may_be_outdated) && !shape.describes(row.columns()) {
+                    return Err(DbError::Busy("the table was altered during the poll".into()));
+                }
                 if let Some(batch) = sink.push(&mut PgRow::new(&row, &shape.kinds))? {
                     sink.deliver(batch).await?;
                 }
@@ -92,6 +102,7 @@ impl PostgresSession {
             received = receive => received?,
         }
 
+        self.surveyed = (sink.purpose() == Purpose::Survey).then_some(shape);
         match sink.finish() {
             Some(batch) => sink.deliver(batch).await,
             None => Ok(()),
@@ -153,6 +164,9 @@ impl PostgresSession {
 #[async_trait]
 impl Session for PostgresSession {
     async fn check(&mut self) -> Result<(), DbError> {
+        // Each poll begins with this check, and may be of another table.
+        self.surveyed = None;
+
         let result = self
             .db
             .with_socket_timeout(self.db.client().simple_query(""))

@@ -49,6 +49,11 @@ pub(crate) trait Row {
 
     /// Reads a column as a Connect value.
     fn value(&mut self, column: usize, target: &Target, temporal: &Temporal) -> Result<Value, FieldError>;
+
+    /// The number of dimensions of a column's value. Meaningful only if the column is an array.
+    fn dimensions(&self, _column: usize) -> Option<u8> {
+        None
+    }
 }
 
 /// The columns used to detect new rows, spelled as in the database. Columns that the mode does not use are absent.
@@ -184,6 +189,10 @@ impl RowSink {
     pub(crate) fn with_purpose(mut self, purpose: Purpose) -> Self {
         self.purpose = purpose;
         self
+    }
+
+    pub(crate) fn purpose(&self) -> Purpose {
+        self.purpose
     }
 
     pub(crate) fn has_rows(&self) -> bool {
@@ -468,30 +477,19 @@ impl RowSink {
         let temporal = &self.settings.temporal;
 
         let mut values = Vec::with_capacity(plan.fields.len());
-        let mut has_grown = false;
+        let mut has_new_schema = false;
         for field in &mut plan.fields {
             let mut value = row.value(field.column, &field.target, temporal);
-            if field.grows && value == Err(FieldError::TooWide) {
-                self.memory.grow(field);
-                has_grown = true;
+            if let Err(problem) = &value
+                && self.memory.adapt(field, problem, row.dimensions(field.column))
+            {
+                has_new_schema = true;
                 value = row.value(field.column, &field.target, temporal);
             }
             match value {
                 Ok(value) => {
                     self.batch_bytes += weight(&value);
                     values.push(value);
-                }
-                // Always null out a bad array, such as one with other dimensions than its column declares. Earlier
-                // versions omitted array columns, so failing here would break existing tasks.
-                Err(problem)
-                    if self.settings.unset_bad_fields || matches!(field.target, Target::Array(_)) =>
-                {
-                    if self.memory.warned_fields.insert(field.name.clone()) {
-                        let source = &self.route.source;
-                        let column = &field.name;
-                        tracing::warn!(%source, %column, %problem, "values that cannot be converted are replaced with null");
-                    }
-                    values.push(Value::Null);
                 }
                 Err(problem) => {
                     let column = field.name.clone();
@@ -515,7 +513,7 @@ impl RowSink {
             }
         }
 
-        if has_grown {
+        if has_new_schema {
             let name = self.route.schema_name.as_ref();
             let schema = self.memory.schema(name, &plan.fields, &self.settings.mapping);
             plan.schema = schema.map_err(DbError::Schema)?;

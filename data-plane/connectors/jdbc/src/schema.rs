@@ -1,10 +1,11 @@
 //! Builds the Connect schema of a result, and keeps schema state between reads of a table.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use towpath_connect::data::logical;
 use towpath_connect::{Result, Schema, SchemaBuilder, SchemaRef, Type};
+use towpath_sql_client::error::FieldError;
 
 use crate::keys::choices::Granularity;
 use crate::types::{Column, Target, TypeMapping};
@@ -32,8 +33,9 @@ pub(crate) struct SchemaMemory {
     grown: BTreeSet<String>,
     /// Whether the warning about unmapped DECIMAL columns was logged.
     pub(crate) has_warned_of_decimals: bool,
-    /// The fields for which a conversion warning was logged.
-    pub(crate) warned_fields: BTreeSet<String>,
+    /// The dimensions of the last value of each array that has differed from its declaration, which PostgreSQL does not
+    /// enforce.
+    dimensions: BTreeMap<String, u8>,
 }
 
 impl SchemaMemory {
@@ -41,15 +43,19 @@ impl SchemaMemory {
     pub(crate) fn fields(&self, columns: &[Column], mapping: &TypeMapping) -> Vec<Field> {
         let field = |(index, column): (usize, &Column)| {
             let has_grown = column.grows && self.grown.contains(&column.name);
+            let target = match self.dimensions.get(&column.name) {
+                _ if has_grown => Target::Int64,
+                Some(dimensions) if column.dimensions > 0 => {
+                    with_dimensions(&mapping.target_of(column), *dimensions)
+                }
+                _ => mapping.target_of(column),
+            };
+
             Field {
                 column: index,
                 name: column.name.clone(),
-                target: if has_grown {
-                    Target::Int64
-                } else {
-                    mapping.target_of(column)
-                },
-                // Array fields are always optional, because `RowSink` replaces arrays that it cannot convert with null.
+                target,
+                // Registered schemas have optional array fields, even for `NOT NULL` columns.
                 optional: column.optional || column.dimensions > 0,
                 grows: column.grows && !has_grown,
             }
@@ -57,11 +63,22 @@ impl SchemaMemory {
         columns.iter().enumerate().map(field).collect()
     }
 
-    /// Permanently widens an `INT32` field to `INT64`.
-    pub(crate) fn grow(&mut self, field: &mut Field) {
-        self.grown.insert(field.name.clone());
-        field.target = Target::Int64;
-        field.grows = false;
+    /// Changes a field for a value that it cannot hold, and returns whether that was possible. An `INT32` becomes an
+    /// `INT64` for good, and an array gets the `dimensions` of the value.
+    pub(crate) fn adapt(&mut self, field: &mut Field, problem: &FieldError, dimensions: Option<u8>) -> bool {
+        if field.grows && *problem == FieldError::TooWide {
+            self.grown.insert(field.name.clone());
+            field.target = Target::Int64;
+            field.grows = false;
+            return true;
+        }
+
+        let (Target::Array(_), Some(dimensions @ 1..)) = (&field.target, dimensions) else {
+            return false;
+        };
+        self.dimensions.insert(field.name.clone(), dimensions);
+        field.target = with_dimensions(&field.target, dimensions);
+        true
     }
 
     /// Builds the schema for these fields. If it is unchanged since the last read, the same `Arc` is returned.
@@ -90,6 +107,13 @@ impl SchemaMemory {
         }
         self.schema = Some(Arc::clone(&schema));
         Ok(schema)
+    }
+}
+
+fn with_dimensions(target: &Target, dimensions: u8) -> Target {
+    match target {
+        Target::Array(element) => with_dimensions(element, dimensions),
+        element => (0..dimensions).fold(element.clone(), |inner, _| Target::Array(Box::new(inner))),
     }
 }
 
@@ -217,7 +241,7 @@ mod tests {
         let columns = [column("n", SqlType::Integer { unsigned: false }, true)];
         let mut fields = memory.fields(&columns, &MAPPING);
         assert_eq!(fields[0].target, Target::Int32);
-        memory.grow(&mut fields[0]);
+        assert!(memory.adapt(&mut fields[0], &FieldError::TooWide, None));
         let again = memory.fields(&columns, &MAPPING);
         assert_eq!((&again[0].target, again[0].grows), (&Target::Int64, false));
     }

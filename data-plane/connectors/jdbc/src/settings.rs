@@ -89,8 +89,6 @@ pub(crate) struct Settings {
     pub(crate) temporal: Temporal,
     /// Whether `numeric.mapping` is set without `numeric.mapping.includes.decimal`, so DECIMAL columns stay unmapped.
     pub(crate) leaves_decimals: bool,
-    /// Whether a value that cannot be converted becomes null instead of an error.
-    pub(crate) unset_bad_fields: bool,
     pub(crate) limits: Limits,
     pub(crate) topic_prefix: String,
 }
@@ -116,10 +114,14 @@ impl Settings {
             mapping: mapping(flavour, &parsed),
             temporal: temporal(&parsed),
             leaves_decimals: leaves_decimals(&parsed, config),
-            unset_bad_fields: flavour == Flavour::Aiven,
             limits: limits(&parsed),
             topic_prefix: parsed.string(keys::TOPIC_PREFIX).to_owned(),
         })
+    }
+
+    /// Whether the rows come from neither a query nor a view.
+    pub(crate) fn reads_only_tables(&self) -> bool {
+        self.query.is_none() && !self.selection.types.iter().any(|kind| kind == "VIEW")
     }
 
     pub(crate) fn database(&self) -> Database {

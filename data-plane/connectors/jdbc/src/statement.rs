@@ -96,17 +96,48 @@ pub(crate) fn with_ids(
     cursor: &Cursor,
     ranges: &[(i64, i64)],
 ) -> Statement {
-    let mut statement = without_rows(settings, table);
-    let names = Names::new(settings, cursor);
-    let id = &names.id;
-    let conditions = ranges.iter().map(|&(first, last)| {
-        let first = names.integer(&mut statement, first);
-        format!("{id} BETWEEN {first} AND {}", names.integer(&mut statement, last))
-    });
+    let id = Names::new(settings, cursor).id;
+    Statement {
+        sql: format!(
+            "{} WHERE {} ORDER BY {id} ASC",
+            from(settings, table),
+            in_ranges(&id, ranges)
+        ),
+        ..without_rows(settings, table)
+    }
+}
 
-    let condition = conditions.collect::<Vec<_>>().join(" OR ");
-    statement.sql = format!("{} WHERE {condition} ORDER BY {id} ASC", from(settings, table));
-    statement
+/// Builds a query whose result is 0 if [`with_ids`] would read no row.
+pub(crate) fn probe_ids(
+    settings: &Settings,
+    table: Option<&TableId>,
+    cursor: &Cursor,
+    ranges: &[(i64, i64)],
+) -> String {
+    let id = Names::new(settings, cursor).id;
+    let source = source(settings, table);
+    if settings.database() != Database::Postgres || !settings.reads_only_tables() {
+        return format!("SELECT COUNT(*) FROM {source} WHERE {}", in_ranges(&id, ranges));
+    }
+
+    // PostgreSQL assumes that wide ranges have many rows, and would scan the table. So look each one up in the index,
+    // which would be too slow for a query or a view that is computed each time.
+    let ranges: Vec<String> = ranges
+        .iter()
+        .map(|(first, last)| format!("({first},{last})"))
+        .collect();
+    format!(
+        "SELECT COUNT((SELECT MIN({id}) FROM {source} WHERE {id} BETWEEN missing_ids.low AND missing_ids.high)) \
+         FROM (VALUES {}) AS missing_ids (low, high)",
+        ranges.join(",")
+    )
+}
+
+fn in_ranges(id: &str, ranges: &[(i64, i64)]) -> String {
+    let conditions = ranges
+        .iter()
+        .map(|(first, last)| format!("{id} BETWEEN {first} AND {last}"));
+    conditions.collect::<Vec<_>>().join(" OR ")
 }
 
 /// Builds the statement that reads the rows from one timestamp to another, inclusive.

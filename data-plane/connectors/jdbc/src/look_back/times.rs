@@ -35,14 +35,13 @@ pub(super) struct Options {
 
 impl Options {
     pub(super) fn new(settings: &Settings, is_exactly_once: bool) -> Self {
-        let has_views = settings.selection.types.iter().any(|kind| kind == "VIEW");
         Self {
             window_ms: i64::try_from(settings.progress.look_back.as_millis()).unwrap_or(i64::MAX),
             start: match settings.progress.initial_timestamp {
                 InitialTimestamp::At(start) => Some(start),
                 InitialTimestamp::Beginning | InitialTimestamp::Now => None,
             },
-            has_stable_values: settings.query.is_none() && !has_views,
+            has_stable_values: settings.reads_only_tables(),
             is_exactly_once,
         }
     }

@@ -29,6 +29,10 @@ pub(super) fn decode(
     if bytes.is_empty() { Ok(value) } else { Err(BROKEN) }
 }
 
+pub(super) fn dimensions(mut bytes: &[u8]) -> Option<u8> {
+    number(&mut bytes).ok()?.try_into().ok()
+}
+
 fn nested(
     bytes: &mut &[u8],
     lengths: &[i32],

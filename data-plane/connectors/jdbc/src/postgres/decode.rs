@@ -84,6 +84,10 @@ impl Row for PgRow<'_> {
             _ => single(bytes, kind, target, temporal),
         }
     }
+
+    fn dimensions(&self, column: usize) -> Option<u8> {
+        arrays::dimensions(self.raw(column).ok()??.0)
+    }
 }
 
 /// Decodes a scalar value.

@@ -155,6 +155,15 @@ impl Shape {
         shape
     }
 
+    /// Whether a result of [`Self::statement`] has the columns of this shape.
+    pub(super) fn describes(&self, columns: &[tokio_postgres::Column]) -> bool {
+        let mut expected = self.described.iter().zip(&self.casts).zip(columns);
+        columns.len() == self.described.len()
+            && expected.all(|((described, cast), column)| {
+                cast.is_some() || described.type_id == column.type_().oid()
+            })
+    }
+
     /// Wraps the statement to cast its columns to decodable types. Row order is preserved, because the server sorts in
     /// the inner query and has no reason to reorder afterwards.
     pub(super) fn statement(&self, sql: &str) -> String {

@@ -221,7 +221,7 @@ fn integer_overflow_widens_the_field_for_subsequent_rows() {
 }
 
 #[test]
-fn unconvertible_value_fails_for_confluent_and_is_null_for_aiven() {
+fn unconvertible_value_fails_and_names_its_column() {
     let bad = || {
         Fake(vec![
             Ok(Value::Int64(1)),
@@ -230,24 +230,16 @@ fn unconvertible_value_fails_for_confluent_and_is_null_for_aiven() {
         ])
     };
 
-    let error = fixture(Flavour::Confluent, "incrementing", "1")
-        .sink
-        .push(&mut bad())
-        .unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "column \"text\" of the row with \"id\" 1 holds nonsense; use `query` to omit or cast the column"
-    );
-
-    let batch = fixture(Flavour::Aiven, "incrementing", "1")
-        .sink
-        .push(&mut bad())
-        .unwrap()
-        .unwrap();
-    let Value::Struct(value) = &batch.records[0].record.value else {
-        panic!("a struct");
-    };
-    assert_eq!(value.get("text").unwrap(), &Value::Null);
+    for flavour in [Flavour::Confluent, Flavour::Aiven] {
+        let error = fixture(flavour, "incrementing", "1")
+            .sink
+            .push(&mut bad())
+            .unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "column \"text\" of the row with \"id\" 1 holds nonsense; use `query` to omit or cast the column"
+        );
+    }
 }
 
 #[test]

@@ -257,7 +257,7 @@ fn aiven_connector_has_its_own_defaults() {
     let settings = Settings::parse(Flavour::Aiven, &config).unwrap();
     assert_eq!(settings.limits.batch_rows, 100);
     assert_eq!(settings.progress.initial_incrementing, Some(-100));
-    assert!(!settings.qualify && settings.quote && settings.unset_bad_fields);
+    assert!(!settings.qualify && settings.quote);
     assert!(!settings.mapping.precision_parameter);
 }
 

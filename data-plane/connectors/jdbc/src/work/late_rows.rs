@@ -60,7 +60,14 @@ impl Work {
             return Ok(None);
         }
 
-        let statement = statement::with_ids(&self.settings, reading.table.as_ref(), cursor, ranges);
+        // Probe first, because that is one statement. A read also needs the table's description.
+        let table = reading.table.as_ref();
+        let probe = statement::probe_ids(&self.settings, table, cursor, ranges);
+        if session.integer(&probe).await? == Some(0) {
+            return Ok(None);
+        }
+
+        let statement = statement::with_ids(&self.settings, table, cursor, ranges);
         let last_row = self
             .send(session, index, cursor, statement, Purpose::Late)
             .await?;

@@ -1,7 +1,8 @@
 //! Tests the type mapping for PostgreSQL.
 
 use bytes::Bytes;
-use towpath_connect::{Decimal, Value};
+use towpath_connect::error::Chain;
+use towpath_connect::{Decimal, Type, Value};
 
 use crate::databases::Postgres;
 use crate::pipeline::{Pipeline, config, field, shape, value};
@@ -202,7 +203,12 @@ fn arrays() -> Vec<Typed> {
             list([ints(&[1, 2]), ints(&[3, 4])]),
         ),
         // PostgreSQL does not enforce the declared number of dimensions.
-        ("INT[]", "'{{1,2},{3,4}}'", "ARRAY?", Value::Null),
+        (
+            "INT[]",
+            "'{{1,2},{3,4}}'",
+            "ARRAY?",
+            list([ints(&[1, 2]), ints(&[3, 4])]),
+        ),
         ("TEXT[]", "'{}'", "ARRAY?", texts(&[])),
         ("VARCHAR(5)[]", "'{x,\"a,b\"}'", "ARRAY?", texts(&["x", "a,b"])),
         ("NUMERIC(5,2)[]", "'{1.5}'", "ARRAY?", list([decimal("1.50")])),
@@ -279,4 +285,42 @@ async fn numeric_columns_follow_numeric_mapping() {
         );
         pipeline.stop().await;
     }
+}
+
+#[tokio::test]
+async fn array_has_the_dimensions_of_its_value_and_never_becomes_null() {
+    let db = Postgres::create().await;
+    db.run(
+        "CREATE TABLE t (id int PRIMARY KEY, v numeric(2)[]); \
+         INSERT INTO t VALUES (1, '{1}'), (2, '{{2}}'), (3, '{3}')",
+    )
+    .await;
+    let entries = [("mode", "incrementing"), ("incrementing.column.name", "id")];
+    let list = |value| Value::Array(vec![value]);
+
+    let mut pipeline = Pipeline::start(&config(&db.url(), &entries)).await;
+    let records = pipeline.take(3).await;
+    let values: Vec<_> = records.iter().map(|record| field(record, "v").clone()).collect();
+    assert_eq!(
+        values,
+        [list(decimal("1")), list(list(decimal("2"))), list(decimal("3"))]
+    );
+    let is_nested = |record| {
+        let schema = &value(record).schema().field("v").unwrap().schema;
+        schema.value_schema().unwrap().kind() == Type::Array
+    };
+    assert_eq!(
+        records.iter().map(is_nested).collect::<Vec<_>>(),
+        [false, true, false]
+    );
+
+    db.run("INSERT INTO t VALUES (4, '{NaN}')").await;
+    let error = Chain(&pipeline.failure().await).to_string();
+    assert!(error.contains("column \"v\" of the row with \"id\" 4"), "{error}");
+    pipeline.stop().await;
+
+    let query = [("query", "SELECT id, v::text FROM t")];
+    let mut pipeline = Pipeline::start(&config(&db.url(), &[&entries[..], &query].concat())).await;
+    assert_eq!(field(&pipeline.take(4).await[3], "v"), &Value::from("{NaN}"));
+    pipeline.stop().await;
 }

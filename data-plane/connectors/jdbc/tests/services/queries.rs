@@ -131,3 +131,20 @@ async fn query_accepts_jdbc_escapes() {
         .await;
     }
 }
+
+#[tokio::test]
+async fn mysql_query_with_its_own_parameter_fails_as_a_configuration_error() {
+    let db = MariaDb::create().await;
+    db.run("CREATE TABLE t (id INT PRIMARY KEY)").await;
+    let query = ("query", "SELECT * FROM t WHERE id > ?");
+
+    for mode in ["bulk", "incrementing"] {
+        let entries = [query, ("mode", mode), ("incrementing.column.name", "id")];
+        let mut pipeline = Pipeline::start(&config(&db.url(), &entries)).await;
+        let error = pipeline.failure().await;
+        let text = Chain(&error).to_string();
+        assert_eq!(error.kind(), towpath_connect::ErrorKind::Config, "{text}");
+        assert!(text.contains("has a parameter"), "{text}");
+        pipeline.stop().await;
+    }
+}

@@ -67,6 +67,13 @@ pub fn while_running(error: Error, database: &str) -> DbError {
         Error::Server(server) if is_disconnected(server.code, &server.state) => lost(error, database),
         Error::Server(server) if is_transient(server.code, &server.state) => DbError::Busy(cause(error)),
         Error::Server(_) => DbError::Statement(cause(error)),
+        Error::Driver(DriverError::StmtParamsMismatch { .. } | DriverError::MixedParams | DriverError::Params(_)) => {
+            DbError::Setting(
+                "`query` or `query.suffix` has a parameter, such as `?`, for which the connector has no value; remove \
+                 that condition, because `mode` already selects the new rows"
+                    .to_owned(),
+            )
+        }
         Error::Driver(_) | Error::Io(_) | Error::Other(_) | Error::Url(_) => lost(error, database),
     }
 }
