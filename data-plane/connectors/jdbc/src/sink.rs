@@ -1,7 +1,8 @@
 //! The JDBC sink, which writes each batch of records in one transaction. `task` receives the batches; `plan` and
-//! `layout` map a schema to columns; `tables` and `ddl` create missing tables and columns; `batch` groups rows; and
-//! `writer` writes them through each database's `Store`. For change events, `capacity` checks that values fit their
-//! columns, `evolution` alters columns and keys, and `source_types` keeps the column types of the source.
+//! `layout` map a schema to columns; `tables` and `ddl` create missing tables and columns; `binding` and `conversion`
+//! fit the fields to a table's columns; `batch` groups rows; and `writer` writes them through each database's `Store`.
+//! `capacity` checks that values fit their columns, and `row_faults` lists the errors that make a bad record. For change
+//! events, `evolution` alters columns and keys, and `source_types` keeps the column types of the source.
 //! `offsets` keeps positions in the database, and `locks` and `parking` keep a locked table from stopping the others.
 //! `debezium` adapts the sink to Debezium's class, and `verify` reads the tables back for `kcctl verify`.
 
@@ -11,6 +12,7 @@ pub(crate) mod capacity;
 pub(crate) mod cell;
 mod change;
 mod connector;
+mod conversion;
 mod ddl;
 mod debezium;
 mod evolution;
@@ -29,6 +31,7 @@ mod prefetch;
 mod reading;
 mod retries;
 mod rounding;
+pub(crate) mod row_faults;
 pub(crate) mod settings;
 pub(crate) mod source_types;
 pub(crate) mod store;

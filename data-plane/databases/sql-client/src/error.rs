@@ -100,8 +100,17 @@ pub enum FieldError {
 pub struct RowError {
     pub column: Option<String>,
     pub problem: String,
-    /// Whether a retry may succeed because the cause is another row, such as a parent that is not written yet.
-    pub is_retriable: bool,
+    /// Set if a record that has not been written yet may remove the cause.
+    pub awaits: Option<Awaited>,
+}
+
+/// The record that may make a rejected row acceptable, or unnecessary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Awaited {
+    /// That of another row, such as a parent, from any partition.
+    OtherRow,
+    /// A later record of the same row, which is in the same partition.
+    SameRow,
 }
 
 impl RowError {
@@ -109,7 +118,7 @@ impl RowError {
         Self {
             column: column.map(str::to_owned),
             problem: problem.into(),
-            is_retriable: false,
+            awaits: None,
         }
     }
 }

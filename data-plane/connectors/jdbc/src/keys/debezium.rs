@@ -23,6 +23,9 @@ pub(crate) const QUOTE_IDENTIFIERS: &str = "quote.identifiers";
 pub(crate) const POSTGIS_SCHEMA: &str = "dialect.postgres.postgis.schema";
 pub(crate) const FLUSH_RETRIES: &str = "flush.max.retries";
 pub(crate) const FLUSH_DELAY: &str = "flush.retry.delay.ms";
+pub(crate) const COLLECTION_NAMING: &str = "collection.naming.strategy";
+/// The naming strategy that keeps a topic's dots.
+pub(crate) const PASSTHROUGH_NAMING: &str = "io.debezium.sink.naming.PassthroughCollectionNamingStrategy";
 
 pub(super) const NEEDS_JAVA: &str =
     "it needs the Java connector; put Debezium's JARs on `plugin.path` and set `java.host` to `shared`";
@@ -82,15 +85,16 @@ fn writes() -> Vec<ConfigKey> {
         flag(DELETE_ENABLED, false)
             .titled(Width::Short, "Enable deletes")
             .doc(
-                "Whether delete events and tombstones delete their row. `false` skips them. Requires \
-                 `primary.key.mode` `record_key`.",
+                "Whether delete events and tombstones delete their row. Requires `primary.key.mode` `record_key`. \
+                 `false` skips them. If unset, a sink that upserts or updates skips them too, and reports a known loss.",
             ),
         flag(TRUNCATE_ENABLED, false)
             .titled(Width::Short, "Apply Truncations")
             .doc("Whether a truncate event empties its table. `false` skips the event with a warning."),
-        one_of(SCHEMA_EVOLUTION, &["none", "basic"])
+        choice(SCHEMA_EVOLUTION, &["none", "basic", "validate-only"])
+            .recommended(choices::words(&["none", "basic"]))
             .titled(Width::Short, "Schema Evolution")
-            .doc("`basic` creates missing tables and adds missing columns."),
+            .doc("`basic` creates missing tables and adds missing columns. Otherwise they fail the task."),
     ];
     keys.extend(extensions());
     keys
@@ -180,13 +184,14 @@ fn java_only() -> Vec<UnsupportedKey> {
         "io.debezium.sink.naming.DefaultCollectionNamingStrategy",
         "io.debezium.connector.jdbc.naming.DefaultTableNamingStrategy",
     ];
+    const COLLECTION_NAMINGS: [&str; 3] = [TABLE_NAMING[0], TABLE_NAMING[1], PASSTHROUGH_NAMING];
     const COLUMN_NAMING: [&str; 2] = [
         "io.debezium.sink.naming.DefaultColumnNamingStrategy",
         "io.debezium.connector.jdbc.naming.DefaultColumnNamingStrategy",
     ];
     let key = |name| UnsupportedKey::blocking(name, NEEDS_JAVA);
     vec![
-        key("collection.naming.strategy").unless(&TABLE_NAMING),
+        key(COLLECTION_NAMING).unless(&COLLECTION_NAMINGS),
         key("table.naming.strategy").unless(&TABLE_NAMING),
         key("column.naming.strategy").unless(&COLUMN_NAMING),
         key("connection.provider").unless(&["org.hibernate.c3p0.internal.C3P0ConnectionProvider"]),

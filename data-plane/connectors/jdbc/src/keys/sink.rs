@@ -2,6 +2,7 @@
 
 use towpath_connect::config_def::{ConfigKey, ConfigValue, Validator, invalid};
 use towpath_connect::{ConfigDef, NullDefaults, Width};
+use towpath_connector_kit::change_events::UNCHANGED;
 use towpath_connector_kit::key::{DefineAll, choice, flag, int, list, text};
 pub(crate) use towpath_sql_client::keys::OFFSETS_TABLE;
 use towpath_sql_client::keys::{credentials_provider, sink_keys};
@@ -36,6 +37,7 @@ pub(crate) const SINGLE_SOURCE: &str = "change.events.single.source";
 pub(crate) const SOURCE_TYPES: &str = "change.events.source.types";
 pub(crate) const RELOAD: &str = "change.events.reload";
 pub(crate) const ROUNDING: &str = "change.events.rounding";
+pub(crate) const PLACEHOLDER: &str = "unavailable.value.placeholder";
 
 pub(super) const MAX_RETRIES_DOC: &str = "How often a batch is retried after a missing table or column, a foreign key violation or a rejected \
      statement. An unavailable or busy database is retried indefinitely.";
@@ -126,7 +128,7 @@ pub(super) fn extensions() -> Vec<ConfigKey> {
     keys
 }
 
-fn change_events() -> [ConfigKey; 7] {
+fn change_events() -> [ConfigKey; 8] {
     [
         flag(UNWRAP_EVENTS, true)
             .low()
@@ -169,6 +171,13 @@ fn change_events() -> [ConfigKey; 7] {
             .titled(Width::Short, "Round Values")
             .doc("Whether a column may round a number or time. `allow` and `reject` decide for all columns; \
                  `auto` allows and reports it in those that you defined."),
+        text(PLACEHOLDER, UNCHANGED)
+            .low()
+            .titled(Width::Medium, "Placeholder for Unchanged Values")
+            .doc(
+                "The source connector's placeholder for a large value that an update did not change. The row keeps its \
+                 stored value. If empty, the placeholder is written.",
+            ),
     ]
 }
 

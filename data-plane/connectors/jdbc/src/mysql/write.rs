@@ -31,6 +31,8 @@ const BE_NEUTRAL: &str = "SET time_zone = '+00:00', sql_mode = 'STRICT_ALL_TABLE
 
 /// The largest number of MySQL, which overflows in [`key_guard`].
 const KEY_GUARD: &str = "18446744073709551615";
+/// A number that overflows if the row of an [`Action::Patch`] is missing.
+const ROW_GUARD: &str = "18446744073709551614";
 
 /// The maximum statement length. Longer statements are no faster.
 const MAX_BYTES: usize = 4 << 20;
@@ -292,6 +294,17 @@ impl MySqlStore {
             literal(sql, index)
         };
 
+        let set = |sql: &mut String| {
+            let mut others = target.others().enumerate();
+            others.try_for_each(|(count, index)| pair(sql, if count == 0 { " SET " } else { "," }, index))
+        };
+        let condition = |sql: &mut String| {
+            let mut keys = target.keys.iter().enumerate();
+            keys.try_for_each(|(count, index)| {
+                pair(sql, if count == 0 { " WHERE " } else { " AND " }, *index)
+            })
+        };
+
         match step.action {
             Action::Insert | Action::Upsert => {
                 for index in 0..target.columns.len() {
@@ -301,11 +314,17 @@ impl MySqlStore {
                 sql.push(')');
             }
             Action::Update | Action::Delete => {
-                for (count, index) in target.others().enumerate() {
-                    pair(sql, if count == 0 { " SET " } else { "," }, index)?;
-                }
-                for (count, index) in target.keys.iter().enumerate() {
-                    pair(sql, if count == 0 { " WHERE " } else { " AND " }, *index)?;
+                set(sql)?;
+                condition(sql)?;
+            }
+            Action::Patch => {
+                condition(sql)?;
+                sql.push_str("))");
+                if target.others().next().is_some() {
+                    sql.push_str(";UPDATE ");
+                    sql.push_str(&target.table.quoted(Database::MySql));
+                    set(sql)?;
+                    condition(sql)?;
                 }
             }
             Action::Truncate => {}
@@ -330,6 +349,8 @@ impl Shape {
                 format!("INSERT INTO {table} ({}) VALUES ", names.join(","))
             }
             Action::Update => format!("UPDATE {table}"),
+            // The update's own count is no help, because it omits a row whose values stay the same.
+            Action::Patch => format!("SELECT {ROW_GUARD} + 2 * (NOT EXISTS (SELECT 1 FROM {table}"),
             // Use `DELETE`, because `TRUNCATE` would implicitly commit the transaction.
             Action::Delete | Action::Truncate => format!("DELETE FROM {table}"),
         };

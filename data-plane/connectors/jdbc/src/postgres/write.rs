@@ -13,13 +13,14 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 use futures::FutureExt;
-use futures::future::maybe_done;
+use futures::future::{OptionFuture, join, maybe_done};
 use tokio_postgres::types::{ToSql, Type};
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 
 use super::PostgresClient;
 use crate::sink::cell::Cell;
+use crate::sink::row_faults::RowFault;
 use crate::sink::store::{
     Action, Coupling, Descriptions, Fingerprint, Part, Step, Store, TableFacts, Target, UniqueKey, WriteError,
 };
@@ -134,7 +135,6 @@ async fn write_rows(session: &PostgresClient, step: &Step, rows: Range<usize>) -
     let target = &step.target;
     let written = target.columns.iter().filter(|_| step.action != Action::Truncate);
     let wires: Vec<Wire> = written.map(Wire::for_column).collect();
-    let sql = statement(target, step.action, &wires);
     let columns = wires.iter().enumerate();
     let columns: Vec<Column<'_>> = columns
         .map(|(index, wire)| column(step, index, *wire, rows.clone()))
@@ -143,10 +143,53 @@ async fn write_rows(session: &PostgresClient, step: &Step, rows: Range<usize>) -
         .iter()
         .map(|column| (column as &(dyn ToSql + Sync), column.array_type()))
         .collect();
-    let written = session.client().execute_typed(&sql, &parameters).await;
-    written
-        .map(drop)
-        .map_err(|error| refused::while_writing(error, Some(step.action), &session.display_url))
+    let execute = async |sql: String| {
+        let count = session.client().execute_typed(&sql, &parameters).await;
+        count.map_err(|error| match outgrown_counter(step, rows.clone(), &error) {
+            Some(column) => DbError::Missing(format!(
+                "the sequence of column \"{column}\" has passed the column's largest value; change its type to bigint"
+            )),
+            None => refused::while_writing(error, Some(step.action), &session.display_url),
+        })
+    };
+
+    if step.action != Action::Patch {
+        return execute(statement(target, step.action, &wires)).await.map(drop);
+    }
+
+    // The update counts the rows that exist, unless a trigger or a rule can skip one.
+    let has_values = target.others().next().is_some();
+    let needs_query = !has_values || target.coupling >= Coupling::PerRecord;
+    let found = OptionFuture::from(needs_query.then(|| execute(existing_rows(target, &wires))));
+    let updated = OptionFuture::from(has_values.then(|| execute(statement(target, step.action, &wires))));
+    let (found, updated) = join(found, updated).await;
+
+    let count = found.transpose()?.or(updated.transpose()?);
+    if count < Some(rows.len() as u64) {
+        return Err(RowFault::MissingRow.error(Some(step.action), None, None));
+    }
+    Ok(())
+}
+
+/// Returns the column whose sequence has caused the error. The server does not tell that from a value that is too large.
+fn outgrown_counter<'s>(
+    step: &'s Step,
+    mut rows: Range<usize>,
+    error: &tokio_postgres::Error,
+) -> Option<&'s str> {
+    let fits = |row: usize| {
+        let mut cells = step.target.columns.iter().zip(step.row(row));
+        cells.all(|(column, cell)| {
+            column
+                .check
+                .as_ref()
+                .is_none_or(|check| !check.is_integer() || check.accepts(cell))
+        })
+    };
+    let adds_rows = matches!(step.action, Action::Insert | Action::Upsert);
+
+    let column = step.target.counters.first()?;
+    (adds_rows && refused::is_narrowing(error) && rows.all(fits)).then_some(column)
 }
 
 /// Splits a part's rows into statements. Rows share a statement only if the result is the same as with one statement
@@ -159,7 +202,7 @@ fn split(part: &Part) -> Vec<Range<usize>> {
     // Only `INSERT` processes its rows in order. `UPDATE` and `DELETE` follow the query plan's order.
     let can_share = match step.action {
         Action::Insert | Action::Upsert => target.coupling < Coupling::PerRecord,
-        Action::Update => target.can_reorder,
+        Action::Update | Action::Patch => target.can_reorder,
         Action::Delete => target.coupling < Coupling::Referenced,
         Action::Truncate => false,
     };
@@ -168,7 +211,8 @@ fn split(part: &Part) -> Vec<Range<usize>> {
     }
 
     // PostgreSQL lets one statement change a row only once, so start a new statement at each repeated key.
-    let may_repeat_keys = matches!(step.action, Action::Upsert | Action::Update) && !step.is_reduced;
+    let may_repeat_keys =
+        matches!(step.action, Action::Upsert | Action::Update | Action::Patch) && !step.is_reduced;
     let mut seen = HashSet::new();
     let mut statements = Vec::new();
     let mut first = rows.start;
@@ -234,14 +278,6 @@ fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
     };
     let all = 0..wires.len();
     let keys = || target.keys.iter().copied();
-    let same_key = |index: usize| {
-        equals(
-            &name(index),
-            &value(index),
-            &target.columns[index].sql_type,
-            wires[index],
-        )
-    };
 
     match action {
         Action::Insert | Action::Upsert => {
@@ -265,22 +301,43 @@ fn statement(target: &Target, action: Action, wires: &[Wire]) -> String {
                 format!("{insert} ON CONFLICT ({conflict}) DO UPDATE SET {set}")
             }
         }
-        Action::Update => {
+        Action::Update | Action::Patch => {
             let set = list(
                 &mut target.others(),
                 &|index| format!("{}={}", name(index), value(index)),
                 ",",
             );
-            let condition = list(&mut keys(), &same_key, " AND ");
+            let condition = same_key(target, wires);
             format!("UPDATE {table} AS t SET {set} FROM {rows} WHERE {condition}")
         }
         Action::Delete => {
-            let condition = list(&mut keys(), &same_key, " AND ");
+            let condition = same_key(target, wires);
             format!("DELETE FROM {table} AS t USING {rows} WHERE {condition}")
         }
         // Use `DELETE`, because PostgreSQL rejects `TRUNCATE` on a table that a foreign key references.
         Action::Truncate => format!("DELETE FROM {table}"),
     }
+}
+
+/// Builds a query that returns an empty row for each row of `r` that the table has.
+fn existing_rows(target: &Target, wires: &[Wire]) -> String {
+    format!(
+        "SELECT FROM {} WHERE EXISTS (SELECT FROM {} AS t WHERE {})",
+        relation(wires.len()),
+        target.table.quoted(Database::Postgres),
+        same_key(target, wires)
+    )
+}
+
+/// Builds the condition that the rows of `t` and `r` have the same key.
+fn same_key(target: &Target, wires: &[Wire]) -> String {
+    let comparisons = target.keys.iter().map(|&index| {
+        let column = &target.columns[index];
+        let name = Database::Postgres.quoted(&column.name);
+        let value = wires[index].expression(index, &column.sql_type);
+        equals(&name, &value, &column.sql_type, wires[index])
+    });
+    comparisons.collect::<Vec<_>>().join(" AND ")
 }
 
 /// Builds the comparison of a key column with a value, cast to the column's type so that an index can be used.

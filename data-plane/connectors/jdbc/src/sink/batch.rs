@@ -120,26 +120,26 @@ impl Filling<'_> {
             target,
             action,
             unchanged,
-            is_source_row,
         }) = decide(record, plan, self.settings, &mut self.row)?
         else {
             return Ok(());
         };
 
-        // Use an update if one of the omitted columns is NOT NULL, because an upsert would fail even though the row
-        // exists.
         let is_required = |index: &usize| !target.columns[*index].is_nullable;
-        let action = if unchanged.iter().any(is_required) {
-            Action::Update
-        } else {
-            action
+        let action = match action {
+            _ if unchanged.is_empty() => action,
+            // An upsert would insert a missing row without the values. That is safe only if a backfill follows.
+            Action::Upsert if !self.settings.events.reloads => Action::Patch,
+            // An upsert without a NOT NULL column fails even if the row exists.
+            _ if unchanged.iter().any(is_required) => Action::Update,
+            _ => action,
         };
         let reduced = (!unchanged.is_empty()).then(|| self.drop_columns(target, unchanged));
         let target = reduced.as_ref().unwrap_or(target);
 
         // Check the values of deletes too, because the database also rejects a delete whose key does not fit its
         // column.
-        self.check_values(target, is_source_row)?;
+        self.check_values(target)?;
         if action == Action::Update && target.others().next().is_none() {
             // Skip the update, because there are no non-key columns to set.
             return Ok(());
@@ -161,13 +161,13 @@ impl Filling<'_> {
     }
 
     /// Rejects the row if the database would change one of its values, unless that column can be widened or may round.
-    fn check_values(&mut self, target: &Arc<Target>, is_source_row: bool) -> Result<(), RejectionReason> {
-        let evolves = is_source_row && self.settings.events.evolves;
+    fn check_values(&mut self, target: &Arc<Target>) -> Result<(), RejectionReason> {
+        let evolves = target.has_source_rows && self.settings.events.evolves;
         for (index, (column, cell)) in target.columns.iter().zip(&self.row).enumerate() {
             let can_widen = match (&column.limit, &column.check) {
                 (Some(limit), _) if !limit.accepts(cell) => evolves,
                 (_, None) => continue,
-                (_, Some(check)) if !is_source_row && !check.would_round(cell) => {
+                (_, Some(check)) if !target.has_source_rows && !check.would_round(cell) => {
                     continue;
                 }
                 (_, Some(check)) => {
@@ -184,7 +184,7 @@ impl Filling<'_> {
             } else if column.check.as_ref().is_some_and(|check| check.rounds(cell)) {
                 &mut self.rounded
             } else {
-                return Err(does_not_fit(target, column, cell, self.settings, is_source_row));
+                return Err(does_not_fit(target, column, cell, self.settings));
             };
 
             let is_listed =
@@ -253,8 +253,6 @@ pub(crate) struct Decision<'p> {
     pub(crate) action: Action,
     /// The columns that keep their stored values, because the record has placeholders for them.
     pub(crate) unchanged: Vec<usize>,
-    /// See [`Plan::has_source_rows`].
-    pub(crate) is_source_row: bool,
 }
 
 /// Decides what a record does, and replaces `row` with its cells. Returns `None` if it leaves the table unchanged.
@@ -292,22 +290,21 @@ pub(crate) fn decide<'p>(
             settings.fields.null_defaults
         },
     };
-    row.clear();
-    if action != Action::Truncate {
-        fill(row, target, source, settings)?;
-        check_key(row, target, action)?;
-    }
-
     let unchanged = match action {
-        Action::Upsert | Action::Update => unchanged_columns(target, source, plan)?,
+        Action::Upsert | Action::Update => unchanged_columns(target, source, plan, settings)?,
         _ => Vec::new(),
     };
+
+    row.clear();
+    if action != Action::Truncate {
+        fill(row, target, source, &unchanged, settings)?;
+        check_key(row, target, action)?;
+    }
 
     Ok(Some(Decision {
         target,
         action,
         unchanged,
-        is_source_row: plan.has_source_rows(settings),
     }))
 }
 
@@ -316,10 +313,14 @@ fn unchanged_columns(
     target: &Target,
     source: CellSource<'_>,
     plan: &Plan,
+    settings: &SinkSettings,
 ) -> Result<Vec<usize>, RejectionReason> {
+    let Some(placeholder) = &settings.placeholder else {
+        return Ok(Vec::new());
+    };
     let has_placeholder = |index: &usize| {
         let value = source.row_field(target.columns[*index].origin);
-        value.is_some_and(change_events::is_placeholder)
+        value.is_some_and(|value| placeholder.matches(value))
     };
     let unchanged: Vec<usize> = target.others().filter(has_placeholder).collect();
     let Some(first) = unchanged.first() else {
@@ -345,12 +346,11 @@ fn does_not_fit(
     column: &TargetColumn,
     cell: &Cell,
     settings: &SinkSettings,
-    is_source_row: bool,
 ) -> RejectionReason {
     let wider = column.check.as_ref().and_then(|check| check.wider.as_ref());
     let wider = wider.and_then(|kind| Ddl::new(settings).sql_type(&column.name, kind, None).ok());
     let mut advice = match wider.or_else(|| Some(column.limit.as_ref()?.wider.clone())) {
-        Some(wider) if is_source_row => {
+        Some(wider) if target.has_source_rows => {
             format!("change its type to {wider}, or set `change.events.evolve` to `true`")
         }
         Some(wider) => format!("change its type to {wider}"),
@@ -374,13 +374,20 @@ fn action_of(mode: InsertMode) -> Action {
     }
 }
 
+/// Appends the cells of a record. Those of the `unchanged` columns are null, because a placeholder is not of their type.
 fn fill(
     row: &mut Vec<Cell>,
     target: &Target,
     source: CellSource<'_>,
+    unchanged: &[usize],
     settings: &SinkSettings,
 ) -> Result<(), RejectionReason> {
-    for column in &target.columns {
+    for (index, column) in target.columns.iter().enumerate() {
+        if unchanged.contains(&index) {
+            row.push(Cell::Null);
+            continue;
+        }
+
         // A column that takes no null gets the field's default, which is better than no row.
         let null_defaults = match source.null_defaults {
             NullDefaults::Required if !column.is_nullable => NullDefaults::All,
@@ -495,6 +502,8 @@ mod tests {
             can_reorder: true,
             coupling: Coupling::Independent,
             unfilled: Vec::new(),
+            counters: Vec::new(),
+            has_source_rows: false,
         };
 
         let mut step = Step::new(&Arc::new(target), action);

@@ -235,7 +235,9 @@ impl Capacity {
         let integers = integer_range(kind);
         match (self, kind) {
             (Self::Array(element), Kind::Array(kind)) => {
-                (element.is_number() || matches!(**element, Self::Text(_))) && element.needs_check(kind)
+                let has_times = matches!(**kind, Kind::Time | Kind::Timestamp { .. } | Kind::Instant);
+                (has_times || element.is_number() || matches!(**element, Self::Text(_)))
+                    && element.needs_check(kind)
             }
             (Self::Integer(range), _) => !integers.is_some_and(|integers| covers(range, &integers)),
             // At the maximum precision, check only the scale: no type has more digits, and the server rejects an

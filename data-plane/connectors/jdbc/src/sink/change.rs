@@ -33,3 +33,12 @@ pub(crate) fn row_to_unwrap<'s>(schema: &'s SchemaRef, fields: &Fields) -> Optio
     let has_all = |schema: &SchemaRef| fields.wanted.iter().all(|name| schema.field(name).is_some());
     (has_all(row) || !has_all(schema)).then_some(row)
 }
+
+/// Whether the record is a flattened change event, or a tombstone of a change event. Flattening keeps the name of the row's schema.
+pub(crate) fn is_from_source_table(record: &ConnectRecord) -> bool {
+    let (schema, name) = match &record.value_schema {
+        Some(schema) => (Some(schema), "Value"),
+        None => (record.key_schema.as_ref(), "Key"),
+    };
+    schema.and_then(|schema| schema.name()?.rsplit('.').next()) == Some(name)
+}

@@ -7,6 +7,7 @@ use towpath_sql_client::error::DbError;
 
 use super::capacity::MYSQL_SCALE;
 use super::cell::{Cell, Kind};
+use super::conversion;
 use super::layout::{Field, Layout};
 use super::reading::Clocks;
 use super::settings::SinkSettings;
@@ -156,10 +157,12 @@ impl<'s> Ddl<'s> {
 
     /// Formats a default as a SQL literal. Returns `None` if the database has no literal for the value.
     fn default(&self, field: &Field, value: &Value) -> Option<String> {
-        let cell = field
-            .field_type
-            .cell(value, self.clocks, NullDefaults::All)
-            .ok()?;
+        let declared = field.debezium_type.as_deref();
+        let converted =
+            declared.and_then(|declared| conversion::for_column(self.database, &field.schema, declared));
+        let field_type = converted.as_ref().unwrap_or(&field.field_type);
+        let cell = field_type.cell(value, self.clocks, NullDefaults::All).ok()?;
+
         let quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
         let is_postgres = self.database == Database::Postgres;
 

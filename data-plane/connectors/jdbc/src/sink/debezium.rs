@@ -3,17 +3,21 @@
 
 pub(crate) mod columns;
 pub(crate) mod search_path;
+pub(crate) mod skipped_deletes;
 mod types;
 
 use towpath_connect::{ConfigMap, ConnectRecord, ConnectorError, NullDefaults, ParsedConfig, Result};
 use towpath_connector_kit::change_events::{self, Operation};
 use towpath_sql_client::connection::{Connection, connection};
 use towpath_sql_client::database::Database;
+use towpath_sql_client::error::DbError;
 use towpath_sql_client::url::JdbcUrl;
 use towpath_sql_client::validation::KeyError;
 
 use super::change;
-use super::settings::{self, SinkClass, SinkSettings};
+use super::layout::{Field, Layout};
+use super::settings::{self, InsertMode, KeyMode, SinkClass, SinkSettings};
+use super::store::Store;
 use crate::Flavour;
 use crate::keys::{self, debezium as own, sink};
 use columns::Columns;
@@ -46,7 +50,14 @@ pub(crate) fn settings(config: &ConfigMap) -> Result<SinkSettings> {
     }
     let class = SinkClass::Jdbc(Flavour::Confluent);
     let mut settings = SinkSettings::parse(class, &translate(&parsed, config))?;
+
     settings.names.is_debezium = true;
+    settings.names.replaces_dots =
+        config.get(own::COLLECTION_NAMING).map(str::trim) != Some(own::PASSTHROUGH_NAMING);
+    // A table that gets a row for each record is a history, which keeps deleted rows on purpose.
+    let is_history = settings.mode == InsertMode::Insert || settings.fields.key_mode == KeyMode::Kafka;
+    settings.reports_skipped_deletes = !is_history && config.get(sink::DELETE_ENABLED).is_none();
+
     if settings.database() == Database::MySql {
         // Turn off time zone conversion to match Debezium's JAR, which never converts a time without a zone, even for a
         // `TIMESTAMP` column.
@@ -169,16 +180,36 @@ pub(crate) fn reword(message: &str) -> String {
     })
 }
 
-/// Whether to skip the record: a delete without `delete.enabled`, or a heartbeat or transaction marker if table names
-/// are derived from the source table, which those records lack.
-pub(crate) fn skips(record: &ConnectRecord, settings: &SinkSettings) -> bool {
-    let schema = record.value_schema.as_ref();
-    if !settings.deletes {
-        let row = schema.and_then(|schema| change::row_to_unwrap(schema, &settings.fields));
-        if change_events::from_record(record, row.is_some()).operation == Operation::Delete {
-            return true;
-        }
+/// Whether the record is a delete, and deletes are not enabled.
+pub(crate) fn is_skipped_delete(record: &ConnectRecord, settings: &SinkSettings) -> bool {
+    if settings.deletes {
+        return false;
     }
-    let name = schema.and_then(|schema| schema.name()).unwrap_or_default();
-    name.starts_with("io.debezium.connector.common.") && settings.names.uses_source()
+    let schema = record.value_schema.as_ref();
+    let row = schema.and_then(|schema| change::row_to_unwrap(schema, &settings.fields));
+    change_events::from_record(record, row.is_some()).operation == Operation::Delete
+}
+
+/// Whether the record is a heartbeat or a transaction marker, and table names need the source table that those lack.
+pub(crate) fn has_no_table(record: &ConnectRecord, settings: &SinkSettings) -> bool {
+    let name = record.value_schema.as_ref().and_then(|schema| schema.name());
+    name.is_some_and(|name| name.starts_with("io.debezium.connector.common.")) && settings.names.uses_source()
+}
+
+/// Gives geometries the sink's own column type, JSON, if the database lacks PostGIS. PostgreSQL's `box`, `path` and
+/// `polygon` need no extension, but have the schema of a PostGIS geometry.
+pub(crate) async fn replace_postgis_types(store: &mut dyn Store, layout: &mut Layout) -> Result<(), DbError> {
+    const FIND_POSTGIS: &str = "SELECT 1 FROM pg_catalog.pg_extension WHERE extname = 'postgis'";
+    let needs_postgis = |field: &Field| {
+        let name = field.debezium_type.as_deref().unwrap_or_default();
+        name.ends_with(".geometry") || name.ends_with(".geography")
+    };
+    if !layout.fields.iter().any(needs_postgis) || !store.read(FIND_POSTGIS).await?.is_empty() {
+        return Ok(());
+    }
+
+    for field in layout.fields.iter_mut().filter(|field| needs_postgis(field)) {
+        field.debezium_type = None;
+    }
+    Ok(())
 }

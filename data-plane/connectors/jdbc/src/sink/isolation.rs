@@ -2,13 +2,14 @@
 //! all other rows can be written.
 //!
 //! Kafka does not order the records of different partitions, so a child can precede its parent. A row that violates a
-//! foreign key is therefore *postponed* to the end of the batch, together with the later rows that have its key.
+//! foreign key is therefore *postponed* to the end of the batch, together with the later rows that have its key. So is an
+//! update that needs a missing row: after a crash, it may be the repetition of one whose row was deleted since.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use towpath_connect::ConnectorError;
-use towpath_sql_client::error::{DbError, RowError};
+use towpath_sql_client::error::{Awaited, DbError, RowError};
 
 use super::batch::Refused;
 use super::cell::EncodedKey;
@@ -74,14 +75,11 @@ impl Postponed {
         self.rows.len() < count
     }
 
-    /// Returns the records that the database has rejected because of another row.
-    fn dependent_records(&self) -> impl Iterator<Item = usize> {
-        let is_dependent =
-            |(_, error): &&(Part, Option<RowError>)| error.as_ref().is_some_and(|error| error.is_retriable);
+    /// Returns the records that were rejected for the lack of another record.
+    fn dependent_records(&self) -> impl Iterator<Item = (usize, Awaited)> {
         self.rows
             .iter()
-            .filter(is_dependent)
-            .map(|(part, _)| record_of(part))
+            .filter_map(|(part, error)| Some((record_of(part), error.as_ref()?.awaits?)))
     }
 }
 
@@ -97,7 +95,15 @@ fn record_of(part: &Part) -> usize {
 /// Whether a row of `later` leaves nothing of a row of `earlier` that has the same key.
 fn supersedes(later: &Step, earlier: &Step) -> bool {
     match (earlier.action, later.action) {
-        (Action::Upsert | Action::Update, Action::Delete) => true,
+        (Action::Upsert | Action::Update | Action::Patch, Action::Delete) => true,
+        (Action::Patch, Action::Upsert) => {
+            let is_written = |name: &str| later.target.columns.iter().any(|column| column.name == name);
+            earlier
+                .target
+                .columns
+                .iter()
+                .all(|column| is_written(&column.name))
+        }
         (Action::Upsert, Action::Upsert) => Arc::ptr_eq(&later.target, &earlier.target),
         _ => false,
     }
@@ -110,7 +116,7 @@ fn supersedes(later: &Step, earlier: &Step) -> bool {
 pub(crate) async fn write(
     store: &mut dyn Store,
     steps: Vec<Step>,
-    may_wait: impl Fn(usize) -> bool + Send + Sync,
+    may_wait: impl Fn(usize, Awaited) -> bool + Send + Sync,
     mut refuse: impl FnMut(Refused) -> Result<(), ConnectorError> + Send,
 ) -> Result<(), BatchError> {
     let whole = |step: Step| Part {
@@ -133,7 +139,7 @@ pub(crate) async fn write(
         if !has_progressed {
             hopeless = postponed
                 .dependent_records()
-                .filter(|record| !may_wait(*record))
+                .filter_map(|(record, awaited)| (!may_wait(record, awaited)).then_some(record))
                 .collect();
             if hopeless.is_empty() {
                 let records = postponed.rows.iter().map(|(part, _)| record_of(part)).collect();
@@ -174,7 +180,7 @@ async fn round(
                 continue;
             };
             // Any error may be the consequence of a postponed row.
-            let may_pass = error.is_retriable || !postponed.rows.is_empty();
+            let may_pass = error.awaits.is_some() || !postponed.rows.is_empty();
             if is_single && may_pass && !hopeless.contains(&record_of(&part)) {
                 postponed.add(part, Some(error));
                 continue;

@@ -1,5 +1,7 @@
 //! Maps a record schema to columns: their names, order and source fields, and the primary key.
 
+use std::sync::Arc;
+
 use towpath_connect::{NullDefaults, Schema, SchemaRef, SinkRecord, Struct, Type, Value};
 
 use super::cell::{Cell, Kind};
@@ -32,6 +34,7 @@ pub(crate) struct Field {
     /// The original name, if `name` was shortened for PostgreSQL.
     pub(crate) long_name: Option<String>,
     pub(crate) origin: Origin,
+    pub(crate) schema: SchemaRef,
     pub(crate) field_type: FieldType,
     /// The field's Debezium semantic type, used if the column can hold it.
     pub(crate) semantic: Option<FieldType>,
@@ -57,6 +60,8 @@ pub(crate) struct Layout {
     pub(crate) keys: Vec<usize>,
     /// Whether these are the complete rows of change events.
     pub(crate) is_event: bool,
+    /// See [`super::store::Target::has_source_rows`].
+    pub(crate) has_source_rows: bool,
     /// Whether a column whose name differs only in case belongs to another field.
     pub(crate) has_exact_names: bool,
 }
@@ -72,11 +77,12 @@ pub(crate) struct Shapes<'s> {
 }
 
 impl Field {
-    pub(crate) fn new(name: &str, origin: Origin, schema: &Schema) -> Self {
+    pub(crate) fn new(name: &str, origin: Origin, schema: &SchemaRef) -> Self {
         Self {
             name: name.to_owned(),
             long_name: None,
             origin,
+            schema: Arc::clone(schema),
             field_type: FieldType::from_schema(schema),
             semantic: FieldType::from_debezium(schema),
             is_optional: schema.is_optional(),
@@ -150,6 +156,7 @@ impl Layout {
             fields,
             keys,
             is_event: shapes.is_event && shapes.row.is_some(),
+            has_source_rows: false,
             has_exact_names: false,
         };
 
@@ -171,11 +178,11 @@ impl Layout {
     /// tables in which the Java connector stored these fields as plain numbers.
     fn choose_types(&mut self) {
         for field in &mut self.fields {
-            // Leave durations and bits to `tables::type_for`: tables that the sink creates store them as numbers and
-            // bytes.
-            let semantic = field
-                .semantic
-                .take_if(|semantic| !matches!(semantic.reading, Reading::Duration | Reading::Bits));
+            // The tables that the sink creates store durations as numbers, bits as bytes, and ISO times as text.
+            let semantic = field.semantic.take_if(|semantic| {
+                !matches!(semantic.reading, Reading::Duration | Reading::Bits)
+                    && !semantic.reading.is_iso_text()
+            });
             if let Some(semantic) = semantic {
                 field.field_type = semantic;
             }
@@ -188,6 +195,7 @@ impl Layout {
             fields: self.keys.iter().map(|key| self.fields[*key].clone()).collect(),
             keys: (0..self.keys.len()).collect(),
             is_event: false,
+            has_source_rows: self.has_source_rows,
             has_exact_names: self.has_exact_names,
         }
     }

@@ -73,7 +73,7 @@ impl TableNames {
                 .chars()
                 .map(normal)
                 .collect(),
-            None if self.is_debezium => self.format.replace(TOPIC, &topic.replace('.', "_")),
+            None if self.replaces_dots => self.format.replace(TOPIC, &topic.replace('.', "_")),
             None => self.format.replace(TOPIC, topic),
         };
 
@@ -210,6 +210,7 @@ mod tests {
             format: format.to_owned(),
             are_normalized: false,
             is_debezium: false,
+            replaces_dots: false,
             by_topic: [].into(),
             are_folded: false,
         }

@@ -49,15 +49,11 @@ pub(crate) enum Precondition {
     NewTypes(Retyping),
     /// The events have only a part of the table's key, so they must not delete. This holds the error message.
     PartialKey(String),
+    /// The delete is skipped although the user has not chosen that, which has to be reported.
+    SkippedDelete,
 }
 
 impl Plan {
-    /// Whether the records are rows of a source table. Debezium's class treats a flattened record like the change event
-    /// that it came from.
-    pub(crate) fn has_source_rows(&self, settings: &SinkSettings) -> bool {
-        self.is_event || settings.is_debezium()
-    }
-
     /// Whether the records have no usable table yet.
     fn has_no_table(&self) -> bool {
         self.rows.is_none() && self.keys.is_none()
@@ -110,6 +106,8 @@ pub(crate) struct Plans {
     made: usize,
     /// The plan that writes nothing.
     skip: Option<Arc<Plan>>,
+    /// The plan with [`Precondition::SkippedDelete`].
+    skipped_delete: Option<Arc<Plan>>,
 }
 
 impl Plans {
@@ -156,7 +154,19 @@ impl Plans {
         record: &ConnectRecord,
         settings: &SinkSettings,
     ) -> Option<Result<Arc<Plan>, RejectionReason>> {
-        let is_skipped = settings.is_debezium() && debezium::skips(record, settings);
+        let is_skipped_delete = settings.is_debezium() && debezium::is_skipped_delete(record, settings);
+        if is_skipped_delete && settings.reports_skipped_deletes {
+            let plan = self.skipped_delete.get_or_insert_with(|| {
+                Arc::new(Plan {
+                    precondition: Some(Precondition::SkippedDelete),
+                    ..Plan::default()
+                })
+            });
+            return Some(Ok(Arc::clone(plan)));
+        }
+
+        let is_skipped =
+            is_skipped_delete || (settings.is_debezium() && debezium::has_no_table(record, settings));
         if !is_skipped && let Some(refusal) = missing_part(record, settings) {
             return Some(Err(refusal.into()));
         }
@@ -221,6 +231,7 @@ impl Plans {
 
         let table = table_of(record, store, settings).await?;
         naming::check_cut_columns(store, &table, &layout).await?;
+        debezium::replace_postgis_types(store, &mut layout).await?;
         if is_event {
             self.add_source(record, &table, settings)?;
         }
@@ -434,6 +445,9 @@ pub(crate) fn layout_of(
         };
         layout.map_err(|problem| unusable(&problem))?
     };
+    // Debezium's class is made for change events, so it needs no schema name to tell them.
+    layout.has_source_rows =
+        shapes.is_event || settings.is_debezium() || change::is_from_source_table(record);
     adapt_to_database(&mut layout, settings);
     Ok((layout, shapes.is_event))
 }

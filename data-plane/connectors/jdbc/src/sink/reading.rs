@@ -4,6 +4,7 @@ use bytes::Bytes;
 use num_bigint::BigUint;
 use towpath_connect::data::logical::{self, MILLIS_PER_DAY};
 use towpath_connect::{Decimal, NullDefaults, Schema, Type, Value};
+use towpath_connector_kit::times::{Temporal, Time, Unit};
 use towpath_java_time::moment::{Calendar, Moment, SECONDS_PER_DAY, Wall};
 use towpath_java_time::zone::Zone;
 
@@ -25,32 +26,6 @@ pub(crate) struct Clocks {
     pub(crate) calendar: Calendar,
 }
 
-/// The unit of a numeric time value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unit {
-    Millis,
-    Micros,
-    Nanos,
-}
-
-impl Unit {
-    fn nanos(self) -> i64 {
-        match self {
-            Self::Millis => 1_000_000,
-            Self::Micros => 1000,
-            Self::Nanos => 1,
-        }
-    }
-
-    fn moment(self, number: i64) -> Moment {
-        match self {
-            Self::Millis => Moment::from_millis(number),
-            Self::Micros => Moment::from_micros(number),
-            Self::Nanos => Moment::new(number.div_euclid(1_000_000_000), number.rem_euclid(1_000_000_000)),
-        }
-    }
-}
-
 /// How a Connect value is interpreted when it is converted to a [`Cell`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reading {
@@ -68,12 +43,8 @@ pub(crate) enum Reading {
     Timestamp,
     /// An instant counted from the Unix epoch, as a number or numeric text.
     Epoch(Unit),
-    /// Like `Epoch`, but the value is a local date-time without a zone.
-    WallEpoch(Unit),
-    Days,
-    TimeOfDay(Unit),
-    /// Text such as `2024-02-29T23:59:58.5+01:00`.
-    Zoned,
+    /// One of Debezium's dates and times.
+    Temporal(Temporal),
     /// MySQL's text of a `TIMESTAMP`, such as `2024-02-29 23:59:58.5`, in UTC.
     UtcText,
     /// Debezium's variable-scale decimal: a struct of a scale and bytes.
@@ -84,11 +55,11 @@ pub(crate) enum Reading {
     Bits,
     /// Little-endian bytes, for PostgreSQL's `bit(n)` of this width.
     BitString(usize),
-    /// For a column that has its source's type.
+    /// The notation of a column that has its source's type.
     Copied(Form),
 }
 
-/// A cell type and the conversion that produces it.
+/// A cell type and the conversion that produces it. The conversion of an array is that of its elements.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FieldType {
     pub(crate) kind: Kind,
@@ -166,24 +137,26 @@ impl FieldType {
 
     /// Maps a Debezium semantic type by its schema name.
     pub(crate) fn from_debezium(schema: &Schema) -> Option<Self> {
-        let fine = Kind::Timestamp { is_fine: true };
-        let (kind, reading) = match schema.name()? {
-            "io.debezium.time.Date" => (Kind::Date, Reading::Days),
-            "io.debezium.time.Time" => (Kind::Time, Reading::TimeOfDay(Unit::Millis)),
-            "io.debezium.time.MicroTime" => (Kind::Time, Reading::TimeOfDay(Unit::Micros)),
-            "io.debezium.time.NanoTime" => (Kind::Time, Reading::TimeOfDay(Unit::Nanos)),
-            "io.debezium.time.Timestamp" => (fine, Reading::WallEpoch(Unit::Millis)),
-            "io.debezium.time.MicroTimestamp" => (fine, Reading::WallEpoch(Unit::Micros)),
-            "io.debezium.time.NanoTimestamp" => (fine, Reading::WallEpoch(Unit::Nanos)),
-            "io.debezium.time.ZonedTimestamp" => (Kind::Instant, Reading::Zoned),
+        let (kind, reading) = match schema.name().filter(|name| name.starts_with("io.debezium."))? {
             "io.debezium.data.Json" => (Kind::Json, Reading::Plain),
             "io.debezium.data.Uuid" => (Kind::Uuid, Reading::Plain),
             "io.debezium.data.VariableScaleDecimal" => (Kind::Decimal(None), Reading::ScaledDecimal),
             "io.debezium.time.MicroDuration" => (Kind::Text, Reading::Duration),
             "io.debezium.data.Bits" => (Kind::Bytes, Reading::Bits),
-            _ => return None,
+            _ => return Temporal::from_schema(schema).and_then(Self::from_temporal),
         };
         Some(Self::new(kind, reading))
+    }
+
+    fn from_temporal(temporal: Temporal) -> Option<Self> {
+        let kind = match temporal {
+            Temporal::Date | Temporal::IsoDate => Kind::Date,
+            Temporal::TimeOfDay(_) | Temporal::IsoTime => Kind::Time,
+            Temporal::Local(_) | Temporal::IsoLocal => Kind::Timestamp { is_fine: true },
+            Temporal::Instant(_) | Temporal::Zoned => Kind::Instant,
+            Temporal::Other => return None,
+        };
+        Some(Self::new(kind, Reading::Temporal(temporal)))
     }
 
     /// Converts a value to a cell. `null_defaults` applies to the fields of nested structs.
@@ -196,6 +169,15 @@ impl FieldType {
         clocks: &Clocks,
         null_defaults: NullDefaults,
     ) -> Result<Cell, &'static str> {
+        if let (Kind::Array(kind), Value::Array(values)) = (&self.kind, value)
+            && self.reading != Reading::Plain
+        {
+            let element = Self::new((**kind).clone(), self.reading);
+            let cells = values
+                .iter()
+                .map(|value| element.cell(value, clocks, null_defaults));
+            return cells.collect::<Result<_, _>>().map(Cell::Array);
+        }
         if let Some(word) = self.reading.special_literal(value) {
             return Ok(Cell::Text(word.into()));
         }
@@ -227,18 +209,35 @@ impl FieldType {
 }
 
 impl Reading {
+    /// Whether this reads the text of `time.precision.mode=isostring`.
+    pub(crate) fn is_iso_text(self) -> bool {
+        matches!(
+            self,
+            Self::Temporal(Temporal::IsoDate | Temporal::IsoTime | Temporal::IsoLocal)
+        )
+    }
+
     /// Returns the source's literal if the value is Debezium's encoding of an infinite date, timestamp or interval, or
     /// MySQL's zero timestamp.
     fn special_literal(self, value: &Value) -> Option<&'static str> {
         match (self, value) {
             // The second date is the encoding before Debezium 3.7.
-            (Self::Days, Value::Int32(2_146_033_979 | -2_147_472_692))
-            | (Self::WallEpoch(_) | Self::Duration, Value::Int64(INFINITY | i64::MAX))
+            (Self::Temporal(Temporal::Date), Value::Int32(2_146_033_979 | -2_147_472_692))
+            | (Self::Temporal(Temporal::Local(_)) | Self::Duration, Value::Int64(INFINITY | i64::MAX))
             | (Self::Timestamp, Value::Instant(INFINITY)) => Some("infinity"),
-            (Self::Days, Value::Int32(-2_147_472_691))
-            | (Self::WallEpoch(_) | Self::Duration, Value::Int64(NEGATIVE_INFINITY | i64::MIN))
+            (Self::Temporal(Temporal::Date), Value::Int32(-2_147_472_691))
+            | (
+                Self::Temporal(Temporal::Local(_)) | Self::Duration,
+                Value::Int64(NEGATIVE_INFINITY | i64::MIN),
+            )
             | (Self::Timestamp, Value::Instant(NEGATIVE_INFINITY)) => Some("-infinity"),
-            (Self::Zoned, Value::String(text)) => {
+            // The years of infinity are negative, or have a plus sign.
+            (Self::Temporal(iso @ (Temporal::IsoDate | Temporal::IsoLocal)), Value::String(text))
+                if text.starts_with(['+', '-']) =>
+            {
+                iso.read(value).and_then(infinity)
+            }
+            (Self::Temporal(Temporal::Zoned), Value::String(text)) => {
                 ["infinity", "-infinity"].into_iter().find(|word| text == word)
             }
             (Self::UtcText, Value::String(text)) if text.starts_with("0000") => Some("0000-00-00 00:00:00"),
@@ -265,17 +264,12 @@ impl Reading {
             Self::Time => instant(value).map(|millis| clocks.time(millis)),
             Self::Timestamp => instant(value).map(|millis| clocks.timestamp(Moment::from_millis(millis))),
             Self::Epoch(unit) => number(value).map(|number| clocks.timestamp(unit.moment(number))),
-            Self::WallEpoch(unit) => {
-                let wall = Wall(unit.moment(number(value)?));
-                Ok(Cell::Moment(clocks.zone.moment(wall), wall))
+            Self::Temporal(temporal) => {
+                let time = temporal
+                    .read(value)
+                    .ok_or("a value that is not a date or time of its type")?;
+                clocks.cell(time)
             }
-            Self::Days => number(value).map(Cell::Date),
-            Self::TimeOfDay(unit) => {
-                let nanos = number(value)?.checked_mul(unit.nanos());
-                let nanos = nanos.filter(|nanos| (0..=NANOS_PER_DAY).contains(nanos));
-                nanos.map(Cell::Time).ok_or("a time outside the range of a day")
-            }
-            Self::Zoned => zoned(value, clocks),
             Self::UtcText => utc_text(value, clocks),
             Self::ScaledDecimal => scaled(value),
             Self::Duration => number(value).map(interval),
@@ -288,6 +282,16 @@ impl Reading {
                 other => plain(other),
             },
         }
+    }
+}
+
+/// Returns the literal for a time that Debezium's numeric types would encode as infinity.
+fn infinity(time: Time) -> Option<&'static str> {
+    let literal = |temporal, value| Reading::Temporal(temporal).special_literal(&value);
+    match time {
+        Time::Date(days) => literal(Temporal::Date, Value::Int32(days.try_into().ok()?)),
+        Time::Local(Wall(moment)) => literal(Temporal::Local(Unit::Micros), Value::Int64(moment.micros())),
+        Time::OfDay(_) | Time::Instant(_) => None,
     }
 }
 
@@ -371,22 +375,13 @@ fn interval(micros: i64) -> Cell {
     Cell::Text(format!("{sign}{hours}:{minutes:02}:{:02}.{fraction:06}", seconds % 60).into())
 }
 
-fn zoned(value: &Value, clocks: &Clocks) -> Result<Cell, &'static str> {
-    let parsed = value
-        .as_str()
-        .and_then(|text| text.parse::<chrono::DateTime<chrono::FixedOffset>>().ok());
-    let parsed = parsed.ok_or("text that is not a timestamp with a time zone")?;
-    let moment = Moment::new(parsed.timestamp(), i64::from(parsed.timestamp_subsec_nanos()));
-    Ok(Cell::Moment(moment, clocks.zone.wall(moment)))
-}
-
 fn utc_text(value: &Value, clocks: &Clocks) -> Result<Cell, &'static str> {
     let parsed = value
         .as_str()
         .and_then(|text| chrono::NaiveDateTime::parse_from_str(text, "%Y-%m-%d %H:%M:%S%.f").ok());
     let parsed = parsed.ok_or("text that is not a timestamp")?.and_utc();
     let moment = Moment::new(parsed.timestamp(), i64::from(parsed.timestamp_subsec_nanos()));
-    Ok(Cell::Moment(moment, clocks.zone.wall(moment)))
+    clocks.cell(Time::Instant(moment))
 }
 
 fn scaled(value: &Value) -> Result<Cell, &'static str> {
@@ -408,6 +403,16 @@ fn decimal(bytes: &Bytes, scale: i32) -> Option<Decimal> {
 }
 
 impl Clocks {
+    fn cell(&self, time: Time) -> Result<Cell, &'static str> {
+        match time {
+            Time::Date(days) => Ok(Cell::Date(days)),
+            Time::OfDay(nanos @ 0..=NANOS_PER_DAY) => Ok(Cell::Time(nanos)),
+            Time::OfDay(_) => Err("a time outside the range of a day"),
+            Time::Local(wall) => Ok(Cell::Moment(self.zone.moment(wall), wall)),
+            Time::Instant(moment) => Ok(Cell::Moment(moment, self.zone.wall(moment))),
+        }
+    }
+
     /// Converts a Connect date to days since 1970-01-01 in the proleptic Gregorian calendar that databases use.
     fn date(&self, millis: i64) -> i64 {
         let wall = if self.shifts_dates {

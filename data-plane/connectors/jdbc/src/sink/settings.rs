@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use towpath_connect::{ConfigMap, NullDefaults, ParsedConfig, Result};
-use towpath_connector_kit::change_events::Routing;
+use towpath_connector_kit::change_events::{Placeholder, Routing};
+use towpath_connector_kit::times::Unit;
 use towpath_java_time::moment::Calendar;
 use towpath_java_time::zone::{UTC, Zone};
 use towpath_sql_client::connection::{Connection, checked_connection};
@@ -14,7 +15,7 @@ use towpath_sql_client::validation::{KeyError, check_connection};
 
 use super::debezium::{self, columns::Columns};
 use super::locks::LockTimeouts;
-use super::reading::{Clocks, Unit};
+use super::reading::Clocks;
 use super::rounding::Rounding;
 use crate::Flavour;
 use crate::keys::choices::Choice;
@@ -70,8 +71,10 @@ pub(crate) struct TableNames {
     pub(crate) format: String,
     /// Whether characters other than letters, digits and underscores are replaced.
     pub(crate) are_normalized: bool,
-    /// Whether Debezium's rules apply: the topic's dots become underscores, and the first of three parts is ignored.
+    /// Whether the first of three parts is ignored, as in Debezium.
     pub(crate) is_debezium: bool,
+    /// Whether the topic's dots become underscores.
+    pub(crate) replaces_dots: bool,
     /// An explicit topic-to-table mapping. If it is not empty, unlisted topics are rejected.
     pub(crate) by_topic: HashMap<String, String>,
     /// Whether names are lowercased, as the database would do for unquoted identifiers.
@@ -116,6 +119,9 @@ pub(crate) struct SinkSettings {
     pub(crate) mode: InsertMode,
     pub(crate) batch_rows: usize,
     pub(crate) deletes: bool,
+    /// Whether skipped deletes are a known loss.
+    pub(crate) reports_skipped_deletes: bool,
+    pub(crate) placeholder: Option<Placeholder>,
     /// JDBC table types, in upper case.
     pub(crate) table_types: Vec<String>,
     pub(crate) names: TableNames,
@@ -154,6 +160,8 @@ impl SinkSettings {
             mode: InsertMode::read(&parsed, keys::INSERT_MODE),
             batch_rows: parsed.count(keys::BATCH_SIZE).max(1),
             deletes: parsed.boolean(keys::DELETE_ENABLED),
+            reports_skipped_deletes: false,
+            placeholder: Placeholder::from_setting(parsed.string(keys::PLACEHOLDER)),
             table_types: table_types.iter().map(|kind| kind.to_ascii_uppercase()).collect(),
             names: table_names(flavour, &parsed, connection.url.database),
             fields: fields(&parsed),
@@ -226,6 +234,7 @@ fn table_names(flavour: Flavour, parsed: &ParsedConfig, database: Database) -> T
         format: parsed.string(keys::TABLE_FORMAT).trim().to_owned(),
         are_normalized: parsed.boolean(keys::TABLE_NORMALIZE),
         is_debezium: false,
+        replaces_dots: false,
         by_topic: pairs
             .map(|(topic, table)| (topic.trim().to_owned(), table.trim().to_owned()))
             .collect(),

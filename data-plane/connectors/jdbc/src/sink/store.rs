@@ -156,6 +156,11 @@ pub(crate) struct Target {
     pub(crate) coupling: Coupling,
     /// Columns that need a value, have no default and are not among the records' fields.
     pub(crate) unfilled: Vec<String>,
+    /// Columns that a sequence fills, and that are narrower than a sequence can be.
+    pub(crate) counters: Vec<String>,
+    /// Whether the records are the rows of a source table, as whole or flattened change events. Their values must be
+    /// stored as they are, whereas an application may rely on the database to parse text such as `007`.
+    pub(crate) has_source_rows: bool,
 }
 
 impl Target {
@@ -177,6 +182,7 @@ impl Target {
             keys: self.keys.iter().map(moved).collect(),
             table: self.table.clone(),
             unfilled: self.unfilled.clone(),
+            counters: self.counters.clone(),
             ..*self
         }
     }
@@ -193,6 +199,8 @@ pub(crate) enum Action {
     Insert,
     Upsert,
     Update,
+    /// Like `Update`, but a missing row is an error.
+    Patch,
     Delete,
     /// Deletes all rows, so it needs no values.
     Truncate,

@@ -139,9 +139,8 @@ impl Tables {
         let next = self.numbers.len();
         let number = *self.numbers.entry(table.clone()).or_insert(next);
         let target = bind(settings, wanted, number, &facts);
-        // The columns of a table that evolves are altered to their fields' types instead.
-        if !may_alter && !wanted.for_deletes {
-            check_types(settings.database(), &target)?;
+        if !wanted.for_deletes {
+            check_types(settings, layout, &target)?;
         }
 
         self.has_changed |= self.known.get(table).is_some_and(|known| *known != facts);

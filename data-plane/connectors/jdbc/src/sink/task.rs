@@ -18,6 +18,7 @@ use towpath_connector_kit::TargetCheck;
 use towpath_connector_kit::change_events::may_seek_beginning;
 use towpath_sql_client::error::{DbError, Remedy};
 
+use super::debezium::skipped_deletes::SkippedDeletes;
 use super::locks;
 use super::offsets::{self, Offsets};
 use super::parking::{self, Parking};
@@ -57,6 +58,7 @@ struct Started {
     acts_on_difference: bool,
     parking: Parking,
     rounded: RoundedColumns,
+    skipped_deletes: SkippedDeletes,
     /// Whether the last `put` returned an error.
     is_waiting: bool,
     /// The records of this batch that were already reported as errors, so that a retry skips them.
@@ -109,6 +111,7 @@ impl SinkTask for JdbcSinkTask {
             acts_on_difference: false,
             parking: Parking::new(context.clone(), &settings),
             rounded: RoundedColumns::default(),
+            skipped_deletes: SkippedDeletes::default(),
             is_waiting: false,
             settings,
             context,
@@ -161,6 +164,7 @@ impl SinkTask for JdbcSinkTask {
         let mut findings: Vec<_> = task.offsets.iter().flat_map(Offsets::findings).collect();
         findings.extend(task.plans.new_columns.findings());
         findings.extend(task.rounded.findings());
+        findings.extend(task.skipped_deletes.finding());
         // Omit these findings while waiting, because they would replace the runtime's finding for the error of `put`.
         if !task.is_waiting {
             findings.extend(task.parking.findings().chain(task.check.finding()));

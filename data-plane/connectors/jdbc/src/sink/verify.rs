@@ -291,7 +291,7 @@ impl<S: TargetSession> Reader<S> {
             }
 
             let mut checks = rows.columns.iter().filter_map(|column| column.check.as_ref());
-            let rounding = if plan.has_source_rows(settings) && !checks.any(|check| check.may_round) {
+            let rounding = if rows.has_source_rows && !checks.any(|check| check.may_round) {
                 Rounding::Exact
             } else {
                 Rounding::AsColumn

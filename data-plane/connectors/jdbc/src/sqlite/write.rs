@@ -13,11 +13,12 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use towpath_sql_client::connection::Connection;
 use towpath_sql_client::database::Database;
-use towpath_sql_client::error::{DbError, RowError};
+use towpath_sql_client::error::DbError;
 
 use super::dates::DateClass;
 use super::{BUSY_TIMEOUT, finish, pragmas, while_opening, while_running};
 use crate::sink::cell::Cell;
+use crate::sink::row_faults::RowFault;
 use crate::sink::store::{
     Action, Coupling, Fallback, Part, Store, TableColumn, TableFacts, Target, WriteError,
 };
@@ -98,7 +99,7 @@ impl SqliteStore {
         work: impl FnOnce(&Db) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T, DbError> {
         let done = self.on_thread(work).await?;
-        done.map_err(|error| while_writing(error, &self.display_url))
+        done.map_err(|error| while_writing(error, None, &self.display_url))
     }
 }
 
@@ -119,7 +120,11 @@ fn open(
 }
 
 /// Classifies a write error. SQLite's messages are safe to show: they name columns and constraints, but no values.
-fn while_writing(error: rusqlite::Error, display_url: &str) -> DbError {
+fn while_writing(error: rusqlite::Error, action: Option<Action>, display_url: &str) -> DbError {
+    if action == Some(Action::Patch) && matches!(error, rusqlite::Error::QueryReturnedNoRows) {
+        return RowFault::MissingRow.error(action, None, None);
+    }
+
     let code = error.sqlite_error_code();
     if !matches!(
         code,
@@ -132,18 +137,18 @@ fn while_writing(error: rusqlite::Error, display_url: &str) -> DbError {
     let cause = error.sqlite_error().map(|error| error.extended_code.get());
     let column = message.rsplit_once('.').map(|(_, column)| column);
     let column = column.filter(|_| cause == Some(ffi::SQLITE_CONSTRAINT_NOTNULL));
-    let advice = match cause {
-        Some(ffi::SQLITE_CONSTRAINT_PRIMARYKEY | ffi::SQLITE_CONSTRAINT_UNIQUE) => {
-            "; use `insert.mode` `upsert` if later records replace earlier ones"
-        }
-        Some(ffi::SQLITE_CONSTRAINT_NOTNULL) => "; make the column nullable, or give the field a default",
-        _ => "",
-    };
+    let is_delete = matches!(action, Some(Action::Delete | Action::Truncate));
 
-    DbError::Row(RowError {
-        is_retriable: cause == Some(ffi::SQLITE_CONSTRAINT_FOREIGNKEY),
-        ..RowError::new(column, format!("the database refuses the row: {message}{advice}"))
-    })
+    let fault = match cause {
+        Some(ffi::SQLITE_CONSTRAINT_PRIMARYKEY | ffi::SQLITE_CONSTRAINT_UNIQUE) => RowFault::Duplicate,
+        Some(ffi::SQLITE_CONSTRAINT_NOTNULL) => RowFault::Null,
+        Some(ffi::SQLITE_CONSTRAINT_FOREIGNKEY) if is_delete => RowFault::HasChildren,
+        Some(ffi::SQLITE_CONSTRAINT_FOREIGNKEY) => RowFault::MissingParent,
+        Some(ffi::SQLITE_CONSTRAINT_CHECK) => RowFault::Check,
+        Some(ffi::SQLITE_CONSTRAINT_TRIGGER) => RowFault::Trigger,
+        _ => RowFault::Value,
+    };
+    fault.error(action, column, Some(&message))
 }
 
 #[async_trait]
@@ -217,7 +222,7 @@ impl Store for SqliteStore {
 
         written.map_err(|(index, error)| {
             let is_rolled_back = self.db.as_ref().is_some_and(Db::is_autocommit);
-            parts[index].error(match while_writing(error, &self.display_url) {
+            parts[index].error(match while_writing(error, Some(parts[index].step.action), &self.display_url) {
                 DbError::Row(error) if is_rolled_back => DbError::Setting(format!(
                     "a trigger or constraint rolled back the whole batch, so the record cannot be skipped; change its \
                      `ROLLBACK` to `ABORT` ({error})"
@@ -237,12 +242,43 @@ impl Store for SqliteStore {
 }
 
 fn write_part(db: &Db, part: &Part, dates: DateClass) -> rusqlite::Result<()> {
-    let (sql, order) = statement(&part.step.target, part.step.action);
+    let target = &part.step.target;
+    if part.step.action == Action::Patch {
+        find_rows(db, part, dates)?;
+        if target.others().next().is_none() {
+            return Ok(());
+        }
+    }
+
+    let (sql, order) = statement(target, part.step.action);
     let mut statement = db.prepare_cached(&sql)?;
     for row in part.rows.clone() {
         let cells = part.step.row(row);
         let cells = order.iter().map(|index| wired(&cells[*index], dates));
         statement.execute(rusqlite::params_from_iter(cells))?;
+    }
+    Ok(())
+}
+
+/// Fails with `QueryReturnedNoRows` if the table lacks one of the rows. An update's own count omits those of a view.
+fn find_rows(db: &Db, part: &Part, dates: DateClass) -> rusqlite::Result<()> {
+    let target = &part.step.target;
+    let table = target.table.quoted(Database::Sqlite);
+    let comparisons: Vec<String> = target
+        .key_names()
+        .map(|name| format!("{}=?", Database::Sqlite.quoted(name)))
+        .collect();
+    let mut query = db.prepare_cached(&format!(
+        "SELECT 1 FROM {table} WHERE {}",
+        comparisons.join(" AND ")
+    ))?;
+
+    for row in part.rows.clone() {
+        let key = target
+            .keys
+            .iter()
+            .map(|index| wired(&part.step.row(row)[*index], dates));
+        query.query_row(rusqlite::params_from_iter(key), |_| Ok(()))?;
     }
     Ok(())
 }
@@ -276,7 +312,7 @@ fn statement(target: &Target, action: Action) -> (String, Vec<usize>) {
             };
             (sql, all)
         }
-        Action::Update => (
+        Action::Update | Action::Patch => (
             format!(
                 "UPDATE {table} SET {} WHERE {}",
                 list(&others, &equal, ","),

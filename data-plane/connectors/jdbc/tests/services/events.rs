@@ -147,6 +147,30 @@ pub(crate) async fn column_type(db: &AnyDatabase, table: &str, column: &str) -> 
     db.texts(&sql).await.concat()
 }
 
+/// The point (1.5, 2.5) in WGS 84.
+pub(crate) fn point() -> (SchemaRef, Value) {
+    let wkb = [
+        &[1, 1, 0, 0, 0][..],
+        &1.5_f64.to_le_bytes(),
+        &2.5_f64.to_le_bytes(),
+    ]
+    .concat();
+    let fields = [
+        ("x", Type::Float64),
+        ("y", Type::Float64),
+        ("wkb", Type::Bytes),
+        ("srid", Type::Int32),
+    ];
+    let values = [
+        Value::Float64(1.5),
+        Value::Float64(2.5),
+        Value::Bytes(wkb.into()),
+        Value::Int32(4326),
+    ];
+    let fields = fields.map(|(name, kind)| (name, Schema::required(kind)));
+    structure("io.debezium.data.geometry.Point", &fields, &values)
+}
+
 pub(crate) fn decimal(text: &str) -> Value {
     Value::Decimal(text.parse().unwrap())
 }

@@ -27,6 +27,7 @@ mod queries;
 mod reused_ids;
 mod runs;
 mod silent_servers;
+mod sink_bindings;
 mod sink_changes;
 mod sink_configurations;
 mod sink_copies;

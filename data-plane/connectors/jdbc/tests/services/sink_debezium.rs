@@ -9,7 +9,9 @@ use towpath_connect::{
 use towpath_testkit::Services;
 
 use crate::databases::{AnyDatabase, MariaDb, Postgres, mysql_service};
-use crate::events::{SourceTable, assert_fails, column_type, decimal, rows, semantic, servers, structure};
+use crate::events::{
+    SourceTable, assert_fails, column_type, decimal, point, rows, semantic, servers, structure,
+};
 use crate::sinks::{CONFLUENT, DEBEZIUM, Sink, connector, name, names, plugin};
 use crate::timestamp_bounds::zone_of_berlin;
 
@@ -70,6 +72,84 @@ async fn debezium_class_skips_deletes_and_truncations_until_each_is_enabled() {
         sink.put(&tombstones).await;
         assert_eq!(rows(&db, "id").await, [""; 0]);
     }
+}
+
+#[tokio::test]
+async fn skipped_delete_is_a_known_loss_unless_it_was_chosen_or_the_table_is_a_history() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    let table = text_table();
+    for (entries, is_loss, row_count) in [
+        (&[][..], true, 1),
+        (&[("delete.enabled", "false")], false, 1),
+        (&[("delete.enabled", "true")], false, 0),
+        (
+            &[("insert.mode", "insert"), ("primary.key.mode", "none")],
+            false,
+            1,
+        ),
+        (&[("primary.key.mode", "kafka")], false, 1),
+    ] {
+        db.run("DROP TABLE IF EXISTS t").await;
+        let mut sink = start(&db, entries).await;
+        sink.put(&[table.event("c", 1, &["a".into()])]).await;
+        assert_eq!(sink.task.findings(), []);
+
+        sink.put(&[table.event("d", 1, &["a".into()])]).await;
+        let findings = sink.task.findings();
+        assert_eq!(findings.len(), usize::from(is_loss), "{entries:?}");
+        for finding in findings {
+            assert!(
+                finding.needs_resync && finding.message.contains("`delete.enabled`"),
+                "{finding:?}"
+            );
+        }
+        assert_eq!(rows(&db, "id").await.len(), row_count, "{entries:?}");
+    }
+}
+
+#[tokio::test]
+async fn debezium_class_accepts_passthrough_names_and_validate_only() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    let entries = [
+        ("collection.name.format", "${topic}"),
+        (
+            "collection.naming.strategy",
+            "io.debezium.sink.naming.PassthroughCollectionNamingStrategy",
+        ),
+        ("schema.evolution", "validate-only"),
+    ];
+    assert_eq!(
+        (plugin(DEBEZIUM).config_def)().warnings(&entries.into_iter().collect()),
+        []
+    );
+    let events = [text_table().event("c", 1, &["a".into()])];
+
+    assert_fails(
+        &mut start(&db, &entries).await,
+        &events,
+        &["\"public.t\" does not exist"],
+    )
+    .await;
+    db.run("CREATE TABLE t (id int PRIMARY KEY, name text)").await;
+    start(&db, &entries).await.put(&events).await;
+
+    assert_eq!(rows(&db, "id, name").await, ["1 a"]);
+}
+
+#[tokio::test]
+async fn debezium_class_stores_a_geometry_as_json_without_postgis() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    let fields = [("wkb", Schema::required(Type::Bytes))];
+    let (schema, value) = structure(
+        "io.debezium.data.geometry.Geometry",
+        &fields,
+        &[Value::Bytes(vec![1, 2].into())],
+    );
+
+    let table = SourceTable::new([("area", schema)]);
+    start(&db, &[]).await.put(&[table.event("c", 1, &[value])]).await;
+
+    assert_eq!(rows(&db, "area").await, [r#"{"wkb": "AQI="}"#]);
 }
 
 #[tokio::test]
@@ -186,30 +266,6 @@ async fn debezium_class_keeps_nulls_and_unchanged_values_and_never_rounds_flatte
 fn bits(length: &str) -> SchemaRef {
     let bits = semantic(Type::Bytes, "data.Bits").parameter("length", length);
     bits.build().unwrap()
-}
-
-/// The point (1.5, 2.5) in WGS 84.
-fn point() -> (SchemaRef, Value) {
-    let wkb = [
-        &[1, 1, 0, 0, 0][..],
-        &1.5_f64.to_le_bytes(),
-        &2.5_f64.to_le_bytes(),
-    ]
-    .concat();
-    let fields = [
-        ("x", Type::Float64),
-        ("y", Type::Float64),
-        ("wkb", Type::Bytes),
-        ("srid", Type::Int32),
-    ];
-    let values = [
-        Value::Float64(1.5),
-        Value::Float64(2.5),
-        Value::Bytes(wkb.into()),
-        Value::Int32(4326),
-    ];
-    let fields = fields.map(|(name, kind)| (name, Schema::required(kind)));
-    structure("io.debezium.data.geometry.Point", &fields, &values)
 }
 
 #[tokio::test]

@@ -160,7 +160,11 @@ async fn upsert_changes_only_the_row_with_its_key() {
         );
         sink.put(&records).await;
         assert_eq!(db.texts(ROWS).await, ["1 a", "3 c"]);
-        assert!(matches!(sink.reported()[..], [(1, _)]));
+        let reported = sink.reported();
+        assert!(
+            matches!(&reported[..], [(1, reason)] if !reason.contains("`upsert`")),
+            "{reported:?}"
+        );
 
         let records = sink.rows("keyless", &names(), &[name(1, "a")]);
         let error = sink.put_once(&records).await.unwrap_err();
@@ -169,21 +173,68 @@ async fn upsert_changes_only_the_row_with_its_key() {
 }
 
 #[tokio::test]
-async fn exhausted_sequence_fails_the_task_instead_of_its_records() {
-    let db = Postgres::create().await;
-    db.run("CREATE SEQUENCE s MAXVALUE 2; CREATE TABLE t (id int, name text, n int DEFAULT nextval('s'))")
+async fn exhausted_sequence_or_missing_partition_fails_the_task_until_the_table_is_repaired() {
+    let postgres = async || AnyDatabase::Postgres(Postgres::create().await);
+    let mariadb = async || AnyDatabase::MariaDb(MariaDb::create_on_mariadb().await);
+    for (db, setup, words, repair) in [
+        (
+            postgres().await,
+            "CREATE SEQUENCE s MAXVALUE 2; CREATE TABLE t (id int, name text, n int DEFAULT nextval('s'))",
+            "maximum value of sequence",
+            "ALTER SEQUENCE s NO MAXVALUE",
+        ),
+        (
+            postgres().await,
+            "CREATE SEQUENCE s START 2147483647; CREATE TABLE t (id int, name text, n int DEFAULT nextval('s'))",
+            "sequence of column \"n\"",
+            "ALTER TABLE t ALTER n TYPE bigint",
+        ),
+        (
+            mariadb().await,
+            "CREATE TABLE t (id INT, name TEXT, n TINYINT AUTO_INCREMENT PRIMARY KEY) AUTO_INCREMENT = 127",
+            "column 'n'",
+            "ALTER TABLE t MODIFY n BIGINT AUTO_INCREMENT",
+        ),
+        (
+            postgres().await,
+            "CREATE TABLE t (id int, name text) PARTITION BY LIST (id); CREATE TABLE u PARTITION OF t FOR VALUES IN (1)",
+            "no partition",
+            "CREATE TABLE others PARTITION OF t DEFAULT",
+        ),
+        (
+            mariadb().await,
+            "CREATE TABLE t (id INT, name TEXT) PARTITION BY RANGE (id) (PARTITION u VALUES LESS THAN (2))",
+            "no partition",
+            "ALTER TABLE t ADD PARTITION (PARTITION others VALUES LESS THAN MAXVALUE)",
+        ),
+    ] {
+        db.run(setup).await;
+        let mut sink = Sink::start(
+            &db.url(),
+            &[NO_RETRIES, ("table.types", "TABLE,PARTITIONED TABLE")],
+        )
         .await;
+        let records = sink.rows("t", &names(), &[name(1, "a"), name(2, "b"), name(3, "c")]);
+
+        crate::events::assert_fails(&mut sink, &records, &[words]).await;
+        db.run(repair).await;
+        sink.put(&records).await;
+
+        assert_eq!(db.texts(ROWS).await, ["1 a", "2 b", "3 c"], "{setup}");
+        assert_eq!(sink.reported(), [], "{setup}");
+    }
+}
+
+#[tokio::test]
+async fn number_that_is_too_large_is_not_blamed_on_the_tables_sequence() {
+    let db = Postgres::create().await;
+    db.run("CREATE TABLE t (id smallint, name text, n serial)").await;
     let mut sink = Sink::start(&db.url(), &[NO_RETRIES]).await;
 
-    let records = sink.rows("t", &names(), &[name(1, "a"), name(2, "b"), name(3, "c")]);
-    let error = sink.put_once(&records).await.unwrap_err();
+    let records = sink.rows("t", &names(), &[name(1, "a"), name(70_000, "b")]);
+    sink.put(&records).await;
 
-    assert!(
-        Chain(&error).to_string().contains("maximum value of sequence"),
-        "{}",
-        Chain(&error)
-    );
-    assert_eq!(sink.reported(), []);
+    assert!(matches!(sink.reported()[..], [(1, _)]));
 }
 
 /// Writes the rows "a", `bad` and "c" to `t`, and returns why the second one was rejected.
@@ -224,10 +275,9 @@ async fn postgres_row_level_errors_reject_only_the_offending_record() {
             "check option",
         ),
         ("CREATE TABLE t (id int, name tsvector)".to_owned(), "cannot be read"),
-        (
-            format!("{table} PARTITION BY LIST (id); CREATE TABLE u PARTITION OF t FOR VALUES IN (1, 3)"),
-            "no partition",
-        ),
+        (trigger("RAISE data_exception USING DETAIL = new.name"), "SQLSTATE 22000"),
+        (trigger("RAISE invalid_escape_character"), "SQLSTATE 22019"),
+        ("CREATE TABLE t (id int, name text, share int GENERATED ALWAYS AS (1 / (id - 2)) STORED)".to_owned(), "SQLSTATE 22012"),
     ] {
         db.run(&format!("DROP SCHEMA public CASCADE; CREATE SCHEMA public; {setup}")).await;
         let reason = rejection(&db.url(), "'secret").await;

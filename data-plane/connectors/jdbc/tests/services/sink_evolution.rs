@@ -139,18 +139,29 @@ async fn column_of_another_type_is_altered_before_it_stores_a_value_that_fits() 
         ],
     )];
     let columns = "ratio, pg_typeof(ratio), data, flag, code, pg_typeof(token)";
-    for (entries, expected) in [
-        (
-            &[][..],
-            format!(r"0.1 real \x68656c6c6f t {} uuid", uuid.to_lowercase()),
-        ),
-        (&[EVOLVE], format!("0.1 double precision hello Yes {uuid} uuid")),
-    ] {
-        db.run("DROP TABLE IF EXISTS t").await;
-        db.run("CREATE TABLE t (id int PRIMARY KEY, ratio real, data bytea, flag boolean, code uuid, token uuid)").await;
-        start(&db, entries).await.put(&events).await;
-        assert_eq!(rows(&db, columns).await, [expected]);
-    }
+    let create = "DROP TABLE IF EXISTS t; \
+        CREATE TABLE t (id int PRIMARY KEY, ratio real, data bytea, flag boolean, code uuid, token uuid)";
+
+    db.run(create).await;
+    assert_fails(
+        &mut start(&db, &[]).await,
+        &events,
+        &["\"data\"", "the type `text`"],
+    )
+    .await;
+    db.run("ALTER TABLE t ALTER data TYPE text").await;
+    start(&db, &[]).await.put(&events).await;
+    assert_eq!(
+        rows(&db, columns).await,
+        [format!("0.1 real hello t {} uuid", uuid.to_lowercase())]
+    );
+
+    db.run(create).await;
+    start(&db, &[EVOLVE]).await.put(&events).await;
+    assert_eq!(
+        rows(&db, columns).await,
+        [format!("0.1 double precision hello Yes {uuid} uuid")]
+    );
 }
 
 #[tokio::test]
@@ -307,6 +318,41 @@ async fn key_change_is_applied_between_the_events_of_one_batch() {
 
         start(&db, &[EVOLVE]).await.put(&events).await;
         assert_eq!(rows(&db, "id, tenant, name").await, ["1 a changed", "1 b other"]);
+    }
+}
+
+#[tokio::test]
+async fn retry_after_a_key_change_skips_the_events_with_the_old_key() {
+    let old = SourceTable::new([("tenant", Schema::required(Type::Int32))]);
+    let mut new = old.clone();
+    new.key_length = 2;
+    let mut other = SourceTable::new([]);
+    other.name = "later";
+    other.topic = "shop.public.later";
+    let entries = [
+        EVOLVE,
+        ("table.name.format", "${source.table}"),
+        ("auto.create", "false"),
+        ("max.retries", "1"),
+    ];
+
+    for db in servers().await {
+        db.run("CREATE TABLE t (id int PRIMARY KEY, tenant int)").await;
+        let events = [
+            old.event("c", 1, &[Value::Int32(1)]),
+            new.event("c", 1, &[Value::Int32(2)]),
+            other.event("c", 1, &[]),
+        ];
+        let mut sink = start(&db, &entries).await;
+        let error = sink.put_once(&events).await.unwrap_err();
+        assert_eq!(error.kind(), towpath_connect::ErrorKind::Retriable);
+        assert_eq!(rows(&db, "id, tenant").await, ["1 1"]);
+
+        // The old key could not be restored with this row.
+        db.run("CREATE TABLE later (id int PRIMARY KEY); INSERT INTO t VALUES (1, 3)")
+            .await;
+        sink.put_once(&events).await.unwrap();
+        assert_eq!(rows(&db, "id, tenant").await, ["1 1", "1 2", "1 3"]);
     }
 }
 

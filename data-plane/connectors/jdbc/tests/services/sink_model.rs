@@ -1,4 +1,5 @@
-//! Compares the sink with a reference model that runs one plain statement per record on identical tables.
+//! Compares the sink with a reference model that runs one plain statement per record on identical tables. Like
+//! the sink, the model tries a record that violates a foreign key again at the end of its batch.
 
 use std::sync::Arc;
 
@@ -69,6 +70,10 @@ struct Change {
 }
 
 impl Change {
+    fn is_of_row(&self, other: &Self) -> bool {
+        (self.table, self.id) == (other.table, other.id)
+    }
+
     fn random(random: &mut SmallRng, tables: &[&'static str]) -> Self {
         Self {
             table: tables.choose(random).unwrap(),
@@ -169,6 +174,13 @@ fn history_triggers(db: &AnyDatabase, table: &str) -> String {
     triggers.join(";")
 }
 
+#[derive(Debug, PartialEq, Eq)]
+enum Outcome {
+    Written,
+    NeedsOtherRow,
+    Rejected,
+}
+
 struct Twins<'d> {
     db: &'d AnyDatabase,
     sink: String,
@@ -180,6 +192,62 @@ impl Twins<'_> {
         for prefix in [&self.sink, &self.model] {
             self.db.run(&sql.replace('@', prefix)).await;
         }
+    }
+
+    async fn try_on_model(&self, change: &Change) -> Outcome {
+        let sql = change.statement(self.db).replace('@', &self.model);
+        match self.db.try_run(&sql).await {
+            Ok(()) => Outcome::Written,
+            Err(error) if format!("{error:?}").to_lowercase().contains("foreign key") => {
+                Outcome::NeedsOtherRow
+            }
+            Err(_) => Outcome::Rejected,
+        }
+    }
+
+    /// Applies a batch to the model, and returns the indexes of the changes that it rejects.
+    async fn apply_to_model(&self, changes: &[Change]) -> Vec<usize> {
+        let mut waiting: Vec<usize> = (0..changes.len()).collect();
+        let mut hopeless = Vec::new();
+        let mut rejected = Vec::new();
+
+        while !waiting.is_empty() {
+            let mut left: Vec<usize> = Vec::new();
+            let mut blocked = Vec::new();
+            for &index in &waiting {
+                if left
+                    .iter()
+                    .any(|earlier| changes[*earlier].is_of_row(&changes[index]))
+                {
+                    left.push(index);
+                    continue;
+                }
+                match self.try_on_model(&changes[index]).await {
+                    Outcome::Written => {}
+                    Outcome::Rejected => rejected.push(index),
+                    Outcome::NeedsOtherRow if hopeless.contains(&index) => rejected.push(index),
+                    Outcome::NeedsOtherRow => {
+                        left.push(index);
+                        blocked.push(index);
+                    }
+                }
+            }
+
+            // If nothing could be written, drop the upserts that a later change replaces, or else give up.
+            if left == waiting {
+                let is_replaced = |index: usize| {
+                    let mut later = waiting.iter().filter(|other| **other > index);
+                    changes[index].value.is_some()
+                        && later.any(|other| changes[*other].is_of_row(&changes[index]))
+                };
+                left.retain(|index| !is_replaced(*index));
+            }
+            if left == waiting {
+                hopeless = blocked;
+            }
+            waiting = left;
+        }
+        rejected
     }
 
     async fn assert_equal(&self, context: &str) {
@@ -223,25 +291,32 @@ async fn check_seed(db: &AnyDatabase, seed: u64) {
         if batch == BATCHES / 2 {
             twins.run_on_both(&history_triggers(db, "late")).await;
         }
-        // Omit rejected rows from most batches, because a single one takes the batch off the optimistic path.
-        // The sink retries a row that violates a foreign key, so its outcome differs from that of one statement.
         let tables = MIXES[batch % MIXES.len()];
-        let has_references = tables.iter().any(|table| ["child", "tree"].contains(table));
-        let keeps_rejected = random.random_bool(0.3) && !has_references;
-        let (mut changes, mut records, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
-        for _ in 0..random.random_range(1..60) {
-            let change = Change::random(&mut random, tables);
-            let is_accepted = db
-                .try_run(&change.statement(db).replace('@', &twins.model))
-                .await
-                .is_ok();
-            if is_accepted || keeps_rejected {
-                rejected.extend((!is_accepted).then_some(sink.next));
-                records.push(schemas.record(&change, sink.next));
-                changes.push(change);
-                sink.next += 1;
+        let count = random.random_range(1..60);
+        let candidates: Vec<_> = (0..count).map(|_| Change::random(&mut random, tables)).collect();
+
+        // Omit rejected rows from every other round, because a single one takes the batch off the optimistic path.
+        let mut changes = Vec::new();
+        let mut rejected = Vec::new();
+        if batch / MIXES.len() % 2 == 1 {
+            changes = candidates;
+            rejected = twins.apply_to_model(&changes).await;
+        } else {
+            for change in candidates {
+                if twins.try_on_model(&change).await == Outcome::Written {
+                    changes.push(change);
+                }
             }
         }
+
+        let offsets = (sink.next..).take(changes.len()).collect::<Vec<_>>();
+        let records: Vec<_> = changes
+            .iter()
+            .zip(&offsets)
+            .map(|(change, offset)| schemas.record(change, *offset))
+            .collect();
+        let rejected: Vec<_> = rejected.into_iter().map(|index| offsets[index]).collect();
+        sink.next += i64::try_from(records.len()).unwrap();
         sink.put(&records).await;
         let context = format!("seed {seed}, batch {batch}: {changes:?}");
         twins.assert_equal(&context).await;

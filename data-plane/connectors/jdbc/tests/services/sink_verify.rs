@@ -104,7 +104,7 @@ async fn assert_conversions<'a>(db: &AnyDatabase, cases: Vec<(&'a str, Value)>) 
     db.run(&format!("CREATE TABLE t ({})", columns.join(", "))).await;
     let zone = ("db.timezone", "Europe/Berlin");
     let mut sink = start(db, &[zone]).await;
-    let records = sink.rows("t", &structure("Value", &fields, &values).0, &[values]);
+    let records = sink.rows("t", &structure("Plain", &fields, &values).0, &[values]);
     sink.put(&records).await;
     let mut reader = open(CONFLUENT, db, &[&UPSERT[..], &[zone]].concat())
         .await

@@ -2,16 +2,20 @@
 
 use tokio_postgres::Error;
 use tokio_postgres::error::DbError as ServerError;
-use towpath_sql_client::error::{DbError, RowError};
+use towpath_sql_client::error::DbError;
 use towpath_sql_client::postgres::errors;
 
+use crate::sink::row_faults::{self, RowFault};
 use crate::sink::store::Action;
 
-/// SQLSTATE classes that describe the statement, the schema, the session or the server, and never one row.
-const NON_ROW_CLASSES: [&str; 27] = [
-    "03", "08", "0A", "0B", "0L", "0P", "25", "26", "28", "2B", "2D", "34", "39", "3B", "3D", "3F", "40",
-    "42", "53", "54", "55", "57", "58", "72", "F0", "HV", "XX",
+/// The server's own SQLSTATE classes, apart from those for errors in functions. Only the states that [`fault`] lists are
+/// about one row.
+const SERVER_CLASSES: [&str; 30] = [
+    "03", "08", "0A", "0B", "0L", "0P", "21", "22", "23", "25", "26", "28", "2B", "2D", "34", "39", "3B",
+    "3D", "3F", "40", "42", "53", "54", "55", "57", "58", "72", "F0", "HV", "XX",
 ];
+/// The classes among those with which a trigger's `RAISE` refuses a row.
+const RAISED_CLASSES: [&str; 4] = ["21", "22", "23", "42"];
 
 /// Classifies an error from a write statement. `action` is `None` for statements without rows, such as `COMMIT`.
 pub(super) fn while_writing(error: Error, action: Option<Action>, database: &str) -> DbError {
@@ -19,13 +23,13 @@ pub(super) fn while_writing(error: Error, action: Option<Action>, database: &str
         return errors::while_running(error, database);
     };
     let state = server.code().code();
-    if let Some(problem) = problem(server, action) {
-        return DbError::Row(RowError {
-            // A foreign key, or a trigger's `SELECT … INTO STRICT` that found no row.
-            is_retriable: matches!(state, "23503" | "P0002"),
-            ..RowError::new(server.column(), problem)
-        });
+    if state == "23514" && server.routine() == Some("ExecFindPartition") {
+        return row_faults::missing_partition();
     }
+    if let Some(fault) = fault(server, action) {
+        return fault.error(action, server.column(), detail(server, fault).as_deref());
+    }
+
     match state {
         "42P10" => DbError::Setting(
             "the table has no primary key or unique index on exactly the columns selected by `pk.mode` and \
@@ -38,67 +42,70 @@ pub(super) fn while_writing(error: Error, action: Option<Action>, database: &str
     }
 }
 
-/// Describes what is wrong with the row. Returns `None` if the error is not about a row.
-fn problem(server: &ServerError, action: Option<Action>) -> Option<String> {
+/// Whether a `bigint` did not fit a narrower integer column.
+pub(super) fn is_narrowing(error: &Error) -> bool {
+    let routine = error.as_db_error().and_then(ServerError::routine);
+    matches!(routine, Some("int82" | "int84"))
+}
+
+/// Returns `None` if the error is not about a row.
+fn fault(server: &ServerError, action: Option<Action>) -> Option<RowFault> {
     let state = server.code().code();
     let routine = server.routine().unwrap_or_default();
     let is_of_class = |classes: &[&str]| classes.iter().any(|class| state.starts_with(class));
-    let constraint = server
-        .constraint()
-        .map(|name| format!(" \"{name}\""))
-        .unwrap_or_default();
     let is_delete = matches!(action, Some(Action::Delete | Action::Truncate));
 
     Some(match state {
-        "23502" => "must not be null; make it nullable, or give the field a default".to_owned(),
-        "23505" if matches!(action, Some(Action::Upsert | Action::Update)) => {
-            format!(
-                "a row with another key already has one of its unique values (unique constraint{constraint})"
-            )
-        }
-        "23505" => format!(
-            "a row with the same key already exists (unique constraint{constraint}); use `insert.mode` `upsert` if \
-             later records replace earlier ones"
-        ),
-        "23503" | "23001" if is_delete => format!("another row refers to it (foreign key{constraint})"),
-        "23503" => format!("the row that it refers to does not exist (foreign key{constraint})"),
-        "23514" if routine == "ExecFindPartition" => {
-            "no partition of the table takes the row; create one".to_owned()
-        }
-        "23514" => format!("the check{constraint} does not allow the row"),
-        "22001" => "a text is longer than its column allows; make the column longer".to_owned(),
-        "54000" => {
-            "a value is too large for an index or a row; drop the index, or shorten the value".to_owned()
-        }
-        "22003" => "a number is too large for its column; use a wider type".to_owned(),
-        "22P02" | "22007" | "22008" | "22023" | "22030" | "22032" => UNREADABLE.to_owned(),
+        "23502" => RowFault::Null,
+        "23505" => RowFault::Duplicate,
+        "23001" => RowFault::HasChildren,
+        "23503" if is_delete => RowFault::HasChildren,
+        "23503" => RowFault::MissingParent,
+        "23514" | "23P01" => RowFault::Check,
+        "22001" => RowFault::TooLong,
+        "54000" => RowFault::TooLarge,
+        "22003" => RowFault::OutOfRange,
+        // Text that is not a number, a time, an interval, JSON or XML.
+        "22P02" | "22007" | "22008" | "22009" | "22015" | "22023" | "22030" | "22032" | "2200L" | "2200M"
+        | "2200N" | "2200S" | "2200T" => RowFault::Unreadable,
         // The input functions of these types report bad text as a syntax error or an internal error.
-        "42601" | "XX000" if is_text_parser(server.file().unwrap_or_default()) => UNREADABLE.to_owned(),
-        "22021" | "22P05" => {
-            "a text holds a character that the database cannot store, such as a zero byte".to_owned()
-        }
-        "42501" if routine == "ExecWithCheckOptions" => {
-            "a row security policy does not allow the row".to_owned()
-        }
-        "44000" => "the check option of the view does not allow the row".to_owned(),
-        // An exhausted sequence would reject every later row.
-        "2200H" => return None,
-        _ if is_of_class(&["21", "22", "23"]) => {
-            format!("the database rejects its values (SQLSTATE {state})")
-        }
-        // A function can raise any SQLSTATE. Treat a raised class 42 as a row error, but not the other non-row classes.
-        _ if is_of_class(&NON_ROW_CLASSES) && !(routine == "exec_stmt_raise" && is_of_class(&["42"])) => {
-            return None;
-        }
-        // Omit the server's message, which may quote the row.
-        _ => format!(
-            "a trigger or function refuses the row (SQLSTATE {state}); the database's log has its message"
-        ),
+        "42601" | "XX000" if is_text_parser(server.file().unwrap_or_default()) => RowFault::Unreadable,
+        "22021" | "22P05" => RowFault::Character,
+        // Values of the wrong length or shape, and those that the expression of a check or a generated column fails on.
+        "21000" | "22000" | "22004" | "22011" | "22012" | "22018" | "2201E" | "2201F" | "22026" | "2202E"
+        | "22P01" | "22P03" | "23000" => RowFault::Value,
+        _ if state.starts_with("2203") => RowFault::Value,
+        "42501" if routine == "ExecWithCheckOptions" => RowFault::RowSecurity,
+        "44000" => RowFault::ViewCheck,
+        // `SELECT … INTO STRICT`.
+        "P0002" => RowFault::TriggerLookup,
+        _ if routine == "exec_stmt_raise" && is_of_class(&RAISED_CLASSES) => RowFault::Trigger,
+        _ if is_of_class(&SERVER_CLASSES) => return None,
+        _ => RowFault::Trigger,
     })
 }
 
-const UNREADABLE: &str = "a value cannot be read as the type of its column; change the column, or convert the field with the `Cast` \
-     transform";
+/// Omits the server's message, which may quote the row.
+fn detail(server: &ServerError, fault: RowFault) -> Option<String> {
+    let state = server.code().code();
+    let constraint = |noun: &str| match server.constraint() {
+        Some(name) => format!("{noun} \"{name}\""),
+        None => noun.to_owned(),
+    };
+
+    Some(match fault {
+        RowFault::Duplicate => constraint("unique constraint"),
+        RowFault::MissingParent | RowFault::HasChildren => constraint("foreign key"),
+        RowFault::Check if state == "23P01" => constraint("exclusion constraint"),
+        RowFault::Check => constraint("check"),
+        RowFault::Character => "such as a zero byte".to_owned(),
+        RowFault::Value => format!("SQLSTATE {state}"),
+        RowFault::Trigger | RowFault::TriggerLookup => {
+            format!("SQLSTATE {state}; the database's log has its message")
+        }
+        _ => return None,
+    })
+}
 
 fn is_text_parser(source_file: &str) -> bool {
     ["tsvector", "tsquery", "hstore_io", "ltree_io", "jsonpath_"]

@@ -1,11 +1,13 @@
 //! The columns of Debezium's sink class: which fields are written, in which order and under which names.
 
-use towpath_connect::{ParsedConfig, SchemaRef, Type};
+use std::sync::Arc;
+
+use towpath_connect::{ParsedConfig, Type};
 use towpath_sql_client::database::Database;
 
 use super::types::{self, Column};
 use crate::keys::debezium as keys;
-use crate::sink::layout::{Field, Layout, Origin, Shapes};
+use crate::sink::layout::{Layout, Origin, Shapes};
 use crate::sink::settings::{Fields, KeyMode, SinkSettings, trimmed};
 
 /// The schema parameter with the name that a column has in the source, before the field's name was sanitized.
@@ -82,9 +84,11 @@ impl Columns {
         }
 
         for (index, field) in layout.fields.iter_mut().enumerate() {
-            let Some(schema) = schema_of(field, shapes) else {
+            if matches!(field.origin, Origin::Topic | Origin::Partition | Origin::Offset) {
                 continue;
-            };
+            }
+
+            let schema = Arc::clone(&field.schema);
             let name = schema.parameter(SOURCE_NAME).unwrap_or(&field.name);
             field.name = if self.keeps_case {
                 name.to_owned()
@@ -93,7 +97,7 @@ impl Columns {
             };
             if !settings.events.keeps_source_types {
                 let column = Column {
-                    schema,
+                    schema: &schema,
                     is_key: index < layout.keys.len(),
                     postgis_schema: &self.postgis_schema,
                 };
@@ -131,16 +135,5 @@ impl Columns {
             );
         }
         Ok(names)
-    }
-}
-
-fn schema_of<'s>(field: &Field, shapes: Shapes<'s>) -> Option<&'s SchemaRef> {
-    let nested = |schema: Option<&'s SchemaRef>, index: usize| Some(&schema?.fields().get(index)?.schema);
-    match field.origin {
-        Origin::Topic | Origin::Partition | Origin::Offset => None,
-        Origin::Key => shapes.key,
-        Origin::Value => shapes.row,
-        Origin::KeyField(index) => nested(shapes.key, index),
-        Origin::ValueField(index) => nested(shapes.row, index),
     }
 }

@@ -9,8 +9,6 @@ use crate::sink::capacity::{MYSQL_PRECISION, MYSQL_SCALE};
 use crate::sink::cell::Kind;
 use crate::sink::ddl::{KEY_COLLATION, MAX_KEY_CHARS};
 use crate::sink::layout::Field;
-use crate::sink::reading::{FieldType, Reading, Unit};
-use crate::sink::source_types::values::Form;
 
 /// The precision of a decimal whose schema states none.
 const DEFAULT_PRECISION: i32 = 38;
@@ -47,17 +45,13 @@ pub(super) struct Column<'s> {
 }
 
 impl Column<'_> {
-    /// Sets the field's column type and its conversion. The sink's own type is kept if it equals Debezium's, or if
-    /// Debezium has no type that stores the values exactly.
+    /// Sets the field's column type. The sink's own type is kept if it equals Debezium's, or if Debezium has no type that
+    /// stores the values exactly.
     pub(super) fn apply(&self, field: &mut Field, database: Database) {
-        let (sql_type, conversion) = match database {
-            Database::Postgres => (self.postgres(), self.postgres_conversion()),
-            Database::MySql | Database::Sqlite => (self.mysql(), self.mysql_conversion()),
+        let sql_type = match database {
+            Database::Postgres => self.postgres(),
+            Database::MySql | Database::Sqlite => self.mysql(),
         };
-        if let Some(conversion) = conversion {
-            field.field_type = conversion;
-            field.semantic = None;
-        }
 
         // Drop a default that cannot be written as a literal. The event does not name a serial column's sequence, and
         // the sink has no literals for the other types here. MySQL would read the literal of a `TIMESTAMP` in the
@@ -73,32 +67,6 @@ impl Column<'_> {
             field.has_unknown_default = true;
         }
         field.debezium_type = sql_type;
-    }
-
-    fn postgres_conversion(&self) -> Option<FieldType> {
-        match self.logical_name() {
-            "MicroDuration" => FieldType::from_debezium(self.schema),
-            "Bits" => Some(FieldType::bit_string(match self.number("length")? {
-                i32::MAX => 0,
-                length => usize::try_from(length).ok()?,
-            })),
-            "Point" => Some(in_form(Kind::Text, Form::Point)),
-            "Geometry" => Some(in_form(Kind::Text, Form::PostGis)),
-            "Geography" => Some(in_form(Kind::Text, Form::Geography)),
-            _ if self.schema.kind() == Type::Array => elements(self.schema.value_schema()?),
-            _ => None,
-        }
-    }
-
-    fn mysql_conversion(&self) -> Option<FieldType> {
-        match self.logical_name() {
-            "Bits" => self
-                .mysql()
-                .map(|_| in_form(Kind::Decimal(Some(0)), Form::BitNumber)),
-            "Point" | "Geometry" => Some(in_form(Kind::Bytes, Form::Spatial)),
-            "FloatVector" => Some(in_form(Kind::Bytes, Form::Vector)),
-            _ => None,
-        }
     }
 
     /// Returns the name of a Debezium logical type without its package. A Connect logical type gets the name that
@@ -208,6 +176,10 @@ impl Column<'_> {
             (Type::Array, _) => {
                 let schema = self.schema.value_schema()?;
                 let element = Column { schema, ..*self };
+                if element.logical_name() == "VariableScaleDecimal" {
+                    return Some("decimal[]".to_owned());
+                }
+
                 // A nested array, or one of structs or maps, is written as JSON. Bits stay bytes.
                 let is_scalar = schema.kind().is_primitive() && element.logical_name() != "Bits";
                 let name = element.postgres().filter(|_| is_scalar)?;
@@ -305,38 +277,6 @@ pub(super) fn fit_mysql_key(key: &mut [Field]) {
             _ => format!("varchar({length}) CHARACTER SET utf8mb4 {KEY_COLLATION}"),
         });
     }
-}
-
-fn in_form(kind: Kind, form: Form) -> FieldType {
-    FieldType {
-        kind,
-        reading: Reading::Copied(form),
-    }
-}
-
-/// The conversion of an array whose elements need one.
-fn elements(schema: &Schema) -> Option<FieldType> {
-    static READINGS: [Reading; 13] = [
-        Reading::Date,
-        Reading::Time,
-        Reading::Timestamp,
-        Reading::Days,
-        Reading::TimeOfDay(Unit::Millis),
-        Reading::TimeOfDay(Unit::Micros),
-        Reading::TimeOfDay(Unit::Nanos),
-        Reading::WallEpoch(Unit::Millis),
-        Reading::WallEpoch(Unit::Micros),
-        Reading::WallEpoch(Unit::Nanos),
-        Reading::Zoned,
-        Reading::Duration,
-        Reading::ScaledDecimal,
-    ];
-    let element = FieldType::from_debezium(schema).unwrap_or_else(|| FieldType::from_schema(schema));
-    let reading = READINGS.iter().find(|reading| **reading == element.reading)?;
-    Some(in_form(
-        Kind::Array(Box::new(element.kind)),
-        Form::Elements(reading),
-    ))
 }
 
 /// Quotes the labels of an enum or set. Returns `None` if one has a backslash, which is Debezium's escape for a comma

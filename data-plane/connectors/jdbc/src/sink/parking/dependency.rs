@@ -1,4 +1,4 @@
-//! The wait of a partition whose next record violates a foreign key.
+//! The wait of a partition whose next record needs another one, as for a foreign key.
 
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 /// A partition delivers up to this many records behind the waiting one, because they may contain the other row.
 const READ_AHEAD_RECORDS: usize = 1000;
+/// The partition stops delivering at this retry.
+const READ_AHEAD_RETRIES: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct Dependency {
@@ -87,7 +89,12 @@ impl Dependency {
     /// Whether the partition may deliver more than its `held` records. It stops early, so that no record arrives just
     /// before the last retry, and is rejected without a wait.
     pub(super) fn reads_ahead(&self, held: usize) -> bool {
-        held < READ_AHEAD_RECORDS && self.retries.count() < 2
+        held < READ_AHEAD_RECORDS && self.retries.count() < READ_AHEAD_RETRIES
+    }
+
+    /// Whether a retry may still include records of this partition that no earlier one has.
+    pub(super) fn may_find_later_record(&self) -> bool {
+        self.retries.count() <= READ_AHEAD_RETRIES
     }
 
     pub(super) fn finding(&self, partition: &TopicPartition) -> Option<Finding> {

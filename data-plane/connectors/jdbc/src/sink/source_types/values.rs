@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use towpath_connect::NullDefaults;
 use towpath_connect::Value;
-use towpath_connector_kit::change_events::is_placeholder;
+use towpath_connector_kit::times::{Temporal, Unit};
 use towpath_sql_client::database::Database;
 
 use super::names::TypeName;
@@ -11,7 +11,7 @@ use super::{CopiedType, Engine};
 use crate::sink::capacity::Capacity;
 use crate::sink::cell::{Cell, Kind};
 use crate::sink::layout::Field;
-use crate::sink::reading::{Clocks, FieldType, Reading, Unit};
+use crate::sink::reading::{Clocks, FieldType, Reading};
 use crate::sink::store::TableColumn;
 use crate::sink::text::{self, postgres_text};
 
@@ -26,8 +26,6 @@ pub(crate) enum Form {
     Geography,
     /// PostgreSQL's `point`.
     Point,
-    /// An array whose elements are read this way.
-    Elements(&'static Reading),
     /// MySQL's `VECTOR`: little-endian floats.
     Vector,
     /// Little-endian bytes as a number, because MySQL does not compare a `BIT` with bytes.
@@ -51,11 +49,15 @@ pub(crate) fn field_type(field: &Field, copied: &CopiedType, column: &TableColum
     let reading = field.field_type.reading;
 
     let (kind, form) = match (copied.engine, reading) {
-        (Engine::Postgres, Reading::Days) if is_text || (is_postgres && column.sql_type != "date") => {
+        (Engine::Postgres, Reading::Temporal(Temporal::Date))
+            if is_text || (is_postgres && column.sql_type != "date") =>
+        {
             (Kind::Text, Form::DateText)
         }
-        (Engine::Postgres, Reading::WallEpoch(unit)) if is_text => (Kind::Text, Form::TimestampText(unit)),
-        (Engine::Postgres, Reading::Zoned) if is_text => (Kind::Text, Form::InstantText),
+        (Engine::Postgres, Reading::Temporal(Temporal::Local(unit))) if is_text => {
+            (Kind::Text, Form::TimestampText(unit))
+        }
+        (Engine::Postgres, Reading::Temporal(Temporal::Zoned)) if is_text => (Kind::Text, Form::InstantText),
         (Engine::Postgres, _) => return None,
         (_, Reading::Json) if source.is_spatial() => match column.sql_type.rsplit('.').next() {
             Some("geometry" | "geography") if is_postgres => (Kind::Text, Form::PostGis),
@@ -93,10 +95,10 @@ pub(crate) fn field_type(field: &Field, copied: &CopiedType, column: &TableColum
 impl Form {
     /// Converts a value, which must not be null, to this form.
     pub(crate) fn cell(self, value: &Value, clocks: &Clocks) -> Result<Cell, &'static str> {
-        let time = |reading| {
+        let time = |temporal| {
             FieldType {
                 kind: Kind::Text,
-                reading,
+                reading: Reading::Temporal(temporal),
             }
             .cell(value, clocks, NullDefaults::Required)
         };
@@ -110,7 +112,6 @@ impl Form {
             }
             (Self::Geography, _) => spatial(value).map(|(_, wkb)| Cell::Text(text::hex(wkb).into())),
             (Self::Point, _) => point(value),
-            (Self::Elements(reading), Value::Array(values)) => return elements(*reading, values, clocks),
             (Self::Vector, Value::Array(numbers)) => vector(numbers),
             (Self::BitNumber, Value::Bytes(bytes)) if bytes.len() <= 8 => {
                 let number = bytes
@@ -121,10 +122,10 @@ impl Form {
             }
             (Self::Utf8, Value::String(text)) => Some(Cell::Bytes(text.as_bytes().clone())),
             (Self::Utc, Value::String(text)) => Some(Cell::Text(format!("{text}+00").into())),
-            (Self::DateText, _) => Some(postgres_text(time(Reading::Days)?, false)),
-            (Self::TimestampText(unit), _) => Some(postgres_text(time(Reading::WallEpoch(unit))?, false)),
-            (Self::InstantText, _) => Some(postgres_text(time(Reading::Zoned)?, true)),
-            (Self::Elements(_) | Self::Vector | Self::BitNumber | Self::Utf8 | Self::Utc, _) => None,
+            (Self::DateText, _) => Some(postgres_text(time(Temporal::Date)?, false)),
+            (Self::TimestampText(unit), _) => Some(postgres_text(time(Temporal::Local(unit))?, false)),
+            (Self::InstantText, _) => Some(postgres_text(time(Temporal::Zoned)?, true)),
+            (Self::Vector | Self::BitNumber | Self::Utf8 | Self::Utc, _) => None,
         };
         cell.ok_or("a value that does not match its source type")
     }
@@ -146,19 +147,6 @@ fn point(value: &Value) -> Option<Cell> {
         return None;
     };
     Some(Cell::Text(format!("({x:e},{y:e})").into()))
-}
-
-fn elements(reading: Reading, values: &[Value], clocks: &Clocks) -> Result<Cell, &'static str> {
-    let element = FieldType {
-        kind: Kind::Text,
-        reading,
-    };
-    let cells = values.iter().map(|value| match value {
-        // Pass a placeholder through unchanged, because it is not a time. Its column is dropped from the row later.
-        Value::String(text) if is_placeholder(value) => Ok(Cell::Text(text.clone())),
-        _ => element.cell(value, clocks, NullDefaults::Required),
-    });
-    cells.collect::<Result<_, _>>().map(Cell::Array)
 }
 
 fn vector(numbers: &[Value]) -> Option<Cell> {

@@ -264,7 +264,7 @@ impl Started {
                 _ if offsets::is_written(&written, record) => {}
                 Precondition::NewKey(layout) => tables::replace_key(store, settings, table, layout).await?,
                 Precondition::NewTypes(retyping) => retyping.apply(store, settings, table, history).await?,
-                Precondition::Truncation | Precondition::PartialKey(_) => {}
+                Precondition::Truncation | Precondition::PartialKey(_) | Precondition::SkippedDelete => {}
             }
             Ok::<_, DbError>(written)
         };
@@ -283,6 +283,10 @@ impl Started {
         let settings = &self.settings;
         let table = &plan.table;
         let (event, fix) = match precondition {
+            Precondition::SkippedDelete => {
+                self.skipped_deletes.add(record);
+                return Ok(());
+            }
             Precondition::Truncation if !settings.events.truncates => {
                 tracing::warn!(%table, "truncate event skipped, so the table keeps rows that its source has lost");
                 return Ok(());
@@ -416,7 +420,9 @@ impl Started {
             writer::write(store, batch.steps, self.settings.batch_rows).await?;
         } else {
             // Do not wait without rollback, because each retry would duplicate the rows already written.
-            let may_wait = |index| can_roll_back && self.parking.may_wait(&records[index], &self.settings);
+            let may_wait = |index, awaited| {
+                can_roll_back && self.parking.may_wait(&records[index], awaited, &self.settings)
+            };
             let written = isolation::write(store, batch.steps, may_wait, refuse).await;
             if let Err(BatchError::Dependent {
                 records: waiting,

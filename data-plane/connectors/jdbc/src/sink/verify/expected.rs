@@ -192,7 +192,7 @@ impl<T: ColumnType> Binding<T> {
                 Comparison::Omitted => None,
                 Comparison::NoColumn => text::format_cell(cell).map(Value::string),
                 Comparison::As(column_type) => {
-                    if !self.check(&self.target.columns[index], cell, decision.is_source_row)? {
+                    if !self.check(&self.target.columns[index], cell)? {
                         rounded.insert(self.column_name(index));
                     }
                     let Some(value) = column_type.convert(cell, self.rounding) else {
@@ -220,14 +220,9 @@ impl<T: ColumnType> Binding<T> {
 
     /// Rejects a value for which the sink would have to widen the column. Returns `false` if the sink
     /// lets the column round it.
-    fn check(
-        &self,
-        column: &TargetColumn,
-        cell: &Cell,
-        is_source_row: bool,
-    ) -> Result<bool, RejectionReason> {
+    fn check(&self, column: &TargetColumn, cell: &Cell) -> Result<bool, RejectionReason> {
         let fails = |check: &&Check| {
-            if is_source_row {
+            if self.target.has_source_rows {
                 !check.accepts(cell)
             } else {
                 check.would_round(cell)
