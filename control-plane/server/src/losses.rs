@@ -12,7 +12,7 @@ use towpath_state::{Connector, GapScope, Loss};
 use towpath_types::{ConnectorName, TaskNumber};
 
 pub(crate) use self::advice::Pipelines;
-pub(crate) use self::holds::held_topics;
+pub(crate) use self::holds::{Hold, hold_of};
 pub(crate) use self::reports::origins_for_report;
 pub(crate) use self::verified::cleared_by_verification;
 

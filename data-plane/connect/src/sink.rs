@@ -205,6 +205,7 @@ pub struct SinkTaskContext {
     /// Whether [`SinkTaskContext::use_lasting_notes`] was called.
     has_lasting_notes: Arc<OnceLock<()>>,
     is_paused_by_user: Arc<AtomicBool>,
+    has_held_topics: Arc<AtomicBool>,
     outbox: Outbox,
     keeps_reports: bool,
     /// Whether [`SinkTaskContext::use_own_offsets`] was called. The flag is shared by all clones.
@@ -231,6 +232,7 @@ impl SinkTaskContext {
             keeps_copy: Arc::default(),
             has_lasting_notes: Arc::default(),
             is_paused_by_user: Arc::default(),
+            has_held_topics: Arc::default(),
             outbox: Outbox::default(),
             keeps_reports: false,
             own_offsets: Arc::default(),
@@ -428,6 +430,17 @@ impl SinkTaskContext {
     /// Sets [`SinkTaskContext::is_paused_by_user`]. Called by the runtime.
     pub fn set_paused_by_user(&self, is_paused: bool) {
         self.is_paused_by_user.store(is_paused, Ordering::Relaxed);
+    }
+
+    /// Whether changes to some of the connector's topics await a decision of the user, or a repair. A record that depends
+    /// on another topic's rows should then keep waiting.
+    pub fn has_held_topics(&self) -> bool {
+        self.has_held_topics.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`SinkTaskContext::has_held_topics`]. Called by the runtime.
+    pub fn set_has_held_topics(&self, has_held_topics: bool) {
+        self.has_held_topics.store(has_held_topics, Ordering::Relaxed);
     }
 
     /// Pauses consumption from these partitions until they are resumed.

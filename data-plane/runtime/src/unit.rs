@@ -159,8 +159,22 @@ pub struct UnitSpec {
     pub tenant: Option<Arc<Tenant>>,
     /// For a task, the run in which it starts.
     pub run: Option<AssignedRun>,
-    /// For a sink task, the topics that it must not read at first. See [`Units::set_held_topics`].
-    pub held_topics: Vec<Topic>,
+    /// For a sink task, the first value of [`Units::set_hold`].
+    pub hold: Hold,
+}
+
+/// The topics that a sink task must not read. It continues with its other topics.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Hold {
+    pub topics: Vec<Topic>,
+    /// Whether the task reads them nevertheless, because their target is being repaired.
+    pub is_suspended: bool,
+}
+
+impl Hold {
+    pub(crate) fn pauses(&self, topic: &Topic) -> bool {
+        !self.is_suspended && self.topics.contains(topic)
+    }
 }
 
 /// The run that a task takes part in. In a run, a connector catches up and then stops.

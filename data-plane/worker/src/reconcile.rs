@@ -201,7 +201,7 @@ impl Reconciler {
                     if self.units.is_current(&desired.spec) && !self.is_unfenced(desired.kind, &unit) =>
                 {
                     self.units.set_target(&unit, desired.spec.target);
-                    self.units.set_held_topics(&unit, &desired.spec.held_topics);
+                    self.units.set_hold(&unit, &desired.spec.hold);
                 }
                 _ => self.stop(&unit, self.stop_deadline(&unit)),
             }

@@ -108,7 +108,7 @@ async fn measure(columns: usize) -> Outcome<f64> {
         revision: Revision(1),
         task_count: None,
         run: None,
-        held_topics: Vec::new(),
+        hold: Default::default(),
         task_config: Some(ConfigMap::from_iter([(
             source::COLUMNS,
             columns.to_string().as_str(),

@@ -10,7 +10,7 @@ use towpath_types::debezium::native_connector;
 use towpath_types::{ConnectorKind, ConnectorName};
 use towpath_wire::v1::{HealthReason, Severity};
 
-use super::holds::holding_loss;
+use super::holds::{held_tables, holding_loss};
 use crate::copies::{Named, connectors};
 
 /// The limit in an advised repair. With more extra keys, `kcctl verify` deletes none and prints the command that would.
@@ -83,8 +83,13 @@ impl<'a> Pipelines<'a> {
     /// Names the command that applies a truncation, and the one that keeps the rows.
     fn hold_fix(&self, (name, sink): Named<'_>, loss: &Loss, may_view: &dyn Fn(&str) -> bool) -> String {
         let acknowledge = acknowledge_command(name);
+        // Name the tables, because the sink may be unable to catch up with others that refer to their rows.
+        let tables = held_tables(sink, loss)
+            .into_iter()
+            .map(|table| format!(" {}", shell_word(table)));
+        let options = repair_options() + &tables.collect::<String>();
         let apply = match self.source_of(sink, loss, may_view) {
-            Some((source, _)) => format!("run {}", verify_command(source, Some(name), &repair_options())),
+            Some((source, _)) => format!("run {}", verify_command(source, Some(name), &options)),
             None => format!("delete them yourself, and run {acknowledge}"),
         };
         format!(

@@ -6,6 +6,7 @@ use towpath_state::{ClusterState, Connector};
 use towpath_wire::v1::ReportedGap;
 
 use super::advice::{copy_sinks, writes_topic};
+use super::holds::table_note;
 use crate::copies::Named;
 
 /// The settings with which a sink deletes rows or documents.
@@ -30,11 +31,7 @@ pub(super) fn sinks<'a>(state: &'a ClusterState, source: &'a Connector) -> impl 
 
 /// Turns the gaps of a source's tables into gaps of the topics that the sink reads.
 pub(super) fn gaps_by_topic(source: &Connector, sink: &Connector, gaps: &[ReportedGap]) -> Vec<ReportedGap> {
-    let written: BTreeSet<&str> = (source.topics.iter().chain(&sink.topics))
-        .map(String::as_str)
-        .filter(|topic| writes_topic(source, topic))
-        .collect();
-
+    let written = written_topics(source, sink);
     let mut ids = BTreeMap::<&str, u64>::new();
     for gap in gaps {
         // The ID of a gap must be unique within its connector.
@@ -52,6 +49,28 @@ pub(super) fn gaps_by_topic(source: &Connector, sink: &Connector, gaps: &[Report
             id,
         })
         .collect()
+}
+
+/// Returns the sink's notes on the truncated tables that have one known topic.
+pub(super) fn table_notes(
+    source: &Connector,
+    sink: &Connector,
+    gaps: &[ReportedGap],
+) -> Vec<(String, String)> {
+    let written = written_topics(source, sink);
+    let tables = gaps.iter().map(|gap| &gap.name).filter(|table| !table.is_empty());
+    tables
+        .filter_map(|table| match topics_of(source, &written, table)[..] {
+            [topic] if sink.topics.contains(topic) => Some((table_note(topic, table), table.clone())),
+            _ => None,
+        })
+        .filter(|(key, _)| sink.notes.get(key).is_empty())
+        .collect()
+}
+
+fn written_topics<'c>(source: &'c Connector, sink: &'c Connector) -> BTreeSet<&'c str> {
+    let topics = source.topics.iter().chain(&sink.topics).map(String::as_str);
+    topics.filter(|topic| writes_topic(source, topic)).collect()
 }
 
 /// Returns the `written` topics that can have a table's rows. If the source may have renamed the table's topic, those

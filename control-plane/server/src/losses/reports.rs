@@ -10,6 +10,7 @@ use towpath_wire::parts::parts;
 use towpath_wire::v1;
 
 use super::advice::is_cdc_source;
+use super::holds::TRUNCATION;
 use super::mirrors;
 use crate::clock::automatic_origin;
 use crate::health::{MAX_TEXT_BYTES, truncated};
@@ -108,6 +109,10 @@ fn origin(connector: &ConnectorName, has_notice: bool, step: LossStep) -> Origin
 fn origins_for_mirrors(state: &ClusterState, source: &Connector, group: &v1::GapGroup) -> Vec<Origin> {
     let mut origins = Vec::new();
     for (name, sink) in mirrors::sinks(state, source) {
+        let notes = (group.cause == TRUNCATION).then(|| mirrors::table_notes(source, sink, &group.gaps));
+        let notes = notes.filter(|notes| !notes.is_empty());
+        origins.extend(notes.map(|notes| origin(name, false, LossStep::SetNotes(notes))));
+
         let group = v1::GapGroup {
             gaps: mirrors::gaps_by_topic(source, sink, &group.gaps),
             ..group.clone()

@@ -306,7 +306,7 @@ fn delete_without_a_record_is_a_loss_of_the_sinks_that_apply_the_tables_deletes(
     assert_eq!(cluster.report("source", report.clone()), 1);
     assert_eq!(cluster.open("sink"), topics[..2]);
     assert!(cluster.open("source").is_empty() && cluster.open("other").is_empty());
-    assert!(held_topics(&cluster.state, "sink").is_empty());
+    assert_eq!(hold_of(&cluster.state, "sink"), None);
     assert_eq!(cluster.report("source", report), 0);
 }
 
@@ -322,8 +322,15 @@ fn truncation_holds_the_topics_that_can_have_the_tables_rows() {
         let mut cluster = with_mirror(&topics, transform);
         cluster.report("source", for_mirrors("truncation", &["shop.carts"]));
 
-        assert_eq!(held_topics(&cluster.state, "sink"), topics[..held]);
-        assert!(held_topics(&cluster.state, "other").is_empty());
+        let hold = hold_of(&cluster.state, "sink");
+        assert_eq!(hold.map(|hold| hold.topics).unwrap_or_default(), topics[..held]);
+        assert_eq!(hold_of(&cluster.state, "other"), None);
+
+        let names_table = |reason: &v1::HealthReason| reason.fix.contains(" shop.carts`");
+        assert_eq!(
+            cluster.reasons("sink", &|_| true).iter().any(names_table),
+            held == 1
+        );
     }
 }
 

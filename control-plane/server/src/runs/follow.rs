@@ -20,7 +20,7 @@ use towpath_wire::v1::worker_request::Request;
 use super::decide::{Progress, has_settled, settings_of};
 use super::saved_offsets::{save, saved_offsets};
 use crate::copies::{source_name, source_of};
-use crate::losses::{held_topics, run_failure};
+use crate::losses::{hold_of, run_failure};
 use crate::sessions::{Directory, LiveSession};
 use crate::tenants::Tenant;
 
@@ -111,7 +111,9 @@ pub(super) async fn follow(
                 Err(Unfinished::Failed(reason)) => (Some(RunOutcome::Failed), Some(reason)),
                 // A sink cannot catch up with a topic that it holds.
                 Err(Unfinished::Waiting(_))
-                    if store.read_local(|state| !held_topics(state, name.as_str()).is_empty()) =>
+                    if store.read_local(|state| {
+                        hold_of(state, name.as_str()).is_some_and(|hold| !hold.is_suspended)
+                    }) =>
                 {
                     (Some(RunOutcome::Failed), run_failure(&name, &connector))
                 }

@@ -17,7 +17,7 @@ use super::end::SessionEnd;
 use super::live::LiveSession;
 use super::messages::{desired_unit, release, text_bytes};
 use super::questions::AskError;
-use crate::losses::held_topics;
+use crate::losses::{Hold, hold_of};
 use crate::runs::assigned_run;
 use crate::tenants::TenantSet;
 use crate::traces::TracedChanges;
@@ -30,7 +30,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 const FRAME_BYTES: usize = 100;
 
 /// The topics that sink tasks must not read. They depend on losses, which change no revision.
-type Holds = BTreeMap<UnitId, Vec<String>>;
+type Holds = BTreeMap<UnitId, Hold>;
 
 /// The units that a worker should run and those that it should release.
 #[derive(Debug, Default, PartialEq)]
@@ -217,8 +217,8 @@ fn holds(state: &ClusterState, units: &BTreeMap<UnitId, DesiredUnit>) -> Holds {
         .values()
         .filter(|desired| desired.kind == ConnectorKind::Sink && desired.unit.task_number().is_some())
         .filter_map(|desired| {
-            let topics = held_topics(state, desired.unit.connector_name().as_str());
-            (!topics.is_empty()).then(|| (desired.unit.clone(), topics))
+            let hold = hold_of(state, desired.unit.connector_name().as_str())?;
+            Some((desired.unit.clone(), hold))
         })
         .collect()
 }
@@ -229,11 +229,13 @@ impl Wanted {
     }
 
     fn encode(&self, desired: &DesiredUnit) -> v1::DesiredUnit {
+        let hold = self.holds.get(&desired.unit);
         v1::DesiredUnit {
             tenant: self.rules_for(&desired.unit),
             run: (desired.unit.task_number())
                 .and_then(|_| self.runs.get(desired.unit.connector_name()).cloned()),
-            held_topics: self.holds.get(&desired.unit).cloned().unwrap_or_default(),
+            held_topics: hold.map(|hold| hold.topics.clone()).unwrap_or_default(),
+            is_hold_suspended: hold.is_some_and(|hold| hold.is_suspended),
             ..desired_unit(desired)
         }
     }

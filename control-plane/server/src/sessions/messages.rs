@@ -119,6 +119,7 @@ pub(super) fn desired_unit(desired: &DesiredUnit) -> v1::DesiredUnit {
         tenant: None,
         run: None,
         held_topics: Vec::new(),
+        is_hold_suspended: false,
     }
 }
 

@@ -278,13 +278,14 @@ impl SinkLoop {
         if !self.has_new_holds() {
             return Ok(());
         }
-        let topics = self.context.held_topics.borrow().clone();
-        info!(?topics, "the held topics have changed");
-        self.consumer.hold(topics, self.batch.is_waiting())
+        let hold = self.context.hold.borrow().clone();
+        info!(topics = ?hold.topics, hold.is_suspended, "the held topics have changed");
+        self.task.requests.set_has_held_topics(!hold.topics.is_empty());
+        self.consumer.set_hold(hold, self.batch.is_waiting())
     }
 
     fn has_new_holds(&self) -> bool {
-        *self.context.held_topics.borrow() != self.consumer.held_topics()
+        *self.context.hold.borrow() != *self.consumer.hold()
     }
 
     /// Applies the requests that the task made through its context.

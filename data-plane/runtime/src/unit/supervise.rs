@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use towpath_config::handling::Handling;
 use towpath_config::secrets::SecretScope;
 use towpath_config::tenant::Tenant;
-use towpath_connect::{ConnectorError, Topic};
+use towpath_connect::ConnectorError;
 use towpath_plugin_catalog::Constructor;
 use towpath_types::{Epoch, TargetState, TaskNumber, UnitId, UnitState};
 use tracing::{Instrument, error, info, warn};
@@ -24,7 +24,7 @@ use super::reload::UnitSecrets;
 use super::restart::Restarts;
 use super::start_trace::StartTrace;
 use super::task_start::await_resume;
-use super::{Environment, UnitReport, UnitSpec, connector, sink_task, source_task};
+use super::{Environment, Hold, UnitReport, UnitSpec, connector, sink_task, source_task};
 use crate::diagnostics::{SkipStreak, UnitHistory};
 use crate::errors::{FailureKind, trace};
 use crate::limits::{TaskMemory, Throttle};
@@ -37,7 +37,7 @@ pub(super) struct UnitContext {
     pub(super) spec: Arc<UnitSpec>,
     pub(super) handling: Handling,
     pub(super) target: watch::Receiver<TargetState>,
-    pub(super) held_topics: watch::Receiver<Vec<Topic>>,
+    pub(super) hold: watch::Receiver<Hold>,
     pub(super) stop: CancellationToken,
     pub(super) history: Arc<UnitHistory>,
     /// The last report. A std mutex: held briefly, never across an await.
@@ -128,7 +128,7 @@ pub struct UnitHandle {
     /// Identifies the run.
     pub epoch: Epoch,
     target: watch::Sender<TargetState>,
-    held_topics: watch::Sender<Vec<Topic>>,
+    hold: watch::Sender<Hold>,
     stop: CancellationToken,
     abort: AbortHandle,
     tenant: Option<Arc<Tenant>>,
@@ -156,7 +156,7 @@ impl Units {
     pub fn start(&mut self, environment: &Environment, spec: UnitSpec) -> RetainedOffsets {
         let retained = RetainedOffsets::default();
         let (target, receiver) = watch::channel(spec.target);
-        let held_topics = watch::Sender::new(spec.held_topics.clone());
+        let hold = watch::Sender::new(spec.hold.clone());
         let stop = CancellationToken::new();
         let unit = spec.unit.clone();
         let epoch = spec.epoch;
@@ -170,7 +170,7 @@ impl Units {
             handling: Handling::from_config(&spec.connector_config),
             spec: Arc::new(spec),
             target: receiver,
-            held_topics: held_topics.subscribe(),
+            hold: hold.subscribe(),
             stop: stop.clone(),
             history: environment.diagnostics.begin(&unit),
             last_report: Arc::default(),
@@ -207,7 +207,7 @@ impl Units {
             UnitHandle {
                 epoch,
                 target,
-                held_topics,
+                hold,
                 stop,
                 abort,
                 tenant,
@@ -242,12 +242,12 @@ impl Units {
         }
     }
 
-    /// Sets the topics that a sink task must not read. It continues with its other topics.
-    pub fn set_held_topics(&self, unit: &UnitId, topics: &[Topic]) {
+    /// Sets the topics that a sink task must not read.
+    pub fn set_hold(&self, unit: &UnitId, hold: &Hold) {
         if let Some(handle) = self.running.get(unit)
-            && *handle.held_topics.borrow() != topics
+            && *handle.hold.borrow() != *hold
         {
-            handle.held_topics.send_replace(topics.to_vec());
+            handle.hold.send_replace(hold.clone());
         }
     }
 

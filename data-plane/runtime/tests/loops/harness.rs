@@ -207,7 +207,7 @@ impl Harness {
             revision: Revision(1),
             task_count: None,
             run: None,
-            held_topics: Vec::new(),
+            hold: Default::default(),
             task_config: Some([("script", self.name)].into_iter().collect()),
             fence: self.fence,
             tenant: self.tenant.clone(),

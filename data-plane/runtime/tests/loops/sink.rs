@@ -1,6 +1,7 @@
 //! Tests of sink tasks: no record is lost, order is preserved, and commits never run ahead of the written records.
 
 use towpath_connect::ConnectorError;
+use towpath_runtime::unit::Hold;
 use towpath_types::{TargetState, UnitState};
 
 use crate::harness::Harness;
@@ -439,7 +440,11 @@ async fn held_topic_waits_through_pauses_and_rebalances_while_others_continue() 
     harness.kafka.append("in", "a");
     harness.until("the first record", |h| h.taken() == "a").await;
 
-    harness.units.set_held_topics(&harness.unit(), &["in".into()]);
+    let mut hold = Hold {
+        topics: vec!["in".into()],
+        is_suspended: false,
+    };
+    harness.units.set_hold(&harness.unit(), &hold);
     harness.kafka.append("in", "b");
     harness.kafka.append("other", "c");
     harness
@@ -462,7 +467,8 @@ async fn held_topic_waits_through_pauses_and_rebalances_while_others_continue() 
         .await;
     assert!(!harness.taken().contains('b'), "{}", harness.taken());
 
-    harness.units.set_held_topics(&harness.unit(), &[]);
+    hold.is_suspended = true;
+    harness.units.set_hold(&harness.unit(), &hold);
     harness
         .until("the held record", |h| h.taken().ends_with('b'))
         .await;

@@ -151,7 +151,7 @@ fn desired(name: &str, class: &str, kind: ConnectorKind) -> (UnitId, Arc<Desired
         revision: Revision(1),
         task_count: None,
         run: None,
-        held_topics: Vec::new(),
+        hold: Default::default(),
         task_config: Some(ConfigMap::new()),
         fence: None,
         tenant: None,

@@ -7,7 +7,7 @@ use towpath_config::tenant::{Allowlists, Tenant};
 use towpath_connect::{ConfigMap, ConnectorError, OffsetMap, Topic};
 use towpath_runtime::offsets::saved::SavedTopic;
 use towpath_runtime::offsets::{KafkaOffsetMarks, KeptOffsets, OffsetCommit};
-use towpath_runtime::unit::{AssignedRun, FenceOrder, TaskConfigsReport, UnitReport, UnitSpec};
+use towpath_runtime::unit::{AssignedRun, FenceOrder, Hold, TaskConfigsReport, UnitReport, UnitSpec};
 use towpath_telemetry::{PropagatedContext, SpanContext};
 use towpath_types::missing_class::LoadFailures;
 use towpath_types::{ConnectorKind, Epoch, Revision, TargetState, UnitId};
@@ -272,7 +272,10 @@ pub(super) fn desired(unit: v1::DesiredUnit, connector_config: ConfigMap) -> Res
             number: run.number,
             saved_offsets: saved_topics(run.saved_offsets),
         }),
-        held_topics: unit.held_topics.into_iter().map(Into::into).collect(),
+        hold: Hold {
+            topics: unit.held_topics.into_iter().map(Into::into).collect(),
+            is_suspended: unit.is_hold_suspended,
+        },
     };
     Ok(Desired { spec, kind })
 }

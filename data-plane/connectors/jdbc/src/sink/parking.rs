@@ -149,7 +149,7 @@ impl Parking {
             .map(|record| record.record.timestamp.unwrap_or(i64::MIN))
             .min();
         for dependency in self.dependencies.values_mut() {
-            dependency.schedule(oldest_ms);
+            dependency.schedule(oldest_ms, self.context.has_held_topics());
         }
 
         let mut records = std::mem::take(&mut self.records);

@@ -199,7 +199,7 @@ pub(crate) fn spec(name: &str, topic: &Topic, epoch: u64) -> UnitSpec {
         revision: Revision(1),
         task_count: None,
         run: None,
-        held_topics: Vec::new(),
+        hold: Default::default(),
         task_config: Some(map(&[("topic", topic.as_ref())])),
         fence: None,
         tenant: None,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use towpath_connect::sink::{ConsumerGroup, SinkRequests};
-use towpath_connect::{ConnectorError, Finding, Result, Topic, TopicPartition, TopicPartitionOffsets};
+use towpath_connect::{ConnectorError, Finding, Result, TopicPartition, TopicPartitionOffsets};
 use towpath_kafka_api::{
     AssignedTopic, BatchLimit, ClientError, ConsumedRecord, ConsumerEvent, GroupConsumer, LostRecords,
     SinkPosition,
@@ -15,8 +15,8 @@ use super::assignment::Assignment;
 use super::batch::partition_of;
 use crate::diagnostics::UnitHistory;
 use crate::limits::TaskMemory;
-use crate::unit::client_error;
 use crate::unit::connection::Connection;
+use crate::unit::{Hold, client_error};
 
 /// The timeout for reading the offsets that a sink has committed itself. The next commit tries again.
 const SINK_COMMITS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ pub(super) struct Consumer {
     /// Whether the target state was PAUSED or STOPPED when the loop last checked.
     pub(super) is_paused_by_user: bool,
     /// The topics that the control plane holds, when the loop last checked.
-    held_topics: Vec<Topic>,
+    hold: Hold,
     /// The timeout that the task requested through its context. It applies to the next poll only.
     requested_timeout: Option<Duration>,
     connection: Connection,
@@ -42,7 +42,7 @@ impl Consumer {
             client,
             assignment: Assignment::default(),
             is_paused_by_user: true,
-            held_topics: Vec::new(),
+            hold: Hold::default(),
             requested_timeout: None,
             connection: Connection::default(),
             needs_restart: false,
@@ -170,20 +170,20 @@ impl Consumer {
         self.pause(&self.assignment.partitions())
     }
 
-    pub(super) fn held_topics(&self) -> &[Topic] {
-        &self.held_topics
+    pub(super) fn hold(&self) -> &Hold {
+        &self.hold
     }
 
-    /// Pauses these topics, and resumes those that are no longer held unless a batch awaits a retry.
-    pub(super) fn hold(&mut self, topics: Vec<Topic>, is_batch_waiting: bool) -> Result<()> {
-        self.held_topics = topics;
+    /// Pauses the held topics, and resumes those that are no longer held unless a batch awaits a retry.
+    pub(super) fn set_hold(&mut self, hold: Hold, is_batch_waiting: bool) -> Result<()> {
+        self.hold = hold;
         self.pause_held()?;
         if is_batch_waiting { Ok(()) } else { self.resume() }
     }
 
     pub(super) fn pause_held(&mut self) -> Result<()> {
         let mut held = self.assignment.partitions();
-        held.retain(|partition| self.held_topics.contains(&partition.topic));
+        held.retain(|partition| self.hold.pauses(&partition.topic));
         if held.is_empty() {
             Ok(())
         } else {
@@ -197,7 +197,7 @@ impl Consumer {
             return Ok(());
         }
         let mut partitions = self.assignment.not_paused_by_task();
-        partitions.retain(|partition| !self.held_topics.contains(&partition.topic));
+        partitions.retain(|partition| !self.hold.pauses(&partition.topic));
         self.client.resume(&partitions).map_err(client_error)
     }
 

@@ -144,7 +144,7 @@ impl HealthCheck {
         let history = &context.history;
         history.set_missing_topics(consumer.missing_input());
 
-        let has_holds = !consumer.held_topics().is_empty();
+        let has_holds = !consumer.hold().topics.is_empty();
         if consumer.is_paused_by_user || consumer.is_blocked() || is_batch_waiting || has_holds {
             self.restart_idle_period();
         }

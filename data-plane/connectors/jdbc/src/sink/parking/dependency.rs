@@ -58,7 +58,7 @@ impl Dependency {
     }
 
     /// Plans the next retry after a batch. `oldest_ms` is the oldest timestamp of the records that the batch has written.
-    pub(super) fn schedule(&mut self, oldest_ms: Option<i64>) {
+    pub(super) fn schedule(&mut self, oldest_ms: Option<i64>, has_held_topics: bool) {
         if self.held_from != self.counted_offset {
             self.counted_offset = self.held_from;
             self.retries = Retries::default();
@@ -71,7 +71,7 @@ impl Dependency {
             .get_or_insert_with(|| Instant::now() + pause.min(self.max_pause));
 
         // Retries count only once the other partitions have delivered what they had when the wait began.
-        if oldest_ms.is_some_and(|oldest_ms| oldest_ms < self.since_ms) {
+        if has_held_topics || oldest_ms.is_some_and(|oldest_ms| oldest_ms < self.since_ms) {
             self.retries.extend_period();
         }
     }
