@@ -16,7 +16,6 @@ use crate::validation::Validation;
 const CLASS: &str = "connector.class";
 const FAILOVER: &str = "slot.failover";
 pub(crate) const TLS_MODE: &str = "database.ssl.mode";
-const AUTHORITIES: [&str; 2] = ["database.sslrootcert", "database.ssl.truststore"];
 const KEPT_KEYS: [&str; 6] = [
     "slot.name",
     "publication.name",
@@ -83,8 +82,7 @@ impl Pipeline {
         }
         config.remove(TLS_MODE);
         self.source.custom.remove(TLS_MODE);
-        // With a CA, both classes verify the server by default.
-        engine == Engine::MariaDb && !AUTHORITIES.iter().any(|key| config.contains_key(key))
+        engine == Engine::MariaDb
     }
 
     /// Adds the settings of a new source that the workers and the database support.

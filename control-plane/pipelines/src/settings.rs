@@ -57,10 +57,7 @@ pub(crate) const JDBC_SINK: Settings = &[
     ("offsets.table", OFFSETS_TABLE),
 ];
 /// The defaults of Confluent's search sink, so that the login does not change how a copy behaves.
-pub(crate) const AIVEN_SINK: Settings = &[
-    ("behavior.on.version.conflict", "warn"),
-    ("flush.timeout.ms", "180000"),
-];
+pub(crate) const AIVEN_SINK: Settings = &[("flush.timeout.ms", "180000")];
 pub(crate) const SOURCE_CLIENTS: &[ClientSetting] = &[
     ClientSetting {
         key: "producer.override.compression.type",

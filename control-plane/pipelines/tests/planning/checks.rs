@@ -176,7 +176,7 @@ fn mysql_url_of_a_mariadb_server_selects_its_class_without_weakening_tls() {
     for (query, has_tls, mode) in [
         ("", true, Some("trust")),
         ("", false, None),
-        ("?ssl-ca=/ca.pem", true, None),
+        ("?ssl-ca=/ca.pem", true, Some("verify-ca")),
         ("?ssl-mode=VERIFY_IDENTITY", true, Some("verify-full")),
     ] {
         let cluster = Memory::new().on(SOURCE, move |answer| {
