@@ -272,6 +272,11 @@ impl Requests {
         self.gaps.report_truncation(table, position);
     }
 
+    /// Reports that a table may lose rows without a record, for which a backfill sends no deletes.
+    pub fn report_stale_rows(&mut self, table: String, occurrence: String) {
+        self.gaps.report_stale_rows(table, occurrence);
+    }
+
     /// Reports tables that still needed a reload when `auto.backfill` was turned off.
     pub fn report_abandoned_reloads(&mut self, tables: Vec<String>) {
         self.gaps.report_abandoned_reloads(tables);

@@ -69,6 +69,13 @@ pub(super) fn follow(
                 if is_removed(id)
                     && (has_lost_column(table, current.get(id)) || !helpers(id).iter().any(is_removed)) =>
             {
+                if !helpers(id).iter().any(is_removed) {
+                    let position = records.position.to_string();
+                    records
+                        .common
+                        .requests
+                        .report_stale_rows(name.to_string(), position);
+                }
                 "another table has replaced it"
             }
             // A wildcard is not enough, because the table may have been excluded under its earlier name.
@@ -88,11 +95,17 @@ pub(super) fn follow(
     }
 }
 
-/// The tables that gh-ost and pt-online-schema-change fill with this table's rows, and then swap in.
-fn helpers(id: &TableId) -> [TableId; 2] {
-    ["gho", "new"].map(|suffix| TableId {
+/// The tables that gh-ost, pt-online-schema-change and LHM fill with this table's rows, and then swap in.
+fn helpers(id: &TableId) -> [TableId; 3] {
+    let name = &id.name;
+    [
+        format!("_{name}_gho"),
+        format!("_{name}_new"),
+        format!("lhmn_{name}"),
+    ]
+    .map(|name| TableId {
         namespace: id.namespace.clone(),
-        name: format!("_{}_{suffix}", id.name),
+        name,
     })
 }
 

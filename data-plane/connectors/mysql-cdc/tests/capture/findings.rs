@@ -247,6 +247,7 @@ async fn added_swapped_and_rewritten_tables_are_backfilled_by_default_unless_row
         assert_eq!(lines(&task.until_idle().await), [r#"added r {"id":3,"v":"a"}"#]);
         assert_eq!(task.missing_data(), None);
 
+        let mut is_replaced = false;
         for (migration, expected) in [
             ("ALTER TABLE t MODIFY v varchar(500)", &[][..]),
             ("RENAME TABLE t TO _t_del, _t_gho TO t", &[]),
@@ -260,6 +261,10 @@ async fn added_swapped_and_rewritten_tables_are_backfilled_by_default_unless_row
             let mut records = database.catch_up(&mut task).await;
             records.extend(task.until_idle().await);
             assert_eq!(lines(&records), expected, "{migration}");
+
+            is_replaced |= migration.contains("shadow");
+            let keeps_old_rows = task.findings().iter().any(|finding| finding.is_for_mirrors);
+            assert_eq!(keeps_old_rows, is_replaced, "{migration}");
         }
         let command = format!("`kcctl backfill cdc {}.private`", database.name);
         assert!(

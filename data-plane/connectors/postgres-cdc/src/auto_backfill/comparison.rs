@@ -43,9 +43,14 @@ impl Comparison<'_> {
         let is_renamed = |(old, Attribute { column, .. }): (&Column, &Attribute)| {
             !column.is_dropped() && old.treatment != EXCLUDED && old.name != column.name
         };
+        let is_relabeled = |(old, new): (&Column, &Attribute)| {
+            old.treatment != EXCLUDED && old.type_oid == new.column.type_oid && !keeps_parts(old, new)
+        };
 
         if self.old.oid != self.new.oid {
             Some("another table has replaced it")
+        } else if self.pairs().any(is_relabeled) {
+            Some("an enum label was renamed")
         } else if self.pairs().any(is_renamed) {
             Some("a column was renamed")
         } else {
@@ -234,14 +239,18 @@ impl Comparison<'_> {
 
 /// Whether records still show the column's values in the same way. An enum may have additional labels.
 pub(crate) fn keeps_values(old: &Column, new: &Attribute) -> bool {
+    old.is_continued_by(&new.column)
+        && (old.parts == new.column.parts || new.is_enum && keeps_parts(old, new))
+}
+
+/// Whether the column's earlier [parts](Column::parts) are unchanged. New ones follow them.
+fn keeps_parts(old: &Column, new: &Attribute) -> bool {
     let (count, known) = old.parts;
-    let labels = new
+    let earlier = new
         .parts
         .iter()
-        .copied()
         .take(usize::try_from(count).unwrap_or(usize::MAX));
-    old.is_continued_by(&new.column)
-        && (old.parts == new.column.parts || new.is_enum && digest(labels) == known)
+    digest(earlier.copied()) == known
 }
 
 impl Fingerprint {

@@ -45,18 +45,26 @@ pub(crate) async fn publishable(
 /// Adds the missing tables, and drops those that have lost their replica identity. Returns whether anything changed.
 /// A table that is locked or has another owner is left for the next check, and the status reports it meanwhile.
 pub(crate) async fn update_publication(database: &mut Database, survey: &CatalogSnapshot) -> Result<bool> {
+    Ok(!change_publication(database, survey, &|_| true).await?.is_empty())
+}
+
+/// Like [`update_publication`], but drops only the tables that `may_drop` accepts. Returns the changed tables.
+pub(super) async fn change_publication<'s>(
+    database: &mut Database,
+    survey: &'s CatalogSnapshot,
+    may_drop: &(dyn Fn(&Surveyed) -> bool + Sync),
+) -> Result<Vec<&'s Surveyed>> {
     if database.settings.publication.creation != Creation::Filtered {
-        return Ok(false);
+        return Ok(Vec::new());
     }
 
     let publication = quote_identifier(&database.settings.publication.name);
-    let mut has_changed = false;
+    let mut changed = Vec::new();
     for table in &survey.tables {
         let Some(action) = survey.publication_action(table) else {
             continue;
         };
-        // Without `auto.backfill`, a table that only gets inserts may be published without a replica identity.
-        if action == "DROP" && database.settings.common.auto_backfill.is_none() {
+        if action == "DROP" && !may_drop(table) {
             continue;
         }
 
@@ -76,7 +84,7 @@ pub(crate) async fn update_publication(database: &mut Database, survey: &Catalog
         match database.connection.query(&sql).await {
             Ok(_) => {
                 info!(statement, "changed the publication");
-                has_changed = true;
+                changed.push(table);
             }
             Err(error) if error.code().is_some() => {
                 debug!(statement, %error, "cannot change the publication");
@@ -84,7 +92,7 @@ pub(crate) async fn update_publication(database: &mut Database, survey: &Catalog
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(has_changed)
+    Ok(changed)
 }
 
 /// Whether this server version keeps omitting a table's changes if the table is published while a transaction writes to

@@ -18,7 +18,7 @@ use super::check::read_survey;
 use super::comparison::Comparison;
 use super::fingerprint::Fingerprint;
 use super::probes::{intact_relations, probe};
-use super::publishing::update_publication;
+use super::publishing::change_publication;
 use super::survey::{Attribute, CatalogSnapshot, Surveyed, oid_array};
 use crate::database::{Database, is_true, parsed, quoted};
 use crate::settings::{Creation, Settings};
@@ -39,6 +39,7 @@ const CHECKSUM: &str = "WITH c AS (SELECT oid, xmin AS version, relkind FROM pg_
       UNION ALL SELECT attrelid, xmin FROM pg_catalog.pg_attribute \
         WHERE attnum > 0 AND attrelid IN (SELECT oid FROM c WHERE relkind <> 'i') \
       UNION ALL SELECT oid, xmin FROM pg_catalog.pg_namespace \
+      UNION ALL SELECT oid, xmin FROM pg_catalog.pg_enum \
       UNION ALL SELECT oid, xmin FROM pg_catalog.pg_publication_rel) v (id, version)";
 
 #[derive(Default)]
@@ -152,8 +153,24 @@ impl Watch {
         }
 
         let (mut survey, _, mut oldest_xid) = read_survey(database).await?;
-        if update_publication(database, &survey).await? {
+        // A table that never had a key may get only inserts, which need no replica identity.
+        let had_key = |table: &Surveyed| {
+            let old = self.baseline.tables.get(&TableKey::new(&table.name));
+            old.is_some_and(|old| old.columns.iter().any(|column| column.is_key))
+        };
+        let changed = change_publication(database, &survey, &had_key).await?;
+        for dropped in changed.iter().filter(|table| table.publication.is_some()) {
+            requests.report_stale_rows(dropped.listed.id.to_string(), oldest_xid.to_string());
+        }
+        if !changed.is_empty() {
             (survey, _, oldest_xid) = read_survey(database).await?;
+        }
+
+        for table in &survey.tables {
+            let old = self.baseline.tables.get(&TableKey::new(&table.name));
+            if old.is_some_and(|old| old.oid != table.own.storage.oid) {
+                requests.report_stale_rows(table.listed.id.to_string(), table.listed.oid.to_string());
+            }
         }
 
         let current = fingerprints(&survey);

@@ -79,6 +79,43 @@ async fn table_is_read_again_only_after_a_column_was_rewritten_or_renamed() {
 }
 
 #[tokio::test]
+async fn table_is_read_again_after_an_enum_label_was_renamed_but_not_after_one_was_added() {
+    let setup = "CREATE TYPE state AS ENUM ('open'); CREATE TYPE size AS ENUM ('large'); \
+        CREATE TABLE t (id int PRIMARY KEY, v state); INSERT INTO t VALUES (1, 'open'); \
+        CREATE TABLE kept (id int PRIMARY KEY, v size, w size[]); INSERT INTO kept VALUES (1, 'large', '{large}')";
+    let mut database = Database::create(setup).await;
+    let mut task = start(&mut database, &[("auto.backfill.interval.ms", "100")]).await;
+
+    database
+        .sql("ALTER TYPE size ADD VALUE 'small' BEFORE 'large'")
+        .await;
+    database
+        .sql("ALTER TYPE state RENAME VALUE 'open' TO 'pending'")
+        .await;
+
+    assert_eq!(lines(&task.take(1).await), [r#"t r {"id":1,"v":"pending"}"#]);
+    assert!(sent(&mut task).await.iter().all(|line| line.starts_with("t ")));
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn table_that_loses_its_key_is_unpublished_so_that_its_updates_work() {
+    let mut database = Database::create(&tables(&["t", "u"])).await;
+    let settings = [(MODE, "filtered"), ("auto.backfill.interval.ms", "100")];
+    let mut task = start(&mut database, &settings).await;
+
+    database.sql("ALTER TABLE t DROP CONSTRAINT t_pkey").await;
+    task.until_findings(|found| found.iter().any(|finding| finding.is_for_mirrors))
+        .await;
+    database
+        .sql("UPDATE t SET v = 21; ALTER TABLE t ADD PRIMARY KEY (id)")
+        .await;
+
+    assert_eq!(lines(&task.take(1).await), [r#"t r {"id":1,"v":21}"#]);
+    task.stop().await;
+}
+
+#[tokio::test]
 async fn rewritten_table_with_excluded_rows_is_a_known_loss_until_it_is_backfilled_as_advised() {
     let overrides = "snapshot.select.statement.overrides";
     let statement = format!("{overrides}.public.t");
@@ -155,8 +192,13 @@ async fn running_task_publishes_and_backfills_a_table_that_is_swapped_in() {
             later.iter().all(|line| line.starts_with("t ")),
             "{mode}: {later:?}"
         );
-        task.until_findings(|found| !found.iter().any(towpath_connect::Finding::means_missing_data))
-            .await;
+
+        // Only the old table's rows remain a loss, and only for the sinks that apply deletes.
+        let is_backfilled = |found: &[towpath_connect::Finding]| {
+            let losses = Vec::from_iter(found.iter().filter(|finding| finding.means_missing_data()));
+            matches!(losses[..], [loss] if loss.is_for_mirrors && loss.message.ends_with(": public.t"))
+        };
+        task.until_findings(is_backfilled).await;
         task.stop().await;
     }
 }

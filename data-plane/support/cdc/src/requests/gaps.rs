@@ -25,6 +25,8 @@ pub(crate) struct Gaps {
     failed_tables: Vec<String>,
     /// The tables whose truncation was skipped, each with the log position of the latest one.
     truncations: BTreeMap<String, String>,
+    /// The same for the tables that were replaced or unpublished.
+    stale_rows: BTreeMap<String, String>,
 }
 
 impl Gaps {
@@ -94,6 +96,10 @@ impl Gaps {
         self.truncations.insert(table, position);
     }
 
+    pub(super) fn report_stale_rows(&mut self, table: String, occurrence: String) {
+        self.stale_rows.insert(table, occurrence);
+    }
+
     /// Notes the outcome of a requested snapshot of these tables.
     pub(super) fn note_request(&mut self, tables: &[String], has_succeeded: bool) {
         if has_succeeded {
@@ -118,6 +124,7 @@ impl Gaps {
             self.abandoned_reload_finding(),
             self.lost_changes.clone(),
             self.truncation_finding(),
+            self.stale_rows_finding(),
         ];
         findings.into_iter().flatten()
     }
@@ -141,6 +148,22 @@ impl Gaps {
             let fix = "set the source's `skipped.operations` to `none` to send later truncations, or to `t` to ignore them";
             let gaps = tables.iter().map(|(table, position)| table_gap(table, position));
             incomplete_copy(message, fix).with_gaps("truncation", gaps).for_mirrors()
+        })
+    }
+
+    fn stale_rows_finding(&self) -> Option<Finding> {
+        let tables = &self.stale_rows;
+        (!tables.is_empty()).then(|| {
+            let names = listed(&Vec::from_iter(tables.keys().cloned()));
+            let message = format!(
+                "the target keeps the rows that the source has lost without a record, because these tables were replaced or removed from the publication: {names}"
+            );
+            let gaps = tables
+                .iter()
+                .map(|(table, occurrence)| table_gap(table, occurrence));
+            incomplete_copy(message, "")
+                .with_gaps("stale-rows", gaps)
+                .for_mirrors()
         })
     }
 
