@@ -9,26 +9,40 @@ use tokio::time::Instant;
 use towpath_connect::{
     Finding, FindingKind, Result, Severity, SinkTaskContext, Topic, TopicPartition, TopicPartitionOffsets,
 };
+use towpath_connector_kit::change_events::TopicGaps;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a task commits often after it has found that a topic has grown, because another task may be waiting.
 const FREQUENT_COMMITS: Duration = Duration::from_secs(30);
+/// The default `index.gc_deletes`, for which the search engine remembers a deleted document's version.
+const DELETE_MEMORY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct AddedPartitions {
+    applies_deletes: bool,
+    /// The topics in which an old record may have restored a deleted document.
+    gaps: TopicGaps,
     waits: BTreeMap<Topic, Wait>,
     commits_often_until: Option<Instant>,
     checked_at: Option<Instant>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Wait {
+    since: Instant,
     paused: Vec<TopicPartition>,
     /// The offsets that the old partitions have to reach.
     ends: TopicPartitionOffsets,
 }
 
 impl AddedPartitions {
+    pub(crate) fn new(applies_deletes: bool) -> Self {
+        Self {
+            applies_deletes,
+            ..Self::default()
+        }
+    }
+
     /// Pauses those of these newly assigned partitions of one topic that were added, and have no progress yet.
     pub(crate) async fn open(
         &mut self,
@@ -56,7 +70,11 @@ impl AddedPartitions {
         let ends = group.end_offsets(&old.collect::<Vec<_>>()).await?;
         if !ends.is_empty() {
             context.pause(&added);
-            let wait = self.waits.entry(topic).or_default();
+            let wait = self.waits.entry(topic).or_insert_with(|| Wait {
+                since: Instant::now(),
+                paused: Vec::new(),
+                ends: TopicPartitionOffsets::new(),
+            });
             wait.paused.extend(added);
             wait.ends = ends;
         }
@@ -99,13 +117,27 @@ impl AddedPartitions {
                 .iter()
                 .all(|(partition, end)| committed.get(partition) >= Some(end))
         };
-        for (_, wait) in self.waits.extract_if(.., |_, wait| is_over(wait)) {
+        for (topic, wait) in self.waits.extract_if(.., |_, wait| is_over(wait)) {
             context.resume(&wait.paused);
+
+            // Keys also move between the old partitions, which cannot all wait for each other.
+            if self.applies_deletes && wait.ends.len() > 1 && wait.since.elapsed() > DELETE_MEMORY {
+                let description = "deleted documents may have returned, because the sink needed over a minute for the \
+                                   backlog that it had when partitions were added";
+                self.gaps
+                    .add(&topic, description.to_owned(), wait.ends.values().sum::<i64>());
+            }
         }
         Ok(())
     }
 
-    pub(crate) fn finding(&self) -> Option<Finding> {
+    pub(crate) fn findings(&self) -> impl Iterator<Item = Finding> {
+        self.wait_finding()
+            .into_iter()
+            .chain(self.gaps.finding("added-partitions", ""))
+    }
+
+    fn wait_finding(&self) -> Option<Finding> {
         let topic = self.waits.keys().next()?;
         let message = format!(
             "the partitions that were added to topic \"{topic}\" wait until the old ones have caught up"

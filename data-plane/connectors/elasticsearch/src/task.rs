@@ -23,7 +23,7 @@ use towpath_search_client::flavour::Flavour;
 use tracing::warn;
 
 use crate::added_partitions::AddedPartitions;
-use crate::config::Settings;
+use crate::config::{NullValues, Settings};
 use crate::deliver::Policy;
 use crate::document;
 use crate::events::{Events, Output, partition_of};
@@ -115,6 +115,8 @@ impl SinkTask for ElasticsearchSinkTask {
         let policy = Policy::new(&settings, context.clone());
         let admin = Admin::new(Arc::clone(&client), &settings.connection);
         let events = |events| Events::new(events, admin.clone(), &context);
+        let applies_deletes =
+            settings.events.is_some() || settings.documents.null_values == NullValues::Delete;
         if settings.events.is_none() {
             context.use_lasting_notes();
         }
@@ -127,7 +129,7 @@ impl SinkTask for ElasticsearchSinkTask {
             rejections: policy.rejections.clone(),
             writer: Writer::start(client, policy, settings.batching.clone()),
             history: History::default(),
-            added: AddedPartitions::default(),
+            added: AddedPartitions::new(applies_deletes),
             conflicts: Vec::new(),
             shared_topics: BTreeSet::new(),
             unprobed: BTreeSet::new(),
@@ -240,7 +242,7 @@ impl SinkTask for ElasticsearchSinkTask {
         delay
             .into_iter()
             .chain(events.and_then(Events::lost_indexes))
-            .chain(task.added.finding())
+            .chain(task.added.findings())
             .chain(task.tombstones.as_ref().and_then(IgnoredTombstones::finding))
             .collect()
     }

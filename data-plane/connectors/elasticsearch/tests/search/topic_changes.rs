@@ -373,3 +373,31 @@ async fn change_event_is_applied_after_its_key_has_moved_to_a_task_with_an_earli
     added.catch_up().await.unwrap();
     assert_eq!(times(&search, &["1"]).await, [Some(5)]);
 }
+
+#[tokio::test]
+async fn long_backlog_of_several_old_partitions_is_a_known_loss_if_deletes_are_applied() {
+    for (old_count, keys, is_loss) in [(2, &DELETES[..], true), (1, &DELETES, false), (2, &[], false)] {
+        let search = Search::shared("slow-growth").await;
+        let kafka = Kafka::new(&search, old_count.into());
+        let old: Vec<i32> = (0..old_count.into()).collect();
+        (0..old_count).for_each(|partition| kafka.fill(partition));
+        run(&search, keys, &kafka, &old).await;
+
+        kafka.produce(0, "lagging", 12);
+        kafka.add_partition();
+        kafka.produce(old_count, "added", 20);
+        let mut added = Task::start(&search, keys, &kafka, &[old_count.into()]).await;
+        tokio::time::pause();
+        tokio::time::advance(std::time::Duration::from_secs(61)).await;
+        tokio::time::resume();
+
+        run(&search, keys, &kafka, &old).await;
+        added.catch_up().await.unwrap();
+        let findings = added.sink.task.findings();
+        assert_eq!(
+            findings.iter().any(|finding| finding.gaps.is_some()),
+            is_loss,
+            "{findings:?}"
+        );
+    }
+}
