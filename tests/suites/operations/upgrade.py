@@ -17,6 +17,7 @@ from .clickhouse import can_copy_to_clickhouse, upgrade_clickhouse_copies
 from .copies import Copy, can_replicate
 from .group import NODES, PROCESSES, WORKERS, Group
 from .loads import can_order, upgrade_during_loads
+from .standalone import upgrade_standalone
 from .switch import switch_pipelines
 from .workload import (
     check_copy,
@@ -220,6 +221,7 @@ class Upgrade:
 
 SWITCH = "switch"
 LOADS = "loads"
+STANDALONE = "standalone"
 SCENARIOS: dict[str, Callable[[Upgrade], None]] = {"rolling": Upgrade.roll, "offline": Upgrade.replace_all}
 
 
@@ -240,6 +242,9 @@ def upgrade(arguments: argparse.Namespace, folder: Path) -> None:
     ):
         print("\nupgrade of ClickHouse copies", flush=True)
         upgrade_clickhouse_copies(servers, folder / CLICKHOUSE, arguments.old, arguments.programs)
+    if arguments.only in (None, STANDALONE):
+        print("\nupgrade of `towpath standalone`", flush=True)
+        upgrade_standalone(servers, folder / STANDALONE, arguments.old, arguments.programs)
     for name in (name for name in SCENARIOS if arguments.only in (None, name)):
         print(f"\n{name} upgrade", flush=True)
         source, target = create_database(servers, POSTGRES), create_database(servers, POSTGRES)
@@ -262,5 +267,5 @@ if __name__ == "__main__":
     )
     add = parser.add_argument
     add("--from", dest="old", type=Path, required=True, metavar="DIR", help="the programs of the old version")
-    add("--only", choices=[*SCENARIOS, SWITCH, LOADS, CLICKHOUSE], help="run only this kind of upgrade")
+    add("--only", choices=[*SCENARIOS, SWITCH, LOADS, CLICKHOUSE, STANDALONE], help="run only this kind of upgrade")
     run_test("upgrade", parser, upgrade)

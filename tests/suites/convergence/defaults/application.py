@@ -149,6 +149,10 @@ class Application:
         self._columns[table].append(column)
         return [f"ALTER TABLE {table} ADD COLUMN {column.definition()}"]
 
+    def add_generated_column(self) -> list[str]:
+        kind = self._random.choice(("STORED", "VIRTUAL"))
+        return [f"ALTER TABLE {USERS} ADD COLUMN login varchar(40) AS (upper(email)) {kind}"]
+
     def add_extreme_column(self) -> Column:
         """Adds a column to the users that has no value yet. It must precede `create_tables`."""
         column = self._random.choice(EXTREMES[family(self._source)])

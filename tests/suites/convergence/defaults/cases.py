@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from random import Random
 
-from tests.harness.engines import POSTGRES, SEARCH, family
+from tests.harness.engines import POSTGRES, family
 
 from ..cases import Action, Case, Change, engines_of
 from . import connectors
@@ -21,6 +21,7 @@ Steps = list[Change | Action]
 # A change of this kind runs in a second session, and is committed by `Action.COMMIT_LATE`.
 UNCOMMITTED = "write in an open transaction"
 SLOW_CLOCK_SECONDS = 20
+TRUNCATED = "truncat"
 
 
 class Hazard(Enum):
@@ -31,7 +32,6 @@ class Hazard(Enum):
     EXTREME_VALUE = auto()
     RENAME = auto()
     REUSED_UNIQUE_VALUE = auto()
-    ADDED_PARTITIONS = auto()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -71,10 +71,9 @@ class History:
             self._late_commit,
             self._pooled_ids,
         ]
-        events += [self._aborted_transaction, self._added_column]
-        # A search sink uses offsets as versions, so added partitions are a hazard for it.
-        if family(self._connectors.target) != SEARCH:
-            events.append(self._added_partitions)
+        events += [self._aborted_transaction, self._added_column, self._added_partitions]
+        if self._connectors.hiding_key:
+            events.append(self._renamed_secret)
         if self._connectors.capture.is_polled:
             events.append(self._slow_clock)
         else:
@@ -137,14 +136,10 @@ class History:
             causes = ("recreated", "topic was deleted")
             return [Action.RECREATE_TOPICS, self._writes("write to recreated topics")], causes
         if hazard is Hazard.TRUNCATION:
-            return [self._writes("truncate", application.truncate())], ("truncat",)
+            return [self._writes("truncate", application.truncate())], (TRUNCATED,)
         if hazard is Hazard.CASCADE:
             is_logged = self._connectors.source == POSTGRES
             return [self._writes("cascade", application.leave())], () if is_logged else ("cascad",)
-        if hazard is Hazard.ADDED_PARTITIONS:
-            return self._added_partitions(), ("partitions",) * (family(self._connectors.target) == SEARCH)
-        if hazard is Hazard.RENAME and self._connectors.hiding_key:
-            return self._renamed_secret(), ("earlier names",)
         if hazard is Hazard.RENAME:
             statements, name = application.rename(AMOUNT.name)
             return [self._writes("rename a column", statements)], (name,)
@@ -157,7 +152,7 @@ class History:
 
 def choose_hazard(random: Random, capture: Capture) -> Hazard:
     """Polling sees none of the changes that the other hazards make."""
-    of_topics = (Hazard.NONE, Hazard.RECREATED_TOPICS, Hazard.ADDED_PARTITIONS)
+    of_topics = (Hazard.NONE, Hazard.RECREATED_TOPICS)
     return random.choice(of_topics if capture.is_polled else list(Hazard))
 
 
@@ -173,6 +168,8 @@ def generate(seed: int) -> DefaultsCase:
     target_setup = application.create_tables() if has_own_tables else []
     is_partitioned = source == POSTGRES and not chosen.capture.is_polled and random.random() < 0.2
     setup = application.create_tables(is_partitioned) + application.sign_ups(8)
+    if source != POSTGRES and not has_own_tables and random.random() < 0.3:
+        setup += application.add_generated_column()
 
     history = History(random, application, chosen)
     steps = history.ordinary_events()

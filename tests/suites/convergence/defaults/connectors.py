@@ -26,10 +26,11 @@ SEARCH_CLASSES = {
 CONFLUENT_SINK = "io.confluent.connect.jdbc.JdbcSinkConnector"
 DEBEZIUM_SINK = "io.debezium.connector.jdbc.JdbcSinkConnector"
 JSON = "org.apache.kafka.connect.json.JsonConverter"
+JSON_SCHEMA = "io.confluent.connect.json.JsonSchemaConverter"
 CONVERTERS = {
     JSON: 5,
     "io.confluent.connect.avro.AvroConverter": 3,
-    "io.confluent.connect.json.JsonSchemaConverter": 1,
+    JSON_SCHEMA: 1,
     "io.confluent.connect.protobuf.ProtobufConverter": 1,
 }
 FLATTEN = {"type": "io.debezium.transforms.ExtractNewRecordState"}

@@ -5,7 +5,7 @@ from contextlib import ExitStack, closing
 
 from tests.harness.advice import Reason
 from tests.harness.comparison import Difference, compare_tables, connect_sql, read_all
-from tests.harness.json_http import HttpError
+from tests.harness.json_http import HttpError, request
 from tests.harness.pipeline import SINK, SOURCE
 from tests.harness.tables import Contents, TableName
 from tests.harness.waiting import Unchanged, wait_until
@@ -14,12 +14,13 @@ from ..cases import Action, Change
 from ..trial import QUIET_SECONDS, REPORT_SECONDS, Environment, Result, Trial
 from ..verdicts import Outcome, Verdict, VerdictError, names
 from .application import SECRET
-from .cases import UNCOMMITTED, DefaultsCase
-from .connectors import TABLES, Addresses
+from .cases import TRUNCATED, UNCOMMITTED, DefaultsCase
+from .connectors import JSON_SCHEMA, TABLES, Addresses
 
 REGISTRY = "apicurio"
 # Longer than the JDBC source's default `poll.interval.ms`.
 POLL_SECONDS = 6.0
+REJECTED_SCHEMA = "conflicts with an earlier version"
 
 
 class DefaultsTrial(Trial):
@@ -38,6 +39,8 @@ class DefaultsTrial(Trial):
         )
         self.topic_prefix = self._at.topic("")
         self._second_session = cleanup.enter_context(closing(connect_sql(self.source_url)))
+        # The stops whose advice has been followed.
+        self._repaired: list[str] = []
 
     def run(self) -> Verdict:
         for statement in self.case.setup:
@@ -52,7 +55,29 @@ class DefaultsTrial(Trial):
         for step in self.case.steps:
             self.take(step)
 
-        return self._await_verdict(self.case.causes)
+        verdict = self._await_verdict(self.case.causes)
+        if verdict.outcome is Outcome.REPORTED and TRUNCATED in self.case.causes:
+            self._apply_truncation()
+            verdict = self._await_verdict(causes=())
+        return Verdict(verdict.outcome, verdict.details + self._repaired)
+
+    def _apply_truncation(self) -> None:
+        for reason in self.pipeline.reasons():
+            self._repaired.append(str(reason))
+            for command in next(iter(reason.alternatives()), []):
+                self.result.journal.append(self.environment.cluster.kcctl(*command).stdout)
+
+    def _relax_registry(self, reasons: list[Reason]) -> None:
+        """Follows the advice for a rejected schema. By JSON Schema's rules, any added column is incompatible."""
+        rejections = [str(reason) for reason in reasons if REJECTED_SCHEMA in reason.message]
+        if self.case.connectors.converter != JSON_SCHEMA or not rejections or self._repaired:
+            return
+
+        self._repaired += rejections
+        for table in TABLES:
+            url = f"{self._at.registry}/config/{self._at.topic(table)}-value"
+            request("PUT", url, {"compatibility": "NONE"})
+        self.take(Action.RESTART_SOURCE)
 
     def execute(self, statement: str) -> None:
         """The source must accept every statement, or the case would not test what it says."""
@@ -110,6 +135,7 @@ class DefaultsTrial(Trial):
         while True:
             differences = compare_tables(originals, self.target)
             reasons = self.pipeline.reasons()
+            self._relax_registry(reasons)
             verdict = judge(differences, reasons, causes)
 
             stable_seconds = verdicts.seconds(verdict.outcome)
