@@ -129,7 +129,7 @@ impl Session for BinlogSession {
         let doubt = |name: &String| Doubt {
             column: Some(self.database.settings.common.naming.fields.adjust_field(name)),
             reason: format!(
-                "the column {name} has dates in the year 0000, which changes turn into zero dates; correct them, or set \
+                "the column {name} has dates in the year 0000, which changes cannot represent; correct them, or set \
                  `lossy.type.handling.mode=string`"
             ),
         };

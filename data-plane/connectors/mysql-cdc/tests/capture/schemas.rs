@@ -237,6 +237,48 @@ async fn boolean_with_another_number_fails_the_task_unless_it_is_an_integer() {
 }
 
 #[tokio::test]
+async fn zero_date_fails_the_task_unless_it_is_text_or_replaced() {
+    let create = "SET sql_mode = ''; CREATE TABLE t (a date NOT NULL DEFAULT '0000-00-00', b date, y year)";
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, create).await;
+        let mut task = database.start_streaming().await;
+        let harmless = "INSERT INTO t VALUES ('1970-01-02', '0000-00-00', 2024)";
+        assert_eq!(
+            database.changes(&mut task, harmless).await,
+            [r#"t c {"a":1,"b":null,"y":2024}"#]
+        );
+        let offset = task.offset.clone();
+        task.stop().await;
+
+        database
+            .sql("INSERT INTO t (b, y) VALUES ('1985-06-00', 0)")
+            .await;
+        let message = database.failure(offset.clone()).await;
+        assert!(
+            message.contains(".t.a") && message.contains("`lossy.type.handling.mode=string`"),
+            "{message}"
+        );
+
+        for (lossy, on_failure, expected) in [
+            (
+                "string",
+                "fail",
+                r#"t c {"a":"0000-00-00","b":"1985-06-00","y":0}"#,
+            ),
+            ("convert", "warn", r#"t c {"a":0,"b":null,"y":1900}"#),
+        ] {
+            database.set(&[
+                ("lossy.type.handling.mode", lossy),
+                ("event.converting.failure.handling.mode", on_failure),
+            ]);
+            let mut task = database.start(offset.clone()).await;
+            assert_eq!(lines(&database.catch_up(&mut task).await), [expected]);
+            task.stop().await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn text_stays_intact_if_the_logged_character_set_is_binary() {
     for flavor in flavors().await {
         let mut database =

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use towpath_cdc::modes::{BinaryMode, hex};
+use towpath_cdc::modes::{BinaryMode, FailureMode, hex};
 use towpath_cdc::text::Digits;
 use towpath_connect::{Schema, SchemaRef, Type, Value};
 use towpath_mysql_ddl::ColumnDef;
@@ -18,21 +18,23 @@ use crate::{Parsed, TextCodec, TypeOptions, ValueError, binary, defaults, json, 
 
 /// Converts the cells of one column. The values are valid for the column's schema.
 ///
-/// NULL or a zero date in a required column becomes the column's default, or else the type's zero value. With
-/// `lossy.type.handling.mode=string`, a zero date is text instead. A column without a schema yields null.
+/// NULL in a required column becomes the column's default, or else the type's zero value. A column without a schema
+/// yields null.
 /// Strings and bytes are slices of `buffer` if the cell lies within that buffer.
 #[derive(Clone, Debug)]
 pub struct Converter {
     kind: Kind,
     storage: Storage,
     schema: SchemaRef,
-    /// The value for NULL and for zero dates.
+    /// The value for NULL.
     null: Value,
     /// The value for a cell that the row image omits.
     absent: Parsed,
     adjusts_years: bool,
     /// Whether a value that the schema cannot hold exactly is an error.
     is_lossless: bool,
+    /// Whether a zero year, month or day gets Debezium's substitute instead of being an error.
+    replaces_zeros: bool,
     /// Whether the type is a `TEXT` or a `BLOB`.
     is_large: bool,
 }
@@ -73,6 +75,7 @@ impl Converter {
             absent,
             adjusts_years: options.adjusts_years,
             is_lossless,
+            replaces_zeros: options.modes.on_conversion_failure != FailureMode::Fail,
             is_large,
         }
     }
@@ -156,13 +159,13 @@ impl Converter {
             Kind::Decimal(format) => number::logged_decimal(*format, bytes),
             Kind::Float32 => number::logged_float(bytes).map(number::float32),
             Kind::Float64 => number::logged_float(bytes).map(Value::Float64),
-            Kind::Year { .. } if self.is_lossless && bytes == [0] => Ok(Value::Int32(0)),
+            Kind::Year { .. } if bytes == [0] => self.zero_year(),
             Kind::Year { .. } => temporal::logged_year(bytes),
             Kind::Date(_) | Kind::DateTime(_) => {
                 let civil = Civil::from_log(logged, bytes)?;
                 // Debezium treats every date in the year 0 as a zero date, but only when it reads the binlog.
                 if civil.year == 0 {
-                    Ok(self.null.clone())
+                    self.zero_date(civil)
                 } else {
                     self.civil(civil)
                 }
@@ -180,7 +183,14 @@ impl Converter {
                 digits,
                 zero_is_epoch,
             } => match temporal::logged_timestamp(logged, bytes)? {
-                0 if !zero_is_epoch => Ok(self.null.clone()),
+                0 => {
+                    let value = self.zero_date(Civil::from_timestamp(0))?;
+                    Ok(if *zero_is_epoch {
+                        temporal::zoned(0, *digits)
+                    } else {
+                        value
+                    })
+                }
                 micros => Ok(temporal::zoned(micros, *digits)),
             },
             Kind::Json if bytes.is_empty() && !self.is_lossless => Ok(if self.null.is_null() {
@@ -216,7 +226,28 @@ impl Converter {
     fn civil(&self, civil: Civil) -> Parsed {
         match civil.days(self.adjusts_years)? {
             Some(days) => temporal::on_day(&self.kind, days, civil.micros),
-            None => Ok(self.null.clone()),
+            None => self.zero_date(civil),
+        }
+    }
+
+    /// Converts a date with a zero year, month or day. Debezium treats each of them as NULL, which is accurate only
+    /// for a wholly zero date in a nullable column.
+    fn zero_date(&self, civil: Civil) -> Parsed {
+        if self.replaces_zeros || (civil.is_zero() && self.null.is_null()) {
+            Ok(self.null.clone())
+        } else {
+            Err(ValueError::ZeroDate)
+        }
+    }
+
+    /// Converts the `YEAR` 0000.
+    fn zero_year(&self) -> Parsed {
+        if self.is_lossless {
+            Ok(Value::Int32(0))
+        } else if self.replaces_zeros {
+            temporal::year(temporal::ZERO_YEAR)
+        } else {
+            Err(ValueError::ZeroDate)
         }
     }
 
@@ -288,7 +319,7 @@ impl Converter {
             Kind::Decimal(format) => number::parse_decimal(*format, text, buffer),
             Kind::Float32 => number::parse_float(text).map(number::float32),
             Kind::Float64 => number::parse_float(text).map(Value::Float64),
-            Kind::Year { .. } if self.is_lossless && text == b"0000" => Ok(Value::Int32(0)),
+            Kind::Year { .. } if text == b"0000" => self.zero_year(),
             Kind::Year { .. } => temporal::parse_year(text),
             Kind::Date(_) | Kind::DateTime(_) | Kind::Timestamp { .. } => {
                 self.civil(Civil::parse(text).ok_or(ValueError::Malformed)?)

@@ -26,6 +26,11 @@ pub enum ValueError {
         "the date does not exist in the calendar; correct the row, and remove ALLOW_INVALID_DATES from `sql_mode`"
     )]
     InvalidDate,
+    #[error(
+        "the field's schema cannot hold a zero year, month or day; set `lossy.type.handling.mode=string` to keep such \
+         values"
+    )]
+    ZeroDate,
     #[error("the text is not valid UTF-8; correct the row, or convert the column to a binary type")]
     InvalidText,
     #[error(

@@ -13,7 +13,7 @@ use crate::number::{big_endian, little_endian, logged_integer, parse_integer};
 use crate::{Parsed, ValueError};
 
 /// The value that Debezium emits for the year 0000 when it reads the binlog. No other `YEAR` can have this value.
-const ZERO_YEAR: i64 = 1900;
+pub(crate) const ZERO_YEAR: i64 = 1900;
 
 /// A date and a time of day as the server stores them. The date need not exist.
 #[derive(Clone, Copy, Debug)]
@@ -117,6 +117,11 @@ impl Civil {
             "{year:04}-{month:02}-{day:02}{}",
             time.unwrap_or_default()
         ))
+    }
+
+    /// Whether this is `0000-00-00 00:00:00`.
+    pub(crate) fn is_zero(self) -> bool {
+        self.year + self.month + self.day + self.micros == 0
     }
 
     /// The days since 1970, or `None` if the month or the day is zero.
@@ -268,8 +273,7 @@ pub(crate) fn on_day(kind: &Kind, days: i64, micros: i64) -> Parsed {
 /// excluded, because their number could be read as `YYMMDD`.
 pub(crate) fn needs_number(text: &[u8]) -> bool {
     Civil::parse(text).is_some_and(|civil| {
-        let is_zero = civil.year + civil.month + civil.day + civil.micros == 0;
-        is_zero || civil.year >= 1000 && !matches!(civil.days(false), Ok(Some(_)))
+        civil.is_zero() || civil.year >= 1000 && !matches!(civil.days(false), Ok(Some(_)))
     })
 }
 
@@ -286,10 +290,7 @@ pub(crate) fn logged_year(bytes: &[u8]) -> Parsed {
     }
 }
 
-/// Parses a `YEAR`, or MariaDB's `YEAR(2)`.
+/// Parses a `YEAR` other than 0000, or MariaDB's `YEAR(2)`.
 pub(crate) fn parse_year(text: &[u8]) -> Parsed {
-    year(match text {
-        b"0000" => ZERO_YEAR,
-        _ => four_digit_year(parse_integer(text)?),
-    })
+    year(four_digit_year(parse_integer(text)?))
 }

@@ -37,11 +37,29 @@ ENUM('a,b','c\\d') | | 247 02 | c\d
 ENUM('a') | | 247 02 | UnknownLabel
 SET('a','b','c') | | 248 05 | a,c
 BIT | | 16 01 | true
-YEAR | | 13 00 | 1900
+YEAR | | 13 00 | ZeroDate
+YEAR | | '0000 | ZeroDate
+YEAR | warn | 13 00 | 1900
+YEAR | skip | '0000 | 1900
+YEAR | lossless | 13 00 | 0
 DATE | | 10 000000 | null
-DATE | | '2020-00-01 | null
-DATE NOT NULL | | '0000-00-00 | 0
-DATE NOT NULL DEFAULT '1970-01-05' | | 10 000000 | 4
+DATE | | '0000-00-00 | null
+DATE | | '2020-00-01 | ZeroDate
+DATE | | 10 c0820f | ZeroDate
+DATE | warn | '2020-00-01 | null
+DATE | lossless | 10 c0820f | 1985-06-00
+DATE | | 10 430000 | ZeroDate
+DATE | warn | 10 430000 | null
+DATE NOT NULL | | '0000-00-00 | ZeroDate
+DATE NOT NULL | warn | '0000-00-00 | 0
+DATE NOT NULL DEFAULT '1970-01-05' | | 10 000000 | ZeroDate
+DATE NOT NULL DEFAULT '1970-01-05' | skip | 10 000000 | 4
+DATE NOT NULL DEFAULT '0000-00-00' | | '1970-01-05 | 4
+DATETIME | | '0000-00-00 10:11:12 | ZeroDate
+TIMESTAMP NOT NULL | | 17 00000000 | ZeroDate
+TIMESTAMP NOT NULL | 3.5 | 17 00000000 | ZeroDate
+TIMESTAMP NOT NULL | | '0000-00-00 00:00:00 | ZeroDate
+TIMESTAMP NOT NULL | warn | 17 00000000 | 1970-01-01T00:00:00Z
 DATE | iso | '0069-01-02 | 2069-01-02Z
 DATE | iso unadjusted | '0069-01-02 | 0069-01-02Z
 DATE | | '2021-02-29 | InvalidDate

@@ -16,7 +16,13 @@ use crate::table::described;
 
 const ROWS: usize = 200;
 const DEADLINE: Duration = Duration::from_secs(60);
-const SETTINGS: [&str; 4] = ["", "double connect hex precise", "string iso unadjusted", "nanos"];
+const SETTINGS: [&str; 5] = [
+    "",
+    "warn",
+    "warn double connect hex precise",
+    "warn string iso unadjusted",
+    "warn nanos",
+];
 
 pub(crate) struct Database {
     name: String,
@@ -146,6 +152,11 @@ async fn check_range_key(database: &mut Database, converter: &Converter, column:
     }
 }
 
+fn has_zero_part(date: Option<&[u8]>) -> bool {
+    let date = str::from_utf8(date.unwrap()).unwrap();
+    date.starts_with("0000") || date.contains("-00")
+}
+
 async fn check_every_type(service: Service, types: &str, flavor: &str) {
     let types: Vec<&str> = types.split(';').map(str::trim).collect();
     let columns: Vec<String> = (0..)
@@ -181,7 +192,10 @@ async fn check_every_type(service: Service, types: &str, flavor: &str) {
     assert_eq!(rows.len(), ROWS);
     let (logged, images) = database.into_log(ROWS).await;
     let definitions = SETTINGS.map(|settings| (ddl.as_str(), settings));
-    for (ddl, settings) in definitions.into_iter().chain([(shown[0].text(1).unwrap(), "")]) {
+    for (ddl, settings) in definitions
+        .into_iter()
+        .chain([(shown[0].text(1).unwrap(), "warn")])
+    {
         let converters = described(ddl, &format!("{flavor} {settings}")).converters;
         for (image, row) in images.iter().zip(&rows) {
             for (index, (cell, text)) in image.cells().zip(row.cells()).enumerate() {
@@ -191,9 +205,12 @@ async fn check_every_type(service: Service, types: &str, flavor: &str) {
                 let from_text = comparable(converter, converter.from_text(text, row.buffer()));
                 assert_eq!(from_log, from_text, "{name} with `{settings}`");
                 if let Err(error) = from_log {
-                    let is_expected =
-                        matches!(error, ValueError::NotTimeOfDay | ValueError::TimestampOverflow);
-                    assert!(is_expected && !settings.is_empty(), "{name}: {error}");
+                    let is_expected = match settings {
+                        "" => error == ValueError::ZeroDate && has_zero_part(text),
+                        "warn" => false,
+                        _ => matches!(error, ValueError::NotTimeOfDay | ValueError::TimestampOverflow),
+                    };
+                    assert!(is_expected, "{name}: {error}");
                 }
             }
         }

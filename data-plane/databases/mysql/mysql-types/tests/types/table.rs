@@ -34,7 +34,13 @@ fn options(settings: &str) -> TypeOptions {
                 BinaryMode::Bytes
             },
             placeholder: Bytes::from_static(b"?"),
-            on_conversion_failure: FailureMode::Fail,
+            on_conversion_failure: if has("warn") {
+                FailureMode::Warn
+            } else if has("skip") {
+                FailureMode::Skip
+            } else {
+                FailureMode::Fail
+            },
             keeps_lossy_as_text: has("lossless"),
         },
         bigint_unsigned_is_precise: has("precise"),
