@@ -152,6 +152,36 @@ async fn unconvertible_value_fails_the_task_without_skipping_its_row() {
 }
 
 #[tokio::test]
+async fn multidimensional_array_fails_the_task_until_the_advice_is_followed() {
+    let mut database = Database::create("CREATE TABLE t (id int PRIMARY KEY, v int[])").await;
+    let mut task = database.start(None).await;
+    database
+        .sql("INSERT INTO t VALUES (1, NULL), (2, '{{1,2},{3,4}}')")
+        .await;
+    let (_, error) = task.until_error().await;
+    let message = Chain(&error).to_string();
+    for part in [
+        "public.t.v",
+        "`lossy.type.handling.mode=string`",
+        "TYPE integer[][]",
+    ] {
+        assert!(message.contains(part), "{message}");
+    }
+    let offset = task.offset.clone();
+    task.stop().await;
+
+    database.set(&[("lossy.type.handling.mode", "string")]);
+    database.sql("ALTER TABLE t ALTER v TYPE integer[][]").await;
+    let mut task = database.start(offset).await;
+    assert_eq!(
+        lines(&database.catch_up(&mut task).await),
+        [r#"t c {"id":2,"v":"{{1,2},{3,4}}"}"#]
+    );
+    task.stop().await;
+    database.drop_slot().await;
+}
+
+#[tokio::test]
 async fn older_debezium_version_omits_newer_source_fields_and_context_headers() {
     let mut database =
         Database::create("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)").await;

@@ -1,6 +1,7 @@
 //! Converts the cells of one column to Connect values.
 
 use bytes::Bytes;
+use towpath_cdc::modes::FailureMode;
 use towpath_connect::{Schema, SchemaRef, Type, Value};
 use towpath_postgres_wire::Cell;
 
@@ -17,19 +18,35 @@ pub struct Converter {
     kind: Option<Kind>,
     schema: SchemaRef,
     is_required: bool,
-    /// Whether a value that the schema cannot hold exactly is an error.
-    is_lossless: bool,
+    check: Option<Check>,
     unchanged: Option<Value>,
+}
+
+/// Which values are errors because parsing would change them.
+#[derive(Clone, Copy, Debug)]
+enum Check {
+    /// Arrays that would lose their dimensions or lower bounds.
+    Dimensions,
+    /// Every value that the schema cannot hold exactly.
+    Lossless,
 }
 
 impl Converter {
     pub(crate) fn new(kind: Kind, schema: SchemaRef, is_required: bool, options: &TypeOptions) -> Self {
+        let modes = &options.modes;
+        let check = match kind {
+            _ if modes.keeps_lossy_as_text => Some(Check::Lossless),
+            // With `warn` and `skip`, an error would become null, which loses more than flattening does.
+            Kind::Array { .. } if modes.on_conversion_failure == FailureMode::Fail => Some(Check::Dimensions),
+            _ => None,
+        };
+
         Self {
-            unchanged: placeholder::unchanged(&kind, &schema, &options.modes),
+            unchanged: placeholder::unchanged(&kind, &schema, modes),
             kind: Some(kind),
             schema,
             is_required,
-            is_lossless: options.modes.keeps_lossy_as_text,
+            check,
         }
     }
 
@@ -38,7 +55,7 @@ impl Converter {
             kind: None,
             schema: Schema::optional(Type::String),
             is_required: false,
-            is_lossless: false,
+            check: None,
             unchanged: Some(Value::Null),
         }
     }
@@ -77,8 +94,12 @@ impl Converter {
     pub fn convert(&self, cell: Cell<'_>, buffer: &Bytes) -> Result<Value, ValueError> {
         match (cell, &self.kind) {
             (Cell::Text(text), Some(kind)) => {
-                if self.is_lossless {
-                    lossless::check(kind, text)?;
+                match self.check {
+                    Some(Check::Lossless) => lossless::check(kind, text)?,
+                    Some(Check::Dimensions) if lossless::loses_dimensions(text) => {
+                        return Err(ValueError::LossyDimensions);
+                    }
+                    Some(Check::Dimensions) | None => {}
                 }
                 parse::value(kind, &self.schema, text, buffer)
             }

@@ -22,6 +22,13 @@ pub enum ValueError {
          `ALTER TABLE t ALTER c TYPE integer[][]`, to send its values as text"
     )]
     Dimensions,
+    /// Like `Dimensions`, for a connector that does not have `lossy.type.handling.mode=string` yet.
+    #[error(
+        "the array has several dimensions, or a lower bound other than 1; to send its values as text, set \
+         `lossy.type.handling.mode=string` and declare the column with two dimensions, as in \
+         `ALTER TABLE t ALTER c TYPE integer[][]`"
+    )]
+    LossyDimensions,
     #[error("the array contains NULL, but the schema of its elements is not optional")]
     NullElement,
     #[error("the field's schema cannot hold an array of `bit`")]

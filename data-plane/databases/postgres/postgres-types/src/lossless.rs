@@ -72,15 +72,18 @@ pub(crate) fn lacks_zero(kind: &Kind, pg_type: &PgType) -> bool {
 /// Rejects a value that parsing would change.
 pub(crate) fn check(kind: &Kind, text: &[u8]) -> Result<(), ValueError> {
     match kind {
-        Kind::Array { .. } if text.starts_with(b"[") || text.starts_with(b"{{") => {
-            Err(ValueError::Dimensions)
-        }
+        Kind::Array { .. } if loses_dimensions(text) => Err(ValueError::Dimensions),
         Kind::Money(DecimalMode::Precise, scale) if parse::money_scale(text) > Some(i32::from(*scale)) => {
             Err(ValueError::MoneyScale)
         }
         Kind::Timestamp(Unit::Micros, _) if is_beyond_micros(text) => Err(ValueError::MicrosOverflow),
         _ => Ok(()),
     }
+}
+
+/// Whether an array has a lower bound other than 1 or several dimensions, which a Connect array cannot hold.
+pub(crate) fn loses_dimensions(array: &[u8]) -> bool {
+    array.starts_with(b"[") || array.starts_with(b"{{")
 }
 
 fn is_beyond_micros(timestamp: &[u8]) -> bool {

@@ -8,8 +8,10 @@ use towpath_connect::data::validate;
 
 use super::*;
 
+/// An array with two dimensions, and a lower bound of 0.
+const MATRIX: &str = r#"[0:1][1:1]={{"a\\"},{NULL}}"#;
 /// A valid value of each type.
-const SAMPLES: [(&str, &str); 27] = [
+const SAMPLES: [(&str, &str); 28] = [
     ("bool", "t"),
     ("int2", "-32768"),
     ("int8", "9223372036854775807"),
@@ -37,7 +39,8 @@ const SAMPLES: [(&str, &str); 27] = [
     ("geometry", "0101000020E6100000"),
     ("vector", "[1,2]"),
     ("sparsevec", "{1:2,3:4}/5"),
-    ("_text", r#"[0:1][1:1]={{"a\\"},{NULL}}"#),
+    ("_text", r#"{"a\\",NULL}"#),
+    ("_text", MATRIX),
     ("_timestamp", "{infinity,-infinity}"),
     ("_numeric", "{1.5,NULL}"),
 ];
@@ -73,10 +76,13 @@ fn any_options() -> impl Strategy<Value = TypeOptions> {
         TimeMode::IsoString,
         TimeMode::Nanoseconds,
     ]);
-    (releases, decimals, times, any::<[bool; 2]>()).prop_map(
-        |(release, decimal, time, [flag, is_lossless])| {
+    (releases, decimals, times, any::<[bool; 3]>()).prop_map(
+        |(release, decimal, time, [flag, is_lossless, warns])| {
             let mut options = options(release, decimal, time, flag);
             options.modes.keeps_lossy_as_text = is_lossless;
+            if warns {
+                options.modes.on_conversion_failure = FailureMode::Warn;
+            }
             options
         },
     )
@@ -119,11 +125,35 @@ proptest! {
 
 #[test]
 fn sample_values_convert_without_errors() {
-    for (name, sample) in SAMPLES {
+    for (name, sample) in SAMPLES.into_iter().filter(|(_, sample)| *sample != MATRIX) {
         let converted =
             converter(name, DecimalMode::Precise).convert(Cell::Text(sample.as_bytes()), &Bytes::new());
         assert!(converted.is_ok(), "{name}: {converted:?}");
     }
+}
+
+#[test]
+fn array_dimensions_are_an_error_unless_the_failure_mode_is_warn_or_skip() {
+    let convert = |mode, text: &str| {
+        let mut options = options(Release::DEFAULT, DecimalMode::Precise, TimeMode::Adaptive, false);
+        options.modes.on_conversion_failure = mode;
+        let converter = Converter::for_type("_text", -1, &options).unwrap();
+        converter.convert(Cell::Text(text.as_bytes()), &Bytes::new())
+    };
+
+    for (text, flattened) in [
+        ("{{a},{b}}", vec!["a".into(), "b".into()]),
+        ("[0:0]={a}", vec!["a".into()]),
+        (MATRIX, vec!["a\\".into(), Value::Null]),
+    ] {
+        assert_eq!(convert(FailureMode::Fail, text), Err(ValueError::LossyDimensions));
+        for mode in [FailureMode::Warn, FailureMode::Skip] {
+            assert_eq!(convert(mode, text), Ok(Value::Array(flattened.clone())));
+        }
+    }
+
+    let braces = Value::Array(vec!["{a}".into()]);
+    assert_eq!(convert(FailureMode::Fail, r#"{"{a}"}"#), Ok(braces));
 }
 
 #[test]

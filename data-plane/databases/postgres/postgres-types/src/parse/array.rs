@@ -1,4 +1,5 @@
 //! Parses arrays. A schema has one dimension, so the elements of several dimensions are flattened in row-major order.
+//! The converter decides whether such an array is an error instead.
 
 use bytes::Bytes;
 use towpath_connect::{SchemaRef, Value};
