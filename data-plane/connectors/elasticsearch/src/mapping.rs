@@ -7,6 +7,11 @@ use towpath_search_client::kind::KEYWORD_LENGTH;
 
 use crate::payload;
 
+/// The formats of a `date` field. The default tries `strict_date_optional_time` before `epoch_millis`, so it reads a
+/// number of four digits as a year, and OpenSearch also reads many negative numbers that way. `strict_date_time` is
+/// first because it matches no number, and searches print dates in the first format.
+const DATE_FORMATS: &str = "strict_date_time||epoch_millis||strict_date_optional_time";
+
 /// Returns the request body that sets the mapping for values of `schema`.
 ///
 /// # Errors
@@ -50,8 +55,8 @@ pub(crate) fn lacking_in(present: &Json, mut wanted: Json) -> Option<Json> {
 }
 
 fn field(schema: &Schema) -> Result<Json> {
-    let mut mapping = match logical_type(schema) {
-        Some(kind) => json!({ "type": kind }),
+    let mut mapping = match logical_mapping(schema) {
+        Some(mapping) => mapping,
         None => match schema.kind() {
             Type::Struct => {
                 return properties(
@@ -99,10 +104,12 @@ fn field(schema: &Schema) -> Result<Json> {
     Ok(mapping)
 }
 
-fn logical_type(schema: &Schema) -> Option<&'static str> {
+fn logical_mapping(schema: &Schema) -> Option<Json> {
     match schema.name()? {
-        logical::DATE | logical::TIME | logical::TIMESTAMP => Some("date"),
-        logical::DECIMAL => Some("double"),
+        logical::DATE | logical::TIME | logical::TIMESTAMP => {
+            Some(json!({ "type": "date", "format": DATE_FORMATS }))
+        }
+        logical::DECIMAL => Some(json!({ "type": "double" })),
         _ => None,
     }
 }

@@ -8,6 +8,7 @@ use super::*;
 fn every_connect_type_maps_to_an_elasticsearch_type() {
     let keyword =
         json!({ "type": "text", "fields": { "keyword": { "type": "keyword", "ignore_above": 256 } } });
+    let date = json!({ "type": "date", "format": DATE_FORMATS });
     let cases = [
         (Schema::required(Type::Boolean), json!({ "type": "boolean" })),
         (Schema::required(Type::Int8), json!({ "type": "byte" })),
@@ -18,12 +19,9 @@ fn every_connect_type_maps_to_an_elasticsearch_type() {
         (Schema::required(Type::Float64), json!({ "type": "double" })),
         (Schema::required(Type::String), keyword.clone()),
         (Schema::required(Type::Bytes), json!({ "type": "binary" })),
-        (logical::date().build().unwrap(), json!({ "type": "date" })),
-        (logical::time().build().unwrap(), json!({ "type": "date" })),
-        (
-            logical::timestamp().optional().build().unwrap(),
-            json!({ "type": "date" }),
-        ),
+        (logical::date().build().unwrap(), date.clone()),
+        (logical::time().build().unwrap(), date.clone()),
+        (logical::timestamp().optional().build().unwrap(), date),
         (logical::decimal(3).build().unwrap(), json!({ "type": "double" })),
         (
             SchemaBuilder::array(Schema::required(Type::Int32))
@@ -83,7 +81,7 @@ fn defaults_map_to_null_value_except_for_text_and_optional_fields() {
     assert_eq!(mapping["properties"]["optional"], json!({ "type": "integer" }));
     assert_eq!(
         mapping["properties"]["d"],
-        json!({ "type": "date", "null_value": 5 })
+        json!({ "type": "date", "format": DATE_FORMATS, "null_value": 5 })
     );
     assert_eq!(mapping["properties"]["t"]["null_value"], Json::Null);
 }

@@ -16,6 +16,7 @@ on_both_engines![
     renamed_topic_selects_the_index_and_original_offsets_are_committed,
     topic_index_map_routes_records_to_the_mapped_index,
     index_mapping_is_created_from_the_record_schema,
+    small_and_negative_times_are_not_indexed_as_years,
     upserts_merge_documents_in_the_order_of_the_records,
     external_resource_mapping_writes_to_an_existing_alias,
     small_bulk_size_limit_loses_no_documents,
@@ -195,6 +196,44 @@ async fn index_mapping_is_created_from_the_record_schema(search: Search) {
     assert_eq!(
         properties["title"]["fields"]["keyword"]["ignore_above"],
         json!(256)
+    );
+}
+
+async fn small_and_negative_times_are_not_indexed_as_years(search: Search) {
+    let schema = SchemaBuilder::new_struct()
+        .field("clock", logical::time().build().unwrap())
+        .field("day", logical::date().build().unwrap())
+        .field("stamp", logical::timestamp().build().unwrap())
+        .build()
+        .unwrap();
+    let times = [1000, -86_400_000, -1000].map(Value::Instant).to_vec();
+    let value = Value::Struct(Struct::of(schema.clone(), times).unwrap());
+    let mut typed = record(&search.index, 0, "numbers".into(), value);
+    typed.record.value_schema = Some(schema);
+    let texts = object(&[("day", "2024-01-31".into()), ("stamp", "2024-01-31T12:00".into())]);
+    let untyped = record(&search.index, 1, "texts".into(), texts);
+
+    for (record, ignores_schema) in [(typed, "false"), (untyped, "true")] {
+        let mut sink = Sink::start(&search.config(&[("schema.ignore", ignores_schema)])).await;
+        sink.put(&[record]).await.unwrap();
+        sink.finish().await.unwrap();
+    }
+
+    search.get(&format!("/{}/_refresh", search.index)).await;
+    let query = json!({ "sort": "day", "docvalue_fields": ["clock", "day", "stamp"] });
+    let path = format!("/{}/_search", search.index);
+    let found = search.request("POST", &path, Some(query)).await;
+    assert_eq!(
+        found["hits"]["hits"][0]["fields"],
+        json!({
+            "clock": ["1970-01-01T00:00:01.000Z"],
+            "day": ["1969-12-31T00:00:00.000Z"],
+            "stamp": ["1969-12-31T23:59:59.000Z"],
+        })
+    );
+    assert_eq!(
+        found["hits"]["hits"][1]["fields"],
+        json!({ "day": ["2024-01-31T00:00:00.000Z"], "stamp": ["2024-01-31T12:00:00.000Z"] })
     );
 }
 
