@@ -2,14 +2,17 @@
 //! do not suffice: the search engine soon forgets the version of a deleted document, and a placeholder needs the stored
 //! value.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_connect::{
-    Finding, FindingKind, Result, Severity, SinkTaskContext, Topic, TopicPartition, TopicPartitionOffsets,
+    Finding, FindingKind, Result, Severity, SinkRecord, SinkTaskContext, Topic, TopicPartition,
+    TopicPartitionOffsets,
 };
 use towpath_connector_kit::change_events::TopicGaps;
+
+use crate::moved_keys::MovedKeys;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a task commits often after it has found that a topic has grown, because another task may be waiting.
@@ -20,7 +23,9 @@ const DELETE_MEMORY: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct AddedPartitions {
     applies_deletes: bool,
-    /// The topics in which an old record may have restored a deleted document.
+    /// Whether a document depends on the order of its records, which time versions do not ensure.
+    needs_order: bool,
+    /// The topics in which an old record may have been applied after a newer one.
     gaps: TopicGaps,
     waits: BTreeMap<Topic, Wait>,
     commits_often_until: Option<Instant>,
@@ -33,6 +38,15 @@ struct Wait {
     paused: Vec<TopicPartition>,
     /// The offsets that the old partitions have to reach.
     ends: TopicPartitionOffsets,
+    moved: MovedKeys,
+    /// The old partitions with a backlog from which this task has had no record, because another task reads them.
+    unseen: BTreeSet<i32>,
+}
+
+impl Wait {
+    fn may_be_out_of_order(&self) -> bool {
+        self.ends.len() > 1 && (self.moved.may_be_out_of_order || !self.unseen.is_empty())
+    }
 }
 
 impl AddedPartitions {
@@ -69,11 +83,25 @@ impl AddedPartitions {
         });
         let ends = group.end_offsets(&old.collect::<Vec<_>>()).await?;
         if !ends.is_empty() {
+            let reached = group.committed(&Vec::from_iter(ends.keys().cloned())).await?;
+            let lagging = ends.iter().filter(|(old, end)| reached.get(old) < Some(end));
+            let mut unseen: BTreeSet<_> = lagging.map(|(old, _)| old.partition).collect();
+            // With a multiple of the old count, or with one backlog, no old partition can overtake another.
+            let count = group
+                .partition_count(&topic)
+                .await?
+                .and_then(|count| i32::try_from(count).ok());
+            if unseen.len() < 2 || count.is_some_and(|count| count % old_count == 0) {
+                unseen.clear();
+            }
+
             context.pause(&added);
             let wait = self.waits.entry(topic).or_insert_with(|| Wait {
                 since: Instant::now(),
                 paused: Vec::new(),
                 ends: TopicPartitionOffsets::new(),
+                moved: MovedKeys::default(),
+                unseen,
             });
             wait.paused.extend(added);
             wait.ends = ends;
@@ -86,6 +114,23 @@ impl AddedPartitions {
             wait.paused.retain(|partition| !partitions.contains(partition));
             !wait.paused.is_empty()
         });
+    }
+
+    /// Declares that the sink applies change events, or fills in placeholders.
+    pub(crate) fn require_order(&mut self) {
+        self.needs_order = true;
+    }
+
+    pub(crate) fn observe(&mut self, records: &[SinkRecord]) {
+        if self.waits.is_empty() {
+            return;
+        }
+        for record in records {
+            if let Some(wait) = self.waits.get_mut(record.original_topic()) {
+                wait.unseen.remove(&record.original_partition());
+                wait.moved.observe(record);
+            }
+        }
     }
 
     pub(crate) fn commit_often(&mut self) {
@@ -120,13 +165,17 @@ impl AddedPartitions {
         for (topic, wait) in self.waits.extract_if(.., |_, wait| is_over(wait)) {
             context.resume(&wait.paused);
 
-            // Keys also move between the old partitions, which cannot all wait for each other.
-            if self.applies_deletes && wait.ends.len() > 1 && wait.since.elapsed() > DELETE_MEMORY {
-                let description = "deleted documents may have returned, because the sink needed over a minute for the \
-                                   backlog that it had when partitions were added";
-                self.gaps
-                    .add(&topic, description.to_owned(), wait.ends.values().sum::<i64>());
-            }
+            let is_slow = wait.ends.len() > 1 && wait.since.elapsed() > DELETE_MEMORY;
+            let risk = if self.needs_order && wait.may_be_out_of_order() {
+                "documents may be outdated, because their keys moved between partitions that had a backlog when the topic grew"
+            } else if self.applies_deletes && is_slow {
+                "deleted documents may have returned, because the sink needed over a minute for the backlog that it had when \
+                 the topic grew"
+            } else {
+                continue;
+            };
+            self.gaps
+                .add(&topic, risk.to_owned(), wait.ends.values().sum::<i64>());
         }
         Ok(())
     }

@@ -18,18 +18,15 @@ const MAX_SKEW_MS: i64 = 86_400_000;
 #[derive(Debug)]
 pub(crate) struct Clock {
     partition: i64,
-    /// The number of partitions before the topic last grew, or 0 if that is unknown.
-    old_partitions: i64,
     /// Atomic because the sender task shares the clock. Only the sink task advances it.
     last: AtomicI64,
 }
 
 impl Clock {
     /// Creates a clock whose versions exceed `floor`.
-    pub(crate) fn new(partition: i32, old_partitions: i32, floor: i64) -> Self {
+    pub(crate) fn new(partition: i32, floor: i64) -> Self {
         Self {
             partition: partition.into(),
-            old_partitions: old_partitions.into(),
             last: AtomicI64::new(floor),
         }
     }
@@ -49,12 +46,9 @@ impl Clock {
         self.last.load(Ordering::Relaxed)
     }
 
-    /// Whether a higher stored version shows that another partition has a later record for the document. An added
-    /// partition never yields to an old one, whatever the timestamps say, because keys move only into it.
+    /// Whether a higher stored version shows that another partition has a later record for the document.
     pub(crate) fn yields_to(&self, stored: i64, now_ms: i64) -> bool {
-        let writer = stored & PARTITION_MASK;
-        let has_moved_here = writer < self.old_partitions && self.old_partitions <= self.partition;
-        is_time_version(stored, now_ms) && writer != self.partition & PARTITION_MASK && !has_moved_here
+        is_time_version(stored, now_ms) && stored & PARTITION_MASK != self.partition & PARTITION_MASK
     }
 }
 
@@ -79,7 +73,7 @@ mod tests {
                 1..50,
             ),
         ) {
-            let clock = Clock::new(partition, 0, 0);
+            let clock = Clock::new(partition, 0);
             let versions: Vec<_> = timestamps.iter().map(|time| clock.advance(*time, NOW)).collect();
 
             prop_assert!(versions.is_sorted_by(|one, next| one < next));
@@ -89,31 +83,31 @@ mod tests {
 
     #[test]
     fn a_later_timestamp_wins_across_partitions() {
-        let busy = Clock::new(7, 0, 0);
+        let busy = Clock::new(7, 0);
         let earlier = (0..1_000).map(|_| busy.advance(Some(NOW - 1), NOW)).max();
 
-        assert!(Some(Clock::new(0, 0, 0).advance(Some(NOW), NOW)) > earlier);
+        assert!(Some(Clock::new(0, 0).advance(Some(NOW), NOW)) > earlier);
     }
 
     #[test]
-    fn a_partition_yields_to_another_unless_it_was_added_later() {
+    fn a_partition_yields_only_to_another() {
         for (partition, writer, expected) in [
             (0, 0, false),
             (0, 1, true),
             (1, 0, true),
             (1, 2, true),
-            (2, 1, false),
+            (2, 1, true),
             (2, 3, true),
         ] {
-            let stored = Clock::new(writer, 2, 0).advance(None, NOW);
+            let stored = Clock::new(writer, 0).advance(None, NOW);
             assert_eq!(
-                Clock::new(partition, 2, 0).yields_to(stored, NOW),
+                Clock::new(partition, 0).yields_to(stored, NOW),
                 expected,
                 "{partition} to {writer}"
             );
         }
         assert!(
-            !Clock::new(0, 2, 0).yields_to(i64::MAX, NOW),
+            !Clock::new(0, 0).yields_to(i64::MAX, NOW),
             "another program's version"
         );
     }

@@ -13,6 +13,7 @@ mod history;
 mod identity;
 mod live;
 mod mapping;
+mod moved_keys;
 mod naming;
 mod payload;
 mod prepare;

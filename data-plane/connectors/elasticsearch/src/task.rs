@@ -191,7 +191,9 @@ impl SinkTask for ElasticsearchSinkTask {
 
         task.last_records_at = Instant::now();
         task.wait_for_room(records.len()).await?;
+        task.added.observe(records);
         if let Some(events) = &mut task.events {
+            task.added.require_order();
             let mut output = Output {
                 writer: &task.writer,
                 tracker: &mut task.tracker,

@@ -149,6 +149,7 @@ impl Started {
             return Ok(stored);
         }
 
+        self.added.require_order();
         if !self.writer.flush(Instant::now() + ROOM_WAIT).await {
             self.writer.check()?;
             self.context.timeout(ROOM_RETRY);

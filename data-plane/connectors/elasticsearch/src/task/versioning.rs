@@ -149,8 +149,8 @@ impl Started {
 
         match (partitioning.old_count, &partition.clock) {
             (Some(_), None) => Ok(self.apply_partitioning(&place.topic, partitioning)),
-            (Some(old_count), Some(_)) if is_own => {
-                let clock = Clock::new(place.partition, old_count, highest);
+            (Some(_), Some(_)) if is_own => {
+                let clock = Clock::new(place.partition, highest);
                 Ok(Vec::from_iter(self.restart(place, clock)))
             }
             _ => {
@@ -202,9 +202,9 @@ impl Started {
     fn apply_partitioning(&mut self, topic: &Topic, partitioning: Partitioning) -> Vec<TopicPartition> {
         let known = self.history.get(topic);
         self.history.set(topic, partitioning);
-        let Some(old_count) = partitioning.old_count else {
+        if partitioning.old_count.is_none() {
             return Vec::new();
-        };
+        }
         if known.old_count != partitioning.old_count {
             self.added.commit_often();
         }
@@ -212,7 +212,7 @@ impl Started {
         let mut partitions: Vec<_> = self.history.assigned(topic).cloned().collect();
         partitions.retain(|partition| !self.tracker.has_clock(partition));
         let restart = |partition: TopicPartition| {
-            let clock = Clock::new(partition.partition, old_count, 0);
+            let clock = Clock::new(partition.partition, 0);
             self.restart(partition, clock)
         };
         partitions.into_iter().filter_map(restart).collect()

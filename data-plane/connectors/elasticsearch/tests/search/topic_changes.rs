@@ -401,3 +401,34 @@ async fn long_backlog_of_several_old_partitions_is_a_known_loss_if_deletes_are_a
         );
     }
 }
+
+#[tokio::test]
+async fn change_event_that_overtakes_an_older_one_in_another_old_partition_is_a_known_loss() {
+    // A step reads the higher partition first.
+    for ([older, newer], is_loss) in [([0, 1], true), ([1, 0], false)] {
+        let search = Search::shared("overtaken").await;
+        let keys = [("schema.ignore", "false"), ("change.events.unwrap", "true")];
+        let kafka = Kafka::new(&search, 2);
+        kafka.append(0, update(&search, 1));
+        kafka.append(1, update(&search, 1));
+        run(&search, &keys, &kafka, &[0, 1]).await;
+
+        let timed = |time: i32| {
+            let mut event = update(&search, time);
+            event.record.timestamp = Some(time.into());
+            event
+        };
+        kafka.append(older, timed(2));
+        kafka.add_partition();
+        kafka.append(newer, timed(3));
+        let mut task = Task::start(&search, &keys, &kafka, &[0, 1, 2]).await;
+        while task.step().await.map(|()| !task.paused.is_empty()).unwrap() {}
+
+        let findings = task.sink.task.findings();
+        assert_eq!(
+            findings.iter().any(|finding| finding.gaps.is_some()),
+            is_loss,
+            "{findings:?}"
+        );
+    }
+}
