@@ -22,6 +22,6 @@ pub(crate) use self::baseline::{Baseline, TableKey, select_for_snapshot, stale_t
 pub(crate) use self::check::Check;
 pub(crate) use self::fingerprint::Reaction;
 pub(crate) use self::probes::has_unchecked_key;
-pub(crate) use self::publishing::{publishable, update_publication};
+pub(crate) use self::publishing::{publishable, unnamed_without_identity, update_publication};
 pub(crate) use self::survey::CatalogSnapshot;
 pub(crate) use self::watch::{Arrival, Watch};

@@ -222,6 +222,13 @@ async fn update(database: &mut Database, publication: u32, wanted: &[ListedTable
     let missing = wanted.iter().filter(|table| !present.contains(&table.oid));
     // With `auto.backfill`, a table that could not be added above is withheld instead of failing the task.
     let missing = missing.filter(|table| !is_automatic || settings.common.signals.is_table(&table.id));
+    let at_risk = if settings.common.watch_interval.is_some() && missing.clone().next().is_some() {
+        auto_backfill::unnamed_without_identity(database).await?
+    } else {
+        BTreeSet::new()
+    };
+    let missing =
+        missing.filter(|table| !at_risk.contains(&table.oid) || settings.common.signals.is_table(&table.id));
     let surplus = rows
         .iter()
         .filter(|row| parsed(row, 0).is_some_and(|oid| !wanted_oids.contains(&oid)));

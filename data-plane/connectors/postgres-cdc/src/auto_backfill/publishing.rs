@@ -42,6 +42,22 @@ pub(crate) async fn publishable(
     Ok(tables)
 }
 
+/// Returns the OIDs of the tables whose updates would fail if they were published, unless the filters name them. The
+/// user may know that a named table gets only inserts.
+pub(crate) async fn unnamed_without_identity(database: &Database) -> Result<BTreeSet<u32>> {
+    let survey = CatalogSnapshot::read(&database.connection, &database.settings).await?;
+    let filters = &database.settings.common.filters;
+    let is_at_risk = |table: &&Surveyed| {
+        survey.without_identity(table).is_some() && !filters.names_table(&table.listed.id)
+    };
+    Ok(survey
+        .tables
+        .iter()
+        .filter(is_at_risk)
+        .map(|table| table.listed.oid)
+        .collect())
+}
+
 /// Adds the missing tables, and drops those that have lost their replica identity. Returns whether anything changed.
 /// A table that is locked or has another owner is left for the next check, and the status reports it meanwhile.
 pub(crate) async fn update_publication(database: &mut Database, survey: &CatalogSnapshot) -> Result<bool> {

@@ -70,6 +70,8 @@ struct Origin {
     is_recent: bool,
     /// Whether it has ever had another name or schema.
     is_renamed: bool,
+    /// Whether it is a partition whose parent was already published.
+    is_published_by_parent: bool,
 }
 
 /// Why a topic lacks rows of its table.
@@ -200,9 +202,21 @@ impl Watch {
         let intact = intact_relations(database, &self.baseline, survey).await?;
         let origins = self.read_origins(database, survey).await?;
 
+        let has_new_parent = survey.tables.iter().any(|table| {
+            table.own.is_partitioned && !self.baseline.tables.contains_key(&TableKey::new(&table.name))
+        });
+        // A parent has no rows of its own if its partitions are captured under their names.
+        let has_own_topic = |table: &&Surveyed| !(table.own.is_partitioned && table.partitions.is_empty());
+
         let mut losses = Vec::new();
-        for table in survey.tables.iter().filter(|table| survey.publication.has(table)) {
-            let origin = origins.get(&table.listed.oid).copied().unwrap_or_default();
+        for table in survey
+            .tables
+            .iter()
+            .filter(has_own_topic)
+            .filter(|table| survey.publication.has(table))
+        {
+            let mut origin = origins.get(&table.listed.oid).copied().unwrap_or_default();
+            origin.is_published_by_parent = table.listed.is_partition && !has_new_parent;
             let loss = self
                 .migration(table, current, &intact)
                 .or_else(|| self.arrival(table, origin, requests))
@@ -265,7 +279,8 @@ impl Watch {
 
         if origin.is_recent && !origin.is_renamed {
             // The stream has all rows of a new table, unless this task had to publish it first.
-            let is_late = settings.publication.creation == Creation::Filtered && !table.listed.is_partition;
+            let is_late =
+                settings.publication.creation == Creation::Filtered && !origin.is_published_by_parent;
             return is_late.then_some(Loss {
                 reason: "it had rows before it was published",
                 has_changes: true,
@@ -316,6 +331,7 @@ impl Watch {
             let origin = Origin {
                 is_recent: is_true(row, 1),
                 is_renamed: is_true(row, 2),
+                ..Origin::default()
             };
             Some((parsed(row, 0)?, origin))
         });

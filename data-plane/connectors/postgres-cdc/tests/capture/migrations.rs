@@ -116,6 +116,49 @@ async fn table_that_loses_its_key_is_unpublished_so_that_its_updates_work() {
 }
 
 #[tokio::test]
+async fn restart_publishes_a_table_without_a_key_only_if_the_filters_name_it() {
+    let mut database = Database::create(&tables(&["t"])).await;
+    let task = start(
+        &mut database,
+        &[(LIST, "public.t.*,public.log"), (MODE, "filtered")],
+    )
+    .await;
+
+    let create = "CREATE TABLE tmp (v int); INSERT INTO tmp VALUES (1); CREATE TABLE log (v int)";
+    let mut task = migrate(&mut database, task, &[create]).await;
+    database
+        .sql("UPDATE tmp SET v = 2; INSERT INTO log VALUES (3)")
+        .await;
+
+    assert!(lines(&database.catch_up(&mut task).await).contains(&r#"log c {"v":3}"#.to_owned()));
+    task.until_findings(|found| {
+        found
+            .iter()
+            .any(|finding| finding.message.contains("lacks public.tmp"))
+    })
+    .await;
+    task.stop().await;
+}
+
+#[tokio::test]
+async fn new_partitioned_table_is_backfilled_under_the_names_that_its_changes_have() {
+    let mut database = Database::create(&tables(&["t"])).await;
+    let mut task = start(
+        &mut database,
+        &[(MODE, "filtered"), ("auto.backfill.interval.ms", "100")],
+    )
+    .await;
+
+    let create = "CREATE TABLE p (id int PRIMARY KEY) PARTITION BY HASH (id); \
+        CREATE TABLE part PARTITION OF p FOR VALUES WITH (MODULUS 1, REMAINDER 0); INSERT INTO p VALUES (1)";
+    database.sql(create).await;
+
+    assert_eq!(lines(&task.take(1).await), [r#"part r {"id":1}"#]);
+    assert!(sent(&mut task).await.iter().all(|line| line.starts_with("part ")));
+    task.stop().await;
+}
+
+#[tokio::test]
 async fn rewritten_table_with_excluded_rows_is_a_known_loss_until_it_is_backfilled_as_advised() {
     let overrides = "snapshot.select.statement.overrides";
     let statement = format!("{overrides}.public.t");
