@@ -13,6 +13,13 @@ OLD_DEFAULTS = {
     "ExtractNewRecordState": REPLACES_NULLS,
     ".connect.jdbc.JdbcSinkConnector": REPLACES_NULLS,
 }
+# New search mappings have this format, and no key restores the old ones.
+DATE_FORMAT = ', "format": "strict_date_time||epoch_millis||strict_date_optional_time"'
+
+
+def as_before(output: str) -> str:
+    """Undoes the intended changes that have no key."""
+    return output.replace(DATE_FORMAT, "")
 
 
 def with_old_defaults(config: dict[str, str]) -> dict[str, str]:

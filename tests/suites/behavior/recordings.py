@@ -4,6 +4,7 @@ import difflib
 import re
 
 from .case_files import FOLDER, Case
+from .old_defaults import as_before
 
 HEADING = re.compile(r"^==== (\w+), written by (.+)\n", re.MULTILINE)
 # The release and the output of each case.
@@ -30,5 +31,6 @@ def difference(recording: tuple[str, str] | None, output: str) -> str:
     if recording is None:
         return "it has no recording: add one with --record"
     release, expected = recording
-    lines = difflib.unified_diff(expected.split("\n"), output.split("\n"), release, "now", n=0, lineterm="")
+    before, now = (as_before(text).split("\n") for text in (expected, output))
+    lines = difflib.unified_diff(before, now, release, "now", n=0, lineterm="")
     return "".join(f"\n{line}" for line in lines)
