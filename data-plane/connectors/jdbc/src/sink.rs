@@ -26,6 +26,7 @@ mod naming;
 mod new_columns;
 mod offsets;
 mod parking;
+mod parsing;
 mod plan;
 mod prefetch;
 mod reading;

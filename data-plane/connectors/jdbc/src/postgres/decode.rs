@@ -108,7 +108,7 @@ fn single(bytes: &[u8], kind: Kind, target: &Target, temporal: &Temporal) -> Res
         Kind::Uuid => Ok(Value::string(uuid(fixed(bytes)?))),
         Kind::Bytea => Ok(Value::Bytes(Bytes::copy_from_slice(bytes))),
         Kind::Date => Ok(temporal.date(days(bytes)?)),
-        Kind::Time => temporal.time(i64::from_be_bytes(fixed(bytes)?).rem_euclid(MICROS_PER_DAY) * 1000),
+        Kind::Time => temporal.time(i64::from_be_bytes(fixed(bytes)?).saturating_mul(1000)),
         Kind::TimeTz => time_with_zone(bytes),
         Kind::Timestamp => {
             let wall = Wall(timestamp(bytes)?);
@@ -184,8 +184,13 @@ fn time_with_zone(bytes: &[u8]) -> Result<Value, FieldError> {
     let (time, west) = bytes
         .split_at_checked(8)
         .ok_or(FieldError::Unfit("a value that is not a time"))?;
+    let time = i64::from_be_bytes(fixed(time)?);
+    if time >= MICROS_PER_DAY {
+        return Err(FieldError::Unfit("a time outside the range of a day"));
+    }
+
     let west = i64::from(i32::from_be_bytes(fixed(west)?)) * 1_000_000;
-    let micros = (i64::from_be_bytes(fixed(time)?) + west).rem_euclid(MICROS_PER_DAY);
+    let micros = (time + west).rem_euclid(MICROS_PER_DAY);
     Ok(Value::Instant(micros / 1000))
 }
 

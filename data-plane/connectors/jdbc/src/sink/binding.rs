@@ -7,7 +7,7 @@ use super::capacity::Check;
 use super::cell::Kind;
 use super::conversion;
 use super::layout::{Field, Layout};
-use super::reading::FieldType;
+use super::reading::{FieldType, Reading};
 use super::rounding;
 use super::settings::SinkSettings;
 use super::source_types::limits::Limit;
@@ -43,6 +43,11 @@ pub(crate) fn bind(settings: &SinkSettings, wanted: Wanted<'_>, number: usize, f
                 // Drop the check if the table evolves, because the column has then already been altered to the source's
                 // type.
                 target.check.take_if(|_| settings.events.evolves);
+            }
+
+            let evolves = layout.has_source_rows && settings.events.evolves;
+            if !(evolves && (field.copied.is_some() || can_widen(&target))) {
+                decode_hex_text(settings.database(), &mut target);
             }
 
             let is_exact = is_exact(&target.field_type.kind, column);
@@ -103,7 +108,7 @@ pub(crate) fn check_types(settings: &SinkSettings, layout: &Layout, target: &Tar
     }
 
     let is_misread = |column: &&TargetColumn| {
-        let will_widen = evolves && column.check.as_ref().is_some_and(|check| check.wider.is_some());
+        let will_widen = evolves && can_widen(column);
         !will_widen && !conversion::may_parse(settings.database(), &column.field_type.kind, &column.declared)
     };
     match target.columns.iter().find(is_misread) {
@@ -115,6 +120,26 @@ pub(crate) fn check_types(settings: &SinkSettings, layout: &Layout, target: &Tar
             conversion::advice(&column.field_type.kind, &column.declared)
         ))),
         None => Ok(()),
+    }
+}
+
+fn can_widen(column: &TargetColumn) -> bool {
+    column.check.as_ref().is_some_and(|check| check.wider.is_some())
+}
+
+/// Lets a string field write to a `bytea`. Only a value shows whether it is in the hex format, so each one is checked.
+fn decode_hex_text(database: Database, column: &mut TargetColumn) {
+    let expected = match column.field_type.kind {
+        Kind::Array(_) => "bytea[]",
+        _ => "bytea",
+    };
+
+    if database == Database::Postgres
+        && column.declared == expected
+        && let Some(decoded) = column.field_type.with_text_reading(Kind::Bytes, Reading::HexText)
+    {
+        column.field_type = decoded;
+        column.check = None;
     }
 }
 
@@ -180,7 +205,15 @@ fn type_for(database: Database, field: &Field, column: &TableColumn) -> FieldTyp
     } else {
         &column.declared
     };
-    conversion::for_column(database, &field.schema, declared).unwrap_or_else(|| field.field_type.clone())
+    let field_type =
+        conversion::for_column(database, &field.schema, declared).unwrap_or_else(|| field.field_type.clone());
+
+    // PostgreSQL would ignore the offset in a string.
+    let is_local = database == Database::Postgres
+        && declared.starts_with("timestamp")
+        && declared.contains("without time zone");
+    let local = field_type.with_text_reading(Kind::Text, Reading::LocalText);
+    local.filter(|_| is_local).unwrap_or(field_type)
 }
 
 /// Whether PostgreSQL considers two values of this column equal exactly when their cells are equal. Nullable columns do

@@ -22,6 +22,8 @@ enum Family {
     Date,
     Time,
     Interval,
+    /// MySQL's `ENUM` and `SET`.
+    Labels,
     Other,
 }
 
@@ -40,6 +42,7 @@ impl Family {
             "date" | "datetime" | "timestamp" | "timestamptz" => Self::Date,
             "time" | "timetz" => Self::Time,
             "interval" => Self::Interval,
+            "enum" | "set" => Self::Labels,
             _ => Self::Other,
         }
     }
@@ -184,7 +187,7 @@ pub(crate) fn may_parse(database: Database, kind: &Kind, declared: &str) -> bool
         // SQLite parses nothing.
         _ if database == Database::Sqlite => true,
         Family::Text => true,
-        // Text for a `bytea` is usually the Base64 of its bytes. MySQL's binary types are also used for text.
+        // Strings for a `bytea` are already decoded to bytes. MySQL's binary types are also used for text.
         Family::Bytes => *kind == Kind::Bytes || is_mysql,
         _ if is_text => true,
         Family::Number | Family::Boolean | Family::Json => is_scalar,
@@ -192,6 +195,8 @@ pub(crate) fn may_parse(database: Database, kind: &Kind, declared: &str) -> bool
         Family::Time => is_timestamp || *kind == Kind::Time,
         Family::Interval => *kind == Kind::Time,
         Family::Bits => is_mysql || *kind == Kind::Boolean || (is_number && declared == "bit(1)"),
+        // MySQL would read a number as the position of a label.
+        Family::Labels => is_mysql && !is_scalar,
         Family::Other => is_mysql,
     }
 }
@@ -214,9 +219,9 @@ pub(crate) fn advice(kind: &Kind, declared: &str) -> &'static str {
             "its field is a number without a unit; convert the field with the `TimestampConverter` transform, or give the \
              column a numeric type"
         }
-        (Kind::Text, Family::Bytes) => {
-            "its field is text; give the column the type `text`, or send bytes, as a CDC source does with \
-             `binary.handling.mode=bytes`"
+        (_, Family::Labels) => {
+            "its field is not a string, and a number would select a label by its position; convert the field to its \
+             label, for example with the `Cast` transform, or change the column's type"
         }
         _ => "its field has another type; change the column's type, or convert the field with a transform",
     }
@@ -245,7 +250,10 @@ mod tests {
             (Kind::Date, "time", false, false),
             (Kind::Bytes, "bigint", false, false),
             (Kind::Int32, "bit(3)", false, true),
-            (Kind::Int32, "enum('a.b')", false, true),
+            (Kind::Int32, "enum('a.b')", false, false),
+            (Kind::Boolean, "set('0','1')", false, false),
+            (Kind::Text, "enum('a.b')", true, true),
+            (Kind::Int32, "year", false, true),
             (Kind::Int32, "bit(1)", true, true),
             (Kind::Date, "timestamp(3)", true, true),
             (Kind::Text, "date", true, true),

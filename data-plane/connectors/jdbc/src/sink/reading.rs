@@ -10,7 +10,7 @@ use towpath_java_time::zone::Zone;
 
 use super::cell::{Cell, Kind};
 use super::source_types::values::Form;
-use super::{json, text};
+use super::{json, parsing, text};
 
 const NANOS_PER_DAY: i64 = MILLIS_PER_DAY * 1_000_000;
 /// Debezium's value for an infinite timestamp in milliseconds. Before 3.7, Debezium used it for microseconds too.
@@ -47,6 +47,10 @@ pub(crate) enum Reading {
     Temporal(Temporal),
     /// MySQL's text of a `TIMESTAMP`, such as `2024-02-29 23:59:58.5`, in UTC.
     UtcText,
+    /// Text that may end with an offset, for PostgreSQL's `timestamp`.
+    LocalText,
+    /// Text such as `\x6869`, for PostgreSQL's `bytea`.
+    HexText,
     /// Debezium's variable-scale decimal: a struct of a scale and bytes.
     ScaledDecimal,
     /// Microseconds, for an interval column.
@@ -91,6 +95,17 @@ impl FieldType {
 
     pub(crate) fn boolean_number() -> Self {
         Self::new(Kind::Int8, Reading::BooleanNumber)
+    }
+
+    /// Returns the type that converts plain strings, or an array of them, to cells of `kind`. Returns `None` if this is
+    /// another type.
+    pub(crate) fn with_text_reading(&self, kind: Kind, reading: Reading) -> Option<Self> {
+        let kind = match (&self.kind, self.reading) {
+            (Kind::Text, Reading::Plain) => kind,
+            (Kind::Array(element), Reading::Plain) if **element == Kind::Text => Kind::Array(Box::new(kind)),
+            _ => return None,
+        };
+        Some(Self::new(kind, reading))
     }
 
     /// The type that writes Debezium's bits as `width` binary digits.
@@ -271,6 +286,11 @@ impl Reading {
                 clocks.cell(time)
             }
             Self::UtcText => utc_text(value, clocks),
+            Self::LocalText => match value {
+                Value::String(text) => parsing::local_timestamp(text, clocks.zone),
+                other => plain(other),
+            },
+            Self::HexText => value.as_str().map_or_else(|| plain(value), parsing::hex_bytes),
             Self::ScaledDecimal => scaled(value),
             Self::Duration => number(value).map(interval),
             Self::BitString(width) => match value {

@@ -324,3 +324,20 @@ async fn array_has_the_dimensions_of_its_value_and_never_becomes_null() {
     assert_eq!(field(&pipeline.take(4).await[3], "v"), &Value::from("{NaN}"));
     pipeline.stop().await;
 }
+
+#[tokio::test]
+async fn end_of_day_fails_the_task_instead_of_becoming_midnight() {
+    let db = Postgres::create().await;
+    for (declared, literal) in [("time", "24:00"), ("timetz", "24:00+00"), ("time[]", "{24:00}")] {
+        db.run(&format!(
+            "DROP TABLE IF EXISTS t; CREATE TABLE t (closes {declared}); INSERT INTO t VALUES ('{literal}')"
+        ))
+        .await;
+
+        let mut pipeline = Pipeline::start(&config(&db.url(), &[])).await;
+        let error = Chain(&pipeline.failure().await).to_string();
+        assert!(error.contains("column \"closes\""), "{error}");
+        assert!(error.contains("outside the range of a day"), "{error}");
+        pipeline.stop().await;
+    }
+}

@@ -237,6 +237,104 @@ async fn no_class_or_form_lets_postgres_misread_a_value() {
 }
 
 #[tokio::test]
+async fn array_of_a_domain_takes_the_values_of_its_base_type() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    db.run(
+        "CREATE DOMAIN positive AS int CHECK (VALUE > 0); CREATE DOMAIN score AS positive; \
+         CREATE DOMAIN scores AS score[]; CREATE DOMAIN code AS varchar(3)",
+    )
+    .await;
+    let numbers = |number| array(plain(Type::Int32, Value::Int32(number)));
+
+    let cases = vec![
+        ("positive[]", numbers(5), "v", "{5}"),
+        ("scores", numbers(5), "v", "{5}"),
+    ];
+    assert_stored(&db, cases).await;
+
+    let variant = Variant(CONFLUENT, true);
+    for (declared, (schema, value)) in [
+        ("positive[]", numbers(-5)),
+        ("code[]", array(plain(Type::String, "abcd"))),
+    ] {
+        create(&db, declared).await;
+        let mut sink = variant.start(&db, &[]).await;
+        assert_fails(&mut sink, &variant.update(&schema, &value), &[]).await;
+    }
+}
+
+#[tokio::test]
+async fn hex_text_is_stored_as_bytes() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    let hex = || plain(Type::String, r"\x6869");
+    let cases = vec![
+        ("bytea", hex(), "encode(v, 'escape')", "hi"),
+        ("bytea[]", array(hex()), "encode(v[1], 'escape')", "hi"),
+    ];
+    assert_stored(&db, cases).await;
+}
+
+#[tokio::test]
+async fn string_with_an_offset_is_converted_to_the_configured_zone() {
+    let db = AnyDatabase::Postgres(Postgres::create().await);
+    let zoned = || plain(Type::String, "2024-01-02T03:04:05+02:00");
+    let cases = vec![
+        ("timestamp", zoned(), "v", "2024-01-02 01:04:05"),
+        ("timestamp(3)[]", array(zoned()), "v[1]", "2024-01-02 01:04:05"),
+    ];
+    assert_stored(&db, cases).await;
+
+    create(&db, "timestamp").await;
+    let variant = Variant(CONFLUENT, true);
+    let mut sink = variant.start(&db, &[("db.timezone", "Europe/Berlin")]).await;
+    // The second time does not exist in Berlin, so any conversion would change it.
+    for ((schema, value), expected) in [
+        (zoned(), "2024-01-02 02:04:05"),
+        (plain(Type::String, "2024-03-31T02:30:00"), "2024-03-31 02:30:00"),
+    ] {
+        sink.put(&variant.update(&schema, &value)).await;
+        assert_eq!(rows(&db, "v").await, [expected]);
+    }
+}
+
+#[tokio::test]
+async fn number_never_selects_a_mysql_label_by_its_position() {
+    let db = AnyDatabase::MariaDb(MariaDb::create().await);
+    for variant in variants() {
+        for (declared, (schema, value)) in [
+            ("ENUM('0','1')", plain(Type::Int32, Value::Int32(1))),
+            ("SET('0','1')", plain(Type::Boolean, Value::Boolean(true))),
+        ] {
+            create(&db, declared).await;
+            let mut sink = variant.start(&db, &[]).await;
+            assert_fails(
+                &mut sink,
+                &variant.update(&schema, &value),
+                &["\"v\"", "position"],
+            )
+            .await;
+        }
+    }
+    assert_stored(&db, vec![("ENUM('0','1')", plain(Type::String, "1"), "v", "1")]).await;
+}
+
+#[tokio::test]
+async fn delete_with_a_numeric_key_matches_a_mysql_label_by_its_text() {
+    let db = AnyDatabase::MariaDb(MariaDb::create().await);
+    db.run("CREATE TABLE t (id ENUM('0','1') PRIMARY KEY, v int); INSERT INTO t VALUES ('0', 0), ('1', 1)")
+        .await;
+    let variant = Variant(CONFLUENT, true);
+    let [mut tombstone] = variant.update(&Schema::optional(Type::Int32), &Value::Null);
+    tombstone.record.value = Value::Null;
+    tombstone.record.value_schema = None;
+
+    let mut sink = variant.start(&db, &[("delete.enabled", "true")]).await;
+    sink.put(&[tombstone]).await;
+
+    assert_eq!(rows(&db, "v").await, ["0"]);
+}
+
+#[tokio::test]
 async fn widened_field_is_rejected_until_the_sink_may_widen_its_column() {
     for db in servers().await {
         for variant in variants() {

@@ -122,9 +122,10 @@ impl Literals {
 }
 
 /// Appends a number, quoted if the column is text. Otherwise MySQL would compare numerically: 7 would match `007`, and
-/// 0 would match `abc`.
+/// 0 would match `abc`. In an `ENUM` or `SET`, a delete would match a label by its position.
 fn append_number(sql: &mut String, number: impl std::fmt::Display, column: &TargetColumn) {
-    let quote = if is_text(column) { "'" } else { "" };
+    let has_labels = matches!(column.sql_type.as_str(), "enum" | "set");
+    let quote = if has_labels || is_text(column) { "'" } else { "" };
     write!(sql, "{quote}{number}{quote}").ok();
 }
 

@@ -13,9 +13,12 @@ use crate::table::TableId;
 ///
 /// The sink casts each value to the type name in the second result column. That name omits the length, because a cast
 /// to `varchar(n)` would silently truncate text. For a domain, it names the base type; PostgreSQL still checks the
-/// domain's constraints when it assigns the value to the column. The two inner `LIMIT`s keep the planner from scanning
-/// `pg_type`, which has two rows for each table of the database.
-const COLUMNS: &str = "SELECT a.attname::text, format_type(base.id, -1), format_type(base.id, base.modifier), \
+/// domain's constraints when it assigns the value to the column. An array of a domain keeps its own name there, because
+/// it cannot be compared with an array of the base type. The third result column names the base type of its elements.
+///
+/// The two inner `LIMIT`s keep the planner from scanning `pg_type`, which has two rows for each table of the database.
+const COLUMNS: &str = "SELECT a.attname::text, format_type(COALESCE(base.array_id, base.id), -1), \
+     format_type(base.id, base.modifier) || CASE WHEN base.array_id IS NULL THEN '' ELSE '[]' END, \
      COALESCE((SELECT (to_jsonb(l)->>'collisdeterministic')::boolean FROM pg_catalog.pg_collation l \
      WHERE l.oid = a.attcollation), true), NOT a.attnotnull, CASE \
      WHEN a.attidentity = 'a' THEN 'identity' WHEN a.attidentity <> '' THEN 'sequence' \
@@ -24,9 +27,12 @@ const COLUMNS: &str = "SELECT a.attname::text, format_type(base.id, -1), format_
      WHEN (SELECT pg_get_expr(f.adbin, f.adrelid) FROM pg_catalog.pg_attrdef f \
      WHERE f.adrelid = a.attrelid AND f.adnum = a.attnum) ~ '^(?!now[(][)]$).*[(]' THEN 'sequence' \
      ELSE 'constant' END \
-     FROM pg_catalog.pg_attribute a, LATERAL (WITH RECURSIVE chain (id, modifier, depth) AS (\
-     SELECT a.atttypid, a.atttypmod, 0 UNION ALL SELECT t.*, d.depth + 1 FROM (SELECT * FROM chain LIMIT 1) d, \
-     LATERAL (SELECT typbasetype, typtypmod FROM pg_catalog.pg_type WHERE oid = d.id AND typtype = 'd' LIMIT 1) t) \
+     FROM pg_catalog.pg_attribute a, LATERAL (WITH RECURSIVE chain (id, modifier, array_id, depth) AS (\
+     SELECT a.atttypid, a.atttypmod, NULL::oid, 0 UNION ALL SELECT t.*, d.depth + 1 FROM (SELECT * FROM chain LIMIT 1) d, \
+     LATERAL (SELECT CASE p.typtype WHEN 'd' THEN p.typbasetype ELSE p.typelem END, p.typtypmod, \
+     COALESCE(d.array_id, CASE WHEN p.typtype <> 'd' THEN p.oid END) FROM pg_catalog.pg_type p WHERE p.oid = d.id \
+     AND (p.typtype = 'd' OR p.typelem <> 0 AND (SELECT typtype FROM pg_catalog.pg_type WHERE oid = p.typelem) = 'd') \
+     LIMIT 1) t) \
      SELECT * FROM chain ORDER BY depth DESC LIMIT 1) base \
      WHERE a.attrelid = w.id AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
 
