@@ -2,8 +2,8 @@
 //! all other rows can be written.
 //!
 //! Kafka does not order the records of different partitions, so a child can precede its parent. A row that violates a
-//! foreign key is therefore *postponed* to the end of the batch, together with the later rows that have its key. So is an
-//! update that needs a missing row: after a crash, it may be the repetition of one whose row was deleted since.
+//! foreign key is therefore *postponed* to the end of the batch, together with the later rows that have its key.
+//! An [`Action::Patch`] whose row is missing is skipped.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -75,11 +75,11 @@ impl Postponed {
         self.rows.len() < count
     }
 
-    /// Returns the records that were rejected for the lack of another record.
-    fn dependent_records(&self) -> impl Iterator<Item = (usize, Awaited)> {
+    /// Returns the records that were rejected because of another row.
+    fn dependent_records(&self) -> impl Iterator<Item = usize> {
         self.rows
             .iter()
-            .filter_map(|(part, error)| Some((record_of(part), error.as_ref()?.awaits?)))
+            .filter_map(|(part, error)| error.as_ref()?.awaits.map(|_| record_of(part)))
     }
 }
 
@@ -109,28 +109,30 @@ fn supersedes(later: &Step, earlier: &Step) -> bool {
     }
 }
 
-/// Writes all rows that the database accepts and passes the others to `refuse`, which may abort the write.
+/// Writes all rows that the database accepts and passes the others to `refuse`, which may abort the write. Returns
+/// the updates that were skipped because their rows are missing, one in each part.
 ///
 /// # Errors
 /// [`BatchError::Dependent`] if records that `may_wait` need a row that the batch lacks.
 pub(crate) async fn write(
     store: &mut dyn Store,
     steps: Vec<Step>,
-    may_wait: impl Fn(usize, Awaited) -> bool + Send + Sync,
+    may_wait: impl Fn(usize) -> bool + Send + Sync,
     mut refuse: impl FnMut(Refused) -> Result<(), ConnectorError> + Send,
-) -> Result<(), BatchError> {
+) -> Result<Vec<Part>, BatchError> {
     let whole = |step: Step| Part {
         rows: 0..step.len(),
         step: Arc::new(step),
     };
     let mut parts: Vec<Part> = steps.into_iter().map(whole).collect();
     let mut hopeless = HashSet::new();
+    let mut skipped = Vec::new();
 
     loop {
         let count: usize = parts.iter().map(|part| part.rows.len()).sum();
-        let mut postponed = round(store, parts, &hopeless, &mut refuse).await?;
+        let mut postponed = round(store, parts, &hopeless, &mut skipped, &mut refuse).await?;
         let Some((first, error)) = postponed.rows.first() else {
-            return Ok(());
+            return Ok(skipped);
         };
         let table = first.step.target.table.clone();
         let problem = error.as_ref().map(RowError::to_string).unwrap_or_default();
@@ -139,7 +141,7 @@ pub(crate) async fn write(
         if !has_progressed {
             hopeless = postponed
                 .dependent_records()
-                .filter_map(|(record, awaited)| (!may_wait(record, awaited)).then_some(record))
+                .filter(|record| !may_wait(*record))
                 .collect();
             if hopeless.is_empty() {
                 let records = postponed.rows.iter().map(|(part, _)| record_of(part)).collect();
@@ -160,6 +162,7 @@ async fn round(
     store: &mut dyn Store,
     mut pending: Vec<Part>,
     hopeless: &HashSet<usize>,
+    skipped: &mut Vec<Part>,
     refuse: &mut (impl FnMut(Refused) -> Result<(), ConnectorError> + Send),
 ) -> Result<Postponed, BatchError> {
     let mut postponed = Postponed::default();
@@ -179,6 +182,11 @@ async fn round(
             let Some(mut error) = try_part(store, &part).await? else {
                 continue;
             };
+            if is_single && error.awaits == Some(Awaited::SameRow) {
+                skipped.push(part);
+                continue;
+            }
+
             // Any error may be the consequence of a postponed row.
             let may_pass = error.awaits.is_some() || !postponed.rows.is_empty();
             if is_single && may_pass && !hopeless.contains(&record_of(&part)) {

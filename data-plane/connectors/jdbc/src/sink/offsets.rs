@@ -3,6 +3,7 @@
 //!
 //! The database decides where the task continues, also after a failover or restore has undone some of its commits.
 
+pub(super) mod note;
 mod position;
 mod presence;
 mod table;

@@ -12,7 +12,6 @@ use towpath_connect::{
     Finding, FindingKind, Severity, SinkRecord, SinkTaskContext, Topic, TopicPartition, TopicPartitionOffsets,
 };
 use towpath_connector_kit::{Backoff, Jitter};
-use towpath_sql_client::error::Awaited;
 
 use self::dependency::Dependency;
 use super::offsets::partition_of;
@@ -66,16 +65,11 @@ impl Parking {
         self.locks.values().any(|lock| lock.table == *table)
     }
 
-    /// Whether a record that needs another one is held instead of rejected.
-    pub(crate) fn may_wait(&self, record: &SinkRecord, awaited: Awaited, settings: &SinkSettings) -> bool {
-        let dependency = self.dependencies.get(&partition_of(record));
-        if awaited == Awaited::SameRow {
-            return dependency.map_or(settings.max_retries > 0, Dependency::may_find_later_record);
-        }
-
+    /// Whether a record that needs another row is held instead of rejected.
+    pub(crate) fn may_wait(&self, record: &SinkRecord, settings: &SinkSettings) -> bool {
         // The row may be among the records of a locked table.
         let is_locked = self.locks.values().any(|lock| lock.retry_at.is_some());
-        let has_retries = match dependency {
+        let has_retries = match self.dependencies.get(&partition_of(record)) {
             Some(dependency) => dependency.retries.are_left(settings),
             None => settings.max_retries > 0,
         };

@@ -26,7 +26,7 @@ pub(crate) enum RowFault {
     TriggerLookup,
     /// Another fault of a value, such as a zero that a generated column divides by.
     Value,
-    /// An [`Action::Patch`] has found no row.
+    /// An [`Action::Patch`] has found no row. Its record is skipped, and is not a bad record.
     MissingRow,
 }
 
@@ -85,9 +85,6 @@ impl RowFault {
             Self::TooLarge => "drop the index, or shorten the value",
             Self::OutOfRange => "use a wider type",
             Self::Unreadable => "change the column, or convert the field with the `Cast` transform",
-            Self::MissingRow => {
-                "skip the record and backfill the table. `REPLICA IDENTITY FULL` on the source table prevents this"
-            }
             _ => return None,
         })
     }

@@ -199,7 +199,7 @@ pub(crate) enum Action {
     Insert,
     Upsert,
     Update,
-    /// Like `Update`, but a missing row is an error.
+    /// Like `Update`, but the store reports a missing row, as `RowFault::MissingRow`.
     Patch,
     Delete,
     /// Deletes all rows, so it needs no values.

@@ -2,6 +2,7 @@
 //! change of a table's key or column types splits a batch into several transactions, and records that have to wait for a
 //! lock or for another row are held for a later `put`.
 
+mod missing_rows;
 mod positions;
 mod restoring;
 mod writing;
@@ -18,6 +19,7 @@ use towpath_connector_kit::TargetCheck;
 use towpath_connector_kit::change_events::may_seek_beginning;
 use towpath_sql_client::error::{DbError, Remedy};
 
+use self::missing_rows::MissingRows;
 use super::debezium::skipped_deletes::SkippedDeletes;
 use super::locks;
 use super::offsets::{self, Offsets};
@@ -25,7 +27,7 @@ use super::parking::{self, Parking};
 use super::plan::Plans;
 use super::retries::Retries;
 use super::rounding::RoundedColumns;
-use super::settings::{SinkClass, SinkSettings};
+use super::settings::{InsertMode, SinkClass, SinkSettings};
 use super::store::{self, Store, WriteError};
 use super::tables::Tables;
 use super::writer::BatchError;
@@ -59,6 +61,7 @@ struct Started {
     parking: Parking,
     rounded: RoundedColumns,
     skipped_deletes: SkippedDeletes,
+    missing_rows: MissingRows,
     /// Whether the last `put` returned an error.
     is_waiting: bool,
     /// The records of this batch that were already reported as errors, so that a retry skips them.
@@ -91,6 +94,10 @@ impl SinkTask for JdbcSinkTask {
         if settings.offsets_table.is_some() {
             context.use_own_offsets();
         }
+        // A loss of missing rows survives an offset reset, so the note that reveals it has to survive too.
+        if settings.mode == InsertMode::Upsert && !settings.events.reloads {
+            context.use_lasting_notes();
+        }
         context.accept_large_batches();
         // Declare that the sink keeps a copy if its settings imply change events. Any sink may receive change events,
         // but only these settings reveal that before the first one arrives.
@@ -112,6 +119,7 @@ impl SinkTask for JdbcSinkTask {
             parking: Parking::new(context.clone(), &settings),
             rounded: RoundedColumns::default(),
             skipped_deletes: SkippedDeletes::default(),
+            missing_rows: MissingRows::new(context.clone()),
             is_waiting: false,
             settings,
             context,
@@ -165,6 +173,7 @@ impl SinkTask for JdbcSinkTask {
         findings.extend(task.plans.new_columns.findings());
         findings.extend(task.rounded.findings());
         findings.extend(task.skipped_deletes.finding());
+        findings.extend(task.missing_rows.findings());
         // Omit these findings while waiting, because they would replace the runtime's finding for the error of `put`.
         if !task.is_waiting {
             findings.extend(task.parking.findings().chain(task.check.finding()));

@@ -41,6 +41,7 @@ mod sink_grants;
 mod sink_locks;
 mod sink_many_tables;
 mod sink_mariadb_sqlite;
+mod sink_missing_rows;
 mod sink_model;
 mod sink_outages;
 mod sink_postgres;

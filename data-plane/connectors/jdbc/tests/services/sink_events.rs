@@ -8,7 +8,7 @@ use towpath_connect::{Map, Schema, SchemaBuilder, Severity, TopicPartition, Type
 use crate::databases::{AnyDatabase, MariaDb, Postgres};
 use crate::events::{EVOLVE, SourceTable, assert_fails, decimal, rows, semantic, servers, start};
 use crate::kafka::{KAFKA, Kafka};
-use crate::sinks::{Sink, UPSERT};
+use crate::sink_missing_rows::{MISSING, gaps};
 
 const UNCHANGED: &str = "__debezium_unavailable_value";
 const SINGLE_SOURCE: (&str, &str) = ("change.events.single.source", "true");
@@ -349,42 +349,6 @@ async fn unchanged_large_values_survive_in_every_type_that_has_a_placeholder() {
 }
 
 #[tokio::test]
-async fn update_with_an_unchanged_value_is_a_bad_record_only_if_its_row_stays_missing() {
-    let source = SourceTable::new([
-        ("views", Schema::required(Type::Int32)),
-        ("body", Schema::optional(Type::String)),
-    ]);
-    let event = |op, id, views, body: &str| source.event(op, id, &[Value::Int32(views), body.into()]);
-
-    for db in AnyDatabase::create_all().await {
-        let entries = [&UPSERT[..], &[("table.name.format", "t")]].concat();
-        let mut sink = Sink::start(&db.url(), &entries).await;
-        let events = [
-            event("c", 1, 0, "long"),
-            event("u", 1, 5, UNCHANGED),
-            // An update that changes no value still has its row.
-            event("u", 1, 5, UNCHANGED),
-            event("u", 2, 6, UNCHANGED),
-            // After a crash, the sink reads this update again, although it has deleted the row.
-            event("u", 3, 7, UNCHANGED),
-            event("u", 4, 8, UNCHANGED),
-        ];
-        sink.put(&events).await;
-        sink.put(&[event("d", 3, 0, ""), event("r", 4, 8, "backfilled")])
-            .await;
-
-        let has_reported = |sink: &Sink| Some(sink.reported()).filter(|reported| !reported.is_empty());
-        let reported = sink.idle_until(has_reported).await;
-        assert!(
-            matches!(&reported[..], [(offset, _)] if *offset == events[3].original_offset()),
-            "{reported:?}"
-        );
-        assert!(reported[0].1.contains("REPLICA IDENTITY FULL"), "{reported:?}");
-        assert_eq!(rows(&db, "id, views, body").await, ["1 5 long", "4 8 backfilled"]);
-    }
-}
-
-#[tokio::test]
 async fn missing_row_is_told_from_a_skipped_or_empty_update() {
     let source = SourceTable::new([
         ("views", Schema::required(Type::Int32)),
@@ -405,7 +369,9 @@ async fn missing_row_is_told_from_a_skipped_or_empty_update() {
         for fields in ["", "body"] {
             let mut sink = start(&db, &[("fields.whitelist", fields)]).await;
             sink.put(&update(1)).await;
-            assert_fails(&mut sink, &update(2), &["no row to take it from"]).await;
+            assert_eq!(gaps(&sink), []);
+            sink.put(&update(2)).await;
+            assert_eq!(gaps(&sink), [MISSING]);
         }
         start(&db, &[("insert.mode", "update")])
             .await

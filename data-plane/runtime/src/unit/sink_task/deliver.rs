@@ -183,9 +183,19 @@ impl SinkLoop {
     }
 
     /// Returns whether `put` may be called. A task that stores its own offsets commits them in `put`, so its earlier
-    /// dead letters are flushed first.
+    /// dead letters are flushed first, and a retry waits until the losses that the last attempt has found are stored.
     async fn may_put(&mut self) -> Result<bool> {
-        Ok(!self.task.requests.has_own_offsets() || self.side_output.flush().await?)
+        if !self.task.requests.has_own_offsets() {
+            return Ok(true);
+        }
+
+        if self.batch.is_waiting() {
+            self.collect_gaps();
+            if !self.context.history.await_gaps_stored().await {
+                return Ok(false);
+            }
+        }
+        self.side_output.flush().await
     }
 
     /// Hands the batch to the task. On a retriable error, keeps the batch and schedules a retry. `processing` may

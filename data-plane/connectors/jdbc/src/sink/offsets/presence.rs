@@ -1,6 +1,6 @@
 //! Keeps watching for dropped target tables across an upgrade, an offset reset and a dropped table's return.
 //!
-//! A partition's [note](SinkTaskContext::target_note) is [`UNWATCHED`], or counts how often its table has vanished or
+//! A partition's [`Note::presence`] is [`UNWATCHED`], or counts how often its table has vanished or
 //! returned. An odd count means that the table is missing.
 
 use towpath_connect::{SinkRecord, SinkTaskContext, TopicPartition};
@@ -8,6 +8,7 @@ use towpath_connector_kit::change_events;
 use towpath_sql_client::database::Database;
 use towpath_sql_client::error::DbError;
 
+use super::note::Note;
 use super::table::{OffsetsTable, Row, Rows};
 use super::{Offsets, StoredOffsets, partition_of};
 use crate::sink::settings::SinkSettings;
@@ -22,18 +23,20 @@ impl Offsets {
     pub(super) fn note_if_unwatched(&self, partition: &TopicPartition, row: Option<&Row>) {
         let is_older = row.is_some_and(|row| row.next > 0 && row.topic_id.is_none() && row.tables.is_empty());
         if is_older && self.is_exact_copy && self.context.topic_id(&partition.topic).is_some() {
-            self.context.set_target_note(partition, UNWATCHED.to_owned());
+            Note::update(&self.context, partition, |note| {
+                note.presence = UNWATCHED.to_owned();
+            });
         }
     }
 
     pub(super) fn note_watched(&self, partition: &TopicPartition) {
         if self.is_unwatched(partition) {
-            self.context.set_target_note(partition, String::new());
+            Note::update(&self.context, partition, |note| note.presence.clear());
         }
     }
 
     fn is_unwatched(&self, partition: &TopicPartition) -> bool {
-        self.context.target_note(partition).as_deref() == Some(UNWATCHED)
+        Note::read(&self.context, partition).presence == UNWATCHED
     }
 
     /// Reports the missing table of an [`UNWATCHED`] partition. Call it before the record creates the table.
@@ -78,17 +81,16 @@ impl Offsets {
             let count = changes(&self.context, partition);
             let is_missing = !row.tables.is_disjoint(&survey.dropped);
             if count % 2 != u64::from(is_missing) {
-                self.context.set_target_note(partition, (count + 1).to_string());
+                Note::update(&self.context, partition, |note| {
+                    note.presence = (count + 1).to_string();
+                });
             }
         }
     }
 }
 
 fn changes(context: &SinkTaskContext, partition: &TopicPartition) -> u64 {
-    context
-        .target_note(partition)
-        .and_then(|note| note.parse().ok())
-        .unwrap_or(0)
+    Note::read(context, partition).presence.parse().unwrap_or(0)
 }
 
 pub(super) fn describe_drop(table: &TableId) -> String {

@@ -1,4 +1,4 @@
-//! The wait of a partition whose next record needs another one, as for a foreign key.
+//! The wait of a partition whose next record needs another row, as for a foreign key.
 
 use std::time::Duration;
 
@@ -90,11 +90,6 @@ impl Dependency {
     /// before the last retry, and is rejected without a wait.
     pub(super) fn reads_ahead(&self, held: usize) -> bool {
         held < READ_AHEAD_RECORDS && self.retries.count() < READ_AHEAD_RETRIES
-    }
-
-    /// Whether a retry may still include records of this partition that no earlier one has.
-    pub(super) fn may_find_later_record(&self) -> bool {
-        self.retries.count() <= READ_AHEAD_RETRIES
     }
 
     pub(super) fn finding(&self, partition: &TopicPartition) -> Option<Finding> {

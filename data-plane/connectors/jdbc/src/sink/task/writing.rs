@@ -17,7 +17,7 @@ use crate::sink::offsets::{self, NextOffsets, Offsets};
 use crate::sink::plan::{self, Plan, Precondition, RejectionReason};
 use crate::sink::prefetch::Prefetched;
 use crate::sink::settings::InsertMode;
-use crate::sink::store::{Coupling, Store, Target, WriteError};
+use crate::sink::store::{Coupling, Part, Step, Store, Target, WriteError};
 use crate::sink::tables;
 use crate::sink::writer::{self, BatchError, Pass};
 use crate::table::TableId;
@@ -403,7 +403,59 @@ impl Started {
         if !batch.refused.is_empty() && !self.tables.are_current(store, &targets).await? {
             return Ok(Outcome::Outdated);
         }
-        let mut refuse = |refused: Refused| {
+        for refused in batch.refused {
+            refuse(
+                &self.context,
+                &mut self.reported,
+                &records[refused.record],
+                &self.settings.reword(&refused.problem),
+            )
+            .map_err(BatchError::Refused)?;
+        }
+
+        let mut replacements = self.missing_rows.replacements(&batch.steps, !is_optimistic);
+        let skipped = if is_optimistic {
+            writer::write(store, batch.steps, self.settings.batch_rows).await?;
+            Vec::new()
+        } else {
+            self.write_isolating(store, records, batch.steps, coupling)
+                .await?
+        };
+
+        // Check after writing, when the writes' locks block DDL. An earlier check could race with DDL.
+        if can_roll_back && !self.tables.are_current(store, &targets).await? {
+            return Ok(Outcome::Outdated);
+        }
+
+        replacements.retain(|change| !self.reported.contains(&place(&records[change.record])));
+        let has_new_loss = self.missing_rows.add(records, &skipped, &mut replacements);
+        if has_new_loss && self.offsets.is_some() {
+            // A restart resumes at the stored offset, so a crash after the commit would hide the loss. The runtime stores
+            // it before the retry.
+            return Err(self.defer("the batch is written once its skipped updates have been reported"));
+        }
+
+        self.commit(store, records, plans, &before).await?;
+        self.missing_rows.remove(records, &replacements);
+        for (target, index) in batch.rounded {
+            self.rounded.add(&self.settings, &target, index);
+        }
+        Ok(Outcome::Committed)
+    }
+
+    /// Writes the steps with [`isolation::write`], and parks the records that have to wait.
+    async fn write_isolating(
+        &mut self,
+        store: &mut dyn Store,
+        records: &[SinkRecord],
+        steps: Vec<Step>,
+        coupling: Option<Coupling>,
+    ) -> Result<Vec<Part>, BatchError> {
+        // Do not wait without rollback, because each retry would duplicate the rows already written.
+        let may_wait = |index| {
+            coupling != Some(Coupling::NoRollback) && self.parking.may_wait(&records[index], &self.settings)
+        };
+        let refuse = |refused: Refused| {
             let problem = self.settings.reword(&refused.problem);
             refuse(
                 &self.context,
@@ -412,41 +464,25 @@ impl Started {
                 &problem,
             )
         };
-        for refused in batch.refused {
-            refuse(refused).map_err(BatchError::Refused)?;
-        }
 
-        if is_optimistic {
-            writer::write(store, batch.steps, self.settings.batch_rows).await?;
-        } else {
-            // Do not wait without rollback, because each retry would duplicate the rows already written.
-            let may_wait = |index, awaited| {
-                can_roll_back && self.parking.may_wait(&records[index], awaited, &self.settings)
-            };
-            let written = isolation::write(store, batch.steps, may_wait, refuse).await;
-            if let Err(BatchError::Dependent {
-                records: waiting,
-                table,
-                problem,
-            }) = &written
-            {
-                for index in waiting {
-                    self.parking.park_dependent(&records[*index], table, problem);
-                }
+        let written = isolation::write(store, steps, may_wait, refuse).await;
+        if let Err(BatchError::Dependent {
+            records: waiting,
+            table,
+            problem,
+        }) = &written
+        {
+            for index in waiting {
+                self.parking.park_dependent(&records[*index], table, problem);
             }
-            written?;
         }
+        written
+    }
 
-        // Check after writing, when the writes' locks block DDL. An earlier check could race with DDL.
-        if can_roll_back && !self.tables.are_current(store, &targets).await? {
-            return Ok(Outcome::Outdated);
-        }
-
-        self.commit(store, records, plans, &before).await?;
-        for (target, index) in batch.rounded {
-            self.rounded.add(&self.settings, &target, index);
-        }
-        Ok(Outcome::Committed)
+    /// Returns the error that makes the runtime deliver the batch again without a backoff.
+    fn defer(&self, reason: &'static str) -> BatchError {
+        self.context.timeout(Duration::ZERO);
+        BatchError::Refused(ConnectorError::retriable(reason))
     }
 
     /// Stores the offsets, if `offsets.table` is set, and commits. `before` is the result of [`Offsets::lock`].
@@ -457,18 +493,18 @@ impl Started {
         plans: &Planned,
         before: &NextOffsets,
     ) -> Result<(), BatchError> {
+        // Defer the commit until new dead letters are in Kafka. A restart resumes at the stored offset, so a crash
+        // after the commit would lose them.
+        if self.offsets.is_some()
+            && self.context.keeps_reports()
+            && self.reported.len() > self.reported_earlier
+        {
+            return Err(self.defer("the batch is written once its refused records have been reported"));
+        }
+
         let Some(offsets) = &mut self.offsets else {
             return Ok(store.run("COMMIT").await?);
         };
-
-        // Defer the commit until new dead letters are in Kafka. A restart resumes at the stored offset, so a crash
-        // after the commit would lose them.
-        if self.context.keeps_reports() && self.reported.len() > self.reported_earlier {
-            self.context.timeout(Duration::ZERO);
-            return Err(BatchError::Refused(ConnectorError::retriable(
-                "the batch is written once its refused records have been reported",
-            )));
-        }
 
         // Watch the tables only in upsert mode. Other sinks append records to tables that their users may drop on
         // purpose, for example after a month.
