@@ -34,6 +34,11 @@ const INVENTS_VALUE: &str = "NULL in a column with `DEFAULT true` arrives as `tr
 const CDC_SOURCES: Scope = Scope::Connectors(&["Postgres", "MySql", "MariaDb"]);
 const MYSQL_SOURCES: Scope = Scope::Connectors(&["MySql", "MariaDb"]);
 const SEARCH_SINKS: Scope = Scope::Connectors(&["ElasticsearchSink", "OpenSearchSink"]);
+const OBJECT_SINKS: Scope = Scope::Connectors(&[
+    "confluent.connect.s3",
+    "confluent.connect.gcs",
+    "confluent.connect.azure.blob",
+]);
 
 pub const CHANGED_DEFAULTS: &[ChangedDefault] = &[
     ChangedDefault {
@@ -85,8 +90,8 @@ pub const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         subject: "`ProtobufConverter`",
         key: "optional.for.nullables",
         original: "false",
-        behavior: "an optional field gets the label `optional`",
-        harm: "NULL arrives as 0, `false` or an empty string",
+        behavior: "an optional field gets the label `optional`, and a null array or map is marked",
+        harm: "NULL arrives as 0, `false`, an empty string or an empty array",
     },
     ChangedDefault {
         scope: Scope::Sinks,
@@ -137,6 +142,22 @@ pub const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         harm: "a price of 19.99 is stored as 20",
     },
     ChangedDefault {
+        scope: Scope::Connectors(&["JdbcSink"]),
+        subject: "JDBC sink",
+        key: "unavailable.value.placeholder",
+        original: "",
+        behavior: "a column keeps its value if the record has Debezium's placeholder",
+        harm: "an update of the title replaces the article's text with `__debezium_unavailable_value`",
+    },
+    ChangedDefault {
+        scope: Scope::Connectors(&["debezium.connector.jdbc.JdbcSink"]),
+        subject: "Debezium's JDBC sink",
+        key: "delete.enabled",
+        original: "false",
+        behavior: "a skipped delete is a known loss, unless the sink only inserts",
+        harm: "deleted rows stay in the target",
+    },
+    ChangedDefault {
         scope: SEARCH_SINKS,
         subject: "search sink",
         key: "unavailable.value.placeholder",
@@ -149,8 +170,28 @@ pub const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         subject: "search sink",
         key: "behavior.on.version.conflict",
         original: "warn",
-        behavior: "a record that is rejected as outdated, but is not a repeat, fails the task",
+        behavior: "after a topic has grown or was recreated, document versions come from timestamps instead of offsets",
         harm: "after partitions are added, the updates of some keys are dropped",
+    },
+    ChangedDefault {
+        scope: Scope::Connectors(&[
+            "OpenSearchSink",
+            "aiven.connect.elasticsearch",
+            "confluent.connect.http",
+        ]),
+        subject: "Aiven's search sinks, Confluent's HTTP sink",
+        key: "behavior.on.null.values",
+        original: "ignore",
+        behavior: "an ignored tombstone is a known loss if the target keeps rows by key",
+        harm: "deleted rows stay in the target",
+    },
+    ChangedDefault {
+        scope: OBJECT_SINKS,
+        subject: "object storage sinks",
+        key: "rotate.schedule.interval.ms",
+        original: "-1",
+        behavior: "records are uploaded after half the topic's retention at the latest",
+        harm: "a quiet partition's records expire before they are uploaded",
     },
     ChangedDefault {
         scope: CDC_SOURCES,
@@ -165,8 +206,8 @@ pub const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         subject: "CDC sources",
         key: "auto.backfill",
         original: "false",
-        behavior: "a table is backfilled after a migration has rewritten or renamed a column, and a MySQL cascade degrades the \
-                   sinks that apply deletes",
+        behavior: "a table is backfilled after it was added, replaced or migrated, and changes that MySQL does not log as \
+                   committed rows are a known loss",
         harm: "after `ALTER ... USING amount * 100`, the target mixes euros and cents",
     },
     ChangedDefault {
@@ -174,7 +215,7 @@ pub const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         subject: "CDC sources",
         key: "skipped.operations",
         original: "t",
-        behavior: "a skipped truncation degrades the sinks that apply deletes",
+        behavior: "a skipped truncation stops its topic in the sinks that apply deletes",
         harm: "the target keeps the truncated rows",
     },
     ChangedDefault {
@@ -184,6 +225,22 @@ pub const CHANGED_DEFAULTS: &[ChangedDefault] = &[
         original: "false",
         behavior: "the changes of a captured table's partitions are sent as that table's",
         harm: "a partitioned table gets its snapshot, but no changes",
+    },
+    ChangedDefault {
+        scope: Scope::Connectors(&["Postgres"]),
+        subject: "PostgreSQL source",
+        key: "include.unknown.datatypes",
+        original: "false",
+        behavior: "a column of an unknown type is sent as text",
+        harm: "the column is missing",
+    },
+    ChangedDefault {
+        scope: Scope::Connectors(&["Postgres"]),
+        subject: "PostgreSQL source",
+        key: "offset.mismatch.strategy",
+        original: "no_validation",
+        behavior: "a slot that another client has advanced is a known loss",
+        harm: "the changes that the other client has read are skipped",
     },
     ChangedDefault {
         scope: MYSQL_SOURCES,
