@@ -19,7 +19,9 @@ from tests.harness.topics import Topics
 
 from .workload import create_database, file_source, jdbc_connection, postgres_cdc
 
-TABLE = "CREATE TABLE notes (id int PRIMARY KEY, note text, written timestamp NOT NULL DEFAULT LOCALTIMESTAMP)"
+TABLE = (
+    "CREATE TABLE notes (id int PRIMARY KEY, note text, written timestamp NOT NULL DEFAULT LOCALTIMESTAMP)"
+)
 POLLING_MODES = ("incrementing", "timestamp", "timestamp+incrementing")
 NOTE = re.compile(rb"note (\d+)")
 JSON = "org.apache.kafka.connect.json.JsonConverter"

@@ -267,5 +267,9 @@ if __name__ == "__main__":
     )
     add = parser.add_argument
     add("--from", dest="old", type=Path, required=True, metavar="DIR", help="the programs of the old version")
-    add("--only", choices=[*SCENARIOS, SWITCH, LOADS, CLICKHOUSE, STANDALONE], help="run only this kind of upgrade")
+    add(
+        "--only",
+        choices=[*SCENARIOS, SWITCH, LOADS, CLICKHOUSE, STANDALONE],
+        help="run only this kind of upgrade",
+    )
     run_test("upgrade", parser, upgrade)

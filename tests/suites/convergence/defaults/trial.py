@@ -68,7 +68,7 @@ class DefaultsTrial(Trial):
                 self.result.journal.append(self.environment.cluster.kcctl(*command).stdout)
 
     def _relax_registry(self, reasons: list[Reason]) -> None:
-        """Follows the advice for a rejected schema. By JSON Schema's rules, any added column is incompatible."""
+        """Follows the advice for a rejected JSON Schema, for which any added column is incompatible."""
         rejections = [str(reason) for reason in reasons if REJECTED_SCHEMA in reason.message]
         if self.case.connectors.converter != JSON_SCHEMA or not rejections or self._repaired:
             return
