@@ -58,6 +58,11 @@ async function rollBack(name, { revision, config }, isPassword) {
   const url = path`connectors/${name}/config`;
   const [current, restored] = [withoutSource(await get(url)), withoutSource(config)];
   const replaced = Object.keys(restored).filter((key) => restored[key] === "[hidden]");
+  // A URL is hidden with its password, so its other parts may differ too.
+  const unknown = replaced.find((key) => !isPassword(key));
+  if (unknown) {
+    throw new Error(`The ${unknown} of revision ${revision} had a password that was replaced. Edit the configuration.`);
+  }
   for (const key of replaced) {
     if (key in current) restored[key] = current[key];
     else delete restored[key];

@@ -4,7 +4,7 @@ use clap::Args;
 use serde_json::json;
 use towpath_rest::events::KeyChange;
 use towpath_rest::shell_word;
-use towpath_types::secrets::HIDDEN;
+use towpath_types::secrets::{HIDDEN, is_password_key};
 use towpath_types::{ConnectorConfig, TargetState};
 
 use super::apply::plan::{SOURCE_KEY, removes_schedule};
@@ -132,6 +132,11 @@ pub(super) async fn roll_back(session: &Session<'_>, args: &RollbackArgs) -> Res
     undone.retain(|change| change.key != SOURCE_KEY);
     let is_replaced = |change: &mut KeyChange| change.after.as_deref() == Some(HIDDEN);
     let replaced: Vec<_> = undone.extract_if(.., is_replaced).collect();
+    // A URL is hidden with its password, so its other parts may differ too.
+    if let Some(change) = replaced.iter().find(|change| !is_password_key(&change.key)) {
+        let key = sanitize_line(&change.key);
+        return Err(HistoryError::HiddenValue { revision, key }.into());
+    }
     if !replaced.is_empty() {
         session.printer.warning(&format!(
             "the history keeps no replaced password, so these keys are not rolled back: {}",

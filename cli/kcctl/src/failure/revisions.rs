@@ -16,6 +16,11 @@ pub(crate) enum HistoryError {
         "connector \"{0}\" cannot be compared: the cluster hides its values from you; ask for the role `editor`"
     )]
     Hidden(String),
+    #[error(
+        "revision {revision} cannot be restored, because its `{key}` had a password that was replaced; see the changes with \
+         `kcctl diff`, and undo them with `kcctl patch connector`"
+    )]
+    HiddenValue { revision: u64, key: String },
     #[error("the rollback to revision {revision} did not complete")]
     NotRestored { revision: u64, source: Box<ApiError> },
 }

@@ -93,7 +93,7 @@ impl<'a> Pipelines<'a> {
             None => format!("delete them yourself, and run {acknowledge}"),
         };
         format!(
-            "to delete the old rows in the target too, {apply}. To keep them, run {acknowledge}. Also: {}",
+            "to delete the old rows in the target too, {apply}. To keep them, run {acknowledge}; a foreign key can then block the deletes of rows that they refer to. Also: {}",
             loss.text.fix
         )
     }

@@ -279,7 +279,11 @@ impl SinkLoop {
             return Ok(());
         }
         let hold = self.context.hold.borrow().clone();
-        info!(topics = ?hold.topics, hold.is_suspended, "the held topics have changed");
+        if hold.topics.is_empty() || hold.is_suspended {
+            info!("the task reads all its topics again");
+        } else {
+            warn!(topics = ?hold.topics, "the task stops reading these topics, because the source has truncated their tables; `kcctl describe connector` shows the choices");
+        }
         self.task.requests.set_has_held_topics(!hold.topics.is_empty());
         self.consumer.set_hold(hold, self.batch.is_waiting())
     }

@@ -97,6 +97,13 @@ async fn config_history_survives_a_crash_and_rollback_keeps_the_new_password() {
             .contains("choose one of")
     );
     output(&cluster, 2, "diff unknown --exit-code").await;
+
+    for url in ["pg://me:first@old", "pg://me:second@new"] {
+        output(&cluster, 0, &format!("patch connector orders -s db.url={url}")).await;
+    }
+    let refusal = output(&cluster, 1, "rollback orders").await;
+    assert!(refusal.contains("`db.url` had a password"), "{refusal}");
+
     declared_passwords_are_hidden(&cluster).await;
 }
 

@@ -147,7 +147,7 @@ impl Expressions<'_> {
             if !unmatched.is_empty() {
                 let message = format!(
                     "no column of a captured table matches {}; an expression must match a whole \
-                     `{namespace}.table.column` name",
+                     `{namespace}.table.column` name, and that of a renamed column must be replaced, not removed",
                     quoted(&unmatched)
                 );
                 if config.is_ordered_copy() {

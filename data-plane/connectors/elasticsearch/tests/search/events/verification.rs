@@ -276,7 +276,10 @@ async fn reader_refuses_a_sink_that_keeps_no_document_by_key() {
     ];
     for (keys, reason) in [
         (&[("key.ignore", "true")][..], "`key.ignore`"),
-        (&[("data.stream.enabled", "true")][..], "data streams"),
+        (
+            &[("data.stream.enabled", "true"), ("key.ignore", "false")][..],
+            "data streams",
+        ),
         (&by_value[..], "`routing.type`"),
     ] {
         let outcome = connector(AIVEN).target_reader(&search.config(keys)).await;
