@@ -7,9 +7,10 @@ use towpath_postgres_types::ListedTable;
 use towpath_postgres_wire::quote_identifier;
 use tracing::{debug, info};
 
-use super::survey::{CatalogSnapshot, Surveyed};
+use super::survey::{CatalogSnapshot, Relation, Surveyed};
 use crate::database::{Database, quoted, rows_of};
 use crate::settings::Creation;
+use crate::writes::rejection;
 
 impl CatalogSnapshot {
     /// Whether the table can be added to the publication. A partitioned table whose partitions were not surveyed
@@ -47,9 +48,10 @@ pub(crate) async fn publishable(
 pub(crate) async fn unnamed_without_identity(database: &Database) -> Result<BTreeSet<u32>> {
     let survey = CatalogSnapshot::read(&database.connection, &database.settings).await?;
     let filters = &database.settings.common.filters;
-    let is_at_risk = |table: &&Surveyed| {
-        survey.without_identity(table).is_some() && !filters.names_table(&table.listed.id)
-    };
+    // An identity with an unpublished generated column has an error of its own.
+    let has_none = |relation: &Relation| rejection(relation, false).is_some();
+    let is_at_risk =
+        |table: &&Surveyed| table.relations().any(has_none) && !filters.names_table(&table.listed.id);
     Ok(survey
         .tables
         .iter()
