@@ -29,7 +29,7 @@ mod parking;
 mod parsing;
 mod plan;
 mod prefetch;
-mod reading;
+pub(crate) mod reading;
 mod retries;
 mod rounding;
 pub(crate) mod row_faults;

@@ -208,12 +208,18 @@ fn type_for(database: Database, field: &Field, column: &TableColumn) -> FieldTyp
     let field_type =
         conversion::for_column(database, &field.schema, declared).unwrap_or_else(|| field.field_type.clone());
 
-    // PostgreSQL would ignore the offset in a string.
-    let is_local = database == Database::Postgres
-        && declared.starts_with("timestamp")
-        && declared.contains("without time zone");
-    let local = field_type.with_text_reading(Kind::Text, Reading::LocalText);
-    local.filter(|_| is_local).unwrap_or(field_type)
+    let reading = match database {
+        // PostgreSQL would ignore the offset in a string.
+        Database::Postgres if declared.starts_with("timestamp") && declared.contains("without time zone") => {
+            Reading::LocalText
+        }
+        // MariaDB rejects any offset, and MySQL rejects `Z`.
+        Database::MySql if holds_instants => Reading::ZonedText,
+        _ => return field_type,
+    };
+    field_type
+        .with_text_reading(Kind::Text, reading)
+        .unwrap_or(field_type)
 }
 
 /// Whether PostgreSQL considers two values of this column equal exactly when their cells are equal. Nullable columns do

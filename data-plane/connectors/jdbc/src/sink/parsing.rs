@@ -1,4 +1,4 @@
-//! Reads the strings that PostgreSQL would accept but misread. All other strings are left to the server to parse.
+//! Reads the strings that a database would misread, or reject although they are unambiguous. All other strings are left to the server to parse.
 
 use bytestring::ByteString;
 use chrono::{NaiveDate, NaiveTime};
@@ -40,6 +40,12 @@ pub(crate) fn local_timestamp(text: &ByteString, zone: Zone) -> Result<Cell, &'s
     )?;
     let moment = own_zone.moment(wall);
     Ok(postgres_text(Cell::Moment(moment, zone.wall(moment)), false))
+}
+
+/// Returns `None` unless the text is a timestamp that starts with `yyyy-MM-dd`, and ends with an offset or a zone.
+pub(crate) fn instant(text: &str) -> Option<Moment> {
+    let (local, zone) = split_zone(text)?;
+    Some(zone.moment(parse_local(local)?))
 }
 
 /// Returns `None` unless the time of day is followed by a zone, and by nothing else.

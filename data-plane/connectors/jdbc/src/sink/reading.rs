@@ -49,6 +49,8 @@ pub(crate) enum Reading {
     UtcText,
     /// Text that may end with an offset, for PostgreSQL's `timestamp`.
     LocalText,
+    /// Text that may end with an offset, for MySQL's `DATETIME` and `TIMESTAMP`.
+    ZonedText,
     /// Text such as `\x6869`, for PostgreSQL's `bytea`.
     HexText,
     /// Debezium's variable-scale decimal: a struct of a scale and bytes.
@@ -289,6 +291,10 @@ impl Reading {
             Self::LocalText => match value {
                 Value::String(text) => parsing::local_timestamp(text, clocks.zone),
                 other => plain(other),
+            },
+            Self::ZonedText => match value.as_str().and_then(parsing::instant) {
+                Some(moment) => clocks.cell(Time::Instant(moment)),
+                None => plain(value),
             },
             Self::HexText => value.as_str().map_or_else(|| plain(value), parsing::hex_bytes),
             Self::ScaledDecimal => scaled(value),

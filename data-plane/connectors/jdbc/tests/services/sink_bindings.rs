@@ -197,6 +197,18 @@ async fn every_class_and_form_stores_the_same_values_in_mysql() {
             "v",
             "2024-02-29 23:59:58.123456",
         ),
+        (
+            "DATETIME",
+            plain(Type::String, "2024-01-02T03:04:05+02:00"),
+            "v",
+            "2024-01-02 01:04:05",
+        ),
+        (
+            "TIMESTAMP(6) NULL",
+            plain(Type::String, "2024-02-29T23:59:58.123456Z"),
+            "UNIX_TIMESTAMP(v)",
+            "1709251198.123456",
+        ),
         ("DATE", iso("Date", "2024-02-29Z"), "v", "2024-02-29"),
         ("TIME(3)", iso("Time", "23:59:58.5Z"), "v", "23:59:58.500"),
         ("BIT(12)", bits(), "v + 0", "513"),
@@ -304,6 +316,8 @@ async fn number_never_selects_a_mysql_label_by_its_position() {
         for (declared, (schema, value)) in [
             ("ENUM('0','1')", plain(Type::Int32, Value::Int32(1))),
             ("SET('0','1')", plain(Type::Boolean, Value::Boolean(true))),
+            ("ENUM('low','high')", plain(Type::String, "2")),
+            ("SET('a','b')", plain(Type::String, "3")),
         ] {
             create(&db, declared).await;
             let mut sink = variant.start(&db, &[]).await;

@@ -7,6 +7,8 @@ use towpath_connect::data::java_text;
 use towpath_sql_client::error::{DbError, RowError};
 
 use crate::sink::cell::{Cell, Kind};
+use crate::sink::reading::{FieldType, Reading};
+use crate::sink::source_types::mysql_labels;
 use crate::sink::store::TargetColumn;
 use crate::sink::text;
 
@@ -28,7 +30,9 @@ pub(super) struct Literals {
 impl Literals {
     /// Whether the column receives an instant rather than a local time.
     pub(super) fn writes_instant(self, column: &TargetColumn) -> bool {
-        column.sql_type == "timestamp" && (self.preserves_instants || column.field_type.kind == Kind::Instant)
+        let FieldType { kind, reading } = &column.field_type;
+        column.sql_type == "timestamp"
+            && (self.preserves_instants || *kind == Kind::Instant || *reading == Reading::ZonedText)
     }
 
     pub(super) fn append(self, sql: &mut String, cell: &Cell, column: &TargetColumn) -> Result<(), DbError> {
@@ -71,6 +75,11 @@ impl Literals {
                 let number = exact_number(text)
                     .ok_or_else(|| DbError::Row(RowError::new(Some(&column.name), problem)))?;
                 sql.push_str(&number);
+            }
+            Cell::Text(text) if is_read_as_position(text, column) => {
+                let problem = "has no label that equals the field's digits, and would read them as a label's position; \
+                               send the label, or add it to the column";
+                return Err(DbError::Row(RowError::new(Some(&column.name), problem)));
             }
             Cell::Text(text) => self.quote(sql, text),
             Cell::Bytes(bytes) => {
@@ -124,8 +133,11 @@ impl Literals {
 /// Appends a number, quoted if the column is text. Otherwise MySQL would compare numerically: 7 would match `007`, and
 /// 0 would match `abc`. In an `ENUM` or `SET`, a delete would match a label by its position.
 fn append_number(sql: &mut String, number: impl std::fmt::Display, column: &TargetColumn) {
-    let has_labels = matches!(column.sql_type.as_str(), "enum" | "set");
-    let quote = if has_labels || is_text(column) { "'" } else { "" };
+    let quote = if has_labels(column) || is_text(column) {
+        "'"
+    } else {
+        ""
+    };
     write!(sql, "{quote}{number}{quote}").ok();
 }
 
@@ -138,6 +150,18 @@ fn exact_number(text: &str) -> Option<String> {
     }
     text.parse::<f64>().ok().filter(|number| number.is_finite())?;
     text.parse::<Decimal>().ok().map(|number| text::decimal(&number))
+}
+
+/// Whether an `ENUM` or `SET` would select labels by the text's number, because it has no such label.
+fn is_read_as_position(text: &str, column: &TargetColumn) -> bool {
+    has_labels(column)
+        && text.trim().parse::<u64>().is_ok()
+        && mysql_labels(&column.declared)
+            .is_some_and(|labels| !labels.iter().any(|label| label == text.trim_end()))
+}
+
+fn has_labels(column: &TargetColumn) -> bool {
+    matches!(column.sql_type.as_str(), "enum" | "set")
 }
 
 fn is_text(column: &TargetColumn) -> bool {
