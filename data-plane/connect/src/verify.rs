@@ -77,6 +77,12 @@ pub trait RowReader: Send {
         Ok(Vec::new())
     }
 
+    /// Adopts what the connector has stored in its offset about the form of its events, such as the earlier name of a
+    /// masked column. Returns whether the tables must be opened again.
+    fn adopt_offset(&mut self, _offset: &OffsetMap) -> bool {
+        false
+    }
+
     /// Returns the placeholders that events carry in place of an unchanged value, other than Debezium's default ones.
     fn placeholders(&self) -> Vec<Value> {
         Vec::new()

@@ -22,7 +22,15 @@ impl<'a> Source<'a> {
     pub(crate) fn open(context: &'a Context<'a>) -> Outcome<Self> {
         let reader = context.host.row_reader()?;
         context.notation.get_or_init(|| Notation::from_reader(&*reader));
-        Ok(Self { context, reader })
+        let mut source = Self { context, reader };
+        source.adopt_offset()?;
+        Ok(source)
+    }
+
+    /// See [`RowReader::adopt_offset`].
+    pub(crate) fn adopt_offset(&mut self) -> Outcome<bool> {
+        let offset = self.context.host.source_offset(&self.reader.partition())?;
+        Ok(offset.is_some_and(|offset| self.reader.adopt_offset(&offset)))
     }
 
     pub(crate) fn tables(&mut self) -> Outcome<Vec<String>> {

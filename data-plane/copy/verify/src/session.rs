@@ -22,14 +22,18 @@ pub(crate) struct Session<'a> {
 
 impl<'a> Session<'a> {
     /// Opens a session, and returns it with the offsets from [`Self::catch_up`]. The sink may create or alter targets
-    /// while catching up, so the plan is rebuilt if a target was not comparable or has changed.
+    /// while catching up, so the plan is rebuilt if a target was not comparable or has changed. So it is if the source has
+    /// meanwhile stored a change to its events.
     pub(crate) fn open_caught_up(
         context: &'a Context<'a>,
         again: Option<&Tables>,
     ) -> Outcome<(Self, TopicPartitionOffsets)> {
         let mut session = Self::open(context, again)?;
         let start = session.catch_up(View::Target)?;
-        if !session.await_unfit_targets()? && !session.has_changed_target()? {
+        if !session.await_unfit_targets()?
+            && !session.has_changed_target()?
+            && !session.source.adopt_offset()?
+        {
             return Ok((session, start));
         }
         let tables = std::mem::take(&mut session.plan.examined);

@@ -80,6 +80,10 @@ impl HiddenColumns {
         self.0.as_ref()?.read().renamed.get(name).cloned()
     }
 
+    pub(crate) fn renamed_count(&self) -> usize {
+        self.0.as_ref().map_or(0, |shared| shared.read().renamed.len())
+    }
+
     /// Notes the current name of the column that the database identifies by `id`.
     pub fn observe(&self, id: impl FnOnce() -> String, table: &TableId, column: &str) {
         let Some(shared) = &self.0 else { return };

@@ -65,7 +65,7 @@ impl CatalogSnapshot {
     /// Describes a table whose changes the server does not send under its name, even if it is in the publication.
     pub(crate) fn layout_flaw(&self, table: &Surveyed, settings: &Settings) -> Option<String> {
         let publication = quote_identifier(&settings.publication.name);
-        if table.own.is_partitioned && !self.publication.is_via_root {
+        if table.is_sent_as_partitions {
             return Some(format!(
                 "its changes are sent under the names of its partitions; exclude the table, or set \
                  `publish.via.partition.root=true` and run `ALTER PUBLICATION {publication} SET \

@@ -85,6 +85,8 @@ pub(crate) struct Surveyed {
     pub(crate) publication: Option<u64>,
     /// Whether the changes are sent under the name of a parent that is not captured.
     pub(crate) is_sent_as_parent: bool,
+    /// Whether the changes of any partition are sent under another name than this table's.
+    pub(crate) is_sent_as_partitions: bool,
     /// See [`Fingerprint::modes`].
     modes: u64,
 }
@@ -178,11 +180,15 @@ impl CatalogSnapshot {
             let inherited = partitions
                 .ancestors(listed.oid)
                 .find_map(|oid| publication.entry(oid));
+            let is_sent_as_partitions = own.is_partitioned
+                && !is_via_root
+                && (!settings.renames_partitions() || members.len() < partitions.tree(listed.oid).count());
             tables.push(Surveyed {
                 name: listed.id.to_string(),
                 partitions: members.iter().filter_map(|oid| relations.remove(oid)).collect(),
                 publication: publication.entry(listed.oid).or(inherited),
                 is_sent_as_parent: is_via_root && inherited.is_some(),
+                is_sent_as_partitions,
                 modes,
                 own,
                 listed,

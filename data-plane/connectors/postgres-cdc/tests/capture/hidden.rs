@@ -2,10 +2,12 @@
 
 use serde_json::json;
 use towpath_connect::Severity;
+use towpath_testkit::cdc::scan_all;
 
 use crate::ad_hoc_snapshots::with_backfill;
 use crate::findings::restart;
 use crate::support::{Database, lines, to_json};
+use crate::verify::reader;
 
 const EXCLUDED: &str = "column.exclude.list";
 
@@ -39,6 +41,15 @@ async fn column_that_is_renamed_while_the_task_is_down_stays_hidden_until_its_ru
     assert!(
         found.iter().all(|finding| finding.severity == Severity::Notice),
         "{found:?}"
+    );
+
+    // A verification must expect the same values.
+    let mut reader = reader(&database).await;
+    assert!(reader.adopt_offset(task.offset.as_ref().unwrap()));
+    let rows = scan_all(&mut *reader, "public.t").await;
+    assert_eq!(
+        to_json(&rows[0].event.value)["after"],
+        json!({"id": 1, "tax": "**"})
     );
 
     let mut task = restart(&mut database, task, &[(EXCLUDED, "public.p.pin")]).await;

@@ -9,7 +9,7 @@ use crate::support::{Database, connect, connector, lines, to_json};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL)";
 
-async fn reader(database: &Database) -> Box<dyn RowReader> {
+pub(crate) async fn reader(database: &Database) -> Box<dyn RowReader> {
     connector().row_reader(&database.config).await.unwrap().unwrap()
 }
 
@@ -66,7 +66,7 @@ async fn scan_returns_each_row_once_and_fails_after_ddl() {
 async fn reader_refuses_tables_that_it_cannot_compare() {
     let mut database = Database::create(&format!(
         "{TABLE}; CREATE TABLE keyless (id int); CREATE TABLE nullable (id int UNIQUE); \
-         CREATE TABLE root (id int PRIMARY KEY) PARTITION BY RANGE (id); \
+         CREATE TABLE root (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE part PARTITION OF root DEFAULT; \
          CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child () INHERITS (parent)"
     ))
     .await;
@@ -82,6 +82,21 @@ async fn reader_refuses_tables_that_it_cannot_compare() {
         let error = reader.open(&format!("public.{table}")).await.unwrap_err();
         assert!(error.message().contains(words), "{error}");
     }
+}
+
+#[tokio::test]
+async fn reader_compares_a_table_whose_partitions_are_sent_under_its_name() {
+    let mut database = Database::create(
+        "CREATE TABLE root (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE part PARTITION OF root DEFAULT; \
+         INSERT INTO root VALUES (1), (2)",
+    )
+    .await;
+    database.set(&[("table.include.list", "public.root")]);
+    let mut task = database.start(None).await;
+    let snapshot = database.catch_up(&mut task).await;
+    assert_eq!(snapshot.len(), 2);
+    assert_reads_as_snapshot(&mut *reader(&database).await, "public.root", &snapshot).await;
+    task.stop().await;
 }
 
 #[tokio::test]

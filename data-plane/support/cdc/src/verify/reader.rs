@@ -178,6 +178,13 @@ impl<S: Session> RowReader for CaptureReader<S> {
             .await
     }
 
+    fn adopt_offset(&mut self, offset: &OffsetMap) -> bool {
+        let hidden = &self.settings.filters.hidden;
+        let known = hidden.renamed_count();
+        hidden.restore(offset);
+        hidden.renamed_count() > known
+    }
+
     fn placeholders(&self) -> Vec<Value> {
         placeholders(&self.settings.modes)
     }
