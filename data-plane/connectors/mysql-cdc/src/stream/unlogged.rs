@@ -26,8 +26,8 @@ pub(super) fn report_truncations(
     }
 }
 
-/// Follows the foreign keys, and backfills each table that the statement has replaced, or in which it has renamed a
-/// column or changed its values.
+/// Follows the foreign keys, backfills each table to which the statement has given other rows or values, and reports those
+/// that may have lost rows.
 pub(super) fn follow(
     settings: &Settings,
     [previous, current]: [&Catalog; 2],
@@ -52,6 +52,11 @@ pub(super) fn follow(
     let is_rename = changes
         .iter()
         .any(|(_, change)| matches!(change, Unlogged::Removed));
+    let is_swap = changes
+        .iter()
+        .any(|(id, change)| matches!(change, Unlogged::Replaced) && is_removed(id));
+    let position = records.position.to_string();
+    let requests = &mut records.common.requests;
 
     for (id, change) in changes.iter().filter(|(id, _)| settings.captures_data(id)) {
         // Prefer the definition's name, because a statement can spell it in another case.
@@ -70,26 +75,30 @@ pub(super) fn follow(
                     && (has_lost_column(table, current.get(id)) || !helpers(id).iter().any(is_removed)) =>
             {
                 if !helpers(id).iter().any(is_removed) {
-                    let position = records.position.to_string();
-                    records
-                        .common
-                        .requests
-                        .report_stale_rows(name.to_string(), position);
+                    requests.report_stale_rows(name.to_string(), position.clone());
                 }
                 "another table has replaced it"
             }
-            // A wildcard is not enough, because the table may have been excluded under its earlier name.
-            (Unlogged::Replaced, None)
-                if is_rename
-                    && settings.common.filters.names_table(&name)
-                    && settings.common.snapshot.reads(&name.to_string()) =>
-            {
+            // A backfill would not help after a dropped or truncated partition, which is the usual case.
+            (Unlogged::Replaced, Some(Known::Table(_))) if !is_removed(id) => {
+                requests.report_stale_rows(name.to_string(), position.clone());
+                continue;
+            }
+            (Unlogged::Extended, _) => "a partition was attached",
+            (Unlogged::Replaced, None) if is_rename && settings.common.snapshot.reads(&name.to_string()) => {
+                // A wildcard is no reason to read it, because the table may have been excluded under its earlier name.
+                // The table that a swap leaves behind has its rows in the earlier name's topic.
+                if !settings.common.filters.names_table(&name) {
+                    if !is_swap {
+                        requests.add_missed(slice::from_ref(&name));
+                    }
+                    continue;
+                }
                 "it was renamed"
             }
             _ => continue,
         };
 
-        let requests = &mut records.common.requests;
         requests.add_missed(slice::from_ref(&name));
         requests.backfill_unread(&name, &settings.common, reason);
     }

@@ -275,3 +275,30 @@ async fn added_swapped_and_rewritten_tables_are_backfilled_by_default_unless_row
         task.stop().await;
     }
 }
+
+#[tokio::test]
+async fn dropped_partition_and_table_that_is_renamed_into_a_wildcard_are_reported_by_default() {
+    let tables = "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) \
+                  (PARTITION low VALUES LESS THAN (5), PARTITION high VALUES LESS THAN MAXVALUE); \
+                  INSERT INTO t VALUES (1), (7); CREATE TABLE private (id int PRIMARY KEY); INSERT INTO private VALUES (1)";
+    for flavor in flavors().await {
+        let mut database = Database::create(flavor, tables).await;
+        database.config.remove("auto.backfill");
+        database.set(&[(LIST, "@.t.*")]);
+        let mut task = database.start_streaming().await;
+
+        database
+            .sql("ALTER TABLE t DROP PARTITION low; RENAME TABLE private TO tokens")
+            .await;
+        let mut records = database.catch_up(&mut task).await;
+        records.extend(task.until_idle().await);
+
+        assert_eq!(lines(&records), [""; 0]);
+        let found = task
+            .until_findings(|found| !gaps(found, "unread").is_empty())
+            .await;
+        assert!(gaps(&found, "stale-rows").keys().eq(["t"]), "{found:?}");
+        assert!(gaps(&found, "unread").keys().eq(["tokens"]), "{found:?}");
+        task.stop().await;
+    }
+}

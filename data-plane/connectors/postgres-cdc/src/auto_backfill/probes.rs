@@ -9,8 +9,8 @@ use towpath_connect::Result;
 use towpath_postgres_wire::Tuple;
 
 use super::baseline::{Baseline, TableKey};
-use super::fingerprint::{Column, Reaction, Storage};
-use super::survey::CatalogSnapshot;
+use super::fingerprint::{Column, Fingerprint, Reaction, Storage};
+use super::survey::{CatalogSnapshot, Relation, Surveyed};
 use crate::database::{Database, is_true, parsed};
 
 /// Returns the tables and partitions that have a new file but still have their rows. `VACUUM FULL` and `CLUSTER` give a
@@ -45,6 +45,31 @@ pub(super) async fn intact_relations(
         }
     }
     Ok(intact)
+}
+
+/// Whether a partition that `old` lacks has rows from before it was attached. Assumes so if it cannot be examined.
+pub(super) async fn has_attached_rows(
+    database: &mut Database,
+    old: &Fingerprint,
+    table: &Surveyed,
+) -> Result<bool> {
+    let is_new = |new: &&Relation| !old.storage.iter().any(|old| old.is_same_partition(&new.storage));
+    for partition in table
+        .partitions
+        .iter()
+        .filter(is_new)
+        .filter(|new| new.may_be_attached)
+    {
+        let sql = format!(
+            "SET LOCAL lock_timeout = 200; SELECT EXISTS (SELECT FROM (SELECT xmin FROM {} LIMIT 1000) s (xid) \
+             WHERE pg_catalog.age(xid) >= pg_catalog.age('{}'::xid))",
+            partition.quoted, partition.storage.link_version
+        );
+        if probe(database, &sql).await?.is_none_or(|row| is_true(&row, 0)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The partitions whose file is empty. They are measured at a task's first check, and when the partitions have changed.

@@ -16,8 +16,8 @@ use tracing::warn;
 use super::baseline::{Baseline, TableKey, decode, encode};
 use super::check::read_survey;
 use super::comparison::Comparison;
-use super::fingerprint::Fingerprint;
-use super::probes::{intact_relations, probe};
+use super::fingerprint::{Fingerprint, Storage, digest};
+use super::probes::{has_attached_rows, intact_relations, probe};
 use super::publishing::change_publication;
 use super::survey::{Attribute, CatalogSnapshot, Surveyed, oid_array};
 use crate::database::{Database, is_true, parsed, quoted};
@@ -168,15 +168,21 @@ impl Watch {
             (survey, _, oldest_xid) = read_survey(database).await?;
         }
 
+        let current = fingerprints(&survey);
+        let intact = intact_relations(database, &self.baseline, &survey).await?;
         for table in &survey.tables {
-            let old = self.baseline.tables.get(&TableKey::new(&table.name));
-            if old.is_some_and(|old| old.oid != table.own.storage.oid) {
-                requests.report_stale_rows(table.listed.id.to_string(), table.listed.oid.to_string());
+            let comparison = self.comparison(table, &current, &intact);
+            if let Some(occurrence) =
+                comparison.and_then(|one| lost_rows(&one, survey.publication.is_via_root))
+            {
+                requests.report_stale_rows(table.listed.id.to_string(), occurrence);
             }
         }
 
-        let current = fingerprints(&survey);
-        for (table, loss) in self.losses(database, &survey, &current, requests).await? {
+        for (table, loss) in self
+            .losses(database, &survey, &current, &intact, requests)
+            .await?
+        {
             react(table, &loss, &database.settings, requests);
         }
 
@@ -197,9 +203,9 @@ impl Watch {
         database: &mut Database,
         survey: &'a CatalogSnapshot,
         current: &BTreeMap<TableKey, Fingerprint>,
+        intact: &BTreeSet<u64>,
         requests: &Requests,
     ) -> Result<Vec<(&'a Surveyed, Loss)>> {
-        let intact = intact_relations(database, &self.baseline, survey).await?;
         let origins = self.read_origins(database, survey).await?;
 
         let has_new_parent = survey.tables.iter().any(|table| {
@@ -218,7 +224,8 @@ impl Watch {
             let mut origin = origins.get(&table.listed.oid).copied().unwrap_or_default();
             origin.is_published_by_parent = table.listed.is_partition && !has_new_parent;
             let loss = self
-                .migration(table, current, &intact)
+                .migration(database, table, current, intact)
+                .await?
                 .or_else(|| self.arrival(table, origin, requests))
                 .or_else(|| self.new_name(table, origin, current, &database.settings));
             if let Some(loss) = loss
@@ -230,26 +237,44 @@ impl Watch {
         Ok(losses)
     }
 
-    fn migration(
-        &self,
-        table: &Surveyed,
-        current: &BTreeMap<TableKey, Fingerprint>,
-        intact: &BTreeSet<u64>,
-    ) -> Option<Loss> {
+    fn comparison<'a>(
+        &'a self,
+        table: &'a Surveyed,
+        current: &'a BTreeMap<TableKey, Fingerprint>,
+        intact: &'a BTreeSet<u64>,
+    ) -> Option<Comparison<'a>> {
         let key = TableKey::new(&table.name);
-        let comparison = Comparison {
+        Some(Comparison {
             old: self.baseline.tables.get(&key)?,
             new: current.get(&key)?,
             table,
             intact,
             truncation: None,
             may_be_replay: false,
+        })
+    }
+
+    async fn migration(
+        &self,
+        database: &mut Database,
+        table: &Surveyed,
+        current: &BTreeMap<TableKey, Fingerprint>,
+        intact: &BTreeSet<u64>,
+    ) -> Result<Option<Loss>> {
+        let Some(comparison) = self.comparison(table, current, intact) else {
+            return Ok(None);
         };
-        Some(Loss {
-            reason: comparison.migration()?,
+        let reason = match comparison.migration() {
+            Some(reason) => reason,
+            None if has_attached_rows(database, comparison.old, table).await? => "a partition was attached",
+            None => return Ok(None),
+        };
+
+        Ok(Some(Loss {
+            reason,
             has_changes: true,
             may_be_hidden: false,
-        })
+        }))
     }
 
     fn arrival(&self, table: &Surveyed, origin: Origin, requests: &Requests) -> Option<Loss> {
@@ -357,6 +382,28 @@ impl Watch {
             .as_ref()
             .map(|tables| format!("{xid}:{tables}").into());
     }
+}
+
+/// If the table may have lost rows without a record, returns a text that identifies the occurrence.
+fn lost_rows(comparison: &Comparison<'_>, is_via_root: bool) -> Option<String> {
+    let Comparison { old, new, .. } = comparison;
+    if old.oid != new.oid {
+        return Some(new.oid.to_string());
+    }
+
+    // The stream shows every truncation, except that of a partition which is published through its root. A truncation or
+    // rewrite of the root gives all partitions new files.
+    let keeps_a_file = |old: &Storage| old.file != 0 && new.storage.iter().any(|new| new.file == old.file);
+    let may_hide_truncation = is_via_root && old.storage.iter().any(keeps_a_file);
+    let is_lost = |old: &&Storage| {
+        let is_gone = !new.storage.iter().any(|new| new.is_same_partition(old));
+        is_gone || may_hide_truncation
+    };
+
+    let suspects = comparison.lost_partitions();
+    let partitions = old.storage.iter().filter(|old| suspects.contains(&old.oid));
+    let files: Vec<u64> = partitions.filter(is_lost).map(|old| old.file).collect();
+    (!files.is_empty()).then(|| digest(files).to_string())
 }
 
 /// Reports the table as unread, and backfills it unless that could send what the user keeps out of Kafka.

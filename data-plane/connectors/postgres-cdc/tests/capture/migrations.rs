@@ -291,3 +291,46 @@ async fn table_that_the_user_publishes_is_backfilled_unless_its_column_list_omit
     );
     task.stop().await;
 }
+
+#[tokio::test]
+async fn partition_that_takes_its_rows_away_is_reported_and_an_attached_one_is_backfilled() {
+    let sql = "CREATE TABLE t (id int PRIMARY KEY, v int) PARTITION BY LIST (id); \
+               CREATE TABLE one PARTITION OF t FOR VALUES IN (1); CREATE TABLE two PARTITION OF t FOR VALUES IN (2); \
+               INSERT INTO t VALUES (1, 20); CREATE TABLE three (LIKE t INCLUDING ALL); INSERT INTO three VALUES (3, 20)";
+    let backfill = [r#"t r {"id":1,"v":20}"#, r#"t r {"id":3,"v":20}"#];
+    for (is_via_root, migration, is_stale, expected) in [
+        (false, "DROP TABLE one", true, &[][..]),
+        (false, "ALTER TABLE t DETACH PARTITION one", true, &[]),
+        (true, "TRUNCATE one", true, &[]),
+        (true, "VACUUM FULL one", false, &[]),
+        (
+            false,
+            "CREATE TABLE four (LIKE three INCLUDING ALL); ALTER TABLE t ATTACH PARTITION four FOR VALUES IN (4)",
+            false,
+            &[],
+        ),
+        (
+            false,
+            "CREATE TABLE four PARTITION OF t FOR VALUES IN (4)",
+            false,
+            &[],
+        ),
+        (
+            false,
+            "ALTER TABLE t ATTACH PARTITION three FOR VALUES IN (3)",
+            false,
+            &backfill,
+        ),
+    ] {
+        let mut database = Database::create(sql).await;
+        let settings = [(LIST, "public.t"), ("publish.via.partition.root", "true")];
+        let task = start(&mut database, &settings[..=usize::from(is_via_root)]).await;
+
+        let mut task = migrate(&mut database, task, &[migration]).await;
+        assert_eq!(sent(&mut task).await, expected, "{migration}");
+        let found = task.findings();
+        let is_for_mirrors = found.iter().any(|finding| finding.is_for_mirrors);
+        assert_eq!(is_for_mirrors, is_stale, "{migration}: {found:?}");
+        task.stop().await;
+    }
+}

@@ -25,7 +25,7 @@ pub(crate) struct Gaps {
     failed_tables: Vec<String>,
     /// The tables whose truncation was skipped, each with the log position of the latest one.
     truncations: BTreeMap<String, String>,
-    /// The same for the tables that were replaced or unpublished.
+    /// The same for the tables that were replaced or unpublished, or that lost a partition.
     stale_rows: BTreeMap<String, String>,
 }
 
@@ -156,7 +156,8 @@ impl Gaps {
         (!tables.is_empty()).then(|| {
             let names = listed(&Vec::from_iter(tables.keys().cloned()));
             let message = format!(
-                "the target keeps the rows that the source has lost without a record, because these tables were replaced or removed from the publication: {names}"
+                "the target keeps the rows that the source has lost without a record, because these tables were replaced, \
+                 lost a partition, or were removed from the publication: {names}"
             );
             let gaps = tables
                 .iter()
