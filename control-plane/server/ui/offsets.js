@@ -18,6 +18,12 @@ const COLUMNS = [
   { title: "Offset", cell: ({ offset }) => members(offset) },
 ];
 
+const RANGE_COLUMNS = [
+  COLUMNS[0],
+  { title: "First offset", cell: ({ offset }) => JSON.stringify(offset.kafka_offset) },
+  { title: "End offset", cell: ({ end }) => JSON.stringify(end?.kafka_offset) },
+];
+
 const partitionKey = ({ partition }) =>
   JSON.stringify(
     partition &&
@@ -60,7 +66,14 @@ async function offsetStore(name) {
       throw error;
     }
   };
-  return { read, versions, change };
+  const at = async (ms) => parseExactly(await send("GET", `${url}/at?time_ms=${ms}`)).offsets;
+  /** The first and end offsets of each partition that a sink reads. */
+  const ranges = async () => {
+    const [firsts, ends] = await Promise.all([at(0), at(Number.MAX_SAFE_INTEGER)]);
+    const endOf = new Map(ends.map((entry) => [partitionKey(entry), entry.offset]));
+    return firsts.map((entry) => ({ ...entry, end: endOf.get(partitionKey(entry)) }));
+  };
+  return { read, versions, change, ranges };
 }
 
 function earlierOffsets(store, isStopped) {
@@ -94,7 +107,17 @@ function earlierOffsets(store, isStopped) {
   );
 }
 
-function alterForm(offsets, store, close) {
+/** Loads in the background, because offsets can be changed even if their ranges are unavailable. */
+function topicRanges(store) {
+  const place = h("div");
+  store.ranges().then(
+    (ranges) => place.append(table("Offsets in the topics", RANGE_COLUMNS, ranges, partitionKey)),
+    (error) => place.append(h("p.muted", `The first and end offsets are unavailable: ${error.message}`)),
+  );
+  return place;
+}
+
+function alterForm(offsets, store, close, isSink) {
   const text = h(
     "textarea.document",
     { spellcheck: "false", oninput: () => text.toggleAttribute("data-unsaved", true) },
@@ -109,6 +132,7 @@ function alterForm(offsets, store, close) {
   return card(
     "Alter offsets",
     h("p.muted", `An offset of null removes it. Partitions that you leave out stay as they are. ${CONSEQUENCE}`),
+    isSink && topicRanges(store),
     h("label", "Offsets as JSON", text),
     h("div.bar", button("Save offsets", save, { class: "primary" }), button("Cancel", close)),
   );
@@ -118,13 +142,13 @@ export async function offsetsTab(root, { signal, name, may }) {
   const store = await offsetStore(name);
   const [current, form, earlier] = [h("div"), h("div"), h("div")];
   root.append(current, form, earlier);
-  let [offsets, isStopped] = [null, false];
+  let [offsets, isStopped, isSink] = [null, false, false];
   const close = () => {
     form.replaceChildren();
     current.querySelector("button").focus();
   };
   const alter = action(async () => {
-    if (!form.firstChild) form.append(alterForm(await store.read(), store, close));
+    if (!form.firstChild) form.append(alterForm(await store.read(), store, close, isSink));
     form.querySelector("textarea").focus();
   });
   const reset = action(async () => {
@@ -156,7 +180,8 @@ export async function offsetsTab(root, { signal, name, may }) {
     offsets = await store.read();
     draw();
   });
-  return ({ state, tasks }) => {
+  return ({ state, tasks, type }) => {
+    isSink = type === "sink";
     isStopped = state === "STOPPED" && !tasks.length;
     draw();
   };

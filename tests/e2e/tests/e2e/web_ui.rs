@@ -126,6 +126,14 @@ async fn edit_a_dead_letter(cluster: &Cluster, browser: &Browser) {
     pipeline.expect_delivered(&[7]).await;
     browser.click("Records").await;
     browser.sees(".timeline", r#""n": 7"#).await;
+
+    // The topic has the letter's record and its replay.
+    browser.click("Offsets").await;
+    browser.click("Stop").await;
+    browser.click("Alter").await;
+    browser
+        .sees("[aria-label='Offsets in the topics'] td:last-child", "2")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
