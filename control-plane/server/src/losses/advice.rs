@@ -89,11 +89,17 @@ impl<'a> Pipelines<'a> {
             .map(|table| format!(" {}", shell_word(table)));
         let options = repair_options() + &tables.collect::<String>();
         let apply = match self.source_of(sink, loss, may_view) {
-            Some((source, _)) => format!("run {}", verify_command(source, Some(name), &options)),
+            // The repair's deletes follow the held records, which can wait for a row that the old rows block.
+            Some((source, _)) => format!(
+                "run {}. If a foreign key keeps the sink from catching up, delete the old rows yourself and repeat that \
+                 command",
+                verify_command(source, Some(name), &options)
+            ),
             None => format!("delete them yourself, and run {acknowledge}"),
         };
         format!(
-            "to delete the old rows in the target too, {apply}. To keep them, run {acknowledge}; a foreign key can then block the deletes of rows that they refer to. Also: {}",
+            "to delete the old rows in the target too, {apply}. To keep them, run {acknowledge}; a foreign key can \
+             then block the deletes of rows that they refer to. Also: {}",
             loss.text.fix
         )
     }
@@ -215,7 +221,7 @@ pub(super) fn is_cdc_source(connector: &Connector) -> bool {
         && !connector.config.is_ordered_copy()
 }
 
-fn is_copy_sink(connector: &Connector) -> bool {
+pub(super) fn is_copy_sink(connector: &Connector) -> bool {
     let is_comparable = ["JdbcSink", "searchSink", "SearchSink"]
         .iter()
         .any(|part| connector.class().contains(part));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use towpath_state::{ClusterState, Connector};
 use towpath_wire::v1::ReportedGap;
 
-use super::advice::{copy_sinks, writes_topic};
+use super::advice::{copy_sinks, is_copy_sink, writes_topic};
 use super::holds::table_note;
 use crate::copies::Named;
 
@@ -16,22 +16,27 @@ const DELETING: [(&str, &str); 3] = [
     ("change.events.unwrap", "true"),
 ];
 
-pub(super) fn sinks<'a>(state: &'a ClusterState, source: &'a Connector) -> impl Iterator<Item = Named<'a>> {
-    let deletes = |sink: &Connector| {
-        let has = |(key, value): &(&str, &str)| {
-            sink.config
-                .get(key)
-                .is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
-        };
-        DELETING.iter().any(has)
+pub(super) fn is_mirror(sink: &Connector) -> bool {
+    let has = |(key, value): &(&str, &str)| {
+        sink.config
+            .get(key)
+            .is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
     };
-    let named = copy_sinks(state, source).filter_map(|name| Some((name, state.connector(name.as_str())?)));
-    named.filter(move |(_, sink)| deletes(sink))
+    is_copy_sink(sink) && DELETING.iter().any(has)
 }
 
-/// Turns the gaps of a source's tables into gaps of the topics that the sink reads.
-pub(super) fn gaps_by_topic(source: &Connector, sink: &Connector, gaps: &[ReportedGap]) -> Vec<ReportedGap> {
-    let written = written_topics(source, sink);
+pub(super) fn sinks<'a>(state: &'a ClusterState, source: &'a Connector) -> impl Iterator<Item = Named<'a>> {
+    let named = copy_sinks(state, source).filter_map(|name| Some((name, state.connector(name.as_str())?)));
+    named.filter(|(_, sink)| is_mirror(sink))
+}
+
+/// Turns the gaps of a source's tables into gaps of the topics that a sink has `read`.
+pub(super) fn gaps_by_topic(
+    source: &Connector,
+    read: &BTreeSet<String>,
+    gaps: &[ReportedGap],
+) -> Vec<ReportedGap> {
+    let written = written_topics(source, read);
     let mut ids = BTreeMap::<&str, u64>::new();
     for gap in gaps {
         // The ID of a gap must be unique within its connector.
@@ -42,7 +47,7 @@ pub(super) fn gaps_by_topic(source: &Connector, sink: &Connector, gaps: &[Report
     }
 
     ids.into_iter()
-        .filter(|(topic, _)| sink.topics.contains(*topic))
+        .filter(|(topic, _)| read.contains(*topic))
         .map(|(topic, id)| ReportedGap {
             name: topic.to_owned(),
             partition: None,
@@ -57,7 +62,7 @@ pub(super) fn table_notes(
     sink: &Connector,
     gaps: &[ReportedGap],
 ) -> Vec<(String, String)> {
-    let written = written_topics(source, sink);
+    let written = written_topics(source, &sink.topics);
     let tables = gaps.iter().map(|gap| &gap.name).filter(|table| !table.is_empty());
     tables
         .filter_map(|table| match topics_of(source, &written, table)[..] {
@@ -68,8 +73,8 @@ pub(super) fn table_notes(
         .collect()
 }
 
-fn written_topics<'c>(source: &'c Connector, sink: &'c Connector) -> BTreeSet<&'c str> {
-    let topics = source.topics.iter().chain(&sink.topics).map(String::as_str);
+fn written_topics<'c>(source: &'c Connector, read: &'c BTreeSet<String>) -> BTreeSet<&'c str> {
+    let topics = source.topics.iter().chain(read).map(String::as_str);
     topics.filter(|topic| writes_topic(source, topic)).collect()
 }
 

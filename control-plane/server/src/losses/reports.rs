@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use towpath_state::{
     ClusterState, Connector, GapScope, LossChange, LossStep, LossText, Losses, Notes, Notice, Origin,
+    TaskTopics,
 };
 use towpath_types::{ConnectorName, TaskNumber, UnitId, WorkerId};
 use towpath_wire::parts::parts;
@@ -11,7 +12,7 @@ use towpath_wire::v1;
 
 use super::advice::is_cdc_source;
 use super::holds::TRUNCATION;
-use super::mirrors;
+use super::{mirrors, omissions};
 use crate::clock::automatic_origin;
 use crate::health::{MAX_TEXT_BYTES, truncated};
 
@@ -61,6 +62,10 @@ pub(crate) fn origins_for_report(
     let for_mirrors = |group: &mut v1::GapGroup| group.is_for_mirrors;
     let mut passed_on: Vec<_> = report.detected.extract_if(.., for_mirrors).collect();
     passed_on.extend(report.tracked.extract_if(.., for_mirrors));
+    let omitted = passed_on
+        .iter()
+        .flat_map(|group| omissions::notes(state, (name, connector), group));
+    report.notes.extend(omitted);
 
     let known = &connector.losses;
     let detected = report.detected.iter().map(|group| (group, false));
@@ -94,6 +99,22 @@ pub(crate) fn origins_for_report(
     others.chain(own).collect()
 }
 
+/// Returns the origins to log before a task's topics are recorded.
+pub(crate) fn origins_for_topics(state: &ClusterState, used: &TaskTopics) -> Vec<Origin> {
+    let name = used.unit.connector_name();
+    let Some(sink) = state
+        .connector(name.as_str())
+        .filter(|sink| mirrors::is_mirror(sink))
+    else {
+        return Vec::new();
+    };
+
+    let new = used.topics.iter().filter(|topic| !sink.topics.contains(*topic));
+    let group = omissions::gaps_in(state, &new.cloned().collect());
+    let steps = openings(&sink.losses, &group, None, false);
+    steps.into_iter().map(|step| origin(name, true, step)).collect()
+}
+
 fn origin(connector: &ConnectorName, has_notice: bool, step: LossStep) -> Origin {
     let mut origin = automatic_origin();
     if let (true, LossStep::Open { text, .. }) = (has_notice, &step) {
@@ -114,7 +135,7 @@ fn origins_for_mirrors(state: &ClusterState, source: &Connector, group: &v1::Gap
         origins.extend(notes.map(|notes| origin(name, false, LossStep::SetNotes(notes))));
 
         let group = v1::GapGroup {
-            gaps: mirrors::gaps_by_topic(source, sink, &group.gaps),
+            gaps: mirrors::gaps_by_topic(source, &sink.topics, &group.gaps),
             ..group.clone()
         };
 

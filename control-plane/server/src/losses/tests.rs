@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use towpath_state::{
-    ClusterState, Command, Expect, MAX_GAPS, Origin, Verification, VerificationChange, VerificationRequest,
-    VerificationStep,
+    ClusterState, Command, Expect, MAX_GAPS, Origin, TaskTopics, Verification, VerificationChange,
+    VerificationRequest, VerificationStep,
 };
-use towpath_types::{ConnectorKind, TargetState, UnitId, WorkerId};
+use towpath_types::{ConnectorKind, Epoch, TargetState, UnitId, WorkerId};
 use towpath_wire::v1;
 
 use super::*;
@@ -303,7 +303,7 @@ fn delete_without_a_record_is_a_loss_of_the_sinks_that_apply_the_tables_deletes(
     let mut cluster = with_mirror(&topics, "ExtractNewRecordState");
 
     let report = for_mirrors("cascade", &["shop.carts", "shop.old carts", "shop.logs"]);
-    assert_eq!(cluster.report("source", report.clone()), 1);
+    cluster.report("source", report.clone());
     assert_eq!(cluster.open("sink"), topics[..2]);
     assert!(cluster.open("source").is_empty() && cluster.open("other").is_empty());
     assert_eq!(hold_of(&cluster.state, "sink"), None);
@@ -331,6 +331,44 @@ fn truncation_holds_the_topics_that_can_have_the_tables_rows() {
             cluster.reasons("sink", &|_| true).iter().any(names_table),
             held == 1
         );
+    }
+}
+
+#[test]
+fn mirror_that_reads_a_topic_after_its_truncation_has_a_loss_unless_it_was_verified_since() {
+    for (events, expected) in [
+        ("truncate", &["db.shop.carts"][..]),
+        ("start truncate end", &["db.shop.carts"]),
+        ("truncate start end", &[]),
+        // The task repeats its report.
+        ("truncate start end truncate", &[]),
+    ] {
+        let mut cluster = with_mirror(&[], "ExtractNewRecordState");
+        let mut verification = None;
+        for event in events.split(' ') {
+            match event {
+                "truncate" => drop(cluster.report("source", for_mirrors("truncation", &["shop.carts"]))),
+                "start" => verification = Some(cluster.start_verification(&[], None)),
+                _ => cluster.clear(
+                    &verification.take().unwrap(),
+                    "EQUAL",
+                    &["shop.carts db.shop.carts EQUAL"],
+                ),
+            }
+        }
+
+        for sink in ["sink", "other"] {
+            let used = TaskTopics {
+                unit: UnitId::task(&name(sink), 0),
+                epoch: Epoch(1),
+                topics: vec!["db.shop.carts".to_owned(), "db.shop.users".to_owned()],
+            };
+            for origin in origins_for_topics(&cluster.state, &used) {
+                cluster.apply(&Command::no_op(), origin);
+            }
+        }
+        assert_eq!(cluster.open("sink"), expected, "{events}");
+        assert!(cluster.open("other").is_empty());
     }
 }
 

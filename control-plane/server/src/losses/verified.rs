@@ -7,6 +7,7 @@ use towpath_types::ConnectorName;
 use towpath_wire::v1;
 
 use super::advice::{copy_sinks, writes_topic};
+use super::omissions;
 
 const EQUAL: &str = "EQUAL";
 
@@ -57,11 +58,12 @@ pub(crate) fn cleared_by_verification(
         })
     };
 
+    let is_equal = |table: &str| *tables.get(table).unwrap_or(&is_all_equal);
     // Keep a gap that needs a resync if no sink was compared, because a row whose delete was missed stays in a copy
     // even after it has expired from the topic.
     let omits_copy = request.sink.is_none() && copy_sinks(state, source).next().is_some();
     let of_source = change(source_name.as_str(), &|scope, loss| {
-        !(loss.text.needs_resync && omits_copy) && *tables.get(scope.name.as_str()).unwrap_or(&is_all_equal)
+        !(loss.text.needs_resync && omits_copy) && is_equal(&scope.name)
     });
 
     let of_sink = request.sink.as_deref().and_then(|sink| {
@@ -81,6 +83,12 @@ pub(crate) fn cleared_by_verification(
         changes.extend(others.filter_map(|sink| unverified_copy(state, source, sink, ids, result)));
     }
     changes.extend(of_source.into_iter().chain(of_sink));
+
+    let notes = omissions::verified(source, verification, is_equal);
+    changes.extend((!notes.is_empty()).then(|| LossChange {
+        connector: source_name.clone(),
+        step: LossStep::SetNotes(notes),
+    }));
     changes
 }
 

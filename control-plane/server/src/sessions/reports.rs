@@ -18,7 +18,7 @@ use towpath_wire::v1::control_message::Message;
 use super::end::SessionEnd;
 use super::log::{SessionLog, Written};
 use super::messages;
-use crate::losses::origins_for_report;
+use crate::losses::{origins_for_report, origins_for_topics};
 
 /// Maximum reports per batch. Batching merges many small reports into one log entry.
 const MAX_AT_ONCE: usize = 256;
@@ -109,6 +109,16 @@ async fn record_topics(log: SessionLog<'_>, used: Vec<v1::TopicsUsed>) -> Result
         read.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
     });
     let topics = topics.map_err(SessionEnd::BadMessage)?;
+
+    // Open the gaps first, because a topic is new only until it is recorded.
+    if log.store.keeps_losses() {
+        for used in &topics {
+            for origin in log.store.read_local(|state| origins_for_topics(state, used)) {
+                log.write_from(Command::no_op(), origin).await?;
+            }
+        }
+    }
+
     let bytes_of = |task: &TaskTopics| FRAME_BYTES + task.topics.iter().map(String::len).sum::<usize>();
     for topics in parts(topics, bytes_of) {
         let from = log.session.reporter.clone();

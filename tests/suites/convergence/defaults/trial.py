@@ -3,7 +3,7 @@
 import time
 from contextlib import ExitStack, closing
 
-from tests.harness.advice import Reason
+from tests.harness.advice import Command, Reason
 from tests.harness.comparison import Difference, compare_tables, connect_sql, read_all
 from tests.harness.json_http import HttpError, request
 from tests.harness.pipeline import SINK, SOURCE
@@ -13,7 +13,7 @@ from tests.harness.waiting import Unchanged, wait_until
 from ..cases import Action, Change
 from ..trial import QUIET_SECONDS, REPORT_SECONDS, Environment, Result, Trial
 from ..verdicts import Outcome, Verdict, VerdictError, names
-from .application import SECRET
+from .application import ORDERS, SECRET
 from .cases import TRUNCATED, UNCOMMITTED, DefaultsCase
 from .connectors import JSON_SCHEMA, TABLES, Addresses
 
@@ -65,7 +65,16 @@ class DefaultsTrial(Trial):
         for reason in self.pipeline.reasons():
             self._repaired.append(str(reason))
             for command in next(iter(reason.alternatives()), []):
-                self.result.journal.append(self.environment.cluster.kcctl(*command).stdout)
+                self._repair_truncation(command)
+
+    def _repair_truncation(self, command: Command) -> None:
+        kcctl = self.environment.cluster.kcctl
+        self.result.journal.append(kcctl(*command).stdout)
+
+        # The advice for a sink that a foreign key keeps from catching up.
+        if self.case.target_setup and "did not catch up" in self.result.journal[-1]:
+            self.environment.servers.execute(self.case.target, self._at.prefix, f"DELETE FROM {ORDERS}")
+            self.result.journal.append(kcctl(*command).stdout)
 
     def _relax_registry(self, reasons: list[Reason]) -> None:
         """Follows the advice for a rejected JSON Schema, for which any added column is incompatible."""
