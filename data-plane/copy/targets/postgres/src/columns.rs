@@ -274,7 +274,7 @@ async fn retype(db: &Database, place: &Place, column: &Column, new: &ActualColum
     let name = quoted(&column.name);
     let alter = format!("ALTER TABLE {} ALTER {name}", db.table(place));
     let retype = format!("{alter} TYPE {}", new.declared);
-    match db.link().attempt(&retype).await? {
+    match db.link().attempt_long(&retype).await? {
         Ok(_) => return Ok(()),
         Err(error) if sqlstate(&error) == Some(SqlState::FEATURE_NOT_SUPPORTED) || !is_permanent(&error) => {
             return Err(error.into());
@@ -298,7 +298,7 @@ async fn retype(db: &Database, place: &Place, column: &Column, new: &ActualColum
 
     if db
         .link()
-        .attempt(&format!("{retype} USING {name}::text::{}", new.cast))
+        .attempt_long(&format!("{retype} USING {name}::text::{}", new.cast))
         .await?
         .is_err()
     {
@@ -330,7 +330,7 @@ pub(super) async fn set_not_null(db: &Database, builds: &Builds, place: &Place) 
             builds.record_failure(subject, start, "the column has a null");
         } else {
             db.link()
-                .attempt(&format!("ALTER TABLE {table} ALTER {name} SET NOT NULL"))
+                .attempt_long(&format!("ALTER TABLE {table} ALTER {name} SET NOT NULL"))
                 .await?
                 .ok();
         }

@@ -301,7 +301,7 @@ pub(super) async fn index_key(db: &Database, place: &Place, may_repeat_keys: boo
     let table = db.table(place);
     let alias = db.own().alias(place, &index.name);
     let create = create_index_sql(db, &table, &alias, &place.definition, &index).await?;
-    match db.link().attempt(&create).await? {
+    match db.link().attempt_long(&create).await? {
         Err(error) if may_repeat_keys && sqlstate(&error) == Some(SqlState::UNIQUE_VIOLATION) => {}
         outcome => return Ok(outcome.map(drop)?),
     }
@@ -452,7 +452,7 @@ pub(super) async fn build_index(
     }
 
     let start = Instant::now();
-    let Err(error) = db.link().attempt(&create).await? else {
+    let Err(error) = db.link().attempt_long(&create).await? else {
         return Ok(());
     };
 

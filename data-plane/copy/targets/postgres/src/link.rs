@@ -23,6 +23,7 @@ const SETTINGS: &str = "SET LOCAL search_path = pg_catalog; SET LOCAL DateStyle 
 /// The idle-in-transaction timeout. It frees a frozen task's locks if the next task logs in as another role, and so
 /// cannot terminate the frozen session.
 const IDLE_TIMEOUT: &str = "10min";
+const SAVEPOINT: &str = "SAVEPOINT attempt";
 
 /// The response to a request that was already sent. Await or drop responses in the order of their requests.
 pub(super) type Answer<'a, T> = BoxFuture<'a, Result<T, DbError>>;
@@ -158,12 +159,26 @@ impl Link {
     /// leaves the transaction usable.
     pub(super) fn attempt(&self, sql: &str) -> Answer<'_, Result<Texts, DbError>> {
         // The savepoint needs its own request, because a syntax error rejects a whole request.
-        let saved = self.read("SAVEPOINT attempt");
-        // On success the savepoint is recreated, which makes the rollback a no-op. So the rollback can always be sent.
-        let outcome = self.read(&format!("{sql}; RELEASE attempt; SAVEPOINT attempt"));
-        let restored = self.read("ROLLBACK TO attempt; RELEASE attempt");
+        let saved = self.read(SAVEPOINT);
+        let outcome = self.after_savepoint(sql);
         Box::pin(async move {
             saved.await?;
+            outcome.await
+        })
+    }
+
+    /// Like [`Self::attempt`], for a statement whose duration has no bound. It is sent only after all earlier answers,
+    /// because PgBouncer takes the session for idle at each answer, and may end it.
+    pub(super) async fn attempt_long(&self, sql: &str) -> Result<Result<Texts, DbError>, DbError> {
+        self.read(SAVEPOINT).await?;
+        self.after_savepoint(sql).await
+    }
+
+    fn after_savepoint(&self, sql: &str) -> Answer<'_, Result<Texts, DbError>> {
+        // On success the savepoint is recreated, which makes the rollback a no-op. So the rollback can always be sent.
+        let outcome = self.read(&format!("{sql}; RELEASE attempt; {SAVEPOINT}"));
+        let restored = self.read("ROLLBACK TO attempt; RELEASE attempt");
+        Box::pin(async move {
             match outcome.await {
                 Err(error) if !is_permanent(&error) && !is_timeout(&error) => Err(error),
                 outcome => restored.await.map(|_| outcome),
