@@ -35,6 +35,7 @@ pub(crate) fn server(guard: &Arc<Guard>, port: Port, routes: Router, protection:
         .layer(from_fn_with_state((Arc::clone(guard), port), handle));
     let audit = guard.audit();
     let server = Server::new(guarded, protection)
+        .with_logins(guard.has_logins())
         .on_refusal(move |from, reason| audit.refused_connection(from, reason));
     match port {
         Port::Rest => server,

@@ -73,6 +73,10 @@ impl Guard {
         Arc::clone(&self.audit)
     }
 
+    pub(crate) fn has_logins(&self) -> bool {
+        self.logins.is_some()
+    }
+
     pub(crate) fn group_logins(&self) -> Arc<GroupLogins> {
         Arc::clone(&self.group_logins)
     }

@@ -1,11 +1,13 @@
 //! Cross-origin resource sharing (CORS), for Kafka Connect's `access.control.allow.*` keys. It only adds the headers
 //! that browsers check. Logins and roles apply as to any other request.
 
+use std::net::IpAddr;
+
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, VARY,
 };
-use http::{HeaderMap, HeaderValue, Method, Request};
+use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 use towpath_java_regex::Pattern;
 use towpath_types::matches_pattern;
 use tracing::warn;
@@ -104,6 +106,22 @@ impl Cors {
     }
 }
 
+/// Whether a browser has sent the request for a page that is neither on this machine nor allowed by `cors`.
+pub(crate) fn is_from_other_site(headers: &HeaderMap, cors: Option<&Cors>) -> bool {
+    let is_allowed = |origin: &str| is_local(origin) || cors.is_some_and(|cors| cors.allows(origin));
+    headers
+        .get(ORIGIN)
+        .is_some_and(|origin| !origin.to_str().is_ok_and(is_allowed))
+}
+
+fn is_local(origin: &str) -> bool {
+    let uri = origin.parse::<Uri>().unwrap_or_default();
+    let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost"
+        || host.ends_with(".localhost")
+        || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
 fn entries(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
@@ -130,6 +148,25 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn only_local_and_listed_origins_are_not_other_sites() {
+        let cors = Cors::new("https://ui.test", "");
+        for (origin, is_other) in [
+            ("http://localhost:8083", false),
+            ("http://127.0.0.1:3000", false),
+            ("http://[::1]:8083", false),
+            ("https://ui.test", false),
+            ("http://other.test:8083", true),
+            ("http://localhost.other.test", true),
+            ("http://127.0.0.1.other.test", true),
+            ("null", true),
+        ] {
+            let headers = HeaderMap::from_iter([(ORIGIN, HeaderValue::from_static(origin))]);
+            assert_eq!(is_from_other_site(&headers, cors.as_ref()), is_other, "{origin}");
+        }
+        assert!(!is_from_other_site(&HeaderMap::new(), None));
+    }
 
     fn preflight(cors: &Cors, origin: &str) -> HeaderMap {
         let request = Request::options("/")

@@ -24,6 +24,7 @@ use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt as _};
 
+use crate::cors::is_from_other_site;
 use crate::route::Route;
 use crate::stream::{Stream, Verified};
 use crate::{BasicLogin, Cors, PasswordFile, Subject, Tls};
@@ -44,6 +45,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 /// The first byte of a TLS handshake. No HTTP request starts with it.
 const TLS_HANDSHAKE: u8 = 0x16;
 const TLS_REQUIRED: &str = "this port requires TLS: use https:// or grpcs://, `control.plane.ssl.*` on a worker, or `--tls-cert` on a node";
+const OTHER_SITE: &str = "this loopback port has no login, so it refuses the web pages of other sites: require a login, or \
+    list the site in the worker key `access.control.allow.origin`";
 
 /// What a port requires of its clients. By default it requires nothing.
 #[derive(Debug, Clone, Default)]
@@ -75,6 +78,10 @@ pub struct Server {
     service: BoxCloneSyncService<Request<Incoming>, Response<Body>, Infallible>,
     protection: Protection,
     is_grpc: bool,
+    /// Whether the service checks logins itself.
+    has_logins: bool,
+    /// Whether only its loopback address protects the port. A browser on this machine reaches it for any site.
+    relies_on_loopback: bool,
     on_refusal: OnRefusal,
 }
 
@@ -120,6 +127,8 @@ impl Server {
             ),
             protection,
             is_grpc: false,
+            has_logins: false,
+            relies_on_loopback: false,
             on_refusal: Arc::new(
                 |from, reason| tracing::info!(address = %from.address, reason, "client refused"),
             ),
@@ -134,6 +143,11 @@ impl Server {
         }
     }
 
+    /// Declares whether the service checks logins itself.
+    pub fn with_logins(self, has_logins: bool) -> Self {
+        Self { has_logins, ..self }
+    }
+
     /// Reports rejected clients and the reason to this function instead of the log.
     pub fn on_refusal(self, report: impl Fn(&Connection, &str) + Send + Sync + 'static) -> Self {
         Self {
@@ -143,7 +157,13 @@ impl Server {
     }
 
     /// Serves until `stop` is cancelled and all in-flight requests have finished.
-    pub async fn run(self, listener: TcpListener, stop: CancellationToken) {
+    pub async fn run(mut self, listener: TcpListener, stop: CancellationToken) {
+        // A gRPC port gets only relayed requests of browsers, which the first port has checked.
+        self.relies_on_loopback = !(self.is_grpc || self.has_logins || self.protection.requires_login())
+            && listener
+                .local_addr()
+                .is_ok_and(|address| address.ip().to_canonical().is_loopback());
+
         let server = Arc::new(self);
         let mut connections = JoinSet::new();
         loop {
@@ -318,13 +338,10 @@ impl Server {
             if self.is_grpc {
                 return Some(tonic::Status::failed_precondition(TLS_REQUIRED).into_http());
             }
-            let head = Response::builder()
-                .status(StatusCode::BAD_REQUEST)
-                .header(CONTENT_TYPE, "application/json");
-            (
-                head,
-                serde_json::json!({"error_code": 400, "message": TLS_REQUIRED}).to_string(),
-            )
+            json_error(StatusCode::BAD_REQUEST, TLS_REQUIRED)
+        } else if self.relies_on_loopback && is_from_other_site(headers, self.protection.cors.as_deref()) {
+            (self.on_refusal)(from, OTHER_SITE);
+            json_error(StatusCode::FORBIDDEN, OTHER_SITE)
         } else {
             let passwords = self.protection.passwords.as_ref()?;
             if BasicLogin::from_headers(headers).is_some_and(|login| passwords.accepts(&login)) {
@@ -349,6 +366,14 @@ impl std::fmt::Debug for Server {
             .field("protection", &self.protection)
             .finish_non_exhaustive()
     }
+}
+
+fn json_error(status: StatusCode, message: &str) -> (http::response::Builder, String) {
+    let head = Response::builder()
+        .status(status)
+        .header(CONTENT_TYPE, "application/json");
+    let body = serde_json::json!({"error_code": status.as_u16(), "message": message});
+    (head, body.to_string())
 }
 
 #[cfg(test)]
