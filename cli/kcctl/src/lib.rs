@@ -11,6 +11,7 @@ mod documents;
 mod failure;
 mod files;
 mod legacy_text;
+mod libpq;
 mod output;
 mod passwords;
 mod printer;

@@ -65,40 +65,10 @@ pub(crate) fn for_removal(printer: &Printer, given: &str, stored_url: &str, user
     password(url).or_else(|| password(&complete(printer, url)?.url))
 }
 
-/// Returns a warning for each variable that `psql` would apply to this URL.
-pub(crate) fn ignored_variables(url: &str, environment: Environment<'_>) -> Vec<String> {
-    let url = url.to_ascii_lowercase();
-    let Some(DatabaseUrl {
-        scheme, hosts, query, ..
-    }) = DatabaseUrl::parse(&url)
-    else {
-        return Vec::new();
-    };
-
-    let has_port = split_port(hosts, 0).1 != 0 || query.contains("port=");
-    let is_postgres = scheme.trim_start_matches("jdbc:").starts_with("postgres");
-    let parts = [
-        ("PGPORT", has_port, "`HOST:"),
-        ("PGSSLMODE", query.contains("sslmode="), "the parameter `sslmode="),
-        (
-            "PGSSLROOTCERT",
-            query.contains("sslrootcert="),
-            "the parameter `sslrootcert=",
-        ),
-    ];
-
-    let warning = |(name, is_written, part): (&str, bool, &str)| {
-        let value = environment(name).filter(|value| is_postgres && !is_written && !value.is_empty())?;
-        let value = value.display();
-        Some(format!("{name} is ignored; write {part}{value}` in the URL"))
-    };
-    parts.into_iter().filter_map(warning).collect()
-}
-
-fn with_password(url: &str, password: &[u8]) -> String {
+pub(crate) fn with_parameter(url: &str, name: &str, value: &[u8]) -> String {
     let url = url.trim_end_matches(['?', '&']);
     let separator = if url.contains('?') { '&' } else { '?' };
-    format!("{url}{separator}password={}", percent_encode(password, ENCODED))
+    format!("{url}{separator}{name}={}", percent_encode(value, ENCODED))
 }
 
 fn resolve_from(url: &str, environment: Environment<'_>) -> Result<String, VariableError> {
@@ -127,7 +97,7 @@ fn complete_from(url: &str, environment: Environment<'_>) -> Result<Option<Compl
 
     let variable = |name: &str| environment(name).filter(|value| !value.is_empty());
     let completed = |password: &[u8], origin: String| Completed {
-        url: with_password(url, password),
+        url: with_parameter(url, "password", password),
         origin,
     };
 

@@ -77,6 +77,8 @@ pub(crate) struct Checker<'a> {
     report: &'a mut Report,
     stage: Stage,
     occupied: Severity,
+    /// Whether a new sink may overwrite the copy of a pipeline that was removed.
+    may_adopt_released: bool,
     /// The connector and message of each warning that the pipeline has without the requested change.
     known: BTreeSet<(String, String)>,
     /// The columns named like secrets that the pipeline copies without the requested change.
@@ -95,8 +97,16 @@ impl<'a> Checker<'a> {
             report,
             stage: Stage::Existing,
             occupied: Severity::Error,
+            may_adopt_released: false,
             known: BTreeSet::new(),
             known_secrets: Vec::new(),
+        }
+    }
+
+    pub(crate) fn with_consent_to_adopt(self, may_adopt_released: bool) -> Self {
+        Self {
+            may_adopt_released,
+            ..self
         }
     }
 

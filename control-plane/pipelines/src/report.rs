@@ -61,6 +61,7 @@ pub(crate) enum Code {
     ExistingSlot,
     NotRunning,
     Adopted,
+    Released,
     NeedsKafka,
     NeedsPassword,
 }
@@ -94,6 +95,7 @@ impl Code {
             Self::ExistingSlot => "existing-slot",
             Self::NotRunning => "not-running",
             Self::Adopted => "adopted",
+            Self::Released => "released",
             Self::NeedsKafka => ErrorCode::NeedsKafka.as_str(),
             Self::NeedsPassword => ErrorCode::NeedsPassword.as_str(),
         }

@@ -20,6 +20,7 @@ struct Planner<'a> {
     stored: &'a StoredConnectors,
     pipeline: Pipeline,
     repetition: Repetition,
+    may_adopt: bool,
     report: Report,
 }
 
@@ -34,7 +35,7 @@ pub async fn check(
 ) -> Result<PipelinePlan, ClusterError> {
     let declared = targets::declared(cluster, request).await?;
     let mut planner = match parse(request, &declared) {
-        Ok((pipeline, repetition)) => Planner::new(cluster, stored, pipeline, repetition)?,
+        Ok((pipeline, repetition)) => Planner::new(cluster, stored, pipeline, repetition, request.adopt)?,
         Err(error) => return Ok(Report::refusal(error)),
     };
     let if_occupied = if request.allow_existing {
@@ -57,7 +58,7 @@ pub async fn create(
 ) -> Result<PipelinePlan, ClusterError> {
     let declared = targets::declared(cluster, request).await?;
     let mut planner = match parse(request, &declared) {
-        Ok((pipeline, repetition)) => Planner::new(cluster, stored, pipeline, repetition)?,
+        Ok((pipeline, repetition)) => Planner::new(cluster, stored, pipeline, repetition, request.adopt)?,
         Err(error) => return Ok(Report::refusal(error)),
     };
     let outcome = Box::pin(planner.create()).await;
@@ -78,6 +79,7 @@ impl<'a> Planner<'a> {
         stored: &'a StoredConnectors,
         mut pipeline: Pipeline,
         repetition: Repetition,
+        may_adopt: bool,
     ) -> Result<Self, ClusterError> {
         cluster.require_editor(&pipeline.source.name)?;
         pipeline.keep_identity(stored);
@@ -91,6 +93,7 @@ impl<'a> Planner<'a> {
             stored,
             pipeline,
             repetition,
+            may_adopt,
             report,
         })
     }
@@ -116,7 +119,8 @@ impl<'a> Planner<'a> {
         self.warn_of_other_tables(stored);
 
         let differences = compare::differences(&self.pipeline, stored);
-        let checker = Checker::new(self.cluster, stored, &mut self.report);
+        let checker =
+            Checker::new(self.cluster, stored, &mut self.report).with_consent_to_adopt(self.may_adopt);
         checker.check_request(&mut self.pipeline, if_occupied).await?;
         if !differences.is_empty() {
             let message = format!("the pipeline exists, but {}", differences.join(", and "));
@@ -213,7 +217,8 @@ impl<'a> Planner<'a> {
             .connectors()
             .any(|connector| compare::is_affected(connector, stored));
         if is_affected && self.report.is_valid() {
-            let checker = Checker::new(cluster, stored, &mut self.report);
+            let checker =
+                Checker::new(cluster, stored, &mut self.report).with_consent_to_adopt(self.may_adopt);
             checker.check_request(&mut self.pipeline, Severity::Error).await?;
         }
         if !self.report.is_valid() {

@@ -17,6 +17,7 @@ import { button, card, heading, plural } from "./widgets.js";
 
 const NOT_CHECKED = "A check tests both ends and changes nothing. Starting runs it too.";
 const FUTURE_LABEL = "Also copy future tables of the same schemas";
+const ADOPT_LABEL = "Adopt and overwrite the earlier copy";
 const REFERENCE = /\$\{[^}]*\}/g;
 const SECRET_IN_URL = /\/\/[^:]*:.+@|(password|secret|token|-key)=[^&]/i;
 
@@ -84,6 +85,9 @@ class PipelineForm {
     embeds: rulesInput("articles.author: authors(name) ON author_id=id"),
   };
   ordered = h("input", { type: "radio", name: "format", checked: true });
+  adopt = h("input", { type: "checkbox", "aria-label": ADOPT_LABEL });
+  /** Appears once a check has found a copy that needs it. */
+  consent = h("div");
   status = h("p.grow", { role: "status" }, h("span.muted", NOT_CHECKED));
   results = h("div.stack");
   buttons = {
@@ -105,9 +109,15 @@ class PipelineForm {
       event.preventDefault();
       this.run("Checking both ends…", async () => this.show(await this.check()));
     };
-    this.checks = card("Checks", this.results, h("div.bar", this.status, this.buttons.check, this.buttons.start));
+    const oninput = (/** @type {Event} */ event) => {
+      // The consent was for the copy that the earlier fields named.
+      if (event.target !== this.adopt) this.adopt.checked = false;
+      this.edited();
+    };
+    const bar = h("div.bar", this.status, this.buttons.check, this.buttons.start);
+    this.checks = card("Checks", this.results, this.consent, bar);
     /** @type {HTMLFormElement} */
-    this.root = h("form.stack.pipeline-form", { onsubmit, oninput: () => this.edited() }, this.cards(), this.checks);
+    this.root = h("form.stack.pipeline-form", { onsubmit, oninput }, this.cards(), this.checks);
     // The format cannot be made read-only like the other fields.
     this.root.onclick = (event) => {
       if (this.isBusy) event.preventDefault();
@@ -227,6 +237,7 @@ class PipelineForm {
       target_schemas: rulesIn(this.fields.target_schemas),
       embeds: rulesIn(this.fields.embeds),
       ordered: this.ordered.checked,
+      ...(this.adopt.checked && { adopt: true }),
       return_findings: true,
     };
   }
@@ -263,6 +274,9 @@ class PipelineForm {
       : h("span.verdict.error", `The checks found ${plural(errors.length, "error")}. Nothing was created.`);
     render(this.results, planDetails({ ...plan, findings }));
     render(this.status, summary);
+
+    const needsConsent = this.adopt.checked || plan.findings.some(({ code }) => code === "released");
+    this.consent.replaceChildren(...(needsConsent ? [h("label.consent", this.adopt, ADOPT_LABEL)] : []));
   }
 
   async choose() {
@@ -282,6 +296,13 @@ class PipelineForm {
 
   async start() {
     const name = this.fields.name.value;
+    // The same request would change an existing pipeline.
+    /** @type {{ pipelines: { name: string }[] }} */
+    const { pipelines } = await get("pipelines");
+    if (pipelines.some((pipeline) => pipeline.name === name)) {
+      throw new Error(`Pipeline ${name} exists. Choose another name, or change that pipeline on its page.`);
+    }
+
     /** @type {Plan} */
     const plan = JSON.parse(await send("PUT", path`pipelines/${name}`, this.request()));
     if (!plan.is_valid) return this.show(plan);

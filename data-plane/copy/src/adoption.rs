@@ -8,7 +8,7 @@ use std::time::Duration;
 use towpath_connect::copy::target_check;
 use towpath_connect::{ConfigMap, ConfigWarning};
 
-use crate::keys::{CHECK_FINGERPRINT, CHECK_TABLES, ORDERED};
+use crate::keys::{CHECK_FINGERPRINT, CHECK_RELEASED, CHECK_TABLES, ORDERED};
 use crate::messages::{Name, Table};
 use crate::sink::{Stored, TableCopy};
 
@@ -28,7 +28,8 @@ pub fn requested(config: &ConfigMap) -> Option<u32> {
 }
 
 /// Returns the source names of the `tables` that `stored` lists as copies from this source, and adds a warning for
-/// [`CHECK_FINGERPRINT`] if the sink can adopt them. `later` rereads the state, to detect another running sink.
+/// [`CHECK_FINGERPRINT`] if the sink can adopt them, and one for [`CHECK_RELEASED`] if their pipeline was removed. `later`
+/// rereads the state, to detect another running sink.
 ///
 /// # Errors
 /// If `later` fails.
@@ -63,7 +64,8 @@ pub async fn find_own<E>(
     }
 
     // Removing a pipeline clears `origin`. If it is still set, the earlier sink may be running.
-    if !state.stream.origin.is_empty() {
+    let is_released = state.stream.origin.is_empty();
+    if !is_released {
         tokio::time::sleep(OBSERVATION_TIME).await;
         if later.await?.token != stored.token {
             let message = "another process runs a pipeline of this name into this target; stop it first";
@@ -101,6 +103,12 @@ pub async fn find_own<E>(
             describe_leftovers(&leftovers)
         );
         warnings.push(ConfigWarning::new(CHECK_FINGERPRINT, message));
+        if is_released {
+            warnings.push(ConfigWarning::new(
+                CHECK_RELEASED,
+                "the earlier copy's pipeline was removed",
+            ));
+        }
     }
     Ok(own)
 }

@@ -5,7 +5,7 @@ use towpath_connect::config_def::Validator;
 use towpath_connect::copy::DERIVED_TABLES;
 pub use towpath_connect::copy::legacy_check::{
     DEFINITIONS as CHECK_DEFINITIONS, EXISTING as CHECK_EXISTING, FINGERPRINT as CHECK_FINGERPRINT,
-    TABLES as CHECK_TABLES, TARGETS as CHECK_TARGETS,
+    RELEASED as CHECK_RELEASED, TABLES as CHECK_TABLES, TARGETS as CHECK_TARGETS,
 };
 pub use towpath_connect::copy::{CASTS, DEFAULT_SCHEMA, EMBED, ORDERED, REPLACES, SOURCE, WHERE, topic};
 pub use towpath_connect::copy::{EMBED_ONLY, LOCKSTEP, SEARCHABLE};

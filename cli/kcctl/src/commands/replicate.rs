@@ -18,6 +18,7 @@ use super::pipelines::plan;
 use crate::args::OutputArgs;
 use crate::failure::{Attempt, CommandError, ReplicateError};
 use crate::legacy_text;
+use crate::libpq::{self, Client};
 use crate::output::{Format, Outcomes};
 use crate::passwords;
 use crate::printer::Printer;
@@ -83,6 +84,10 @@ struct PipelineArgs {
     /// 'articles.author: authors(name) ON author_id=id'. Can be repeated
     #[arg(long = "embed", value_name = "TABLE.FIELD: JOINS")]
     embeds: Vec<String>,
+    /// With --ordered, overwrite the copy that a removed pipeline of this name has left, including what applications have
+    /// written to it since
+    #[arg(long, requires = "ordered")]
+    adopt: bool,
     /// The number of sink tasks. Each table is written by one task. Must be 1 with --ordered
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     tasks: u32,
@@ -116,6 +121,7 @@ pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(
     let printer = session.printer;
     let format = args.output.format();
     let mut request = request(&args.pipeline)?;
+    apply_libpq_variables(&mut request, Client::Workers)?;
     let strimzi = args
         .strimzi
         .as_deref()
@@ -166,6 +172,16 @@ async fn create(
     session.printer.waiting_for(CHECKS);
     let send = async || session.cluster.create_pipeline(request).await;
     Ok(session.submit_pipeline(false, send).await?)
+}
+
+fn apply_libpq_variables(
+    request: &mut v1::CreatePipelineRequest,
+    client: Client,
+) -> Result<(), ReplicateError> {
+    for url in std::iter::once(&mut request.source_url).chain(&mut request.target_urls) {
+        *url = libpq::apply_variables(url, client, &crate::config::variable)?;
+    }
+    Ok(())
 }
 
 /// Adds local passwords to the URLs of the fields that need one. Returns whether it has added any.
@@ -257,6 +273,7 @@ fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateEr
         exclude_columns: args.exclude_columns.clone(),
         masks: args.masks.clone(),
         update_rules: None,
+        adopt: args.adopt,
     })
 }
 

@@ -39,6 +39,8 @@ pub(crate) enum ReplicateError {
     Setting(&'static str),
     #[error(transparent)]
     Variable(#[from] crate::passwords::VariableError),
+    #[error(transparent)]
+    LocalCertificate(#[from] crate::libpq::LocalCertificateError),
     #[error(
         "the data directory has connector \"{0}\" of another pipeline; check NAME and `--data-dir`, or run \
          several pipelines with `towpath server --no-kafka`"
@@ -94,6 +96,7 @@ impl ReplicateError {
                 | Self::KafkaConnect
                 | Self::Setting(_)
                 | Self::Variable(_)
+                | Self::LocalCertificate(_)
                 | Self::Refused { is_usage: true, .. }
                 | Self::NoTerminal { .. }
         )

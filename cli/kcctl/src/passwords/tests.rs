@@ -103,27 +103,3 @@ proptest! {
         prop_assert_eq!(find_password(&line, &other), None);
     }
 }
-
-#[test]
-fn a_variable_is_reported_only_if_a_postgres_url_lacks_its_part() {
-    let pairs = [
-        ("PGPORT", "6"),
-        ("PGSSLMODE", "require"),
-        ("PGSSLROOTCERT", "/ca"),
-    ];
-
-    for (url, expected) in [
-        ("postgres://u:1@[::1]/d", "HOST:6 sslmode=require sslrootcert=/ca"),
-        ("jdbc:postgresql://h/d?sslMode=disable", "HOST:6 sslrootcert=/ca"),
-        ("postgresql://u@h:6/d?sslmode=require&sslrootcert=/ca", ""),
-        ("mysql://u@h/d", ""),
-    ] {
-        let warnings = ignored_variables(url, &environment(&pairs));
-        let advice: Vec<_> = warnings
-            .iter()
-            .filter_map(|text| text.split('`').nth(1))
-            .collect();
-        assert_eq!(advice.join(" "), expected, "{url}");
-        assert!(ignored_variables(url, &environment(&[])).is_empty());
-    }
-}

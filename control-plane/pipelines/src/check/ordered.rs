@@ -98,6 +98,18 @@ impl Checker<'_> {
                 .warning(Finding::new(&sink.name, message).with_code(Code::Adopted));
         }
 
+        if infos.target.is_released && !self.may_adopt_released {
+            let message = "the target has the copy that a removed pipeline of this name has left, and applications may \
+                           have written to it since, as after a cutover";
+            let fix =
+                "to replace its rows with the source's, add `--adopt`; to keep them, choose another target";
+            self.report_leftover(
+                Finding::new(&sink.name, message)
+                    .with_code(Code::Released)
+                    .with_fix(fix),
+            );
+        }
+
         // A default must not delete the indexes of an earlier copy, because applications may still search them.
         if is_enabled(sink.config.get(EMBED_ONLY)) && !sink.custom.contains(EMBED_ONLY) {
             let fix = format!(

@@ -145,6 +145,23 @@ fn old_and_new_workers_lead_to_the_same_plan() {
 }
 
 #[test]
+fn released_copy_is_overwritten_only_with_consent() {
+    for (adopt, code) in [(false, "released"), (true, "adopted")] {
+        let cluster = Memory::new()
+            .on(SOURCE, |answer| answer.prepare(""))
+            .on(SINK, |answer| {
+                answer.warn("copy.check.fingerprint", "adopts");
+                answer.warn("copy.check.released", "was removed");
+            });
+
+        let plan = cluster.create(json!({"ordered": true, "adopt": adopt}));
+        let codes = Vec::from_iter(plan.findings.iter().map(|finding| finding.code.as_str()));
+        assert_eq!(codes, [code]);
+        assert_eq!(cluster.take_steps().is_empty(), !adopt);
+    }
+}
+
+#[test]
 fn existing_slot_is_reused_only_if_it_is_idle_and_belongs_to_an_adopted_copy() {
     const FINGERPRINT: &str = "copy.check.fingerprint";
     for (is_idle, copied, settings, is_valid) in [

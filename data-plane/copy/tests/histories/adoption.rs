@@ -2,7 +2,7 @@
 
 use prost::Message;
 use towpath_copy::adoption::{find_own, fingerprint};
-use towpath_copy::keys::{CHECK_FINGERPRINT, CHECK_TABLES, ORDERED};
+use towpath_copy::keys::{CHECK_FINGERPRINT, CHECK_RELEASED, CHECK_TABLES, ORDERED};
 use towpath_copy::messages::{Name, StreamState, Table, TableProgress, TableState, Translation};
 use towpath_copy::sink::Stored;
 
@@ -49,7 +49,7 @@ async fn only_an_unused_copy_of_the_same_table_and_source_is_adopted() {
     };
     for (state, identity, address, schema, token, expected) in [
         (&live, 1, "db", "shop", 0, Some(CHECK_FINGERPRINT)),
-        (&removed, 1, "db", "shop", 0, Some(CHECK_FINGERPRINT)),
+        (&removed, 1, "db", "shop", 0, Some(CHECK_RELEASED)),
         (&live, 1, "db", "shop", 1, Some(CHECK_TABLES)),
         (&live, 2, "db", "shop", 0, None),
         (&live, 1, "clone", "shop", 0, None),

@@ -46,6 +46,7 @@ impl v1::CheckTargetResult {
             };
             match meaning {
                 SinkWarning::Adoption => result.adoptions.push(warning.message),
+                SinkWarning::Released => result.is_released = true,
                 SinkWarning::TakenName => result.taken_names.push(warning.message),
                 SinkWarning::IgnoredTargetNames => result.ignored_target_names = true,
                 SinkWarning::Irrelevant => {}

@@ -18,7 +18,7 @@ use towpath_transport::Tls;
 use towpath_types::Chain;
 use towpath_wire::v1;
 
-use super::{PipelineArgs, add_passwords, check, create, files, request};
+use super::{PipelineArgs, add_passwords, apply_libpq_variables, check, create, files, request};
 use crate::api::if_found;
 use crate::command_log::CommandLog;
 use crate::commands::copy::monitor::Monitor;
@@ -27,8 +27,9 @@ use crate::commands::copy::{Goal, follow};
 use crate::commands::pipelines::{delete, plan};
 use crate::commands::verify;
 use crate::failure::{Attempt, CommandError, Exit, ReplicateError};
+use crate::libpq::Client;
 use crate::output::{Format, Outcomes};
-use crate::passwords::{ignored_variables, resolve_variables};
+use crate::passwords::resolve_variables;
 use crate::printer::Printer;
 use crate::report;
 use crate::session::Session;
@@ -47,7 +48,7 @@ pub struct LocalCopyArgs {
     #[command(flatten)]
     removals: repeat::RemovalArgs,
     /// Exit when the copy has caught up and is verified, and remove the pipeline. After a failure or Ctrl-C, only a
-    /// pipeline that existed before is kept
+    /// pipeline that existed before is kept. Implies --adopt
     #[arg(long, conflicts_with_all = ["remove", "dry_run"])]
     once: bool,
     /// Remove the replication slot, the publication and the pipeline's files. The copied tables stay. Needs no URLs,
@@ -372,7 +373,7 @@ fn always_ordered(mut arg: Arg) -> Arg {
         "from" | "to" => arg
             .required(false)
             .required_unless_present_any(["remove", "status"]),
-        "keep_dropped" | "lockstep" | "casts" => arg.requires(Resettable::<clap::Id>::Reset),
+        "keep_dropped" | "lockstep" | "casts" | "adopt" => arg.requires(Resettable::<clap::Id>::Reset),
         "ordered" | "tasks" => arg.hide(true),
         _ => arg,
     }
@@ -384,6 +385,8 @@ fn local_request(
 ) -> Result<v1::CreatePipelineRequest, ReplicateError> {
     let mut request = request(&args.pipeline)?;
     request.ordered = true;
+    // Each such run ends by removing its pipeline, and is meant to be repeated.
+    request.adopt |= args.once;
     request.update_rules = Some(args.removals.to_request());
     if args.remove {
         // Only warn about an unusable `--from`, because failing would leave the replication slot behind.
@@ -392,13 +395,13 @@ fn local_request(
             String::new()
         });
     } else {
-        let targets = request.target_urls.iter_mut().map(|url| ("--to", url));
-        for (flag, url) in targets.chain([("--from", &mut request.source_url)]) {
+        for url in request.target_urls.iter_mut().chain([&mut request.source_url]) {
             *url = resolve_variables(url)?;
-            for warning in ignored_variables(url, &crate::config::variable) {
-                printer.warning(&format!("`{flag}`: {warning}"));
-            }
         }
+    }
+
+    apply_libpq_variables(&mut request, Client::ThisProcess)?;
+    if !args.remove {
         add_passwords(printer, &mut request, |_| true);
     }
     Ok(request)

@@ -26,6 +26,8 @@ pub const EXISTING: &str = "copy.check.existing";
 pub const EXTENSIONS: &str = "copy.check.extensions";
 /// The key of the check's fingerprint. It is also the key of the warning that a sink can adopt an earlier copy.
 pub const FINGERPRINT: &str = "copy.check.fingerprint";
+/// The key of the warning that the pipeline of an adoptable copy was removed, so that applications may write to the copy.
+pub const RELEASED: &str = "copy.check.released";
 /// The key of the check's tables. It is also the key of the warnings about names that are taken in the target.
 pub const TABLES: &str = "copy.check.tables";
 pub const TARGETS: &str = "copy.check.targets";
@@ -38,6 +40,8 @@ const USER: &str = "\0";
 pub enum SinkWarning {
     /// The sink can adopt an earlier copy.
     Adoption,
+    /// That copy's pipeline was removed.
+    Released,
     /// A name is taken in the target.
     TakenName,
     /// The sink does not know [`TargetCheck::target_names`].
@@ -168,6 +172,7 @@ impl SinkWarning {
     pub fn for_known_key(key: &str) -> Self {
         match key {
             FINGERPRINT => Self::Adoption,
+            RELEASED => Self::Released,
             TABLES => Self::TakenName,
             TARGETS => Self::Irrelevant,
             _ => Self::Ordinary,

@@ -107,6 +107,36 @@ async fn pause_and_resume(browser: &Browser, name: &str) {
     browser.sees(".title", "Following changes").await;
 }
 
+async fn adopt_only_with_consent(browser: &Browser, name: &str, source: &Postgres<'_>, copy: &Postgres<'_>) {
+    assert_eq!(copy.sql("INSERT INTO orders VALUES (0)").await, "");
+    fill_form(browser, name, [&source.url(), &copy.url()]).await;
+    browser.click("Start pipeline").await;
+    browser.sees("[aria-label=Findings]", "a removed pipeline").await;
+    assert_eq!(copy.sql("SELECT min(id) FROM orders").await.trim(), "0");
+
+    browser.click("Adopt and overwrite the earlier copy").await;
+    browser.click("Start pipeline").await;
+    browser.click("Close").await;
+    browser.sees(".title", "Following changes").await;
+
+    browser.click("Pipelines").await;
+    fill_form(browser, name, [&source.url(), &format!("{}_other", copy.url())]).await;
+    browser.click("Start pipeline").await;
+    browser.sees("form", &format!("Pipeline {name} exists")).await;
+
+    browser
+        .run(
+            "document.querySelector('form').removeAttribute('data-unsaved')",
+            &[],
+        )
+        .await;
+    browser.click("Pipelines").await;
+    browser.click(name).await;
+    browser.click("Delete…").await;
+    browser.click("Delete pipeline").await;
+    browser.sees("main", "No pipelines yet").await;
+}
+
 async fn assert_sql_is_unaltered(browser: &Browser) {
     let show = "return import('./ui/health.js').then(({ withCode }) =>
         withCode(arguments[0]).map((part) => (part.tagName ? `<${part.textContent}>` : part)).join(''))";
@@ -203,6 +233,7 @@ async fn pipelines_page_creates_follows_and_deletes_a_copy() {
     assert_eq!(source.sql(leftovers).await, "");
     assert_eq!(copy.digest(&["orders"]).await, source.digest(&["orders"]).await);
 
+    adopt_only_with_consent(&browser, &name, &source, &copy).await;
     assert_sql_is_unaltered(&browser).await;
     handle_2000_tables(&browser, [&source.url(), &copy.url()]).await;
     browser.assert_no_faults().await;

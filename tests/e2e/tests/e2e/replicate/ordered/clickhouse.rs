@@ -74,7 +74,7 @@ async fn clickhouse_copy_follows_changes_is_verified_and_can_be_adopted() {
     let delete = ["delete", "pipeline", name, "--yes"];
     let (stdout, stderr) = succeeds(&cluster, &delete).await;
     assert!((stdout + &stderr).contains(&format!("*_towpath_{name}-sink")));
-    succeeds(&cluster, &replicate(&to)).await;
+    succeeds(&cluster, &[&replicate(&to)[..], &["--adopt"]].concat()).await;
     assert_eq!(clickhouse(&query).await, expected);
     succeeds(&cluster, &delete).await;
 }

@@ -272,8 +272,7 @@ async fn once_leaves_only_the_copy_and_can_be_repeated() {
     let once = format!("--from {} --to {} --once", source.url(), copy.url());
 
     for expected in ["Equal: 2 row(s)", "Equal: 1 row(s)"] {
-        let output = user.run(&once, 0, expected).await;
-        assert!(output.contains("`--from`: PGSSLMODE is ignored"), "{output}");
+        user.run(&once, 0, expected).await;
         assert_eq!(copy.sql(CONTENTS).await, source.sql(CONTENTS).await);
         assert_eq!(source.sql(RESOURCES).await, "");
         assert!(!user.data_dir().exists());

@@ -144,6 +144,8 @@ async fn same_command_adopts_only_its_own_copy() {
     pipeline.from = pipeline.source.url();
     pipeline.source.run("UPDATE orders SET id = 3 WHERE id = 1").await;
     let (code, _, stderr) = pipeline.replicate(&[]).await;
+    assert!(code == Some(1) && stderr.contains("`--adopt`"), "{stderr}");
+    let (code, _, stderr) = pipeline.replicate(&["--adopt"]).await;
     assert!(code == Some(0) && stderr.contains("adopts its"), "{stderr}");
     pipeline.assert_equal().await;
 

@@ -111,7 +111,9 @@ async fn mysql_and_search_copies_are_adopted_only_from_the_same_database() {
     let refusal = fails(&cluster, &replicate(other.as_str())).await;
     assert_eq!(refusal.matches("already exists").count(), 4, "{refusal}");
     mariadb(&services, name, "DELETE FROM users WHERE xmin = 1").await;
-    succeeds(&cluster, &replicate(from.as_str())).await;
+    let refusal = fails(&cluster, &replicate(from.as_str())).await;
+    assert_eq!(refusal.matches("a removed pipeline").count(), 2, "{refusal}");
+    succeeds(&cluster, &[replicate(from.as_str()), vec!["--adopt"]].concat()).await;
     assert_eq!(
         mariadb(&services, &format!("{name}_copy"), PAGES).await,
         "Barges\n"
