@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use towpath_connect::copy::row_key;
 use towpath_connect::{ConfigMap, ConnectorError, Finding};
 
 use super::lookup::{Found, Lookup};
@@ -16,8 +17,6 @@ use crate::translation::Dialect;
 
 /// The largest [`Page`] of a journal.
 pub const MAX_PAGE_BYTES: usize = 256 << 10;
-/// The length at which a key's value is cut in a message.
-const MAX_KEY_CHARS: usize = 100;
 
 /// Replaces the activity in the sink's status with a description of the target's progress.
 pub type ProgressReporter = Box<dyn Fn(String) + Send + Sync>;
@@ -447,11 +446,7 @@ impl Place {
     pub fn describe_cells(&self, ids: impl Iterator<Item = u32>, row: &[u8]) -> Option<String> {
         let table = &self.definition;
         let key = ids.zip(Cells::new(row)).filter(|(id, _)| table.key.contains(id));
-        let parts = Vec::from_iter(key.filter_map(|(id, cell)| {
-            let value = String::from_iter(String::from_utf8_lossy(cell.value()?).chars().take(MAX_KEY_CHARS));
-            Some(format!("{} = {value:?}", table.column(id)?.name))
-        }));
-        (!parts.is_empty()).then(|| format!("the row with {}", parts.join(", ")))
+        row_key::describe(key.filter_map(|(id, cell)| Some((table.column(id)?.name.as_str(), cell.value()?))))
     }
 
     /// Returns a fault of this table.

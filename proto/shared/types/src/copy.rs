@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod legacy_check;
+pub mod row_key;
 
 /// Makes a source write, or a sink read, the stream of an ordered copy.
 pub const ORDERED: &str = "copy.ordered";
