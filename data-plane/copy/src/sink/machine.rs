@@ -340,6 +340,10 @@ impl Machine {
         self.hasten_table_changes();
     }
 
+    pub(super) fn has_job(&self) -> bool {
+        self.jobs.is_busy()
+    }
+
     /// Asks `is_ready` about the running job, if there is one.
     pub fn poll_job(&mut self, is_ready: impl FnOnce() -> bool) {
         self.jobs.poll(is_ready);

@@ -27,6 +27,8 @@ use super::target::{Jobs, ProgressReporter, TableFault, Target, TargetError};
 use crate::keys::LOAD_COMMIT_BYTES;
 
 const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+/// How long after its error a failed job may take to start again. After that, the sink no longer needs the job.
+const JOB_RESTART_TIMEOUT: Duration = Duration::from_secs(20);
 /// The only partition that the source writes.
 const PARTITION: i32 = 0;
 
@@ -48,10 +50,17 @@ struct Started<T> {
     /// The last error that affected the whole target. It is cleared by a successful write and not by reconnecting,
     /// because reconnecting succeeds even with a full disk.
     outage: Option<String>,
+    /// The last error of a job. It outlasts `outage`, because other writes succeed while the job is repeated.
+    job_failure: Option<JobFailure>,
     backoff: Backoff,
     target_findings: Vec<Finding>,
     /// The traced records that are not committed yet.
     traced: Vec<SinkPlace>,
+}
+
+struct JobFailure {
+    error: String,
+    at: Instant,
 }
 
 impl<T> Default for CopyTask<T> {
@@ -77,6 +86,7 @@ impl<T> CopyTask<T> {
             machine: None,
             is_connected: false,
             outage: None,
+            job_failure: None,
             backoff: RECONNECT_BACKOFF,
             target_findings: Vec::new(),
             traced: Vec::new(),
@@ -152,7 +162,9 @@ impl<T: Target> SinkTask for CopyTask<T> {
             return Vec::new();
         };
         // Report the outage only while connected. Otherwise the runtime already shows the error that `put` returned.
-        let outage = task.outage.iter().filter(|_| task.is_connected).map(|error| {
+        let job_error = task.job_failure.as_ref().map(|failure| &failure.error);
+        let error = task.outage.as_ref().or(job_error);
+        let outage = error.into_iter().filter(|_| task.is_connected).map(|error| {
             let message = format!("the sink is repeating a write that failed: {error}");
             Finding::new(FindingKind::Unavailable, Severity::Degraded, message, "")
         });
@@ -331,6 +343,7 @@ impl<T: Target> Started<T> {
                 Step::StartOnlineJob(actions) => jobs(&mut self.target).start_online(&actions),
                 Step::FinishJob(actions) => {
                     let outcome = jobs(&mut self.target).finish(&actions).await;
+                    self.job_failure = JobFailure::from_outcome(&outcome);
                     machine.executed(table_outcome(outcome)?, self.target.marks(), Instant::now())?;
                 }
                 Step::Inspect(tables) => {
@@ -350,11 +363,26 @@ impl<T: Target> Started<T> {
             self.outage = None;
             self.backoff.reset();
         }
+        self.job_failure
+            .take_if(|failure| !machine.has_job() && failure.at.elapsed() >= JOB_RESTART_TIMEOUT);
         self.context.report_copy(machine.report());
         if let Some(due_at) = machine.due_at() {
             self.context.timeout(due_at - Instant::now());
         }
         Ok(())
+    }
+}
+
+impl JobFailure {
+    /// Returns `None` for a table's fault, which the table's state shows.
+    fn from_outcome(outcome: &Result<(), TargetError>) -> Option<Self> {
+        match outcome {
+            Err(TargetError::Target(error)) => Some(Self {
+                error: Chain(error).to_string(),
+                at: Instant::now(),
+            }),
+            Ok(()) | Err(TargetError::Fenced | TargetError::Table(_)) => None,
+        }
     }
 }
 
