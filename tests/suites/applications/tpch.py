@@ -14,6 +14,7 @@ from tests.harness.servers import SERVICES
 from .copies import Copy, say
 
 SCALE = "0.1"
+DECIMAL = "DECIMAL(15,2)"
 KEYS = {
     "region": "r_regionkey",
     "nation": "n_nationkey",
@@ -40,10 +41,12 @@ QUOTIENT_TOLERANCE = 1e-4
 RUNS = 3
 
 
-def create_source(copy: Copy) -> list[str]:
+def create_source(copy: Copy, decimal: str) -> list[str]:
     """Returns the queries."""
     run_program(SERVICES, "tpch-tool", SCALE, str(copy.folder))
-    copy.source.execute((copy.folder / "schema.sql").read_text())
+    schema = (copy.folder / "schema.sql").read_text()
+    expect("whether the schema has decimals", DECIMAL in schema, True)
+    copy.source.execute(schema.replace(DECIMAL, decimal))
     for table, key in KEYS.items():
         file = copy.folder / f"{table}.csv"
         run_program("psql", "-Xq", "-c", f"\\copy {table} FROM '{file}' CSV", copy.source_url)
@@ -114,8 +117,8 @@ def compare_times(copy: Copy, views: ClickHouseClient, queries: list[str]) -> No
     say(f"the queries take {viewed:.2f} s through the views, and {direct:.2f} s in plain tables")
 
 
-def run(copy: Copy) -> None:
-    queries = create_source(copy)
+def run(copy: Copy, decimal: str = DECIMAL) -> None:
+    queries = create_source(copy, decimal)
     copy.settings += (f"--sink-config=clickhouse.layouts={LAYOUTS}",)
     copy.start()
     refresh(copy)
@@ -129,3 +132,7 @@ def run(copy: Copy) -> None:
     expect("the queries with other answers", different, [])
     copy.contents = f"the answers of {len(queries)} queries"
     compare_times(copy, views, queries)
+
+
+def run_unconstrained(copy: Copy) -> None:
+    run(copy, "numeric")

@@ -15,11 +15,13 @@ OLD_DEFAULTS = {
 }
 # New search mappings have this format, and no key restores the old ones.
 DATE_FORMAT = ', "format": "strict_date_time||epoch_millis||strict_date_optional_time"'
+# ClickHouse's views show only the decimal places that the values need.
+SHOWN_DECIMAL, STORED_DECIMAL = "Decimal(76, 10)", "Decimal(76, 26)"
 
 
 def as_before(output: str) -> str:
     """Undoes the intended changes that have no key."""
-    return output.replace(DATE_FORMAT, "")
+    return output.replace(DATE_FORMAT, "").replace(SHOWN_DECIMAL, STORED_DECIMAL)
 
 
 def with_old_defaults(config: dict[str, str]) -> dict[str, str]:

@@ -15,7 +15,7 @@ from .group import NODES, PROCESSES, WORKERS, Group
 from .workload import create_database, steady_writes
 
 INSTANT = "DateTime64(6, 'UTC')"
-# Each column's type in the source, in a copy of release 5b9a5fe5, and in a later one, with a value.
+# Each column's type in the source, in the storage of release 5b9a5fe5, and in a later one, with a value.
 COLUMNS = {
     POSTGRES: {
         "amount": ("numeric", "Nullable(Decimal(76, 30))", "Nullable(Decimal(76, 26))", "1.5"),
@@ -89,7 +89,8 @@ class Copy:
 
     def check_types(self, table: str, are_new: bool) -> None:
         query = f"""SELECT name, type FROM system.columns
-            WHERE database = currentDatabase() AND table = '{table}' AND name != 'id'"""
+            WHERE startsWith(database, currentDatabase() || '_towpath_') AND table = '{table}'
+                AND name != 'id' AND NOT startsWith(name, '_')"""
         eventually(f"the copy of {table}", lambda: self._client.query(query))
         self.await_source()
         index = 1 if self._has_early_types and not are_new else 2

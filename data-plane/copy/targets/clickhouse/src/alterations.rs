@@ -113,6 +113,7 @@ fn changed_field(before: &Field, column: &Column) -> Option<Field> {
             )
     );
     let mut field = Field::new(column, before.name.clone());
+    field.digits = before.digits;
     // Keep a nullable column nullable, because older row versions and tombstones still have NULLs.
     field.data_type.is_nullable |= before.data_type.is_nullable;
     (old == new || is_wider).then_some(field)

@@ -31,6 +31,10 @@ impl Session {
                 }
                 self.create(&set.place).await?;
             }
+
+            let mut rows: Vec<_> = set.inserts.iter().chain(&set.updates).collect();
+            rows.extend(set.moves.iter().map(|moved| &moved.row));
+            self.make_room(&set.place, &rows).await?;
             earlier.push(set);
         }
         self.write_tables(tables.into_values().collect()).await

@@ -17,6 +17,7 @@ use crate::client::{Client, Request};
 use crate::dialect::stem;
 use crate::errors::{ForTable, RequestError, Result};
 use crate::inserts::{Change, history_insert};
+use crate::scales;
 use crate::session::Session;
 use crate::sql::{identifier, list, literal};
 use crate::storage::{DURABILITY, Field, Storage};
@@ -188,17 +189,26 @@ impl Session {
             return Ok(None);
         }
 
-        let create = format!(
-            "CREATE OR REPLACE VIEW {} DEFINER = CURRENT_USER SQL SECURITY DEFINER AS ({query}) COMMENT {}",
-            client.view(&name),
-            literal(&comment)
-        );
-        for statement in prepare_sql(client, storage).into_iter().chain([create]) {
+        let refused = |error: RequestError| finding(error.to_string(), "fix the cause in ClickHouse");
+        for statement in prepare_sql(client, storage) {
             if let Some(error) = client.attempt(statement).await? {
-                return Ok(Some(finding(error.to_string(), "fix the cause in ClickHouse")));
+                return Ok(Some(refused(error)));
             }
         }
-        Ok(None)
+
+        // The rows of replaced storages can need more digits than the current rows.
+        let known = storage.fields.iter().filter(|field| field.digits.is_some());
+        let values = known.map(|field| (field, deleted_value(field, &names))).collect();
+        let mut widened = storage.clone();
+        widened.widen(&scales::measure(client, &table_name(storage), values).await?);
+
+        let create = format!(
+            "CREATE OR REPLACE VIEW {} DEFINER = CURRENT_USER SQL SECURITY DEFINER AS ({}) COMMENT {}",
+            client.view(&name),
+            view_query(client, &widened, &names),
+            literal(&comment)
+        );
+        Ok(client.attempt(create).await?.map(refused))
     }
 
     /// Reports each history that stays with an earlier table of the same name, as after a swap of two source tables.
@@ -304,29 +314,29 @@ fn prepare_sql(client: &Client, storage: &Storage) -> [String; 2] {
     ]
 }
 
+/// Returns a field's value in the history table, whose columns are `columns`.
+fn deleted_value(field: &Field, columns: &BTreeSet<String>) -> String {
+    let own = column_name(field);
+    let has_other_type =
+        |name: &&String| **name != own && name.rsplit_once('_').is_some_and(|(stem, _)| stem == field.name);
+    let data_type = literal(&field.data_type.scalar.to_string());
+    let earlier = columns
+        .iter()
+        .filter(has_other_type)
+        .map(|name| format!("accurateCastOrNull(toString({}), {data_type})", identifier(name)));
+    format!(
+        "coalesce({})",
+        list(std::iter::once(identifier(&own)).chain(earlier))
+    )
+}
+
 /// Selects the current and the deleted rows. `columns` are those of the history table.
 fn view_query(client: &Client, storage: &Storage, columns: &BTreeSet<String>) -> String {
-    let current = |field: &Field| format!("_towpath.{} AS {}", field.quoted(), identifier(&field.alias));
-    let deleted = |field: &Field| {
-        let own = column_name(field);
-        let has_other_type = |name: &&String| {
-            **name != own && name.rsplit_once('_').is_some_and(|(stem, _)| stem == field.name)
-        };
-        let data_type = literal(&field.data_type.scalar.to_string());
-        let earlier = columns
-            .iter()
-            .filter(has_other_type)
-            .map(|name| format!("accurateCastOrNull(toString({}), {data_type})", identifier(name)));
-        format!(
-            "coalesce({})",
-            list(std::iter::once(identifier(&own)).chain(earlier))
-        )
-    };
-
+    let deleted = |field: &Field| storage.show(field, deleted_value(field, columns), true);
     format!(
         "SELECT {}, CAST(NULL AS Nullable(DateTime64(6, 'UTC'))) AS {DELETED_AT} FROM {} \
          UNION ALL SELECT {}, {DELETED_AT} FROM {} FINAL",
-        list(storage.fields.iter().map(current)),
+        storage.shown_columns(),
         storage.visible_rows(client),
         list(storage.fields.iter().map(deleted)),
         client.table(&table_name(storage))

@@ -28,6 +28,7 @@ const MAX_MERGE_DELAY: Duration = Duration::from_secs(2);
 
 impl Session {
     pub(crate) async fn inspect(&mut self, tables: &[Place]) -> Result<Inspection> {
+        self.measure_unknown_digits(tables).await?;
         let catalog = Catalog::read(&self.client).await?;
         let columns = Columns::read(&self.client, &self.client.storage_database).await?;
         // Check the fence after reading the catalog. That proves that the catalog has no table created by a newer task.

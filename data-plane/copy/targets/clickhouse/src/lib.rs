@@ -25,6 +25,7 @@ mod numbers;
 mod plugin;
 mod positions;
 mod rows;
+mod scales;
 mod server;
 mod session;
 mod settings;

@@ -3,23 +3,25 @@
 //! ClickHouse does not check products, quotients and sums for overflow if a decimal has over 18 digits. It computes with
 //! 38 digits, or with 76 for a wider column. A product has the scales of all its factors, and is refused only if they
 //! alone exceed those digits. Dividing an integer by a decimal needs as many digits as a product of two, and is never
-//! refused.
+//! refused. Queries see the types that [`crate::scales`] chooses.
 
 use towpath_connect::{ConfigWarning, Finding, FindingKind, Severity};
 use towpath_copy::keys::CASTS;
+use towpath_copy::messages::Column;
 use towpath_copy::translation::{Checked, Rules};
 
 use crate::client::Client;
 use crate::dialect::column_type;
 use crate::errors::RequestError;
+use crate::scales::{Digits, count_digits, shown_type};
 use crate::sql::list;
-use crate::storage::{Field, Storage};
+use crate::storage::Storage;
 use crate::values::Scalar;
 
 pub(crate) const MAX_PRECISION: u8 = 76;
 /// The most digits of a 64-bit decimal, whose arithmetic is checked, and of a 128-bit one.
-const CHECKED_PRECISION: u8 = 18;
-const MEDIUM_PRECISION: u8 = 38;
+pub(crate) const CHECKED_PRECISION: u8 = 18;
+pub(crate) const MEDIUM_PRECISION: u8 = 38;
 /// The scale of an unconstrained decimal: the least at which ClickHouse refuses a product of three, which would
 /// overflow at small values.
 const DEFAULT_SCALE: u8 = 26;
@@ -67,10 +69,10 @@ impl Limit {
     }
 
     /// Whether values with this many digits before the point reach the limit.
-    fn affects(self, whole: u8) -> bool {
+    fn affects(self, whole: u32) -> bool {
         match self {
             Self::NoDigits | Self::ThreeRefused => true,
-            Self::Overflow { factors, digits } => factors * whole > digits,
+            Self::Overflow { factors, digits } => u32::from(factors) * whole > u32::from(digits),
         }
     }
 
@@ -119,8 +121,8 @@ pub(crate) fn widened(scalar: Scalar) -> Scalar {
     }
 }
 
-/// Warns about the columns of the source's tables whose types limit arithmetic. Advises casts for those that the source
-/// has sampled.
+/// Warns about the sampled columns of the source's tables whose values do not fit their types, or limit arithmetic, and
+/// advises casts for them.
 pub(crate) fn warning(checked: &Checked) -> Option<ConfigWarning> {
     let mut limited = Vec::new();
     for table in &checked.tables {
@@ -130,42 +132,45 @@ pub(crate) fn warning(checked: &Checked) -> Option<ConfigWarning> {
             .iter()
             .filter(|column| !table.key.contains(&column.id))
         {
-            let scalar = column_type(column).scalar;
-            if let Some(limit) = Limit::from_scalar(scalar) {
-                limited.push((source.name.as_ref()?, source.column(column.id)?, scalar, limit));
+            let original = source.column(column.id)?;
+            if let Some(digits) = original.sampled_digits
+                && let Some(effect) = describe_limit(column, digits.whole, digits.scale)
+            {
+                limited.push((source.name.as_ref()?, &original.name, digits, effect));
             }
         }
     }
 
     let mut casts = Rules::default();
-    let sampled = limited
-        .iter()
-        .filter_map(|(table, column, ..)| Some((table, column, column.sampled_digits?)));
-    for (table, column, digits) in sampled.take(MAX_ADVISED_CASTS) {
-        casts.cast_number(table, &column.name, fitting_digits(digits.whole, digits.scale));
+    for (table, column, digits, _) in limited.iter().take(MAX_ADVISED_CASTS) {
+        casts.cast_number(table, column, fitting_digits(digits.whole, digits.scale));
     }
-    let fix = if casts == Rules::default() {
-        "after the load, the sink's health advises casts that fit the data".to_owned()
-    } else {
-        format!(
-            "for types that fit the source's statistics, and round any further digits, {}",
-            casts.advice()
-        )
-    };
-
-    let (table, column, scalar, limit) = limited.first()?;
-    let bound = if column.r#type.as_ref()?.modifiers.is_empty() {
-        format!(", and a value of 1e{DEFAULT_WHOLE} or more parks the table")
-    } else {
-        String::new()
-    };
+    let (table, column, _, effect) = limited.first()?;
     let message = format!(
-        "the types of {} decimal column(s) limit arithmetic: \"{table}.{}\" becomes {scalar}, so {}{bound}; {fix}",
+        "the types of {} decimal column(s) do not suit their values: \"{table}.{column}\" {effect}; for types that fit \
+         the source's statistics, and round any further digits, {}",
         limited.len(),
-        column.name,
-        limit.describe()
+        casts.advice()
     );
     Some(ConfigWarning::new(CASTS, message))
+}
+
+/// Says what goes wrong if an adapted column has values with these digits before and after the point.
+fn describe_limit(column: &Column, whole: u32, places: u32) -> Option<String> {
+    let stored = column_type(column).scalar;
+    let digits = Digits::new(stored, whole as usize, places as usize);
+    let accepted = |at: usize| column.r#type.as_ref()?.modifiers.get(at)?.parse::<u32>().ok();
+    let (precision, scale) = accepted(0).zip(accepted(1))?;
+    if digits.is_some() && (whole + scale > precision || places > scale) {
+        let bound = precision - scale;
+        return Some(format!(
+            "has values of 1e{bound} or more, or with over {scale} places, which park the table"
+        ));
+    }
+
+    let shown = shown_type(stored, digits);
+    let limit = Limit::from_scalar(shown).filter(|limit| limit.affects(whole))?;
+    Some(format!("becomes {shown}, so {}", limit.describe()))
 }
 
 /// Advises a cast for each column of a storage whose type limits arithmetic, from a sample of its values.
@@ -175,30 +180,26 @@ pub(crate) async fn advice(client: &Client, storage: &Storage) -> Result<Option<
         .iter()
         .filter(|field| !storage.key.contains(&field.id));
     let limited: Vec<_> = fields
-        .filter_map(|field| Some((field, Limit::from_scalar(field.data_type.scalar)?)))
+        .filter_map(|field| Some((field, Limit::from_scalar(storage.shown_type(field))?)))
         .collect();
     if limited.is_empty() {
         return Ok(None);
     }
 
-    let digits = |field: &Field| {
-        let parts = format!("splitByChar('.', ifNull(toString(abs({})), ''))", field.quoted());
-        format!("[max(length({parts}[1])), max(length({parts}[2]))]")
-    };
     let query = format!(
         "SELECT [{}] FROM (SELECT {} FROM {} LIMIT {SAMPLE_ROWS}) SETTINGS output_format_decimal_trailing_zeros = 0",
-        list(limited.iter().map(|(field, _)| digits(field))),
+        list(limited.iter().map(|(field, _)| count_digits(&field.quoted()))),
         list(limited.iter().map(|(field, _)| field.quoted())),
         client.table(&storage.table)
     );
-    let (found,): (Vec<[u8; 2]>,) = client.query_one(&query).await?;
+    let (found,): (Vec<[u32; 2]>,) = client.query_one(&query).await?;
 
     let mut casts = Vec::new();
     let mut example = None;
     for ((field, limit), [whole, scale]) in limited.into_iter().zip(found) {
         // A column without values has no digits, and nothing to base advice on.
         if whole > 0 && limit.affects(whole) {
-            let cast = match fitting_digits(whole.into(), scale.into()) {
+            let cast = match fitting_digits(whole, scale) {
                 Some((precision, scale)) => format!("decimal({precision},{scale})"),
                 None => "float".to_owned(),
             };
@@ -213,7 +214,7 @@ pub(crate) async fn advice(client: &Client, storage: &Storage) -> Result<Option<
             casts.len(),
             storage.view,
             field.alias,
-            field.data_type.scalar,
+            storage.shown_type(field),
             limit.describe()
         );
         let fix = format!(

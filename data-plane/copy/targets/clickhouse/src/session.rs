@@ -130,6 +130,9 @@ impl Session {
 
     /// Adds rows to the table's unsent insert, and starts each insert that is full.
     async fn load(&mut self, place: &Place, loads: &[LoadRows]) -> Result<()> {
+        let rows: Vec<_> = loads.iter().map(|load| &load.rows).collect();
+        self.make_room(place, &rows).await?;
+
         let storage = self.storage(place)?;
         if storage.key.is_empty() {
             self.mark([place]).await?;

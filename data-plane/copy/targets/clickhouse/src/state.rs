@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 use crate::client::{Client, Request};
 use crate::errors::{FENCED, Result, guard};
+use crate::scales::DigitsById;
 use crate::storage::{DURABILITY, Storage};
 use crate::values::encode_string;
 
@@ -332,6 +333,28 @@ impl State {
         self.save(vec![changed]).await
     }
 
+    /// Raises the digits of a table's storage. A rollback does not undo that, because it does not undo inserts.
+    pub(crate) async fn widen(&mut self, table: Mark, needed: &DigitsById) -> Result<()> {
+        let Some(uuid) = self.storage(table).map(|storage| storage.uuid.clone()) else {
+            return Ok(());
+        };
+        if let Some(entry) = self.transaction.changed.get_mut(&table.number) {
+            entry.widen(&uuid, needed);
+        }
+        let Some(entry) = self.committed.get_mut(&table.number) else {
+            return Ok(());
+        };
+
+        let old = entry.visible.clone();
+        entry.widen(&uuid, needed);
+        if entry.visible != old {
+            let new = entry.visible.clone();
+            self.head.switches.push(Switch { old, new });
+        }
+        let changed = value(table.number, entry);
+        self.save(vec![changed]).await
+    }
+
     pub(crate) fn switches(&self) -> &[Switch] {
         &self.head.switches
     }
@@ -467,6 +490,13 @@ impl State {
 impl Entry {
     fn storages(&self) -> impl Iterator<Item = &Arc<Storage>> {
         self.visible.iter().chain(&self.staging)
+    }
+
+    fn widen(&mut self, uuid: &str, needed: &DigitsById) {
+        let storages = self.visible.iter_mut().chain(&mut self.staging);
+        for storage in storages.filter(|storage| storage.uuid == uuid) {
+            Arc::make_mut(storage).widen(needed);
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use crate::client::Client;
 use crate::dialect::{column_type, unused_name, view_name};
 use crate::lookup::{key_digest, reference_digest, row_digest};
 use crate::positions::Layout;
+use crate::scales::Digits;
 use crate::sql::{identifier, list, literal};
 use crate::values::ColumnType;
 
@@ -91,15 +92,20 @@ pub(crate) struct Field {
     /// The column's name in the view.
     pub(crate) alias: String,
     pub(crate) data_type: ColumnType,
+    /// What the stored values need, if the view can show fewer places than the type has, and they are known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) digits: Option<Digits>,
 }
 
 impl Field {
     pub(crate) fn new(column: &Column, name: String) -> Self {
+        let data_type = column_type(column);
         Self {
             id: column.id,
             name,
             alias: column.name.clone(),
-            data_type: column_type(column),
+            data_type,
+            digits: Digits::from_value(data_type.scalar, column.fill.as_deref().unwrap_or_default()),
         }
     }
 
@@ -230,18 +236,41 @@ impl Storage {
 
     /// Returns the SQL that creates the view. With `DEFINER`, readers need no privileges on the storage.
     pub(crate) fn create_view_sql(&self, client: &Client) -> String {
-        let column = |field: &Field| format!("_towpath.{} AS {}", field.quoted(), identifier(&field.alias));
         format!(
             "CREATE OR REPLACE VIEW {} DEFINER = CURRENT_USER SQL SECURITY DEFINER AS (SELECT {} FROM {}) COMMENT {}",
             client.view(&self.view),
-            list(self.fields.iter().map(column)),
+            self.shown_columns(),
             self.visible_rows(client),
             literal(&self.view_comment(client))
         )
     }
 
+    /// Returns the view's select list, for [`Self::visible_rows`].
+    pub(crate) fn shown_columns(&self) -> String {
+        list(self.fields.iter().map(|field| {
+            let value = self.show(
+                field,
+                format!("_towpath.{}", field.quoted()),
+                field.data_type.is_nullable,
+            );
+            format!("{value} AS {}", identifier(&field.alias))
+        }))
+    }
+
+    /// Returns the view's comment. It changes with the view's casts, so that an inspection replaces outdated ones.
     pub(crate) fn view_comment(&self, client: &Client) -> String {
-        view_comment_prefix(client) + &identifier(&self.table)
+        let comment = view_comment_prefix(client) + &identifier(&self.table);
+        if self
+            .fields
+            .iter()
+            .all(|field| self.shown_type(field) == field.data_type.scalar)
+        {
+            return comment;
+        }
+        format!(
+            "{comment} ({:08x})",
+            crc32fast::hash(self.shown_columns().as_bytes())
+        )
     }
 
     pub(crate) fn has_same_view(&self, other: &Self) -> bool {

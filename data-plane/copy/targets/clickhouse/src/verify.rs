@@ -16,6 +16,7 @@ use crate::catalog::{Catalog, Columns};
 use crate::client::Client;
 use crate::dialect::{column_type, view_name};
 use crate::rows::Rows;
+use crate::scales::can_show;
 use crate::server;
 use crate::sql::identifier;
 use crate::state::State;
@@ -130,9 +131,11 @@ impl Reader {
         for column in &table.columns {
             let expected = column_type(column);
             // Also accept the nullable type, because a column that becomes NOT NULL stays nullable until the next load.
-            let accepted = [expected, expected.scalar.nullable()].map(|own| own.to_string());
+            let is_accepted = |found: &str| {
+                can_show(expected.scalar, found) && (!expected.is_nullable || found.starts_with("Nullable("))
+            };
             let mismatch = match types.remove(&column.name) {
-                Some(found) if accepted.contains(&found) => continue,
+                Some(found) if is_accepted(&found) => continue,
                 Some(found) => ColumnMismatch::Changed(format!("has the type {found} only in the target")),
                 None => ColumnMismatch::Missing,
             };

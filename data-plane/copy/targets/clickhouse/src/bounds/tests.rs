@@ -28,6 +28,7 @@ const KNOWN: [(&str, &str); 4] = [
 
 fn fields() -> Vec<Field> {
     let field = |(alias, scalar): (&str, Scalar)| Field {
+        digits: None,
         id: 0,
         name: alias.to_lowercase(),
         alias: alias.to_owned(),

@@ -187,7 +187,7 @@ async fn arithmetic_on_unconstrained_decimals_is_right_or_fails() {
             .sql_as("app", &format!("SELECT {sql} FROM $views.orders"))
             .await
     };
-    for refused in ["b * b * b", "a * b * id * b", "a * b / b"] {
+    for refused in ["a * a * a", "a * a * id * a", "a * a / a"] {
         assert!(select(refused).await.is_err(), "{refused}");
     }
 
@@ -196,6 +196,7 @@ async fn arithmetic_on_unconstrained_decimals_is_right_or_fails() {
     for (sql, expected) in [
         ("a * a", square.as_str()),
         ("a / a", "1"),
+        ("b * b * b * b", "0.0625"),
         ("a * 1000000000000000000", &nines(30, 8)),
         ("9000000000000000000 / b", "18000000000000000000"),
         ("id / b", "2"),
@@ -224,27 +225,122 @@ async fn declared_decimals_with_many_places_do_not_overflow_at_small_values() {
     );
 }
 
+const TYPES: &str = "SELECT toTypeName(assumeNotNull(a)) FROM $views.orders LIMIT 1";
+
+#[tokio::test]
+async fn products_of_everyday_numbers_are_right() {
+    let database = Database::new("products").await;
+    for modifiers in [&[][..], &["38", "10"], &["20", "4"], &["36", "18"], &["65", "30"]] {
+        with_decimals(&database, [&[], modifiers], &["1,2500.5,-150000"]).await;
+        assert_eq!(
+            database
+                .sql("SELECT a * a * b, b * b * b, a * a * a * b FROM $views.orders")
+                .await,
+            "-937875037500\t-3375000000000000\t-2345156531268750",
+            "{modifiers:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn view_shows_more_places_before_a_value_needs_them_even_if_its_transaction_is_interrupted() {
+    let database = Database::new("places").await;
+    let mut driver = with_decimals(&database, [&[], &["65", "30"]], &["1,0.5,1"]).await;
+    assert_eq!(database.sql(TYPES).await, "Decimal(76, 10)");
+
+    for (a, b, scale) in [
+        ("-0.000000000001", "2", 12),
+        ("3", "123456789012345678901234567890.5", 12),
+        ("0.33333333333333333333", "4", 20),
+        ("0.333333333333333333333", "0.000000000000000000000000000001", 26),
+    ] {
+        let change = driver.put(&[&format!("2,{a},{b}")]);
+        driver.begin(change).await.unwrap();
+        let row = "SELECT a, b FROM $views.orders WHERE id = 2";
+        assert_eq!(database.sql(row).await, format!("{a}\t{b}"));
+
+        let place = driver.place;
+        driver = Driver::open(&database.config()).await;
+        driver.place = place;
+        driver.findings().await;
+        assert_eq!(database.sql(row).await, format!("{a}\t{b}"));
+        assert_eq!(database.sql(TYPES).await, format!("Decimal(76, {scale})"));
+    }
+}
+
+#[tokio::test]
+async fn storage_with_unknown_digits_is_measured_without_a_reload() {
+    let database = Database::new("measured").await;
+    let place = with_decimals(
+        &database,
+        [&[], &["38", "10"]],
+        &["1,0.000000000001,2500", "2,1000,2500"],
+    )
+    .await
+    .place;
+    let untracked = r#"ALTER TABLE $storage._state UPDATE value = replaceRegexpAll(value, ',"digits":[^}]*}', '')
+        WHERE true SETTINGS mutations_sync = 1"#;
+    database.sql(untracked).await;
+    assert_eq!(
+        database
+            .sql("SELECT count() FROM $storage._state WHERE value LIKE '%digits%'")
+            .await,
+        "0"
+    );
+    database
+        .sql("CREATE OR REPLACE VIEW $views.orders AS SELECT id, a, b FROM $storage.orders AS _towpath FINAL WHERE true")
+        .await;
+
+    let mut driver = Driver::open(&database.config()).await;
+    driver.place = place;
+    assert_eq!(driver.findings().await, "");
+    assert_eq!(database.sql(TYPES).await, "Decimal(76, 12)");
+    assert_eq!(
+        database
+            .sql("SELECT a * a * a, b * b * b FROM $views.orders WHERE id = 2")
+            .await,
+        "1000000000\t15625000000"
+    );
+}
+
+#[tokio::test]
+async fn history_shows_the_places_of_rows_that_a_reload_has_replaced() {
+    let database = Database::new("history_places").await;
+    let unconstrained = |table: &mut Table| table.columns[1] = column(2, "a", TypeKind::Decimal);
+    let mut driver = Driver::open_with(&database.with_layout("KEEP HISTORY"), unconstrained).await;
+    driver.load(&["1,100,x"]).await.unwrap();
+    assert_eq!(driver.findings().await, "");
+
+    let all = "SELECT groupArray(a) FROM (SELECT a FROM $views.orders__history ORDER BY id)";
+    driver.commit(driver.put(&["2,0.000000000001,y"])).await.unwrap();
+    assert_eq!(database.sql(all).await, "[100,0.000000000001]");
+
+    driver.load(&["1,100,x"]).await.unwrap();
+    assert_eq!(driver.findings().await, "");
+    assert_eq!(database.sql(TYPES).await, "Decimal(76, 10)");
+    assert_eq!(database.sql(all).await, "[100,0.000000000001]");
+    assert_eq!(
+        database
+            .sql("SELECT max(a * a * a) FROM $views.orders__history")
+            .await,
+        "1000000"
+    );
+}
+
 #[tokio::test]
 async fn advised_casts_fit_the_values_and_give_right_products() {
     let database = Database::new("advice").await;
-    let third = format!("1,0.{},0", "3".repeat(20));
+    let third = format!("1,0.{},0", "3".repeat(24));
     let findings = with_decimals(&database, [&[], &["20", "8"]], &[&third])
         .await
         .findings()
         .await;
     assert!(findings.contains("cast \"a\" to `float`;"), "{findings}");
 
-    let mut driver = with_decimals(&database, [&[], &[]], &["1,NULL,NULL"]).await;
+    let mut driver = with_decimals(&database, [&[], &[]], &["1,NULL,250000.5"]).await;
     assert_eq!(driver.findings().await, "");
 
     let rows = ["1,2000000000000000000,250000.5", "2,NULL,0.125"];
-    let findings = with_decimals(&database, [&[], &["20", "8"]], &rows)
-        .await
-        .findings()
-        .await;
-    let casts = "\"a\" to `decimal(76,6)`, \"b\" to `decimal(38,6)`";
-    assert!(findings.contains(casts), "{findings}");
-
     let mut driver = with_decimals(&database, [&["76", "6"], &["38", "6"]], &rows).await;
     assert_eq!(driver.findings().await, "");
     let products = "SELECT a * a * b, b * b * b FROM $views.orders WHERE id = 1";

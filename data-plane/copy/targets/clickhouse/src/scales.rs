@@ -1,0 +1,247 @@
+//! Chooses the types with which a view shows decimals, so that their products do not overflow.
+//!
+//! ClickHouse checks no product of decimals with over 18 digits, and a product has the places of all its factors. A view
+//! therefore shows each such decimal with 76 digits. If a column is stored with many places, as an unconstrained
+//! `numeric` is, the view shows only the places that its values need. The storage's types never change.
+//!
+//! Invariant: a field's [`Digits`] cover every row of its storage. The view is recreated before a row that needs more
+//! is inserted.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use towpath_copy::cells::Cells;
+use towpath_copy::sink::{Place, Role};
+
+use crate::catalog::{Catalog, Columns};
+use crate::client::Client;
+use crate::errors::{RequestError, Result};
+use crate::history;
+use crate::numbers::{CHECKED_PRECISION, MAX_PRECISION, MEDIUM_PRECISION};
+use crate::session::Session;
+use crate::sql::list;
+use crate::storage::{Field, Storage};
+use crate::values::{ColumnType, Scalar};
+
+/// The largest scale that a view shows regardless of the values.
+const MAX_FIXED_SCALE: u8 = 18;
+/// The fewest places that remain of a larger scale. A quotient has only the places of its dividend.
+const MIN_SHOWN_SCALE: u8 = 10;
+/// With more places, a product of three overflows at small values. The stored scale makes the server refuse it instead.
+const MAX_REDUCED_SCALE: u8 = 20;
+/// How long the stream waits while the values of one table are measured.
+const MEASURE_SECONDS: u32 = 60;
+
+/// What the values of a column need. The field names are part of the stored state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Digits {
+    scale: u8,
+    /// Whether a stored value can exceed 38 digits.
+    is_large: bool,
+}
+
+/// The digits of some fields, by column ID.
+pub(crate) type DigitsById = BTreeMap<u32, Digits>;
+
+impl Digits {
+    /// Returns what a value with these digits before and after the point needs, or `None` if the view shows the stored
+    /// scale for all values.
+    pub(crate) fn new(stored: Scalar, whole: usize, places: usize) -> Option<Self> {
+        let scale = reducible_scale(stored)?;
+        let needed = u8::try_from(places)
+            .ok()
+            .filter(|places| *places <= MAX_REDUCED_SCALE);
+        Some(Self {
+            scale: needed.map_or(scale, |places| places.clamp(MIN_SHOWN_SCALE, scale)),
+            is_large: whole + usize::from(scale) > usize::from(MEDIUM_PRECISION),
+        })
+    }
+
+    /// Like [`Self::new`], for a number in the stream's text.
+    pub(crate) fn from_value(stored: Scalar, text: &[u8]) -> Option<Self> {
+        let mut parts = text
+            .strip_prefix(b"-")
+            .unwrap_or(text)
+            .split(|byte| *byte == b'.');
+        let [whole, places] = [parts.next(), parts.next()].map(|part| part.map_or(0, <[u8]>::len));
+        Self::new(stored, whole, places)
+    }
+
+    pub(crate) fn max(self, other: Self) -> Self {
+        Self {
+            scale: self.scale.max(other.scale),
+            is_large: self.is_large || other.is_large,
+        }
+    }
+}
+
+fn reducible_scale(stored: Scalar) -> Option<u8> {
+    match stored {
+        Scalar::Decimal { scale, .. } if scale > MAX_FIXED_SCALE => Some(scale),
+        _ => None,
+    }
+}
+
+/// Returns the type with which a view shows a column outside the sorting key. `digits` is `None` if they are unknown.
+pub(crate) fn shown_type(stored: Scalar, digits: Option<Digits>) -> Scalar {
+    match stored {
+        Scalar::Decimal { precision, scale } if precision > CHECKED_PRECISION => Scalar::Decimal {
+            precision: MAX_PRECISION,
+            scale: digits.map_or(scale, |digits| digits.scale),
+        },
+        _ => stored,
+    }
+}
+
+/// Whether a view can show a column of the `stored` type as `shown`.
+pub(crate) fn can_show(stored: Scalar, shown: &str) -> bool {
+    let reduced = (0..=usize::from(MAX_REDUCED_SCALE)).map(|places| Digits::new(stored, 0, places));
+    let types = reduced.chain([None]).map(|digits| shown_type(stored, digits));
+    types
+        .chain([stored])
+        .any(|scalar| shown == scalar.to_string() || shown == scalar.nullable().to_string())
+}
+
+impl Storage {
+    /// Returns a field's type in the view. The sorting key keeps its types, because a cast would disable its index.
+    pub(crate) fn shown_type(&self, field: &Field) -> Scalar {
+        let stored = field.data_type.scalar;
+        let shown = shown_type(stored, field.digits);
+        if shown != stored && self.position().contains(&field.id) {
+            return stored;
+        }
+        shown
+    }
+
+    /// Converts `value`, an expression of the field's stored type, to its type in the view.
+    pub(crate) fn show(&self, field: &Field, value: String, is_nullable: bool) -> String {
+        let cast = |value: String, scalar| format!("CAST({value} AS {})", ColumnType { scalar, is_nullable });
+        let medium = |scale| Scalar::Decimal {
+            precision: MEDIUM_PRECISION,
+            scale,
+        };
+
+        let shown = self.shown_type(field);
+        match (field.data_type.scalar, field.digits) {
+            (stored, _) if stored == shown => value,
+            // Drop the places in 128 bits, because a division in 256 bits takes many times as long.
+            (Scalar::Decimal { scale, .. }, Some(digits)) if digits.scale < scale && !digits.is_large => {
+                cast(cast(cast(value, medium(scale)), medium(digits.scale)), shown)
+            }
+            _ => cast(value, shown),
+        }
+    }
+
+    /// Raises the digits of the fields to at least `needed`.
+    pub(crate) fn widen(&mut self, needed: &DigitsById) {
+        for field in &mut self.fields {
+            if let Some(needed) = needed.get(&field.id) {
+                field.digits = Some(field.digits.map_or(*needed, |own| own.max(*needed)));
+            }
+        }
+    }
+
+    /// Returns the digits of the fields for which `rows` need more.
+    fn excess(&self, rows: &[&Bytes]) -> DigitsById {
+        let mut needed = DigitsById::new();
+        if self.fields.iter().all(|field| field.digits.is_none()) {
+            return needed;
+        }
+
+        for (field, cell) in rows
+            .iter()
+            .flat_map(|rows| self.fields.iter().cycle().zip(Cells::new(rows)))
+        {
+            if let Some((own, value)) = field.digits.zip(cell.value())
+                && let Some(digits) = Digits::from_value(field.data_type.scalar, value)
+                && own.max(digits) != own
+            {
+                let entry = needed.entry(field.id).or_insert(digits);
+                *entry = entry.max(digits);
+            }
+        }
+        needed
+    }
+}
+
+impl Session {
+    /// Prepares a table's views for these rows. It may store the state, so call it before planning any insert.
+    pub(crate) async fn make_room(&mut self, place: &Place, rows: &[&Bytes]) -> Result<()> {
+        let needed = self.storage(place)?.excess(rows);
+        if needed.is_empty() {
+            return Ok(());
+        }
+
+        // Flush first, because writing the state would fail the guards of the inserts in flight.
+        self.flush().await?;
+        self.state.widen(place.mark(), &needed).await?;
+        self.apply_switches().await?;
+
+        if history::is_kept(place)
+            && let Some(storage) = self.state.committed_storage(place.mark())
+        {
+            let catalog = Catalog::read(&self.client).await?;
+            let columns = Columns::read(&self.client, &self.client.storage_database).await?;
+            // The next inspection reports a failure.
+            self.check_history(place, storage, &catalog, &columns).await?;
+        }
+        Ok(())
+    }
+
+    /// Measures the fields whose digits are unknown, because the storage was written without tracking them.
+    pub(crate) async fn measure_unknown_digits(&mut self, tables: &[Place]) -> Result<()> {
+        for place in tables.iter().filter(|place| place.role == Role::Visible) {
+            let Some(storage) = self.state.storage(place.mark()) else {
+                continue;
+            };
+            let unknown = storage.fields.iter().filter(|field| field.digits.is_none());
+            let values = unknown.map(|field| (field, field.quoted())).collect();
+            let needed = measure(&self.client, &storage.table, values).await?;
+            if !needed.is_empty() {
+                self.state.widen(place.mark(), &needed).await?;
+                self.apply_switches().await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns an expression for the most digits that `value` has before and after the point. The query needs
+/// `output_format_decimal_trailing_zeros = 0`.
+pub(crate) fn count_digits(value: &str) -> String {
+    let parts = format!("splitByChar('.', ifNull(toString(abs({value})), ''))");
+    format!("[max(length({parts}[1])), max(length({parts}[2]))]")
+}
+
+/// Returns what the rows of `table` need. `values` has fields with their expressions. If the server refuses or takes too
+/// long, the fields need their stored types.
+pub(crate) async fn measure(
+    client: &Client,
+    table: &str,
+    mut values: Vec<(&Field, String)>,
+) -> Result<DigitsById, RequestError> {
+    values.retain(|(field, _)| reducible_scale(field.data_type.scalar).is_some());
+    if values.is_empty() {
+        return Ok(DigitsById::new());
+    }
+
+    let query = format!(
+        "SELECT [{}] FROM {} SETTINGS output_format_decimal_trailing_zeros = 0, max_execution_time = {MEASURE_SECONDS}",
+        list(values.iter().map(|(_, value)| count_digits(value))),
+        client.table(table)
+    );
+    let counts = match client.query_one::<(Vec<[usize; 2]>,)>(&query).await {
+        Ok((counts,)) => counts,
+        Err(error) if error.is_outage() => return Err(error),
+        Err(_) => vec![[usize::from(MAX_PRECISION); 2]; values.len()],
+    };
+
+    let digits = values
+        .iter()
+        .zip(counts)
+        .filter_map(|((field, _), [whole, places])| {
+            Some((field.id, Digits::new(field.data_type.scalar, whole, places)?))
+        });
+    Ok(digits.collect())
+}
