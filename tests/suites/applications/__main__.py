@@ -52,13 +52,25 @@ SCENARIOS = {
     "synapse": Scenario(synapse.run, "synapse", ends=Ends(postgres_options="TEMPLATE template0 LOCALE 'C'")),
     "pgbench": Scenario(pgbench.run, ends=Ends(targets=(POSTGRES, CLICKHOUSE))),
     "tpch": Scenario(tpch.run, "tpch", ends=Ends(targets=(CLICKHOUSE,)), is_observed=False),
+    "tpch-unconstrained": Scenario(
+        tpch.run_unconstrained, "tpch", ends=Ends(targets=(CLICKHOUSE,)), is_observed=False
+    ),
     "faults": Scenario(faults.run, brokers=faults.BROKERS),
     "whole": Scenario(whole.run, is_observed=False),
-    "wordpress": Scenario(wordpress.run, "wordpress", ends=Ends(MYSQL, (POSTGRES, MYSQL, "elasticsearch"))),
-    "wordpress-search": Scenario(
-        wordpress_search.run, "wordpress", ends=Ends(MYSQL, ("elasticsearch",)), is_observed=False
+    "wordpress": Scenario(
+        wordpress.run,
+        "wordpress",
+        ends=Ends(MYSQL, (POSTGRES, MYSQL, "elasticsearch"), casts=("datetime=null", "text=replace")),
     ),
-    "mediawiki": Scenario(mediawiki.run, "mediawiki", ends=Ends(MARIADB, TARGETS, casts=("binary=text",))),
+    "wordpress-search": Scenario(
+        wordpress_search.run,
+        "wordpress",
+        ends=Ends(MYSQL, ("elasticsearch",), casts=("datetime=null",)),
+        is_observed=False,
+    ),
+    "mediawiki": Scenario(
+        mediawiki.run, "mediawiki", ends=Ends(MARIADB, TARGETS, casts=("binary=text", "binary=replace"))
+    ),
     "roundcube": Scenario(roundcube.run, "roundcube", ends=Ends(MYSQL, (*TARGETS, CLICKHOUSE))),
     "online-change": Scenario(online_change.run, "sysbench", ends=Ends(MYSQL, TARGETS)),
 }

@@ -8,7 +8,7 @@ use crate::messages::{Column, Fallback, Name, Table, Type, TypeKind};
 
 /// The most digits of `decimal(P,S)`, which is PostgreSQL's limit.
 const MAX_PRECISION: u32 = 1000;
-const ACTIONS: [(&str, Action); 7] = [
+const ACTIONS: [(&str, Action); 8] = [
     ("text", Action::Retype(TypeKind::Text)),
     ("binary", Action::Retype(TypeKind::Binary)),
     ("boolean", Action::Retype(TypeKind::Boolean)),
@@ -16,6 +16,7 @@ const ACTIONS: [(&str, Action); 7] = [
     ("keep", Action::Keep),
     ("null", Action::Fallback(Fallback::Null)),
     ("park", Action::Fallback(Fallback::Park)),
+    ("replace", Action::Fallback(Fallback::Unspecified)),
 ];
 
 /// A list of `SELECTOR=ACTION`, separated by commas.
@@ -60,8 +61,32 @@ pub(super) struct Choice<'a> {
     pub(super) kind: Option<TypeKind>,
     /// Applies only if `kind` is a decimal.
     pub(super) digits: Digits,
-    pub(super) fallback: Fallback,
+    /// `None` unless a rule names a fallback.
+    pub(super) fallback: Option<Fallback>,
+    /// Whether `kind` is from one of the user's rules, and not a default.
+    pub(super) is_explicit: bool,
     pub(super) name: Option<&'a str>,
+}
+
+impl Choice<'_> {
+    fn cast_to(&mut self, kind: TypeKind) {
+        self.kind = Some(kind);
+        self.is_explicit = true;
+    }
+
+    /// Returns what happens to a value that the target cannot hold. It is replaced only if the user has asked for that,
+    /// either with a fallback or with a type whose purpose is to round.
+    pub(super) fn effective_fallback(&self) -> Fallback {
+        let rounds = matches!(
+            self.kind,
+            Some(TypeKind::Boolean | TypeKind::Decimal | TypeKind::Float64)
+        );
+        self.fallback.unwrap_or(if rounds && self.is_explicit {
+            Fallback::Unspecified
+        } else {
+            Fallback::Park
+        })
+    }
 }
 
 impl Rules {
@@ -76,13 +101,13 @@ impl Rules {
 
         for (_, rule) in ranked {
             match &rule.action {
-                Action::Retype(kind) => choice.kind = Some(*kind),
+                Action::Retype(kind) => choice.cast_to(*kind),
                 Action::Decimal(digits) => {
-                    choice.kind = Some(TypeKind::Decimal);
+                    choice.cast_to(TypeKind::Decimal);
                     choice.digits = *digits;
                 }
                 Action::Keep => choice.kind = None,
-                Action::Fallback(fallback) => choice.fallback = *fallback,
+                Action::Fallback(fallback) => choice.fallback = Some(*fallback),
                 Action::Rename(name) => choice.name = Some(name),
                 Action::RenameTable(_) | Action::RenameSchema(_) => {}
             }
@@ -167,7 +192,7 @@ impl Rule {
                     .find(|(word, _)| word.eq_ignore_ascii_case(action));
                 known.map(|(_, action)| action).ok_or(
                     "must end with `text`, `binary`, `boolean`, `float`, `decimal(P,S)`, `keep`, `null`, `park`, \
-                     `rename:NAME`, `rename-table:NAME` or `rename-schema:NAME`",
+                     `replace`, `rename:NAME`, `rename-table:NAME` or `rename-schema:NAME`",
                 )?
             }
         };

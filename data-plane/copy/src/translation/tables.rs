@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::Translator;
 use super::rules::{Action, Choice, Rule, Rules};
-use super::values::Converted;
+use super::values::{Converted, has_date};
 use crate::messages::user_type::Kind;
 use crate::messages::{
     Column, Conversion, Fallback, Index, IndexPart, Name, Problem, Table, Translation, Type, TypeKind,
@@ -102,11 +102,12 @@ impl Translator {
                 .any(|reference| reference.columns.contains(&column.id))
         {
             self.default_rules.choose(name, column, &mut choice);
+            choice.is_explicit = false;
         }
         self.rules.choose(name, column, &mut choice);
         if is_key {
             // Never substitute a key value: it could collide with another row's key, and not every target would notice.
-            choice.fallback = Fallback::Park;
+            choice.fallback = Some(Fallback::Park);
         }
         choice
     }
@@ -151,7 +152,7 @@ impl Translator {
             source_kind: widest(neutral.kind()).into(),
             cast_kind: widest(kind).into(),
             is_array: neutral.is_array,
-            fallback: choice.fallback.into(),
+            fallback: choice.effective_fallback().into(),
             rounds: matches!(choice.kind, Some(TypeKind::Decimal | TypeKind::Float64)),
             holds_special_values: limits.holds_special_values || self.dialect.holds_special_values(),
             ..limits
@@ -167,10 +168,11 @@ impl Translator {
         if !neutral.is_array {
             neutral.set_kind(kind);
         }
+        // Dates are nullable even while invalid ones park the table, so that adding a `null` rule alters no column.
         column.is_nullable |= match choice.fallback {
-            Fallback::Unspecified => matches!(kind, TypeKind::Date | TypeKind::Timestamp | TypeKind::Instant),
-            Fallback::Null => true,
-            Fallback::Park => false,
+            None | Some(Fallback::Unspecified) => has_date(kind),
+            Some(Fallback::Null) => true,
+            Some(Fallback::Park) => false,
         };
         column.r#type = Some(neutral);
         column.collation = None;

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::json;
 use super::rules::{Action, Rule, Rules};
 use super::spelling::{canonical, decimal, float, into_bytes, split_digits};
-use crate::messages::{Conversion, Fallback, Problem, Translation, TypeKind};
+use crate::messages::{Column, Conversion, Fallback, Problem, Translation, TypeKind};
 
 pub(super) const REPLACEMENT: &str = "\u{fffd}";
 
@@ -59,18 +59,24 @@ impl Conversion {
         }
     }
 
-    /// Whether replacing this conversion with `new` leaves all stored values as they are. It does if the target only
-    /// holds more years than before, unless a date outside the old range may have become NULL.
+    /// Whether replacing this conversion with `new` leaves all stored values as they are. The fallback matters only if
+    /// it has changed a value. More years matter only if a date outside the old range may have become NULL.
     pub(crate) fn keeps_values(&self, new: &Self, has_changed_values: bool) -> bool {
         let has_all_years = new.last_year == 0
             || (self.last_year != 0 && new.first_year <= self.first_year && new.last_year >= self.last_year);
-        let has_lost_years = has_changed_values && self.fallback() == Fallback::Null;
-        let widened = Self {
+        let has_same_substitutes = match (self.fallback(), new.fallback()) {
+            (Fallback::Null, _) => self == new,
+            // An invalid date's replacement is NULL too.
+            (Fallback::Unspecified, Fallback::Null) => has_date(self.cast_kind()),
+            (old, new) => old == new,
+        };
+        let adjusted = Self {
             first_year: new.first_year,
             last_year: new.last_year,
+            fallback: new.fallback,
             ..*self
         };
-        self == new || (widened == *new && has_all_years && !has_lost_years)
+        adjusted == *new && has_all_years && (has_same_substitutes || !has_changed_values)
     }
 
     fn cast<'a>(&self, value: &'a [u8]) -> Option<Converted<'a>> {
@@ -192,11 +198,35 @@ impl Translation {
             return Problem::new(format!("its key column \"{name}\" has {what}"), advice);
         }
         let mut fix = format!("{advice}; to keep the type and store NULL instead, end the rule with `=null`");
-        if conversion.cast_kind() == TypeKind::Decimal {
-            fix.push_str(", or for other digits, with `=decimal(P,S)` or `=float`, which round");
+        fix.push_str(match (conversion.source_kind(), conversion.cast_kind()) {
+            _ if conversion.is_array => ", or to drop an array's lower bounds, with `=replace`",
+            (_, TypeKind::Decimal) => ", or for other digits, with `=decimal(P,S)` or `=float`, which round",
+            (_, TypeKind::Boolean) => ", or to store true, with `=replace`",
+            (_, TypeKind::Text | TypeKind::Json) => {
+                ", or to store U+FFFD for each unsupported character, with `=replace`"
+            }
+            _ => "",
+        });
+        if let Some(selector) = source.column(column).and_then(type_selector) {
+            fix += &format!("; for all columns of this type, begin the rule with `{selector}=`");
         }
         Problem::new(format!("its column \"{name}\" has {what}"), fix)
     }
+}
+
+/// Returns the selector of a rule for the column's type.
+fn type_selector(column: &Column) -> Option<String> {
+    let declared = column.r#type.as_ref()?;
+    let name = &declared.name.as_ref()?.name;
+    Some(match &declared.modifiers[..] {
+        _ if declared.is_array => format!("{name}[]"),
+        [width] if name == "tinyint" => format!("{name}({width})"),
+        _ => name.clone(),
+    })
+}
+
+pub(super) fn has_date(kind: TypeKind) -> bool {
+    matches!(kind, TypeKind::Date | TypeKind::Timestamp | TypeKind::Instant)
 }
 
 /// Whether the text begins with a day that exists. `None` for an infinity, or a year before Christ or after 9999.

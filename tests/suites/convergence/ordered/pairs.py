@@ -14,7 +14,15 @@ from .changes import choose
 from .foreign_keys import Graph
 from .mysql_changes import MysqlModel
 from .special_tables import MYSQL_SCRIPTS
-from .values import BOOLEAN_RULE, FIRST_DATE32, LAST_DATE32, NULL_RULES
+from .values import (
+    BOOLEAN_RULE,
+    BOUNDS_RULE,
+    FIRST_DATE32,
+    LAST_DATE32,
+    NULL_RULES,
+    NUMBER_RULE,
+    REPLACE_RULES,
+)
 
 SOURCES = (POSTGRES, MYSQL, MARIADB, MYSQL, MARIADB)
 # Keeps these cases apart from those between PostgreSQL databases.
@@ -37,7 +45,7 @@ def generate(seed: int, targets: Sequence[str] = (), no_kafka: bool = False) -> 
     if seed in loads.SEEDS:
         return loads.generate(seed, targets)
     if source_of(seed) == POSTGRES:
-        case = replace(cases.generate(seed, POSTGRES_SEEDS, no_kafka), casts=NULL_RULES)
+        case = replace(cases.generate(seed, POSTGRES_SEEDS, no_kafka), casts=(*NULL_RULES, BOUNDS_RULE))
     else:
         case = generate_mysql(seed, no_kafka)
     usual = [POSTGRES, (MYSQL, MARIADB)[seed % 2], ("elasticsearch", "opensearch")[seed // 2 % 2]]
@@ -89,6 +97,8 @@ def generate_mysql(seed: int, no_kafka: bool) -> Case:
         steps += generate_disaster(model, generator, disaster)
     elif model.chance(0.15):
         steps += [Action.STOP_SINK, Action.RESYNC, *generator(4), Action.AWAIT_OTHERS, Action.RESUME_SINK]
+    flags = BOOLEAN_RULE if model.chance(0.2) else NUMBER_RULE
+    casts = (*REPLACE_RULES, flags, *["blob=text"] * model.chance(0.2))
     return Case(
         seed,
         model.source,
@@ -97,7 +107,7 @@ def generate_mysql(seed: int, no_kafka: bool) -> Case:
         steps,
         is_ordered=True,
         disaster=disaster,
-        casts=tuple(rule for rule in (BOOLEAN_RULE, "blob=text") if model.chance(0.2)),
+        casts=casts,
         concurrent_statements=tuple(concurrent),
         cascades_reload=cascades_reload,
     )

@@ -13,6 +13,14 @@ from tests.harness.tables import ColumnInfo, DocumentValue, Kind
 BOOLEAN_RULE = "tinyint(1)=boolean"
 # Without these, PostgreSQL's NaN, infinity and distant dates would park their tables in MySQL.
 NULL_RULES = tuple(f"{name}=null" for name in ("float", "decimal", "date", "timestamp", "timestamptz"))
+# Without these, MySQL's zero dates, NUL and invalid UTF-8 would park their tables in other engines.
+REPLACE_RULES = tuple(
+    f"{name}=replace" for name in ("date", "datetime", "timestamp", "text", "json", "binary")
+)
+# Without this, a TINYINT(1) other than 0 and 1 would park its table in a search engine.
+NUMBER_RULE = "tinyint(1)=keep"
+# Without this, an array whose indexes do not start at 1 would park its table in other engines.
+BOUNDS_RULE = "integer[]=replace"
 # The digits of an unconstrained decimal in each target.
 INTEGER_DIGITS = {MYSQL: 35, CLICKHOUSE: 12}
 FRACTION_DIGITS = {MYSQL: 30, CLICKHOUSE: 26}
@@ -32,7 +40,7 @@ class Rules:
 
     def translate(self, column: ColumnInfo, is_flag: bool, is_key: bool) -> tuple[ColumnInfo, Conversion]:
         """Returns how to interpret the copy's values, and the conversion of the source's."""
-        if is_flag and (self.target == SEARCH or BOOLEAN_RULE in self.casts):
+        if is_flag and BOOLEAN_RULE in self.casts:
             return ColumnInfo(Kind.NUMBER), lambda value: str(int(value != "0"))
         is_text = f"{column.declaration}=text" in self.casts or "binary=text" in self.casts
         if column.kind is Kind.BYTES and is_text:
@@ -40,7 +48,7 @@ class Rules:
         if column.declaration == "box[]":
             return ColumnInfo(Kind.TEXT), text
         if column.is_array:
-            return column, without_bounds
+            return column, without_bounds if BOUNDS_RULE in self.casts else text
         # Documents keep NaN, infinity and distant dates as strings.
         if self.source == self.target or (self.source, self.target) == (POSTGRES, SEARCH):
             return column, lambda value: value

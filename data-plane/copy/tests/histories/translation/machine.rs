@@ -45,7 +45,7 @@ impl Sink {
     fn live_with(dialect: Option<Arc<dyn Dialect>>, rules: &str) -> Self {
         let mut sink = Self {
             dialect,
-            rules: rules.to_owned(),
+            rules: format!("date=replace,{rules}"),
             source: table("Notes", &[("day", "date"), ("score", "float64")]),
             ..Self::default()
         };
@@ -185,7 +185,7 @@ fn row(values: &str) -> Bytes {
 fn changed_values_are_counted_under_source_names_until_a_reload() {
     let mut sink = Sink::live();
     assert_eq!(sink.written, row("NULL 1.0"));
-    sink.rules = "Notes.day=rename:date,Notes=rename-table:memos,blob=text".to_owned();
+    sink.rules = "date=replace,Notes.day=rename:date,Notes=rename-table:memos,blob=text".to_owned();
     let report = sink.insert("2024-02-30 2");
     assert_eq!(sink.written, row("NULL 2.0"));
     assert_eq!(
@@ -218,9 +218,39 @@ fn rejected_value_parks_its_table_until_the_advised_rule_is_added() {
     assert_eq!(sink.insert("2024-01-01 NaN").state, TableState::Parked);
     let report = sink.load("2024-01-01 NaN");
     assert_eq!(report.state, TableState::Parked);
-    sink.rules = advised(&report.fix);
+    sink.rules = format!("{},{}", sink.rules, advised(&report.fix));
     assert_eq!(sink.load("2024-01-01 NaN").state, TableState::Live);
     assert_eq!(sink.written, row("2024-01-01 NaN"));
+}
+
+#[test]
+fn another_fallback_reloads_a_table_only_if_a_stored_value_would_differ() {
+    for (day, rules, state) in [
+        ("2024-01-01", "", TableState::Live),
+        ("2024-01-01", "date=null,float=replace", TableState::Live),
+        ("0000-00-00", "date=null", TableState::Live),
+        ("0000-00-00", "", TableState::Loading),
+    ] {
+        let mut sink = Sink::live();
+        sink.source.refresh += 1;
+        sink.send(vec![sink.catalog()]);
+        assert_eq!(sink.load(&format!("{day} 1")).state, TableState::Live);
+
+        sink.rules = rules.to_owned();
+        assert_eq!(sink.send(Vec::new()).state, state, "{day} {rules}");
+    }
+}
+
+#[test]
+fn zero_date_parks_its_table_until_a_rule_allows_null() {
+    let mut sink = Sink::live();
+    sink.rules.clear();
+    assert_eq!(sink.load("2024-01-01 1").state, TableState::Live);
+    assert_eq!(sink.insert("0000-00-00 2").state, TableState::Parked);
+
+    sink.rules = "date=null".to_owned();
+    assert_eq!(sink.load("0000-00-00 2").state, TableState::Live);
+    assert_eq!(sink.written, row("NULL 2.0"));
 }
 
 #[test]

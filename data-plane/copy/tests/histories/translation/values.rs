@@ -8,20 +8,20 @@ use super::{ENGINE, advised, table, translator};
 
 /// A type, rules, a value, and its replacement.
 const CHANGED: [(&str, &str, &str, Option<&str>); 14] = [
-    ("date", "", "0000-00-00", None),
-    ("date", "", "0000-01-01", None),
-    ("timestamp", "", "1900-02-29 00:00:00", None),
-    ("instant", "", "2024-00-10 00:00:00+00", None),
-    ("text", "", "a\0b", Some("a\u{fffd}b")),
+    ("date", "date=replace", "0000-00-00", None),
+    ("date", "t.c=replace", "0000-01-01", None),
+    ("timestamp", "t.c=replace", "1900-02-29 00:00:00", None),
+    ("instant", "t.c=null", "2024-00-10 00:00:00+00", None),
+    ("text", "text=replace", "a\0b", Some("a\u{fffd}b")),
     (
         "json",
-        "",
+        "json=replace",
         r#"{"\u0000": ["\u0000"]}"#,
         Some("{\"\u{fffd}\":[\"\u{fffd}\"]}"),
     ),
-    ("blob", "blob=text", r"\x61ff", Some("a\u{fffd}")),
+    ("blob", "blob=text,blob=replace", r"\x61ff", Some("a\u{fffd}")),
     ("int", "int=boolean", "-2", Some("t")),
-    ("int[]", "", "[0:1]={1,2}", Some("[1,2]")),
+    ("int[]", "int[]=replace", "[0:1]={1,2}", Some("[1,2]")),
     ("float64", "float=null", "NaN", None),
     ("numeric", "decimal=decimal(5,2)", "-99.995", Some("-100")),
     ("numeric", "decimal=decimal(5,0)", "-0.4", Some("0")),
@@ -116,7 +116,38 @@ fn values_are_replaced_except_in_keys_where_the_advised_rule_keeps_them() {
 }
 
 #[test]
-fn values_without_a_default_are_rejected_until_an_advised_rule_is_added() {
+fn no_value_is_changed_without_a_rule_and_each_advised_rule_works() {
+    for (spelling, rules, value) in [
+        ("date", "", "0000-00-00"),
+        ("timestamp", "", "2024-02-30 00:00:00"),
+        ("text", "", "a\0b"),
+        ("json", "", r#"["\u0000"]"#),
+        ("blob", "blob=text", r"\x61ff"),
+        ("tinyint:1", "", "5"),
+        ("int[]", "", "[0:1]={1,2}"),
+    ] {
+        let (converted, rule) = convert(spelling, rules, &[], value);
+        assert_eq!(converted, Converted::Rejected, "{value}");
+        let with = |rule: &str| convert(spelling, &format!("{rules},{rule}"), &[], value).0;
+        assert!(matches!(with(&rule), Converted::Exact(_)), "{value} with {rule}");
+
+        let (_, translation) = translator(rules).translate(ENGINE, &table("t", &[("c", spelling)]));
+        let fix = translation.unwrap().rejection(1).fix;
+        let selector = fix.rsplit('`').nth(1).unwrap();
+        assert_eq!(
+            with(&format!("{selector}null")),
+            Converted::Changed(None),
+            "{fix}"
+        );
+        assert!(
+            matches!(with(&format!("{selector}replace")), Converted::Changed(_)),
+            "{fix}"
+        );
+    }
+}
+
+#[test]
+fn values_without_a_substitute_are_rejected_until_an_advised_rule_is_added() {
     for (spelling, value) in [
         ("float32", "-Infinity"),
         ("numeric", "NaN"),
@@ -130,7 +161,7 @@ fn values_without_a_default_are_rejected_until_an_advised_rule_is_added() {
         ("json", r#""\ud800""#),
         ("json", r#"{"\u0000": 1, "\ufffd": 2}"#),
     ] {
-        let (converted, rule) = convert(spelling, "", &[], value);
+        let (converted, rule) = convert(spelling, "t.c=replace", &[], value);
         assert_eq!(converted, Converted::Rejected, "{value}");
         assert_eq!(
             convert(spelling, &rule, &[], value).0,

@@ -144,7 +144,8 @@ async fn mysql_values_are_stored_and_matched_exactly() {
     let other =
         "NULL|0|1.00|0.1|1e300|0|2024|0000-00-00|0000-00-00 00:00:00.000+00|00:00:01|1||null|\\x|NULL";
     let mut table = table(1, "t", &columns);
-    let [postgres, mysql] = both_targets().await;
+    let [mut postgres, mysql] = both_targets().await;
+    postgres.insert("copy.casts", "t.z=null,t.s=null");
     for config in [&postgres, &mysql] {
         let mut stream = Stream::start_as("mysql", config, &[&table]).await;
         stream.load(&table, &[]).await;

@@ -15,6 +15,7 @@ const TABLES: &str = "SET sql_mode = '';
     CREATE TABLE visits (mail VARCHAR(20), page VARBINARY(20), FOREIGN KEY (mail) REFERENCES users (mail) ON DELETE CASCADE);
     INSERT INTO users VALUES ('Ann@x', '0000-00-00', 1), ('bob@x', '2001-02-03', 2);
     INSERT INTO visits VALUES ('ann@x', 'Locks'), ('ann@x', 'Locks'), ('bob@x', 'Barges')";
+const NULL_DATES: &str = "--cast=date=null";
 const PAGES: &str = "SELECT page FROM visits ORDER BY 1";
 
 async fn mariadb(services: &Services, database: &str, sql: &str) -> String {
@@ -53,7 +54,7 @@ async fn ordered_source_feeds_several_targets_and_takes_another_while_one_is_sto
     let first = [&replicate[..], &["--to", &to[0], "--to", &to[1]]].concat();
     let refusal = fails(&cluster, &first).await;
     assert_eq!(cluster.rest.get("/connectors").await, json!([]));
-    let fixed = [first, advised(&refusal, "--cast")].concat();
+    let fixed = [first, advised(&refusal, "--cast"), vec![NULL_DATES]].concat();
     let (_, warnings) = succeeds(&cluster, &fixed).await;
     let (described, _) = succeeds(&cluster, &["describe", "connector", &sinks[0]]).await;
     for output in [warnings, described] {
@@ -102,7 +103,7 @@ async fn mysql_and_search_copies_are_adopted_only_from_the_same_database() {
         "{}/{name}-",
         services.opensearch_url().replace("http", "opensearch")
     );
-    let command = format!("replicate {name} --ordered --wait --to {copy} --to {search} --from");
+    let command = format!("replicate {name} --ordered --wait {NULL_DATES} --to {copy} --to {search} --from");
     let replicate = |from| Vec::from_iter(command.split(' ').chain([from]));
     let delete = ["delete", "pipeline", name, "--yes"];
     succeeds(&cluster, &replicate(from.as_str())).await;
