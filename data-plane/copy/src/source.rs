@@ -100,6 +100,7 @@ pub struct Writer {
     tables: Tables,
     sinks: Sinks,
     transaction: Option<Owner>,
+    deferral: Option<Deferral>,
     /// The `catalog_position` of the next commit.
     catalog_position: u64,
     /// See `Commit.is_backing_off`.
@@ -114,6 +115,14 @@ pub struct Writer {
     loads_due: LoadsDue,
     /// When an idle commit is due, or `None` for at once.
     idle_at: Option<Instant>,
+}
+
+/// See [`Writer::defer_commit`].
+#[derive(Clone, Copy, Debug, Default)]
+struct Deferral {
+    until: u64,
+    /// The time of the last transaction whose commit was deferred.
+    time: i64,
 }
 
 /// When a load can next end or a scan can begin. Commits before that point skip checking the loads. The variants are
@@ -149,6 +158,7 @@ impl Writer {
             tables: Tables::default(),
             sinks: Sinks::default(),
             transaction: None,
+            deferral: None,
             catalog_position: 0,
             is_backing_off: false,
             lineage: 0,
@@ -173,8 +183,14 @@ impl Writer {
         self.batcher.last_commit().position
     }
 
+    /// Whether a transaction is open, or its commit is deferred.
     pub fn is_in_transaction(&self) -> bool {
-        self.transaction.is_some()
+        self.transaction.is_some() || self.deferral.is_some()
+    }
+
+    /// The position that the log must reach before the next commit. See [`Self::defer_commit`].
+    pub fn deferred_until(&self) -> Option<u64> {
+        self.deferral.map(|deferral| deferral.until)
     }
 
     /// The definition that was last sent.
@@ -192,14 +208,16 @@ impl Writer {
     /// # Errors
     /// If a transaction is open, or a sink would skip this one because the stream has already passed its position.
     pub fn begin(&mut self, position: u64, id: u64) -> Result<()> {
-        if self.is_in_transaction() || position <= self.position() {
+        if self.transaction.is_some() || position <= self.position() {
             return Err(ConnectorError::bug(format!(
                 "transaction {id} at position {position} does not directly follow the commit at position {}",
                 self.position()
             )));
         }
         self.transaction = Some(Owner::Transaction { position, id });
-        self.batcher.begin();
+        if self.deferral.is_none() {
+            self.batcher.begin();
+        }
         Ok(())
     }
 
@@ -230,6 +248,16 @@ impl Writer {
         Ok(())
     }
 
+    /// Sends no commit until the log has reached `position`, so that the open transaction and those up to that position
+    /// take effect together. Call it if a change has values that were read at that later position.
+    pub fn defer_commit(&mut self, position: u64) {
+        if self.deferral.is_none() {
+            self.batcher.split();
+        }
+        let deferral = self.deferral.get_or_insert_default();
+        deferral.until = deferral.until.max(position);
+    }
+
     /// Ends the open transaction. `time` is in microseconds since 1970.
     pub fn commit(&mut self, position: u64, time: i64) {
         let position = match self.transaction.take() {
@@ -240,10 +268,21 @@ impl Writer {
     }
 
     /// Notes that the log has no other transaction up to `position`. Ignored inside a transaction.
-    pub fn advance(&mut self, position: u64, time: i64) {
-        if self.is_in_transaction() {
+    pub fn advance(&mut self, position: u64, mut time: i64) {
+        if self.transaction.is_some() {
             return;
         }
+        if let Some(deferral) = &mut self.deferral {
+            time = time.max(deferral.time);
+            deferral.time = time;
+            if position < deferral.until {
+                return;
+            }
+            // A sink keeps transactions together only if they span batches.
+            self.batcher.split();
+            self.deferral = None;
+        }
+
         let last = self.batcher.last_commit();
         self.batcher.commit(Commit {
             position: position.max(last.position),

@@ -178,6 +178,16 @@ impl Batcher {
         self.window.note_pause(self.sequence);
     }
 
+    /// Gives the open transaction batches of its own, and finishes one without a commit unless it would be empty.
+    pub(super) fn split(&mut self) {
+        self.seal_committed();
+        self.state = LogState::InSplitTransaction;
+        if self.draft.entry_count() > 0 {
+            let batch = self.draft.take_all();
+            self.seal(batch);
+        }
+    }
+
     /// Like [`Self::seal_committed`], but only if there are committed entries other than the run's `Start`.
     pub(super) fn seal_earlier_entries(&mut self) {
         if self
@@ -236,9 +246,7 @@ impl Batcher {
         }
         self.seal_committed();
         if !self.has_room(bytes) {
-            self.state = LogState::InSplitTransaction;
-            let batch = self.draft.take_all();
-            self.seal(batch);
+            self.split();
         }
     }
 

@@ -26,6 +26,8 @@ pub(super) struct Source {
     pub(super) last_value: Bytes,
     /// The position in the last source offset.
     pub(super) offset: Option<u64>,
+    /// Whether a commit is deferred, so that several transactions may span batches together.
+    pub(super) defers_commits: bool,
     max_record_bytes: usize,
     reader: Reader,
     /// The positions of the transactions since the last commit, if the last batch had none.
@@ -48,6 +50,7 @@ impl Source {
             now: Instant::now(),
             last_value: Bytes::new(),
             offset: None,
+            defers_commits: false,
             max_record_bytes,
             reader: Reader::default(),
             uncommitted: None,
@@ -155,7 +158,7 @@ impl Source {
             }
         }
         assert!(
-            !is_split || positions.len() <= 1,
+            !is_split || self.defers_commits || positions.len() <= 1,
             "several batches share {positions:?}"
         );
         match batch.commit {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use towpath_connect::copy::{CopyReport, LoadState};
-use towpath_copy::messages::{Catalog, Commit, Problem, Table};
+use towpath_copy::messages::{Batch, Catalog, Commit, Problem, Table};
 use towpath_copy::source::Settings;
 
 use super::sample;
@@ -206,4 +206,38 @@ fn records_stay_below_the_lowest_configured_limit() {
         let settings = Settings::from_config("t".into(), Arc::default(), &config).unwrap();
         assert!((19_000..=20_000).contains(&settings.max_record_bytes), "{key}");
     }
+}
+
+#[test]
+fn deferred_commit_joins_the_transactions_up_to_its_position() {
+    let mut source = Source::new(10_000);
+    source.defers_commits = true;
+    source.transaction(1, &["before"]);
+    source.begin();
+    source.insert(1, "too new");
+    source.writer.defer_commit(110);
+    source.commit();
+    source.writer.begin(105, 105).unwrap();
+    source.insert(2, "between");
+    source.writer.commit(105, 7);
+    source.writer.advance(109, 0);
+    source.writer.flush();
+
+    let commits = |batches: &[Batch]| {
+        let commits = batches.iter().filter_map(|batch| batch.commit);
+        Vec::from_iter(commits.map(|commit| (commit.position, commit.time)))
+    };
+    let batches = source.poll();
+    assert_eq!(commits(&batches), [(101, 1)]);
+    assert_eq!(describe(&batches[0]), ["101: t1 before"]);
+    assert_eq!(source.offset, Some(101));
+
+    source.writer.advance(110, 0);
+    source.transaction(1, &["after"]);
+    let batches = source.poll();
+    assert_eq!(commits(&batches), [(110, 7), (111, 7)]);
+    assert_eq!(
+        Vec::from_iter(batches.iter().flat_map(describe)),
+        ["105: t2 between", "111: t1 after"]
+    );
 }

@@ -8,7 +8,7 @@ use towpath_copy::source::RowChange;
 use towpath_postgres_wire::{Cell, Lsn, Message, Received, Relation, Tuple};
 
 use super::Session;
-use super::upserts::{Unsent, Upserts};
+use super::upserts::{KeyedChanges, MatchingKeys, Unsent, Upserts};
 use crate::captured::updated_cells;
 use crate::ordered::layouts::Mapping;
 use crate::ordered::tables::Need;
@@ -29,6 +29,18 @@ pub(super) struct Relations {
     xid: u32,
     has_changes: bool,
     buffer: BytesMut,
+    deferred: Deferred,
+}
+
+/// What waits for a [deferred commit](towpath_copy::source::Writer::defer_commit).
+#[derive(Default)]
+struct Deferred {
+    /// The end of the last transaction with changes, until the offset has it.
+    changed: Option<Lsn>,
+    /// Whether transactions that the pending check does not see were sent before the session could act on it.
+    has_passed_check: bool,
+    /// The last position up to which the server was asked to flush its log.
+    flushed: u64,
 }
 
 struct Announced {
@@ -37,6 +49,7 @@ struct Announced {
     version: Option<u64>,
     /// `None` if the changes are skipped.
     mapping: Option<Mapping>,
+    matching: MatchingKeys,
 }
 
 impl Announced {
@@ -72,7 +85,7 @@ impl Session {
             Received::Keepalive { wal_end, wants_reply } => {
                 self.feed.received(wal_end, wants_reply);
                 self.writer.advance(wal_end.0, 0);
-                return self.settle_if_reached().await;
+                return self.follow_commit().await;
             }
         };
 
@@ -86,6 +99,9 @@ impl Session {
             }
             Message::Truncate { ref relations } => {
                 for relation in relations {
+                    if let Some(announced) = self.relations.announced.get_mut(relation) {
+                        announced.matching = MatchingKeys::default();
+                    }
                     self.change(*relation, None, &message).await?;
                 }
             }
@@ -93,11 +109,11 @@ impl Session {
             Message::Commit { end_lsn, time } => {
                 self.writer.commit(end_lsn.0, time);
                 if std::mem::take(&mut self.relations.has_changes) {
-                    self.offset.changed = end_lsn;
+                    self.relations.deferred.changed = Some(end_lsn);
                     self.commit_time = time;
                 }
                 self.counts.transactions += 1;
-                self.settle_if_reached().await?;
+                self.follow_commit().await?;
             }
             Message::Relation(relation) => {
                 self.relations.previous = Some(relation.oid);
@@ -107,6 +123,7 @@ impl Session {
                         relation,
                         version: None,
                         mapping: None,
+                        matching: MatchingKeys::default(),
                     },
                 );
             }
@@ -116,17 +133,64 @@ impl Session {
     }
 
     async fn begin(&mut self, commit: Lsn, xid: u32) -> Result<()> {
+        if self
+            .writer
+            .deferred_until()
+            .is_some_and(|until| commit.0 >= until)
+        {
+            // End the deferral before this transaction, which could extend it.
+            self.writer.advance(commit.0, 0);
+            self.follow_commit().await?;
+        }
         if self.checks.is_pending && commit >= self.checks.moment.end {
             self.writer.advance(commit.0, 0);
-            self.settle_if_reached().await?;
-            // Begin loads here too, because under constant DDL this is the only time without a pending check.
-            Box::pin(self.loads.begin(&mut self.writer, &mut self.checks, &self.tables)).await?;
+            self.follow_commit().await?;
+            if self.writer.is_in_transaction() {
+                self.relations.deferred.has_passed_check = true;
+            } else if !self.checks.is_pending {
+                // Begin loads here too, because under constant DDL this is the only time without a pending check.
+                Box::pin(self.loads.begin(&mut self.writer, &mut self.checks, &self.tables)).await?;
+            }
         }
         self.store_tables();
         self.checks.note_streamed(xid);
         self.relations.xid = xid;
         // A commit record can start exactly where the previous one ends.
         self.writer.begin(commit.0 + 1, xid.into())
+    }
+
+    /// Does what is due once the writer has been given a position between transactions.
+    #[inline]
+    async fn follow_commit(&mut self) -> Result<()> {
+        if let Some(until) = self.writer.deferred_until() {
+            return Box::pin(self.request_flush(until)).await;
+        }
+        if self.writer.is_in_transaction() {
+            return Ok(());
+        }
+
+        if let Some(changed) = self.relations.deferred.changed.take() {
+            self.offset.changed = changed;
+        }
+        // A check's prunes must precede the transactions that it does not see, so replace a check that is too old.
+        if std::mem::take(&mut self.relations.deferred.has_passed_check) {
+            Box::pin(self.checks.run()).await?;
+        }
+        self.settle_if_reached().await
+    }
+
+    /// Before the session waits for input, makes sure that the stream will reach `position`. The server sends only
+    /// flushed WAL, and committing an empty transaction flushes it.
+    async fn request_flush(&mut self, position: u64) -> Result<()> {
+        let flushed = &mut self.relations.deferred.flushed;
+        if self.feed.buffered_bytes() == 0 && std::mem::replace(flushed, position) != position {
+            let sql = format!(
+                "SET LOCAL synchronous_commit = local; SELECT txid_current() WHERE pg_current_wal_flush_lsn() < '{}'",
+                Lsn(position)
+            );
+            self.checks.database.connection.query(&sql).await?;
+        }
+        Ok(())
     }
 
     async fn change(&mut self, oid: u32, partition: Option<u32>, message: &Message) -> Result<()> {
@@ -197,10 +261,13 @@ impl Session {
         }
 
         match outcome {
-            Ok(changes) => {
+            Ok(KeyedChanges { changes, read_at }) => {
                 self.counts.filtered += u64::from(changes.is_empty());
                 for change in changes {
                     self.send(oid, change);
+                }
+                if let Some(position) = read_at {
+                    self.writer.defer_commit(position.0);
                 }
             }
             Err(Unsent::UnknownKey) => self.demand(oid, INCOMPLETE),
@@ -212,18 +279,11 @@ impl Session {
         Ok(())
     }
 
-    async fn changes_by_key(
-        &mut self,
-        oid: u32,
-        message: &Message,
-    ) -> Result<Result<Vec<RowChange>, Unsent>> {
-        let mapping = self
-            .relations
-            .announced
-            .get(&oid)
-            .and_then(|one| one.mapping.as_ref());
-        let Some((mapping, (definition, _))) = mapping.zip(self.tables.get(oid)) else {
-            return Ok(Ok(Vec::new()));
+    async fn changes_by_key(&mut self, oid: u32, message: &Message) -> Result<Result<KeyedChanges, Unsent>> {
+        let announced = self.relations.announced.get_mut(&oid);
+        let mapped = announced.and_then(|one| Some((one.mapping.as_ref()?, &mut one.matching)));
+        let Some(((mapping, matching), (definition, _))) = mapped.zip(self.tables.get(oid)) else {
+            return Ok(Ok(KeyedChanges::default()));
         };
 
         self.key_operators.forget_unless(self.tables.version);
@@ -232,6 +292,7 @@ impl Session {
             definition,
             checks: &mut self.checks,
             operators: &mut self.key_operators,
+            matching,
             xid: self.relations.xid,
         };
         upserts.changes(message).await
@@ -287,6 +348,7 @@ impl Session {
         })?;
 
         announced.mapping = None;
+        announced.matching = MatchingKeys::default();
         if let Some((definition, tracked)) = self.tables.get(oid)
             && let Some(settled) = &tracked.settled
         {

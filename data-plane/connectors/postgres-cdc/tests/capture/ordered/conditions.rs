@@ -293,6 +293,43 @@ async fn row_without_its_old_version_enters_with_its_large_values() {
 }
 
 #[tokio::test]
+async fn row_that_cannot_be_read_as_of_its_transaction_defers_the_commit() {
+    let mut database = Database::create(
+        "CREATE TABLE t (id int PRIMARY KEY, s text, body text); ALTER TABLE t ALTER body SET STORAGE EXTERNAL; \
+         CREATE TABLE expected (initial text PRIMARY KEY); CREATE TABLE filler (id int PRIMARY KEY, v text); \
+         INSERT INTO t VALUES (1, 'draft', repeat('a', 9000))",
+    )
+    .await;
+    database.set(&[(WHERE, "t: s = 'live'")]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    follower.states = Some(Vec::new());
+
+    // The filler exceeds a record, so the source would send a commit between the two changes of the row.
+    let publish = "UPDATE t SET s = 'live'; INSERT INTO expected SELECT left(body, 1) FROM t";
+    let fill = "INSERT INTO filler VALUES (1, repeat('x', 3000000)); DELETE FROM filler";
+    for later in [
+        "UPDATE t SET s = 'draft'; DELETE FROM expected",
+        "UPDATE t SET body = repeat('b', 9000); UPDATE expected SET initial = 'b'",
+    ] {
+        follower.kill();
+        for sql in [publish, fill, later] {
+            database.sql(sql).await;
+        }
+        follower.restart(&mut database).await;
+        follower.catch_up(&mut database).await;
+    }
+
+    let replica = follower.replica("t");
+    assert_eq!(replica.lines(), [format!("1 live {}", "b".repeat(9000))]);
+    assert_eq!(replica.loads, 1);
+    for state in follower.states.unwrap() {
+        let initials = state[0].iter().map(|line| &line["1 live ".len()..][..1]);
+        assert_eq!(Vec::from_iter(initials), state[1]);
+    }
+}
+
+#[tokio::test]
 async fn validation_finds_rows_that_the_server_reads_differently() {
     let mut database = Database::create(
         "CREATE EXTENSION citext; CREATE TABLE t (id int PRIMARY KEY, c citext, v text); \

@@ -78,6 +78,8 @@ pub(crate) struct Follower {
     pub(crate) run: Option<u64>,
     /// `None` imitates a sink that knows no scans.
     pub(crate) mode: Option<LoadMode>,
+    /// If present, collects the [`Replica::lines`] of all tables after each commit.
+    pub(crate) states: Option<Vec<Vec<Vec<String>>>>,
 }
 
 impl Follower {
@@ -244,6 +246,9 @@ impl Follower {
             position: commit.position.max(self.commit.position),
             ..commit
         };
+        if let Some(states) = &mut self.states {
+            states.push(self.replicas.values().map(Replica::lines).collect());
+        }
     }
 
     fn by_id(&mut self, id: u64) -> &mut Replica {
