@@ -17,10 +17,11 @@ class HttpError(Exception):
         self.status = status
 
 
-def request(method: str, url: str, body: object = None) -> Any:  # noqa: ANN401
+def request(method: str, url: str, body: object = None, token: str = "") -> Any:  # noqa: ANN401
     """Returns the response's JSON, with numbers as Decimal, or None if it is empty."""
     data = None if body is None else json.dumps(body).encode()
-    return parse_json(send(method, url, data, {"Content-Type": "application/json"}) or "null")
+    login = {"Authorization": f"Bearer {token}"} if token else {}
+    return parse_json(send(method, url, data, {"Content-Type": "application/json", **login}) or "null")
 
 
 def send(method: str, url: str, data: bytes | None, headers: dict[str, str]) -> bytes:

@@ -4,9 +4,10 @@ import errno
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Self
+from typing import Any, Self, override
 
 from .cluster import LEASE_MS, Cluster
+from .json_http import request
 from .waiting import wait_until
 
 
@@ -68,6 +69,12 @@ class LocalProcess(Cluster):
 
     def owns_pipeline(self) -> bool:
         return self.arguments[:1] == ["replicate"]
+
+    @override
+    def request(self, method: str, path: str, body: object = None) -> Any:
+        token_file = self._visible_disk / "data" / "api-token"
+        token = token_file.read_text().partition("\n")[0] if token_file.exists() else ""
+        return request(method, f"http://{self._rest}{path}", body, token)
 
     def output(self) -> str:
         """Returns the output since the last start."""

@@ -15,6 +15,7 @@ mod info;
 mod late_body;
 mod lifecycle;
 mod loggers;
+mod login;
 mod members;
 mod model;
 mod monitoring;

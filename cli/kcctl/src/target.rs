@@ -220,7 +220,7 @@ fn basic(username: &str, password: &str) -> HeaderValue {
     ))
 }
 
-fn bearer(flag: &str, token: &str) -> Result<HeaderValue, SettingError> {
+pub(crate) fn bearer(flag: &str, token: &str) -> Result<HeaderValue, SettingError> {
     let token = token.trim();
     if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(SettingError::new(

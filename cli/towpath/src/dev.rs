@@ -152,6 +152,7 @@ pub(crate) async fn run(
         clients,
         storage: Storage::Memory,
         reports_start: false,
+        owner_token: None,
     })
     .await?;
 
@@ -191,7 +192,7 @@ fn announce(planes: &Planes, broker: &Broker, printer: &mut Printer) {
     if let Some(notice) = towpath_telemetry::unoptimized::notice() {
         printer.error(&format!("note: {notice}"));
     }
-    if let Some(warning) = planes.exposure_warning() {
+    if let Some(warning) = &planes.exposure_warning {
         printer.error(&format!("warning: {warning}"));
     }
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use towpath_kafka_api::KafkaClients;
 use towpath_runtime::unit::Environment;
-use towpath_server::{Config, ControlPlane, MetricsWriter, RunError, Running, Security, StartError, Storage};
+use towpath_server::{
+    Config, ControlPlane, MetricsWriter, OwnerToken, RunError, Running, Security, StartError, Storage,
+};
 use towpath_transport::{Authority, AuthorityError, Dialer, Protection, Subject, Tls};
 use towpath_worker::{RunningWorker, Worker, WorkerError, WorkerSettings};
 
@@ -46,6 +48,7 @@ pub(crate) struct PlanesOptions {
     pub(crate) storage: Storage,
     /// Whether `/health` reports the process as starting until [`Planes::started`] is called.
     pub(crate) reports_start: bool,
+    pub(crate) owner_token: Option<OwnerToken>,
 }
 
 /// A running control plane and worker. The addresses are those at which this machine reaches them.
@@ -56,8 +59,8 @@ pub(crate) struct Planes {
     pub(crate) dialer: Dialer,
     /// The certificate for `grpc_address`, if that port is restricted to this process.
     pub(crate) tls: Option<Tls>,
-    /// The addresses at which other machines can use the API without a login.
-    exposed: Vec<String>,
+    /// Set if other machines can use the API without a login, or must send its token in plain text.
+    pub(crate) exposure_warning: Option<String>,
     control_plane: Running,
     worker: RunningWorker,
     /// The control plane serves these metrics for as long as they are kept here.
@@ -77,10 +80,15 @@ impl Planes {
         prepare: impl FnOnce(SocketAddr, Option<Tls>) -> F,
     ) -> Result<Self, PlanesError> {
         let stop_control_plane = CancellationToken::new();
-        let mut security = Security::default();
+        let has_token = options.owner_token.is_some();
+        let mut security = Security {
+            owner_token: options.owner_token,
+            ..Security::default()
+        };
         let mut dialer = Dialer::default();
         let listeners = &options.rest_listeners;
-        if listeners.is_empty() || listeners.iter().any(|(_, protection)| !protection.is_open()) {
+        if has_token || listeners.is_empty() || listeners.iter().any(|(_, protection)| !protection.is_open())
+        {
             // Secure the gRPC port too. Otherwise any local user could use it to bypass the REST login.
             dialer = restrict_to_process(&mut security)?;
         }
@@ -103,7 +111,13 @@ impl Planes {
         }
 
         let control_plane = ControlPlane::start(config, stop_control_plane.clone()).await?;
-        let exposed = exposed_addresses(&control_plane, &options.rest_listeners, tls.as_ref()).await;
+        let is_grpc_open = has_token || tls.is_none();
+        let exposed = exposed_addresses(&control_plane, &options.rest_listeners, is_grpc_open).await;
+        let exposure_warning = (!exposed.is_empty()).then(|| {
+            let lack = if has_token { "TLS" } else { "a login" };
+            let addresses = exposed.join(" and ");
+            format!("the API listens on {addresses}, without {lack}; let only trusted clients reach it")
+        });
         let rest_address = local(control_plane.rest_address);
         let grpc_address = local(control_plane.grpc_address);
 
@@ -134,21 +148,11 @@ impl Planes {
             grpc_address,
             dialer,
             tls,
-            exposed,
+            exposure_warning,
             control_plane,
             worker,
             _worker_metrics: worker_metrics,
             stop_control_plane,
-        })
-    }
-
-    /// Returns a warning if other machines can reach the API and it has no login.
-    pub(crate) fn exposure_warning(&self) -> Option<String> {
-        (!self.exposed.is_empty()).then(|| {
-            format!(
-                "the API listens on {}, without a login; let only trusted clients reach it",
-                self.exposed.join(" and ")
-            )
         })
     }
 
@@ -184,11 +188,11 @@ impl Planes {
     }
 }
 
-/// Returns the addresses that are not loopback and require no login. `tls` is set if gRPC is restricted to this process.
+/// Returns the addresses that are not loopback and whose listeners require no login.
 async fn exposed_addresses(
     node: &Running,
     listeners: &[(String, Protection)],
-    tls: Option<&Tls>,
+    is_grpc_open: bool,
 ) -> Vec<String> {
     let mut open = Vec::new();
     for (index, (address, protection)) in listeners.iter().enumerate() {
@@ -202,7 +206,7 @@ async fn exposed_addresses(
             open.extend(resolved.take(1));
         }
     }
-    if tls.is_none() {
+    if is_grpc_open {
         open.push(node.grpc_address);
     }
 
@@ -246,6 +250,7 @@ mod tests {
             settings,
             storage: Storage::Memory,
             reports_start: true,
+            owner_token: None,
         })
         .await
         .unwrap()
@@ -266,7 +271,7 @@ mod tests {
                 (format!("{host}:0"), Protection::default()),
             ];
             let planes = start(&broker, listeners).await;
-            assert_eq!(planes.exposure_warning().is_some(), is_reported, "{host}");
+            assert_eq!(planes.exposure_warning.is_some(), is_reported, "{host}");
             planes.stop().await.unwrap();
         }
     }

@@ -5,6 +5,7 @@ mod directory;
 mod lost;
 mod monitoring;
 mod status;
+mod token;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -23,6 +24,7 @@ use towpath_worker::{SettingsError, WorkerSettings};
 
 use self::monitoring::Monitoring;
 pub(crate) use self::status::show_status;
+use self::token::TokenFile;
 use crate::addresses::{ANY_LOCAL_PORT, AddressError, Endpoint, GRPC, REST};
 use crate::no_kafka::{self, LogArgs, NoKafkaError};
 use crate::planes::{Planes, PlanesError, PlanesOptions};
@@ -50,8 +52,8 @@ struct ProcessArgs {
     /// Serve only Prometheus metrics at /metrics and a health check at /health, without a login, on this address
     #[arg(long, value_name = "HOST:PORT")]
     metrics_address: Option<String>,
-    /// Serve the API and the web UI, without a login, with REST on this port; 0 picks a free port. The host is
-    /// 127.0.0.1, or that of TOWPATH_REST_ADDRESS
+    /// Serve the API and the web UI, with REST on this port; 0 picks a free port. The host is 127.0.0.1, or that of
+    /// TOWPATH_REST_ADDRESS. Except for status and health, requests need the token in the data directory's `api-token`
     #[arg(long, value_name = "PORT")]
     rest_port: Option<u16>,
     /// Like --rest-port, with gRPC on this port, and the host of TOWPATH_GRPC_ADDRESS
@@ -139,7 +141,10 @@ async fn serve(
         prepared.await.map_err(unusable)?;
         args.planes(&data_dir).await
     });
-    let options = opened.await.ok_or(ReplicateError::Interrupted)??;
+    let mut options = opened.await.ok_or(ReplicateError::Interrupted)??;
+    let token = args.serves_api().then(|| TokenFile::open(&data_dir));
+    let token = token.transpose().map_err(unusable)?;
+    options.owner_token = token.as_ref().map(TokenFile::login);
     let log = Arc::clone(&options.clients);
     let planes = match Planes::start_with(options, |address, tls| Box::pin(copy.stop_stored(address, tls)))
         .await
@@ -159,25 +164,26 @@ async fn serve(
         monitor: monitoring.monitor(),
     };
 
-    if let Some(warning) = planes.exposure_warning() {
+    if let Some(warning) = &planes.exposure_warning {
         printer.message(Level::Warn, &format!("warning: {warning}"));
     }
     if args.rest_port.is_none() && REST.configured().is_some() {
         printer.message(
             Level::Info,
-            &format!(
-                "note: `{}` applies only with `--rest-port`, because this command's API has no login",
-                REST.variable
-            ),
+            &format!("note: `{}` applies only with `--rest-port`", REST.variable),
         );
     }
-    if args.serves_api() {
+    if let Some(token) = &token {
+        token
+            .publish(planes.rest_address.port(), planes.grpc_address.port())
+            .map_err(unusable)?;
         let url = format!("http://{}", planes.rest_address);
         printer.message(
             Level::Info,
             &format!(
-                "REST     {url}\ngRPC     {}\nWeb UI   {url}/ui",
-                planes.grpc_address
+                "REST     {url}\ngRPC     {}\nWeb UI   {url}/ui\nToken    {}",
+                planes.grpc_address,
+                token.login().file.display()
             ),
         );
         server.kcctl_hint = format!("while this command runs, use kcctl with `--cluster {url}`");
@@ -194,6 +200,7 @@ async fn serve(
         Err(failure) => return Err(abort(planes, failure, &monitoring, &data_dir).await),
     };
 
+    drop(token);
     planes.stop().await?;
     // The metrics keep the control plane's files open.
     drop(monitoring);
@@ -257,6 +264,7 @@ impl ProcessArgs {
                 group: Group::Alone,
             },
             reports_start: false,
+            owner_token: None,
         })
     }
 }
@@ -285,7 +293,7 @@ async fn remove_damaged(
 }
 
 /// Returns the listen address of an API. The address variables apply only if a port flag is given. The container image
-/// sets them for every command, so they alone must not open an API that has no login.
+/// sets them for every command, so they alone must not open the API.
 fn listen_address(endpoint: Endpoint, port: Option<u16>) -> Result<String, AddressError> {
     match port {
         Some(_) => endpoint.address(port),

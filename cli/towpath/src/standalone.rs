@@ -104,10 +104,11 @@ async fn run_until_stopped(args: StandaloneArgs, stop: CancellationToken) -> Res
         clients,
         storage: Storage::Given(Arc::new(store)),
         reports_start: true,
+        owner_token: None,
     })
     .await?;
 
-    if let Some(warning) = planes.exposure_warning() {
+    if let Some(warning) = &planes.exposure_warning {
         tracing::warn!("{warning}");
     }
     tracing::info!(rest = %planes.rest_address, "the REST API answers; creating the connectors");

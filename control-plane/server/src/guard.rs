@@ -55,7 +55,10 @@ pub(crate) struct Guard {
 impl Guard {
     pub(crate) fn new(security: &Security) -> Result<Arc<Self>, SettingError> {
         security.check()?;
-        let logins = security.access_file.as_deref().map(Logins::open).transpose()?;
+        let logins = match &security.owner_token {
+            Some(token) => Some(Logins::of_owner(&token.file)?),
+            None => security.access_file.as_deref().map(Logins::open).transpose()?,
+        };
         let group_logins = match logins {
             Some(_) => GroupLogins::required_here(),
             None => GroupLogins::default(),
@@ -120,7 +123,9 @@ impl Guard {
             // A worker requests its own drain over gRPC. The REST route is for users only.
             (Need::OperatorOrItself, Some(Subject::Worker(_))) if permit.asked.is_grpc => return Ok(None),
             // A plain-text request gets this far only if the port allows plain text.
-            (Need::Node | Need::Worker, _) if !permit.origin.is_tls => return Ok(None),
+            (Need::Node | Need::Worker, _) if !permit.origin.is_tls && self.logins.is_none() => {
+                return Ok(None);
+            }
             (Need::Node, _) => return Err(Denial::NotA("node")),
             (Need::Worker, _) => return Err(Denial::NotA("worker")),
             _ => {}
@@ -134,7 +139,7 @@ impl Guard {
         }
 
         if let Some(logins) = self.logins.as_ref().filter(|logins| !logins.is_open(need)) {
-            permit.user = Some(logins.identify(&head.headers, subject).await?);
+            permit.user = Some(logins.identify(&head.headers, subject, permit.asked.rule).await?);
             permit.check_role()?;
         }
 

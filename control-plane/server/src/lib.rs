@@ -50,7 +50,7 @@ pub use placement::{Balance, PlacementSettings};
 pub use probes::{Probes, serve_probes};
 pub use program::{quiet_raft, run};
 pub use scheduler::Scheduler;
-pub use security::Security;
+pub use security::{OwnerToken, Security};
 pub use sessions::{WorkerPort, WorkerPorts};
 pub use startup::{RestoreError, StartError};
 pub use towpath_types::Chain;

@@ -17,12 +17,21 @@ pub struct Security {
     pub allows_plain_text: bool,
     /// The file of users and their roles. Without it, any client may do anything.
     pub access_file: Option<PathBuf>,
+    /// Replaces the access file in `towpath replicate`.
+    pub owner_token: Option<OwnerToken>,
     pub audit_log: Option<PathBuf>,
     /// Issues certificates for join tokens.
     pub authority: Option<Arc<Authority>>,
     /// The rate limit per user, or per address for anonymous clients.
     pub max_requests_per_second: Option<NonZeroU32>,
     pub max_concurrent_requests: Option<NonZeroU32>,
+}
+
+/// The login of an API with one user, who may use plain text and is never shown a password. Anyone may read the status.
+/// Only the process itself has certificates, so no other can act as a worker or a node.
+#[derive(Debug, Clone)]
+pub struct OwnerToken {
+    pub file: PathBuf,
 }
 
 /// The TLS flags and files.
@@ -130,7 +139,7 @@ impl Security {
     pub(crate) fn protection(&self) -> Protection {
         Protection {
             tls: self.tls.clone(),
-            allows_plain_text: self.allows_plain_text,
+            allows_plain_text: self.allows_plain_text || self.owner_token.is_some(),
             passwords: None,
             cors: None,
         }

@@ -61,11 +61,10 @@ async function showForm(reason) {
   const user = h("input", { autocomplete: "username", autocapitalize: "off", required: true });
   const password = h("input", { type: "password", autocomplete: "current-password", required: true });
   const token = h("input", { type: "password", autocomplete: "off", required: true, pattern: "[ -~]+" });
-  const panel = h(
-    "main.card",
-    { id: "login" },
-    heading("Log in"),
-    problem,
+  const tokenForm = (...more) =>
+    form(() => `Bearer ${token.value.trim()}`, h("label", "Token", token), h("button", "Use this token"), ...more);
+  const ownerLogin = () => [h("p", `The token is the first line of ${options.token_file}.`), tokenForm()];
+  const otherLogins = () => [
     sso && h("div.stack", sso, h("p.muted", "Or use a password:")),
     form(
       () => basic(user.value, password.value),
@@ -76,17 +75,14 @@ async function showForm(reason) {
     h(
       "details",
       h("summary", "Other ways to log in"),
-      form(
-        () => `Bearer ${token.value.trim()}`,
-        h("label", "Token", token),
-        h("button", "Use this token"),
-        button("Use the browser's certificate or login", () => attempt(BY_BROWSER)),
-      ),
+      tokenForm(button("Use the browser's certificate or login", () => attempt(BY_BROWSER))),
     ),
-  );
+  ];
+  const logins = options.token_file ? ownerLogin() : otherLogins();
+  const panel = h("main.card", { id: "login" }, heading("Log in"), problem, ...logins);
   view.hidden = true;
   view.after(panel);
-  (sso || user).focus();
+  (options.token_file ? token : sso || user).focus();
   addEventListener("storage", adoptSession);
   adoptSession();
   return promise;

@@ -24,7 +24,7 @@ const post = async (url, body, login = WITH_COOKIES) => JSON.parse(await send("P
 
 /**
  * Asks what the access file enables. If that fails, the login form offers neither.
- * @returns {Promise<{ sessions?: boolean, sso?: boolean }>}
+ * @returns {Promise<{ sessions?: boolean, sso?: boolean, token_file?: string }>}
  */
 export function loginOptions() {
   return send("GET", "session/options", undefined, WITH_COOKIES)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 from signal import SIGTERM
+from tempfile import TemporaryDirectory
 from urllib.parse import urlsplit
 
 from tests.harness.checks import eventually, eventually_equal, expect, run_program
@@ -22,10 +23,14 @@ PIPELINE = "shop"
 OTHER_USER = "1000:0"
 
 
-def expect_reachable(rest: str, grpc: str, kcctl: Path) -> None:
-    eventually(f"REST at {rest}", lambda: request("GET", f"http://{rest}/"))
+def expect_reachable(rest: str, grpc: str, kcctl: Path, token: str = "") -> None:
+    eventually(f"REST at {rest}", lambda: request("GET", f"http://{rest}/", token=token))
     expect("whether the web UI is served", b"<html" in send("GET", f"http://{rest}/ui", None, {}), True)
-    run_program(kcctl, f"--cluster=grpc://{grpc}", "get", "connectors")
+    with TemporaryDirectory() as folder:
+        contexts = f"--config={folder}/contexts"
+        login = [f"--token={token}"] if token else []
+        run_program(kcctl, contexts, "config", "set-context", "image", f"--cluster=grpc://{grpc}", *login)
+        run_program(kcctl, contexts, "--context=image", "get", "connectors")
 
 
 def check_dev(engine: Docker, image: str, kcctl: Path) -> None:
@@ -83,7 +88,8 @@ def check_replicate(engine: Docker, image: str, servers: Servers, kcctl: Path) -
         with engine.run("replicate", spec) as container:
             await_health(container, 0, "listening")
             eventually_equal("the copied rows", lambda: copied_ids(target), [1])
-            expect_reachable(rest, grpc, kcctl)
+            token_file = container.exec("find", VOLUME, "-name", "api-token").strip()
+            expect_reachable(rest, grpc, kcctl, container.exec("head", "-1", token_file).strip())
 
             owners = container.exec("find", VOLUME, "-path", f"*/{PIPELINE}/durable", "-printf", "%U:%G")
             expect("the owner of the pipeline's files in the volume", owners, OTHER_USER)

@@ -6,6 +6,7 @@ use towpath_types::ErrorCode;
 
 use crate::args::durations;
 use crate::legacy_text;
+use crate::untrusted_text::sanitize_line;
 
 /// Text that appears in rustls' error message when the server's reply is not TLS.
 const NOT_TLS: &str = "InvalidContentType";
@@ -18,6 +19,8 @@ pub(crate) enum ApiError {
     Connect { url: String, cause: String },
     #[error("The configured user is unauthorized to run this command.")]
     Unauthorized,
+    #[error("this `towpath replicate` needs the token in {}, which kcctl cannot use from here", sanitize_line(&file.to_string_lossy()))]
+    NeedsToken { file: std::path::PathBuf },
     #[error("{message}")]
     Refused {
         status: u16,
@@ -143,6 +146,10 @@ impl ApiError {
             )),
             Self::Unauthorized => Some(
                 "set user and password with `kcctl config set-context NAME --username USER --password PASSWORD`, or use `--token` or `--client-cert` there".into(),
+            ),
+            Self::NeedsToken { .. } => Some(
+                "run kcctl on its machine, as its user, with a `--cluster` URL on 127.0.0.1; or pass the file's first line to \
+                 `kcctl config set-context NAME --cluster URL --token TOKEN`".into(),
             ),
             Self::TimedOut { .. } => Some("give it more time with `--timeout`, for example `--timeout 5m`".into()),
             Self::Lost { cause, .. } => Some(format!("{cause}; try again, and check the URL of the cluster if that does not help")),

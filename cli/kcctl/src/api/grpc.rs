@@ -8,6 +8,7 @@ use towpath_transport::Dialer;
 use towpath_types::ErrorCode;
 
 use super::error::root_cause;
+use super::login::{Login, token_request};
 use super::retry_policy::RetryPolicy;
 pub(super) use super::traced::TracedChannel;
 use super::{ApiError, CONNECT_TIMEOUT, USER_AGENT};
@@ -24,7 +25,7 @@ pub(super) trait Client {
 pub(crate) struct Grpc {
     /// One channel for each address.
     channels: Vec<TracedChannel>,
-    authorization: Option<MetadataValue<Ascii>>,
+    login: Login,
     retry_policy: RetryPolicy,
 }
 
@@ -55,7 +56,7 @@ impl Grpc {
 
         Ok(Self {
             channels,
-            authorization: target.authorization.as_ref().and_then(authorization),
+            login: Login::new(target),
             retry_policy,
         })
     }
@@ -74,19 +75,18 @@ impl Grpc {
         method: impl AsyncFn(&mut C, Request<Q>) -> Result<Response<A>, Status>,
         message: Q,
     ) -> Result<A, ApiError> {
-        let attempts = self.retry_policy.run(async || {
+        let call = async |header: Option<&http::HeaderValue>| {
             let mut request = Request::new(message.clone());
-            if let Some(authorization) = &self.authorization {
-                request
-                    .metadata_mut()
-                    .insert("authorization", authorization.clone());
+            if let Some(value) = header.and_then(authorization) {
+                request.metadata_mut().insert("authorization", value);
             }
             let channel = self.channels[self.retry_policy.current()].clone();
             method(&mut C::from_channel(channel), request)
                 .await
                 .map(Response::into_inner)
                 .map_err(|status| self.refused(&status))
-        });
+        };
+        let attempts = self.retry_policy.run(async || self.login.send(&call).await);
         // Boxed to keep the futures of the commands small.
         Box::pin(attempts).await
     }
@@ -99,7 +99,7 @@ impl Grpc {
     ) -> Result<A, ApiError> {
         let client = Self {
             channels: self.channels.clone(),
-            authorization: self.authorization.clone(),
+            login: self.login.clone(),
             retry_policy: self.retry_policy.for_long_request(),
         };
         client.ask(method, message).await
@@ -116,6 +116,9 @@ impl Grpc {
         if towpath_transport::is_not_grpc(status) {
             let what = "this is not a gRPC port; a REST URL starts with `http://` or `https://`".to_owned();
             return ApiError::UnexpectedResponse { url, what };
+        }
+        if let Some(error) = token_request(status.metadata().as_ref()) {
+            return error;
         }
         // A REST port with a password file answers in plain HTTP, which tonic reports only in the message.
         if status

@@ -1,7 +1,7 @@
 //! Sends requests to the Kafka Connect REST API. Works with any server that implements it.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::{CONTENT_TYPE, HeaderMap};
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Client, Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -10,6 +10,7 @@ use towpath_telemetry::Operation;
 use towpath_types::ErrorCode;
 
 use super::error::root_cause;
+use super::login::{Login, token_request};
 use super::retry_policy::RetryPolicy;
 use super::same_port::SamePortGrpc;
 use super::{ApiError, CONNECT_TIMEOUT, USER_AGENT, late_body};
@@ -26,7 +27,7 @@ const REFUSED_PATH: &str = "the server refused the request itself (HTTP 400): pl
 
 pub(crate) struct Rest {
     client: Client,
-    authorization: Option<http::HeaderValue>,
+    login: Login,
     retry_policy: RetryPolicy,
     pub(super) grpc: Box<SamePortGrpc>,
 }
@@ -64,7 +65,7 @@ impl Rest {
         })?;
         Ok(Self {
             client,
-            authorization: target.authorization.clone(),
+            login: Login::new(target),
             grpc: Box::new(SamePortGrpc::new(target, retry_policy.clone())),
             retry_policy,
         })
@@ -96,12 +97,24 @@ impl Rest {
     }
 
     async fn attempt(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Answer, ApiError> {
+        self.login
+            .send(async |authorization| self.exchange(method.clone(), path, body, authorization).await)
+            .await
+    }
+
+    async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+        authorization: Option<&HeaderValue>,
+    ) -> Result<Answer, ApiError> {
         let url = format!("{}{path}", self.url());
         let operation = Operation::http_client(&method, ("url.full", url.clone()));
         let mut headers = HeaderMap::new();
         operation.write_to(&mut headers);
         let mut request = self.client.request(method, url).headers(headers);
-        if let Some(authorization) = &self.authorization {
+        if let Some(authorization) = authorization {
             request = request.header(http::header::AUTHORIZATION, authorization);
         }
         if let Some(body) = body {
@@ -118,6 +131,9 @@ impl Rest {
         })?;
         let status = response.status();
         operation.answered(status);
+        if let Some(error) = token_request(response.headers()) {
+            return Err(error);
+        }
         let code = response
             .headers()
             .get(ErrorCode::HEADER)

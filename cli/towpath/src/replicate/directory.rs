@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use towpath_kafka_api::KafkaClients;
 use towpath_kcctl::Level;
+use towpath_rest::TOKEN_FILE;
 
 use crate::printer::Printer;
 
@@ -66,7 +67,7 @@ pub(super) fn prepare(dir: &Path) -> io::Result<()> {
     let has_log = dir.join("log/log.db").is_file();
     let is_expected = |name: &String| match name.as_str() {
         "log" | "lost+found" => true,
-        "db" | "conf" | "blobs" => has_log,
+        "db" | "conf" | "blobs" | TOKEN_FILE => has_log,
         name => has_log && is_snapshot(name),
     };
     if !dir.join("durable").is_file() && !names(dir)?.iter().all(is_expected) {
@@ -84,7 +85,7 @@ pub(super) fn prepare(dir: &Path) -> io::Result<()> {
 pub(super) fn remove(dir: &Path, log: Arc<dyn KafkaClients>) -> io::Result<()> {
     // Remove `durable` and the snapshots first, because without `db` they would make the next start report lost data.
     remove_files(dir, |name| name == "durable" || is_snapshot(name))?;
-    remove_files(dir, |name| name == "db" || name == "conf")?;
+    remove_files(dir, |name| ["db", "conf", TOKEN_FILE].contains(&name))?;
     remove_files(&dir.join("blobs"), |name| name.parse::<u64>().is_ok())?;
     // Close the log before removing it, because an open log would recreate its files.
     drop(log);

@@ -71,6 +71,9 @@ pub(super) fn operations() -> Vec<Operation> {
 struct Options {
     sessions: bool,
     sso: bool,
+    /// The file with the token of `towpath replicate`, which has no other login.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    token_file: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -92,6 +95,11 @@ async fn options(call: Call) -> Answer {
     Ok(reply::ok(&Options {
         sessions: login.has_sessions(),
         sso: login.has_sso(),
+        token_file: call
+            .app
+            .permit()
+            .token_file()
+            .map(|file| file.display().to_string()),
     }))
 }
 

@@ -85,8 +85,9 @@ impl App {
         let revisions = found
             .await?
             .ok_or_else(|| ApiError::ConnectorNotFound(name.to_owned()))?;
+        let visible = |kept: &ConfigRevision| wire_revision(kept, &self.visible_config(name, &kept.config));
         Ok(v1::ListRevisionsResponse {
-            revisions: revisions.iter().map(wire_revision).collect(),
+            revisions: revisions.iter().map(visible).collect(),
         })
     }
 
@@ -312,7 +313,7 @@ fn patched(config: &ConnectorConfig, patch: &ConnectorConfig) -> ConnectorConfig
     config
 }
 
-fn wire_revision(kept: &ConfigRevision) -> v1::ConfigRevision {
+fn wire_revision(kept: &ConfigRevision, config: &ConnectorConfig) -> v1::ConfigRevision {
     let submission = kept.submission.as_ref();
     v1::ConfigRevision {
         revision: kept.revision.get(),
@@ -320,7 +321,7 @@ fn wire_revision(kept: &ConfigRevision) -> v1::ConfigRevision {
         by: submission
             .and_then(|submission| submission.by.as_deref())
             .map(wire_caller),
-        config: Some((&*kept.config).into()),
+        config: Some(config.into()),
     }
 }
 

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use towpath_types::ConnectorConfig;
+use towpath_types::secrets::is_secret;
 
 use super::shown::HIDDEN;
 use super::{App, ConnectorView, ListedConnector};
@@ -41,12 +42,16 @@ impl App {
         connector: &str,
         config: &Arc<ConnectorConfig>,
     ) -> Arc<ConnectorConfig> {
-        if self.permit.may_edit(connector) {
+        let may_edit = self.permit.may_edit(connector);
+        if may_edit && self.permit.may_read_secrets() {
             return Arc::clone(config);
         }
+
         let mut masked = ConnectorConfig::clone(config);
-        for key in config.keys().filter(|key| !PUBLIC_KEYS.contains(key)) {
-            masked.insert(key, HIDDEN);
+        for (key, value) in config.iter().filter(|(key, _)| !PUBLIC_KEYS.contains(key)) {
+            if !may_edit || value.is_some_and(|value| is_secret(key, value)) {
+                masked.insert(key, HIDDEN);
+            }
         }
         Arc::new(masked)
     }

@@ -82,6 +82,11 @@ async fn listen_for_rest(config: &Config) -> Result<Vec<(TcpListener, Protection
 }
 
 fn warn_if_exposed(port: Port, listener: &TcpListener, protection: &Protection, config: &Config) {
+    // The remedies do not apply to `towpath replicate`, which prints its own warning.
+    if config.security.owner_token.is_some() {
+        return;
+    }
+
     let remedy =
         if matches!(port, Port::Rest) && protection.tls.is_none() && !config.rest_listeners.is_empty() {
             "use https in `listeners`"

@@ -15,6 +15,9 @@ use super::rule::Probe;
 use super::secrets::{PasswordHash, TokenHash};
 use crate::tenants::{TenantDefinitions, TenantSet};
 
+/// The user name of whoever has the token of `towpath replicate`.
+const OWNER: &str = "owner";
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a map with `users` or `oidc`")]
 struct AccessFile {
@@ -96,6 +99,36 @@ impl Access {
                 "--access-file",
                 format!("names `{}`, which cannot be used: {problem}", path.display()),
             )
+        })
+    }
+
+    /// Admits the holder of the token in this file, which also serves as the key of the web UI's sessions.
+    pub(super) fn of_owner(token_file: &Path) -> Result<Self, SettingError> {
+        let text = text::read(token_file).map_err(|error| {
+            SettingError::new(
+                token_file.display().to_string(),
+                format!("cannot be read: {error}"),
+            )
+        })?;
+        let token = TokenHash::from_token(text.lines().next().unwrap_or_default());
+        let owner = Account {
+            password: None,
+            token: Some(token.clone()),
+            certificate: false,
+            expires: None,
+            // An admin could take a backup, which has the passwords.
+            roles: vec![Grant::EDITOR],
+        };
+
+        let sessions = SessionSettings::with_key_file(token_file);
+        Ok(Self {
+            users: BTreeMap::from([(OWNER.to_owned(), owner)]),
+            tokens: HashMap::from([(token, OWNER.to_owned())]),
+            password_file: None,
+            oidc: None,
+            cookies: Some(Cookies::new(&sessions, Path::new(""))?),
+            open: vec![Probe::Health, Probe::Metrics],
+            tenants: Arc::default(),
         })
     }
 

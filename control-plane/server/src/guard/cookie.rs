@@ -38,6 +38,15 @@ pub(super) struct SessionSettings {
     minutes: Option<u32>,
 }
 
+impl SessionSettings {
+    pub(super) fn with_key_file(key_file: &Path) -> Self {
+        Self {
+            key_file: key_file.to_owned(),
+            minutes: None,
+        }
+    }
+}
+
 pub(super) struct Cookies {
     key: Reloading<SessionKey>,
     lifetime_seconds: u64,

@@ -1,12 +1,16 @@
 //! The reasons for which the guard denies a request, and the corresponding responses.
 
+use std::path::PathBuf;
+
 use axum::Json;
 use axum::response::{IntoResponse as _, Response};
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
-use http::{HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode};
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use serde_json::json;
-use tonic::metadata::MetadataValue;
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
+use towpath_rest::TOKEN_FILE_HEADER;
 use towpath_transport::BasicLogin;
 use towpath_types::ErrorCode;
 
@@ -21,6 +25,8 @@ pub(crate) enum Denial {
         "Authentication is required: send a user name and password, a bearer token or a client certificate"
     )]
     NoCredentials,
+    #[error("Authentication is required: send the first line of {} as a bearer token", .0.display())]
+    NeedsToken(PathBuf),
     /// The password is wrong. `user` is set only if that user exists, because an unknown name may be a mistyped
     /// password and must not be logged.
     #[error("The user name or password is wrong")]
@@ -64,6 +70,7 @@ impl Denial {
     pub(super) fn codes(&self) -> (StatusCode, Code) {
         match self {
             Self::NoCredentials
+            | Self::NeedsToken(_)
             | Self::WrongPassword { .. }
             | Self::Token(_)
             | Self::Expired { .. }
@@ -90,29 +97,38 @@ impl Denial {
         }
     }
 
-    pub(super) fn to_grpc(&self) -> Status {
-        let mut status = Status::new(self.codes().1, self.to_string());
+    /// Returns what a client can act on, for either protocol.
+    fn headers(&self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
         if let Some(code) = self.error_code() {
-            status
-                .metadata_mut()
-                .insert(ErrorCode::HEADER, MetadataValue::from_static(code.as_str()));
+            headers.insert(ErrorCode::HEADER, HeaderValue::from_static(code.as_str()));
         }
-        status
+        if let Self::NeedsToken(file) = self {
+            let path = percent_encode(file.as_os_str().as_encoded_bytes(), NON_ALPHANUMERIC);
+            let value = HeaderValue::try_from(path.to_string()).expect("the text is printable ASCII");
+            headers.insert(TOKEN_FILE_HEADER, value);
+        }
+        headers
+    }
+
+    pub(super) fn to_grpc(&self) -> Status {
+        Status::with_metadata(
+            self.codes().1,
+            self.to_string(),
+            MetadataMap::from_headers(self.headers()),
+        )
     }
 
     pub(super) fn to_rest(&self) -> Response {
         let (status, _) = self.codes();
         let body = json!({"error_code": status.as_u16(), "message": self.to_string()});
-        let mut response = (status, Json(body)).into_response();
+        let mut response = (status, self.headers(), Json(body)).into_response();
 
         let headers = response.headers_mut();
-        if let Some(code) = self.error_code() {
-            headers.insert(ErrorCode::HEADER, HeaderValue::from_static(code.as_str()));
-        }
         if status == StatusCode::UNAUTHORIZED {
-            // Omit the Basic challenge when a session has ended, because a browser would cover the web UI's login form
-            // with its own dialog.
-            if !matches!(self, Self::SessionEnded) {
+            // Omit the Basic challenge when no password is expected, because a browser would cover the web UI's login
+            // form with its own dialog.
+            if !matches!(self, Self::SessionEnded | Self::NeedsToken(_)) {
                 headers.append(WWW_AUTHENTICATE, HeaderValue::from_static(BasicLogin::CHALLENGE));
             }
             headers.append(

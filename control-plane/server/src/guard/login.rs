@@ -1,19 +1,20 @@
 //! Authenticates a request by web UI session, password, bearer token or client certificate.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use tokio::sync::Semaphore;
+use towpath_rest::COMMAND_LINE_USER;
 use towpath_transport::{BasicLogin, Reloading, SettingError, Subject, unix_seconds};
 
 use super::access_file::Access;
 use super::cookie::{Identity, PROOF};
 use super::denial::Denial;
 use super::roles::{Grant, User};
-use super::rule::Need;
+use super::rule::{Need, Rule};
 use super::secrets::{PasswordHash, TokenHash, new_token};
 use crate::tenants::{TenantSet, TenantSource};
 
@@ -21,6 +22,8 @@ use crate::tenants::{TenantSet, TenantSource};
 const HASHING_WAIT: Duration = Duration::from_secs(10);
 /// The user name of the process that embeds this node, in events and the audit log.
 const OWN_USER: &str = "towpath-server";
+/// The action that needs no token in `towpath replicate`, besides the probes.
+const OPEN_ACTION: &str = "connector.status";
 
 #[derive(Debug)]
 pub(super) struct Logins {
@@ -29,6 +32,8 @@ pub(super) struct Logins {
     hashing: Arc<Semaphore>,
     /// The token of the process that embeds this node, if it has asked for one.
     own_token: OnceLock<TokenHash>,
+    /// The file of the [`OwnerToken`](crate::OwnerToken), if that is the only login.
+    token_file: Option<PathBuf>,
 }
 
 impl Logins {
@@ -38,7 +43,22 @@ impl Logins {
             access: Reloading::new(vec![file.clone()], move || Access::read(&file))?,
             hashing: Arc::new(Semaphore::new(1)),
             own_token: OnceLock::new(),
+            token_file: None,
         })
+    }
+
+    pub(super) fn of_owner(token_file: &Path) -> Result<Self, SettingError> {
+        let file = token_file.to_owned();
+        Ok(Self {
+            access: Reloading::new(Vec::new(), move || Access::of_owner(&file))?,
+            hashing: Arc::new(Semaphore::new(1)),
+            own_token: OnceLock::new(),
+            token_file: Some(token_file.to_owned()),
+        })
+    }
+
+    pub(super) fn token_file(&self) -> Option<&Path> {
+        self.token_file.as_deref()
     }
 
     /// Generates the token of the embedding process. Returns `None` on later calls.
@@ -62,10 +82,22 @@ impl Logins {
         &self,
         headers: &HeaderMap,
         subject: Option<&Subject>,
+        rule: Rule,
     ) -> Result<User, Denial> {
         let access = self.access.get();
         if headers.contains_key(PROOF) {
             return resume(&access, headers);
+        }
+
+        if let Some(file) = &self.token_file {
+            if subject.is_some_and(Subject::is_node) {
+                return Ok(built_in_user(COMMAND_LINE_USER, "certificate", Grant::EDITOR));
+            }
+            if !headers.contains_key(AUTHORIZATION) {
+                let anyone =
+                    (rule.action == OPEN_ACTION).then(|| built_in_user("anonymous", "none", Grant::VIEWER));
+                return anyone.ok_or_else(|| Denial::NeedsToken(file.clone()));
+            }
         }
 
         let Some(header) = headers.get(AUTHORIZATION) else {
@@ -95,12 +127,7 @@ impl Logins {
             .ok_or(Denial::NoCredentials)?;
         let hash = TokenHash::from_token(token.trim());
         if self.own_token.get() == Some(&hash) {
-            return Ok(User {
-                name: OWN_USER.to_owned(),
-                login: "token",
-                grants: vec![Grant::EDITOR],
-                fingerprint: None,
-            });
+            return Ok(built_in_user(OWN_USER, "token", Grant::EDITOR));
         }
 
         match (access.tokens.get(&hash), &access.oidc) {
@@ -160,6 +187,15 @@ impl Logins {
 impl TenantSource for Logins {
     fn tenants(&self) -> Arc<TenantSet> {
         Arc::clone(&self.access.get().tenants)
+    }
+}
+
+fn built_in_user(name: &str, login: &'static str, grant: Grant) -> User {
+    User {
+        name: name.to_owned(),
+        login,
+        grants: vec![grant],
+        fingerprint: None,
     }
 }
 

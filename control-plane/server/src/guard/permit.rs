@@ -2,10 +2,12 @@
 //! and add to the audit entry.
 
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::response::Response;
 use tonic::{Code, Status};
+use towpath_rest::COMMAND_LINE_USER;
 use towpath_state::Difference;
 
 use super::audit::{Audit, Entry, Outcome};
@@ -128,6 +130,16 @@ impl Permit {
 
     pub(crate) fn may_edit(&self, connector: &str) -> bool {
         self.has(Role::Editor, Some(connector))
+    }
+
+    /// Returns the file of the API's token, if that is the only login.
+    pub(crate) fn token_file(&self) -> Option<&Path> {
+        self.logins.as_ref()?.token_file()
+    }
+
+    /// Whether an editor sees secrets. `towpath replicate` shows them only to its own command line.
+    pub(crate) fn may_read_secrets(&self) -> bool {
+        self.token_file().is_none() || self.user_name() == Some(COMMAND_LINE_USER)
     }
 
     /// Checks a role that depends on more than the request's target, such as the role for a second connector.

@@ -45,6 +45,10 @@ impl fmt::Display for Role {
 }
 
 impl Grant {
+    pub(super) const VIEWER: Self = Self {
+        role: Role::Viewer,
+        pattern: None,
+    };
     pub(super) const EDITOR: Self = Self {
         role: Role::Editor,
         pattern: None,

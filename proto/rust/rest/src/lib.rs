@@ -17,6 +17,11 @@ use chrono::{DateTime, SecondsFormat};
 
 /// The user name with which `towpath replicate` identifies its own requests to its API.
 pub const COMMAND_LINE_USER: &str = "towpath-replicate";
+/// The file in which `towpath replicate` keeps the token of its API. The second line lists the API's ports, separated by
+/// spaces. The process locks the file while it listens on them.
+pub const TOKEN_FILE: &str = "api-token";
+/// The header with the percent-encoded path of the [`TOKEN_FILE`], in the response to a request without the token.
+pub const TOKEN_FILE_HEADER: &str = "towpath-token-file";
 
 /// Formats a time as `2026-01-31T12:00:00.000Z`. Returns `None` if it is out of range.
 pub fn iso(time_ms: i64) -> Option<String> {

@@ -34,6 +34,10 @@ async fn ui_offers_only_what_works_and_restarts_a_failing_sink() {
     let browser = Browser::start().await;
 
     browser.open(line.split_whitespace().last().unwrap()).await;
+    browser.sees("#login", "data/api-token").await;
+    let token = std::fs::read_to_string(folder.path().join("data/api-token")).unwrap();
+    browser.fill("Token", token.lines().next().unwrap()).await;
+    browser.click("Use this token").await;
     browser.sees("td", "Following changes").await;
     assert_omits(
         &browser,

@@ -310,3 +310,71 @@ async fn once_adopts_a_table_that_an_earlier_run_omitted() {
     }
     await_equal(&copy, &source, &["orders", "users"]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn api_needs_its_token_and_returns_no_password() {
+    let services = Services::require(&[Service::Postgres]).await.unwrap();
+    let (source, _copy, options) = ends(&services, "token").await;
+    let (role, server) = (&source.name, services.postgres());
+    let create = format!("CREATE ROLE {role} SUPERUSER LOGIN PASSWORD 'hunter2-long'");
+    source.run_as("postgres", &create).await;
+    let options = options.replace(
+        &format!("{}:{}", server.user, server.password),
+        &format!("{role}:hunter2-long"),
+    );
+    let user = User::new();
+    let name = &user.name;
+    let mut process = follow(&user, &format!("{options} --rest-port 0")).await;
+    let mut address = async |label| {
+        let line = process.wait_for_line(label, TIMEOUT).await.unwrap();
+        line.split_whitespace().last().unwrap().to_owned()
+    };
+    let (url, grpc) = (address("REST ").await, address("gRPC ").await);
+    let file = std::fs::read_to_string(user.data_dir().join("api-token")).unwrap();
+    let token = file.lines().next().unwrap();
+    let client = towpath_testkit::http::client();
+    let get = |path: &str| {
+        client.get(format!(
+            "{url}{}",
+            path.replace("{name}", &format!("{name}-source"))
+        ))
+    };
+
+    for (path, status) in [
+        ("/health", 200),
+        ("/connectors/{name}/status", 200),
+        ("/connectors/{name}/config", 401),
+        ("/connectors/{name}/offsets", 401),
+    ] {
+        assert_eq!(get(path).send().await.unwrap().status(), status, "{path}");
+    }
+    let pause = client.put(format!("{url}/connectors/{name}-sink/pause"));
+    let pause = pause.basic_auth("towpath-replicate", Some("")).send().await;
+    assert_eq!(pause.unwrap().status(), 401);
+
+    let read = async |path: &str| {
+        get(path)
+            .bearer_auth(token)
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap()
+    };
+    let api: serde_json::Value = serde_json::from_str(&read("/openapi.json").await).unwrap();
+    let paths = api["paths"].as_object().unwrap().keys().map(String::as_str);
+    for path in paths.chain(["/connectors?expand=info"]) {
+        assert!(!read(path).await.contains("hunter2"), "{path}");
+    }
+    assert!(read("/connectors/{name}/config").await.contains(role));
+
+    // kcctl finds the token, over both protocols.
+    for cluster in [url.clone(), format!("grpc://{grpc}")] {
+        let output = kcctl(&cluster, &format!("describe connector {name}-sink"), 0).await;
+        assert!(output.contains(role) && !output.contains("hunter2"), "{output}");
+    }
+    stop(process).await;
+    user.run("--remove", 0, "Removed replication slot").await;
+    assert!(!user.data_dir().exists());
+}
