@@ -7,9 +7,11 @@ import tempfile
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Any, Self
 
+from .checks import run_program
 from .json_http import HttpError, request
 from .ports import free_addresses, release
 from .waiting import wait_until
@@ -26,6 +28,13 @@ consumer.heartbeat.interval.ms=500
 # A killed worker is noticed at its closed port, so the lease only has to outlast a busy machine.
 LEASE_MS = 15_000
 QUOTED_LINES = 15
+
+
+@cache
+def topic_per_table(programs: Path) -> tuple[str, ...]:
+    """Returns the option of `kcctl replicate` for that format, which releases up to 0.1.7 use by default."""
+    option = "--topic-per-table"
+    return (option,) if option in run_program(programs / "kcctl", "replicate", "--help") else ()
 
 
 class Cluster:
@@ -149,6 +158,10 @@ class Cluster:
                         process.send_signal(signal.SIGSTOP)
                         cleanup.callback(process.send_signal, signal.SIGCONT)
             yield
+
+    @property
+    def topic_per_table(self) -> tuple[str, ...]:
+        return topic_per_table(self._programs)
 
     def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
         return request(method, f"http://{self._rest}{path}", body)

@@ -51,13 +51,13 @@ pub(crate) fn other_format(pipeline: &Pipeline, stored: &StoredConnectors) -> Op
     let name = &pipeline.name;
     let (how, fix) = if pipeline.is_ordered() {
         (
-            "without `--ordered`",
+            "with a topic per table",
             format!("omit `--ordered`, or switch the pipeline with `kcctl patch pipeline {name} --ordered`"),
         )
     } else {
         (
-            "with `--ordered`, and its format cannot be changed",
-            "add `--ordered`".to_owned(),
+            "as an ordered copy, and its format cannot be changed",
+            "use `--ordered`".to_owned(),
         )
     };
 

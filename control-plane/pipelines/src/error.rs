@@ -23,27 +23,31 @@ pub(crate) enum RequestError {
     #[error("`{0}` cannot be set, because it follows from NAME and the URLs")]
     Reserved(String, Field),
     #[error(
-        "`{0}` must be 1, because a truncation or a reload must stay in order with all of a table's rows; without \
-         `--ordered`, `--tasks` writes different tables in parallel"
+        "`{0}` must be 1, because a truncation or a reload must stay in order with all of a table's rows; with \
+         `--topic-per-table`, `--tasks` writes different tables in parallel"
     )]
     Partitions(String, Field),
     #[error(
         "nothing was created: the target database is also read as the source, so it would be copied onto itself"
     )]
     OntoItself,
-    #[error("`copy.ordered` cannot be set; `--ordered` sets it for all connectors")]
+    #[error(
+        "`copy.ordered` cannot be set; `--ordered` or `--topic-per-table` chooses the format of all connectors"
+    )]
     OrderedSetting(Field),
     #[error("`{}` cannot be set in `{}`; use `{}`", .0.key(), .1, .0.field())]
     RuleSetting(RuleKind, Field),
-    #[error("`--to` can be repeated only with `--ordered`; add that, or create a pipeline for each target")]
+    #[error(
+        "`--to` can be repeated only with the ordered format; use `--ordered`, or create a pipeline for each target"
+    )]
     SeveralTargets,
     #[error("`--to` names the same target twice; remove one")]
     RepeatedTarget,
     #[error("a copy to {0} needs `--ordered`")]
     OrderedTarget(String),
     #[error(
-        "`--tasks` must be 1 with `--ordered`, because one task applies the transactions in order; to write in \
-         parallel, divide the database into several pipelines with `--tables`"
+        "`--tasks` must be 1 in an ordered copy, because one task applies the transactions in order; to write in \
+         parallel, add `--topic-per-table`, or divide the database into several pipelines with `--tables`"
     )]
     OrderedTasks,
     #[error("`--tasks` must be at least 1")]
@@ -53,7 +57,7 @@ pub(crate) enum RequestError {
     #[error("`{0}` can be used only with `--ordered`")]
     NeedsOrdered(Field),
     #[error(
-        "`{0}` needs the ordered format; add `--ordered` to a new pipeline, or first switch an existing one with \
+        "`{0}` needs the ordered format; omit `--topic-per-table` for a new pipeline, or first switch an existing one with \
          `kcctl patch pipeline NAME --ordered`"
     )]
     RulesNeedOrdered(Field),

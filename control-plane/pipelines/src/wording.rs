@@ -20,6 +20,16 @@ pub fn with_globs(text: &str) -> String {
     })
 }
 
+/// The keys that need single records, which only the topic-per-table format has.
+const RECORD_KEYS: [&str; 6] = [
+    "transforms",
+    "predicates",
+    "key.converter",
+    "value.converter",
+    "errors.tolerance",
+    "errors.deadletterqueue.topic.name",
+];
+
 impl Pipeline {
     /// Adds the request's field to a finding, and names options instead of generated keys.
     pub(crate) fn restate(&self, finding: &mut Finding) {
@@ -34,6 +44,12 @@ impl Pipeline {
 
         let connector = self.connectors().find(|one| one.name == finding.connector);
         let is_custom = |key: &str| connector.is_some_and(|one| one.custom.contains(key));
+        if self.is_ordered() && is_custom(&finding.key) && RECORD_KEYS.contains(&finding.key.as_str()) {
+            *finding = finding
+                .clone()
+                .with_fix("remove the setting, or create the pipeline with `--topic-per-table`");
+        }
+
         let prefix = format!("`{}`: ", finding.key);
         let origin = origin(&finding.key).filter(|_| !is_custom(&finding.key));
         // A connector reports on its server and tables at these keys, so naming the key would not help the user.

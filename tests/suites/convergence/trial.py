@@ -156,6 +156,7 @@ class Trial:
 
     def options(self) -> list[str]:
         return [
+            *self.environment.cluster.topic_per_table,
             *("--tables", f"{self.schema}.*", "--tasks", str(self.case.tasks)),
             *("--source-config", f"auto.backfill.interval.ms={BACKFILL_INTERVAL_MS}"),
             *("--source-config", f"incremental.snapshot.chunk.size={self.case.chunk_size}"),

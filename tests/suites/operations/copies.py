@@ -6,6 +6,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.harness.checks import eventually, eventually_equal, expect, run_program
+from tests.harness.cluster import topic_per_table
 from tests.harness.comparison import compare, connect_sql
 from tests.harness.servers import Servers
 
@@ -33,7 +34,7 @@ class Copy:
     def create(self, programs: Path) -> None:
         """With two tasks, an old and a new worker can share the table of offsets."""
         ends = (f"--from={self.source}", f"--to={self.target}")
-        self._kcctl(programs, "replicate", self._name, *ends, "--tasks=2", "--wait")
+        self._kcctl(programs, "replicate", self._name, *ends, *topic_per_table(programs), "--tasks=2", "--wait")
         # A sink that lost its position, or a source that read the table again, would overwrite this.
         with closing(connect_sql(self.target)) as client:
             client.execute("UPDATE events SET note = 'edited' WHERE id = 1")

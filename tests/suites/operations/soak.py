@@ -128,7 +128,7 @@ class Soak:
 def create_pipelines(group: Group, programs: Path, copies: dict[str, tuple[str, str]]) -> None:
     for name, (source, target) in copies.items():
         options = (f"--cluster=http://{group.http[NODES[0]]}", f"--from={source}", f"--to={target}")
-        run_program(programs / "kcctl", "replicate", name, "--wait", *options)
+        run_program(programs / "kcctl", "replicate", name, "--topic-per-table", "--wait", *options)
     every_minute = {"run.schedule": "* * * * *"}
     group.put("file-sink", file_sink(group.folder / "file-sink.txt", EVENTS_TOPIC))
     group.put("scheduled-sink", file_sink(group.folder / "scheduled-sink.txt", EVENTS_TOPIC) | every_minute)

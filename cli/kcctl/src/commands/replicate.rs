@@ -15,6 +15,7 @@ use self::strimzi::KafkaConnect;
 pub(super) use self::wait::until_copied;
 use super::copy::{Goal, verify_command};
 use super::pipelines::plan;
+use crate::api::if_found;
 use crate::args::OutputArgs;
 use crate::failure::{Attempt, CommandError, ReplicateError};
 use crate::legacy_text;
@@ -40,7 +41,7 @@ struct PipelineArgs {
     /// The target: a database URL, including clickhouse://, or
     /// elasticsearch:// or opensearch://HOST[:PORT][/INDEX_PREFIX], with +https for TLS,
     /// and ?api-key=KEY or ?aws-region=REGION for those logins. `kcctl get plugins` lists the targets of plugins.
-    /// With --ordered, repeat the option for several targets, or repeat the command to add one
+    /// Repeat the option for several targets, or repeat the command to add one
     #[arg(long, value_name = "URL", required = true)]
     to: Vec<String>,
     /// The tables to copy, as comma-separated globs such as 'public.*,sales.orders' [default: all tables of the schema
@@ -50,45 +51,45 @@ struct PipelineArgs {
     /// The tables to omit, as comma-separated globs
     #[arg(long, value_name = "GLOBS")]
     exclude_tables: Vec<String>,
-    /// With --ordered, the columns to omit, as comma-separated globs such as 'users.password_hash,*.api_key'. Can be added
+    /// The columns to omit, as comma-separated globs such as 'users.password_hash,*.api_key'. Can be added
     /// later, which removes them from the copy
     #[arg(long, value_name = "TABLE.COLUMN")]
     exclude_columns: Vec<String>,
-    /// With --ordered, replace the values of these columns. HOW is stars (the default), hash:SALT or truncate:N. Can be
+    /// Replace the values of these columns. HOW is stars (the default), hash:SALT or truncate:N. Can be
     /// repeated, and added later
     #[arg(long = "mask", value_name = "TABLE.COLUMN[=HOW]")]
     masks: Vec<String>,
-    /// Copy whole transactions, table definitions, cascades and tables without a key, through one ordered topic. If the
-    /// source needs preparation, standard output has the SQL script, and nothing is created
+    /// Rename the copies of dropped tables instead of dropping them
     #[arg(long)]
-    ordered: bool,
-    /// With --ordered, rename the copies of dropped tables instead of dropping them
-    #[arg(long, requires = "ordered")]
     keep_dropped: bool,
-    /// With --ordered, make all tables wait while one cannot take changes, so that no join shows part of a transaction
-    #[arg(long, requires = "ordered")]
+    /// Make all tables wait while one cannot take changes, so that no join shows part of a transaction
+    #[arg(long)]
     lockstep: bool,
-    /// With --ordered, a rule for a type, column or table, as in 'tinyint(1)=boolean' or 'pages.body=text'. RULE is a type
+    /// A rule for a type, column or table, as in 'tinyint(1)=boolean' or 'pages.body=text'. RULE is a type
     /// (text, binary, boolean, float, decimal(P,S), keep), what to do with values that the target cannot hold (null,
     /// park), rename:NAME for a column, or rename-table:NAME. Can be repeated; to add a rule to a pipeline, also repeat its existing ones
-    #[arg(long = "cast", value_name = "SELECTOR=RULE", requires = "ordered")]
+    #[arg(long = "cast", value_name = "SELECTOR=RULE")]
     casts: Vec<String>,
-    /// With --ordered, copy only the rows of a table that match, as in "articles: status = 'published'". Can be repeated
+    /// Copy only the rows of a table that match, as in "articles: status = 'published'". Can be repeated
     #[arg(long = "where", value_name = "TABLE: CONDITION")]
     conditions: Vec<String>,
-    /// With --ordered, put the tables of a schema or MySQL database into another schema, as in public=shop. A target
+    /// Put the tables of a schema or MySQL database into another schema, as in public=shop. A target
     /// without schemas uses it as a prefix. Can be repeated
     #[arg(long = "target-schema", value_name = "SOURCE=TARGET")]
     target_schemas: Vec<String>,
-    /// With --ordered, add joined rows to the documents in search targets, as in
+    /// Add joined rows to the documents in search targets, as in
     /// 'articles.author: authors(name) ON author_id=id'. Can be repeated
     #[arg(long = "embed", value_name = "TABLE.FIELD: JOINS")]
     embeds: Vec<String>,
-    /// With --ordered, overwrite the copy that a removed pipeline of this name has left, including what applications have
+    /// Overwrite the copy that a removed pipeline of this name has left, including what applications have
     /// written to it since
-    #[arg(long, requires = "ordered")]
+    #[arg(long)]
     adopt: bool,
-    /// The number of sink tasks. Each table is written by one task. Must be 1 with --ordered
+    /// Copy whole transactions, table definitions, cascades and tables without a key, through one ordered topic. This is the
+    /// default for a new pipeline. If the source needs preparation, standard output has the SQL script, and nothing is created
+    #[arg(long)]
+    ordered: bool,
+    /// With --topic-per-table, the number of sink tasks. Each table is written by one task
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     tasks: u32,
     /// Adds or replaces a setting of the source connector
@@ -106,6 +107,10 @@ struct PipelineArgs {
 pub(crate) struct ReplicateArgs {
     #[command(flatten)]
     pipeline: PipelineArgs,
+    /// Send each table through its own topic, as Debezium's change events. Such a pipeline has one target, and no rules for
+    /// rows, columns or types. A repeated command keeps its pipeline's format
+    #[arg(long, conflicts_with_all = ["ordered", "adopt"])]
+    topic_per_table: bool,
     /// Create nothing, and print the connectors as resources of this Strimzi `KafkaConnect`, for `kubectl apply`. With
     /// --dry-run, a target that has data or an existing slot is only a warning
     #[arg(long, value_name = "NAMESPACE/NAME", conflicts_with = "wait")]
@@ -127,6 +132,8 @@ pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(
         .as_deref()
         .map(|text| KafkaConnect::parse(text, &request.name));
     let strimzi = strimzi.transpose()?;
+
+    request.ordered = is_ordered(session, args).await?;
 
     let is_check = args.pipeline.dry_run || strimzi.is_some();
     let submit = async |request: &v1::CreatePipelineRequest| {
@@ -151,9 +158,19 @@ pub(super) async fn run(session: &Session<'_>, args: &ReplicateArgs) -> Result<(
     match strimzi {
         Some(cluster) => cluster.print(printer, &plan, format),
         None if args.pipeline.dry_run => files::print(printer, &plan, format),
-        None => Box::pin(list_and_wait(session, args, &plan)).await?,
+        None => Box::pin(list_and_wait(session, args, &plan, request.ordered)).await?,
     }
     Ok(())
+}
+
+/// Without an option, an existing pipeline keeps its format, and a new one is ordered.
+async fn is_ordered(session: &Session<'_>, args: &ReplicateArgs) -> Result<bool, CommandError> {
+    if args.pipeline.ordered || args.topic_per_table {
+        return Ok(args.pipeline.ordered);
+    }
+    let source = format!("{}-source", args.pipeline.name);
+    let stored = if_found(session.cluster.connector(&source).await)?;
+    Ok(stored.is_none_or(|source| source.config.is_ordered_copy()))
 }
 
 async fn check(
@@ -259,7 +276,7 @@ fn request(args: &PipelineArgs) -> Result<v1::CreatePipelineRequest, ReplicateEr
         target_urls: args.to.clone(),
         tables: args.tables.clone(),
         exclude_tables: args.exclude_tables.clone(),
-        ordered: args.ordered,
+        ordered: true,
         keep_dropped: args.keep_dropped,
         casts: args.casts.clone(),
         tasks: Some(args.tasks),
@@ -292,6 +309,7 @@ async fn list_and_wait(
     session: &Session<'_>,
     args: &ReplicateArgs,
     plan: &v1::PipelinePlan,
+    is_ordered: bool,
 ) -> Result<(), CommandError> {
     let format = args.output.format();
     let mut outcomes = Outcomes::new(session.printer, format);
@@ -301,7 +319,7 @@ async fn list_and_wait(
     let source = names.next().unwrap_or_default();
     let sinks: Vec<_> = names.collect();
     let mut result = Ok(());
-    if args.wait && args.pipeline.ordered {
+    if args.wait && is_ordered {
         let goal = Goal {
             source: &source,
             sinks: &sinks,

@@ -176,7 +176,7 @@ fn replicate_sends_its_options_and_waits_for_a_restarting_worker() {
     for actions in [["CREATE"; 2], ["KEEP", "UPDATE"]] {
         cluster.answer(CREATE, 200, &plan(actions));
     }
-    let options = "--ordered --keep-dropped --cast=t.a=text --tables=a,b --exclude-tables=c --source-config=k=1 \
+    let options = "--keep-dropped --cast=t.a=text --tables=a,b --exclude-tables=c --source-config=k=1 \
         --source-config=k=x=2 --sink-config=empty= --lockstep";
     cluster.replicate(options).succeeds(
         "Created connector shop-source\nCreated connector shop-sink\n\
@@ -316,4 +316,24 @@ fn older_server_is_named_as_the_reason_for_a_rejected_mask() {
         "{output}"
     );
     assert_eq!(cluster.bodies(CREATE)[0]["masks"], json!(["t.a"]));
+}
+
+#[test]
+fn repeated_command_keeps_the_format_of_its_pipeline() {
+    for (is_stored_ordered, option, expected) in [
+        ("false", "", false),
+        ("true", "", true),
+        ("false", "--ordered", true),
+        ("true", "--topic-per-table", false),
+    ] {
+        let config = json!({"copy.ordered": is_stored_ordered});
+        let source = json!({"name": "shop-source", "config": config, "tasks": [], "type": "source"});
+        let cluster = Cluster::with("GET /connectors/shop-source", 200, &source);
+        cluster.answer(CHECK, 200, &plan(["KEEP"; 2]));
+
+        cluster.replicate(&format!("--dry-run {option}"));
+
+        let is_ordered = cluster.bodies(CHECK)[0]["ordered"] == true;
+        assert_eq!(is_ordered, expected, "{is_stored_ordered} {option}");
+    }
 }

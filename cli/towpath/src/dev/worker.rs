@@ -30,7 +30,7 @@ pub(super) struct WorkerArgs {
     file: Option<PathBuf>,
     /// A Kafka cluster to use instead of the built-in broker. That broker is in memory, keeps only the newest 5 MB or
     /// 100,000 records of a partition, and supports neither topic settings nor `read_committed`. With it,
-    /// `kcctl replicate` needs `--ordered`. Those pipelines use a temporary log on disk, and the slots and publications that
+    /// `kcctl replicate` creates only ordered copies. They use a temporary log on disk, and the slots and publications that
     /// they create are dropped on exit
     #[arg(long, value_name = "HOST:PORT,…")]
     bootstrap_servers: Option<String>,

@@ -44,7 +44,7 @@ fn ordered_refusals_change_nothing() {
             json!({"ordered": true}),
             "`kcctl patch pipeline shop --ordered`",
         ),
-        (running(), json!({}), "| add `--ordered`"),
+        (running(), json!({}), "| use `--ordered`"),
         (
             running(),
             json!({"ordered": true, "target_urls": [INDEXES], "tables": ["other"]}),

@@ -50,7 +50,7 @@ pub(super) enum System {
     Ordered,
     /// The same on `towpath server --no-kafka`, in every case of `ordered`. The worker's figures cover the whole process
     Local,
-    /// `kcctl replicate`
+    /// `kcctl replicate --topic-per-table`
     Default,
     /// Debezium's source and JDBC sink in Kafka Connect, into an existing table (`narrow` on loopback only)
     Debezium,

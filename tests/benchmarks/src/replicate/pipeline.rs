@@ -143,7 +143,7 @@ impl<'p> Pipeline<'p> {
                 let mut command = Command::new(binary("kcctl")?);
                 command.args(["--cluster", &runtime.rest.base, "replicate", name]);
                 command.args(["--from", &from, "--to", &to]);
-                command.args((self.system != System::Default).then_some("--ordered"));
+                command.args((self.system == System::Default).then_some("--topic-per-table"));
                 run_program(command.env("HOME", self.bench.brokers.folder.path())).await
             }
             (None, Source::Postgres) => {

@@ -84,7 +84,16 @@ async fn replicate_copies_a_postgres_database_and_can_start_over() {
     let copy = Postgres::create(&services, "copy").await;
     assert_eq!(source.sql(TABLES).await, "");
     let (name, from, to) = (unique_name("Shop"), source.url(), copy.url());
-    let all = ["replicate", &name, "--from", &from, "--to", &to, "--wait"];
+    let all = [
+        "replicate",
+        &name,
+        "--from",
+        &from,
+        "--to",
+        &to,
+        "--topic-per-table",
+        "--wait",
+    ];
 
     let (code, _, stderr) = cluster.kcctl(&all).await;
     assert!(code == Some(1) && stderr.contains("public.log"), "{stderr}");
@@ -101,6 +110,7 @@ async fn replicate_copies_a_postgres_database_and_can_start_over() {
         &to,
         "--tables",
         "empty",
+        "--topic-per-table",
         "--wait",
     ];
     succeeds(&cluster, &only_empty).await;
@@ -110,7 +120,13 @@ async fn replicate_copies_a_postgres_database_and_can_start_over() {
     assert!(stdout.contains("Table public.empty is empty"), "{stdout}");
     let mut tables = vec!["articles", "Größe (a.b)"];
     assert_eq!(copy.digest(&tables).await, source.digest(&tables).await);
-    let (stdout, _) = succeeds(&cluster, &command).await;
+    let without_format = Vec::from_iter(
+        command
+            .iter()
+            .copied()
+            .filter(|word| *word != "--topic-per-table"),
+    );
+    let (stdout, _) = succeeds(&cluster, &without_format).await;
     assert!(stdout.contains("is unchanged"), "{stdout}");
 
     let changes = "UPDATE articles SET title = 'Corrected' WHERE id = 1; DELETE FROM articles WHERE id = 2; \
@@ -180,6 +196,7 @@ async fn replicate_copies_a_mariadb_table_to_a_search_index_without_client_overr
         &to,
         "--source-config",
         &omitted,
+        "--topic-per-table",
         "--wait",
     ];
     let (_, stderr) = succeeds(&cluster, &command).await;

@@ -144,9 +144,12 @@ fn target_lines(mut target: PipelineTarget, limit: usize, style: Style) -> Vec<S
     lines
 }
 
-/// Returns the name of the pipeline's format. Scripts rely on `default` for the topic-per-table format.
 fn format_name(pipeline: &Pipeline) -> &'static str {
-    if pipeline.ordered { "ordered" } else { "default" }
+    if pipeline.ordered {
+        "ordered"
+    } else {
+        "topic-per-table"
+    }
 }
 
 /// Formats the lag. It covers only the live tables, so a small lag must not suggest that the copy is complete.

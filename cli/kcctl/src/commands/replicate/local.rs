@@ -10,7 +10,6 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::builder::Resettable;
 use clap::{Arg, Args};
 use towpath_rest::COMMAND_LINE_USER;
 use towpath_telemetry::LogFormat;
@@ -357,12 +356,7 @@ impl LocalCopy {
 }
 
 /// Adapts an option of `kcctl replicate`.
-fn always_ordered(mut arg: Arg) -> Arg {
-    let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-    if let Some((before, after)) = help.split_once("With --ordered, ") {
-        let (initial, rest) = after.split_at(1);
-        arg = arg.help(format!("{before}{}{rest}", initial.to_uppercase()));
-    }
+fn always_ordered(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "name" => arg
             .help("Name of the pipeline: letters, digits, `-` and `_`")
@@ -373,7 +367,6 @@ fn always_ordered(mut arg: Arg) -> Arg {
         "from" | "to" => arg
             .required(false)
             .required_unless_present_any(["remove", "status"]),
-        "keep_dropped" | "lockstep" | "casts" | "adopt" => arg.requires(Resettable::<clap::Id>::Reset),
         "ordered" | "tasks" => arg.hide(true),
         _ => arg,
     }
@@ -384,7 +377,6 @@ fn local_request(
     args: &LocalCopyArgs,
 ) -> Result<v1::CreatePipelineRequest, ReplicateError> {
     let mut request = request(&args.pipeline)?;
-    request.ordered = true;
     // Each such run ends by removing its pipeline, and is meant to be repeated.
     request.adopt |= args.once;
     request.update_rules = Some(args.removals.to_request());

@@ -9,11 +9,12 @@ use towpath_wire::v1;
 use crate::kcctl::{Kcctl, Output, interrupt};
 use crate::rest_server::RestServer;
 
-const COMMAND: [&str; 5] = [
+const COMMAND: [&str; 6] = [
     "replicate",
     "shop",
     "--from=postgresql://cdc@db/shop",
     "--to=postgresql://app@db/copy",
+    "--topic-per-table",
     "--wait",
 ];
 const DESCRIBE: &str = "GET /pipelines/shop";

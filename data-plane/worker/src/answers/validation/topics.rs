@@ -22,7 +22,7 @@ use towpath_types::debezium::topics::{CHECK, CHECK_OVERRIDES, CHECK_REFUSED};
 /// The maximum number of refusals to list. A rejected setting would otherwise be listed for every topic.
 const MAX_REFUSALS: usize = 5;
 const NEEDS_KAFKA: &str = "the built-in broker of `towpath dev` cannot run a topic per table, because it \
-    would lose records beyond 5 MB; add `--ordered`, or use Kafka with \
+    would lose records beyond 5 MB; use `--ordered`, or use Kafka with \
     `towpath dev --bootstrap-servers HOST:PORT`";
 
 /// Returns warnings about the source's topics. The configuration must have passed validation, including its tenant's

@@ -29,7 +29,7 @@ impl Replica {
         let lines = "offset.flush.interval.ms=500\n".to_owned();
         let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), lines).await;
         let name = unique_name("loss").replace('-', "_");
-        let mut command = format!("replicate {name} --wait");
+        let mut command = format!("replicate {name} --topic-per-table --wait");
         for side in ["from", "to"] {
             let create = format!("CREATE DATABASE {name}_{side}");
             services.tool(Service::Postgres, &["-c", &create]).await.unwrap();

@@ -89,6 +89,7 @@ async fn replicate_gives_each_table_a_topic_that_kafka_accepts() {
         "--to",
         &to,
         "--tables=public*.*",
+        "--topic-per-table",
         "--wait",
     ];
 
@@ -186,7 +187,17 @@ async fn verify_advice_repairs_tables_that_share_a_topic_but_spares_other_writer
     let shared = "--source-config=topic.naming.unique=false";
     succeeds(
         &cluster,
-        &["replicate", &name, "--from", &from, "--to", &to, shared, "--wait"],
+        &[
+            "replicate",
+            &name,
+            "--from",
+            &from,
+            "--to",
+            &to,
+            shared,
+            "--topic-per-table",
+            "--wait",
+        ],
     )
     .await;
     let (source_name, sink) = (format!("{name}-source"), format!("{name}-sink"));

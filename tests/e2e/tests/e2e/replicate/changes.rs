@@ -40,7 +40,15 @@ async fn replicate_advice_resumes_retargets_and_continues_a_pipeline() {
     let name = unique_name("changing");
     let (source_name, sink) = (format!("{name}-source"), format!("{name}-sink"));
 
-    let command = ["replicate", &name, "--from", &from, "--to", &to_first];
+    let command = [
+        "replicate",
+        &name,
+        "--from",
+        &from,
+        "--to",
+        &to_first,
+        "--topic-per-table",
+    ];
     succeeds(&cluster, &command).await;
     succeeds(&cluster, &["pause", "connector", &sink]).await;
     let (next_step, warning) = succeeds(&cluster, &command).await;
@@ -104,13 +112,13 @@ async fn tables_are_added_removed_and_added_again_in_both_formats() {
         .unwrap();
     let cluster = Cluster::start_with_lines(services.kafka_bootstrap(), NO_COMMITS.to_owned()).await;
     tokio::join!(
-        Box::pin(change_tables(&services, &cluster, "patched", &[])),
         Box::pin(change_tables(
             &services,
             &cluster,
-            "patched_ordered",
-            &["--ordered"]
-        ))
+            "patched",
+            &["--topic-per-table"]
+        )),
+        Box::pin(change_tables(&services, &cluster, "patched_ordered", &[]))
     );
 }
 

@@ -21,7 +21,7 @@ async fn local_password_completes_both_urls_in_both_formats() {
     let [from, to] = [&source, &copy].map(|end| end.url().replace(&format!(":{password}@"), "@"));
     let name = unique_name("login");
 
-    for format in [None, Some("--ordered")] {
+    for format in [None, Some("--topic-per-table")] {
         let mut command = tokio::process::Command::from(program("kcctl"));
         command
             .args(["--cluster", &cluster.rest.base, "replicate", &name])

@@ -101,7 +101,7 @@ async fn rds_iam_logins_outlive_their_credentials_and_explain_a_rejection() {
         [name, &copy.name].map(|name| format!("postgresql://{user}@{postgres_front}/{name}?{LOGIN}"));
     let middle = format!("mysql://{account}@{mysql_front}/{name}?{LOGIN}");
     for command in [
-        format!("replicate {name} --from {first} --to {middle} --wait"),
+        format!("replicate {name} --from {first} --to {middle} --topic-per-table --wait"),
         format!(
             "replicate {} --from {middle} --to {last} --ordered --wait",
             copy.name

@@ -149,7 +149,15 @@ impl<'a> Pipeline<'a> {
             (database.url(), Target::Table { database, label })
         };
         let (from, options) = (source.url(), plan.options(services));
-        let mut arguments = vec!["replicate", &name, "--from", &from, "--to", &to];
+        let mut arguments = vec![
+            "replicate",
+            &name,
+            "--from",
+            &from,
+            "--to",
+            &to,
+            "--topic-per-table",
+        ];
         arguments.extend(options.iter().map(String::as_str));
         cluster.succeeds(&arguments).await;
         let pipeline = Self {

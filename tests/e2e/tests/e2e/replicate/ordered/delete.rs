@@ -26,7 +26,16 @@ async fn deletion_can_be_repeated_or_forced_and_frees_the_name() {
     let (topics, to) = (services.topics(), copy.url());
     let [table, foreign] = ["public.orders", "public.foreign"].map(|end| format!("{name}.{end}"));
     pipeline
-        .kcctl(&["replicate", name, "--from", &pipeline.from, "--to", &to, "--wait"])
+        .kcctl(&[
+            "replicate",
+            name,
+            "--from",
+            &pipeline.from,
+            "--to",
+            &to,
+            "--topic-per-table",
+            "--wait",
+        ])
         .await;
 
     allow_connections(&pipeline, false).await;
@@ -79,7 +88,17 @@ async fn deletion_says_how_to_remove_an_administrators_publication_and_trigger()
     } = &pipeline;
     let to = pipeline.copy.url();
     let trigger = "--source-config=publication.identity.trigger=true";
-    let replicate = ["replicate", name, "--from", from, "--to", &to, "--wait", trigger];
+    let replicate = [
+        "replicate",
+        name,
+        "--from",
+        from,
+        "--to",
+        &to,
+        "--topic-per-table",
+        "--wait",
+        trigger,
+    ];
     let (code, script, stderr) = pipeline.cluster.kcctl(&replicate).await;
     assert_eq!(code, Some(1), "{script}{stderr}");
     source.run_as("postgres", &script).await;

@@ -45,10 +45,13 @@ async fn dev_copies_more_than_its_broker_retains_and_drops_only_what_it_created(
     let url = line.split_whitespace().last().unwrap();
     let ends = format!("--from {} --to {} --wait", source.url(), copy.url());
 
-    let refusal = kcctl(url, &format!("replicate files {ends}"), 1).await;
-    assert!(refusal.contains("add `--ordered`"), "{refusal}");
-    let dry_run = format!("replicate files {}", ends.replace("--wait", "--dry-run"));
-    assert!(kcctl(url, &dry_run, 0).await.contains("add `--ordered`"));
+    let refusal = kcctl(url, &format!("replicate files {ends} --topic-per-table"), 1).await;
+    assert!(refusal.contains("use `--ordered`"), "{refusal}");
+    let dry_run = format!(
+        "replicate files {} --topic-per-table",
+        ends.replace("--wait", "--dry-run")
+    );
+    assert!(kcctl(url, &dry_run, 0).await.contains("use `--ordered`"));
     assert_eq!(source.sql(RESOURCES).await.trim(), "existing");
 
     let files = format!("replicate files {ends} --ordered --tables files");

@@ -101,13 +101,13 @@ async fn copy_survives_a_kill_and_moves_to_kafka_without_a_reload() {
     );
 
     let (mut server, url, _) = start(folder, "--no-kafka --log-limit=64MiB local").await;
-    let refusal = kcctl(&url, &replicate, 1).await;
+    let refusal = kcctl(&url, &format!("{replicate} --topic-per-table"), 1).await;
     // Both connectors are rejected, and the planner replaces that with one finding of its own.
     assert!(
         refusal.matches("a topic per table").count() == 1 && refusal.contains("--ordered"),
         "{refusal}"
     );
-    kcctl(&url, &format!("{replicate} --ordered"), 0).await;
+    kcctl(&url, &replicate, 0).await;
     let loaded = copy.sql(FIRST_ROW).await;
 
     server.kill().unwrap();

@@ -46,6 +46,7 @@ async fn pipeline_switches_to_ordered_and_changes_tables_while_its_copy_is_read(
             from,
             "--to",
             &copy.url(),
+            "--topic-per-table",
             "--tasks=2",
             "--wait",
         ])
