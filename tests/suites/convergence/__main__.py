@@ -24,6 +24,10 @@ from .cases import Case, engines_of, generate
 from .defaults import cases as defaults_cases
 from .defaults.cases import DefaultsCase
 from .defaults.trial import REGISTRY, DefaultsTrial
+from .hiding import cases as hiding_cases
+from .hiding.cases import HidingCase
+from .hiding.operators import ReplicateProcess
+from .hiding.trial import HidingTrial
 from .observer import cases as observed_cases
 from .observer.cases import ObservedCase
 from .observer.sources import Sources
@@ -49,6 +53,7 @@ WITHOUT_KAFKA: dict[type[Trial], type[Trial]] = {
     ScanTrial: LocalScanTrial,
     LoadTrial: LocalLoadTrial,
     ShapedTrial: LocalShapedTrial,
+    HidingTrial: HidingTrial,
 }
 
 
@@ -68,8 +73,9 @@ def parse_arguments() -> argparse.Namespace:
     add("--ordered", action="store_true", help="test ordered copies; every third seed has a disaster")
     add("--all-pairs", action="store_true", help="with --ordered: any source, and three targets in each case")
     add("--shaped", action="store_true", help="test ordered copies with random --where and --embed rules")
+    add("--hiding", action="store_true", help="test that hidden data stays hidden through migrations")
     add("--defaults", action="store_true", help="test connectors that have only their required keys")
-    add("--no-kafka", action="store_true", help="with --ordered or --shaped: use the local log")
+    add("--no-kafka", action="store_true", help="with --hiding, --ordered or --shaped: use the local log")
     add("--scans", action="store_true", help="with --ordered: load in many scans, with faults and locks")
     add(
         "--observer",
@@ -90,13 +96,14 @@ def parse_arguments() -> argparse.Namespace:
         "--target",
         choices=ORDERED_TARGETS,
         action="append",
-        help="skip the seeds of other targets; with --all-pairs or --shaped, the targets of every case",
+        help="skip the seeds of other targets; with --all-pairs or --shaped, the targets of every case;"
+        " with --hiding, the targets to choose from",
     )
     add(
         "--jobs",
         type=positive,
-        help="the number of concurrent cases (16; 8 with --shaped; 5 with --all-pairs or --no-kafka),"
-        f" at most {MAX_JOBS}",
+        help="the number of concurrent cases (16; 8 with --hiding or --shaped;"
+        f" 5 with --all-pairs or --no-kafka), at most {MAX_JOBS}",
     )
     add(
         "--deadline",
@@ -112,25 +119,25 @@ def parse_arguments() -> argparse.Namespace:
     # After a long fault, the connectors' retries have backed off.
     has_long_faults = arguments.observer or arguments.no_kafka or arguments.scans or arguments.shaped
     arguments.deadline = arguments.deadline or (120 if has_long_faults else 40)
-    usual_jobs = 8 if arguments.shaped else 16
+    usual_jobs = 8 if arguments.hiding or arguments.shaped else 16
     arguments.jobs = arguments.jobs or (5 if arguments.all_pairs or arguments.no_kafka else usual_jobs)
     return arguments
 
 
 def check_arguments(parser: argparse.ArgumentParser, arguments: argparse.Namespace) -> None:
-    if arguments.observer + arguments.ordered + arguments.shaped + arguments.defaults > 1:
-        parser.error("choose only one of --defaults, --observer, --ordered and --shaped")
+    if arguments.observer + arguments.ordered + arguments.shaped + arguments.defaults + arguments.hiding > 1:
+        parser.error("choose only one of --defaults, --hiding, --observer, --ordered and --shaped")
     if arguments.observer and (arguments.target or arguments.jobs):
         parser.error("--observer cannot be combined with --target or --jobs")
     if (arguments.all_pairs or arguments.scans) and not arguments.ordered:
         parser.error("--all-pairs and --scans need --ordered")
-    if arguments.no_kafka and not (arguments.ordered or arguments.shaped):
-        parser.error("--no-kafka needs --ordered or --shaped")
+    if arguments.no_kafka and not (arguments.hiding or arguments.ordered or arguments.shaped):
+        parser.error("--no-kafka needs --hiding, --ordered or --shaped")
     if arguments.jobs and arguments.jobs > MAX_JOBS:
         parser.error(f"--jobs must be at most {MAX_JOBS}, or the servers run out of connections")
     engines = {*(arguments.source or ()), *(arguments.target or ())}
-    if CLICKHOUSE in engines and not (arguments.all_pairs or arguments.shaped):
-        parser.error(f"--target {CLICKHOUSE} needs --ordered --all-pairs, or --shaped")
+    if CLICKHOUSE in engines and not (arguments.all_pairs or arguments.hiding or arguments.shaped):
+        parser.error(f"--target {CLICKHOUSE} needs --ordered --all-pairs, --hiding or --shaped")
     if arguments.ordered and not arguments.all_pairs and engines - {POSTGRES}:
         parser.error(f"with --ordered, engines other than {POSTGRES} need --all-pairs")
 
@@ -139,6 +146,8 @@ def choose_seeds(arguments: argparse.Namespace) -> list[int]:
     def is_wanted(seed: int) -> bool:
         if arguments.observer:
             return observed_cases.generate(seed).source in (arguments.source or SOURCES)
+        if arguments.hiding:
+            return hiding_cases.source_of(seed) in (arguments.source or SOURCES)
         if arguments.shaped:
             return shaped_cases.source_of(seed) in (arguments.source or SOURCES)
         if arguments.all_pairs:
@@ -157,6 +166,9 @@ def choose_cases(arguments: argparse.Namespace) -> tuple[list[Case], str]:
         return list(map(observed_cases.generate, seeds)), " --observer"
     if arguments.defaults:
         return list(map(defaults_cases.generate, seeds)), " --defaults"
+    if arguments.hiding:
+        options = " --target ".join([" --hiding" + " --no-kafka" * arguments.no_kafka, *targets])
+        return [hiding_cases.generate(seed, targets) for seed in seeds], options
     if arguments.shaped:
         options = " --target ".join([" --shaped" + " --no-kafka" * arguments.no_kafka, *targets])
         return [shaped_cases.generate(seed, targets, arguments.no_kafka) for seed in seeds], options
@@ -172,6 +184,8 @@ def choose_cases(arguments: argparse.Namespace) -> tuple[list[Case], str]:
 def trial_for(case: Case) -> type[Trial]:
     if isinstance(case, DefaultsCase):
         return DefaultsTrial
+    if isinstance(case, HidingCase):
+        return HidingTrial
     if isinstance(case, ShapedCase):
         return ShapedTrial
     if isinstance(case, LoadCase):
@@ -225,7 +239,8 @@ def run_without_kafka(
     def run(case: Case) -> Result:
         folder = logs / f"seed-{case.seed}"
         folder.mkdir()
-        with LocalServer(arguments.programs, folder) as server:
+        process = ReplicateProcess if isinstance(case, HidingCase) else LocalServer
+        with process(arguments.programs, folder) as server:
             environment = Environment(servers, NoTopics(), server, tag, arguments.deadline, self_checked)
             return run_case(environment, case, WITHOUT_KAFKA[trial_for(case)])
 

@@ -23,6 +23,8 @@ class Outcome(Enum):
     DISPUTED = "DISPUTED"
     # Towpath made the observer's statement fail or wait, or delayed the source's shutdown.
     HARMFUL = "HARMFUL"
+    # A hidden value has left the source.
+    LEAKED = "LEAKED"
     # The test itself could not continue.
     ERROR = "ERROR"
 

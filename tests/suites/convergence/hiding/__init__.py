@@ -1,0 +1,1 @@
+"""Ordered copies whose hidden values are markers, which must not leave the source."""
