@@ -1,6 +1,7 @@
 //! Row conditions (`copy.where`). A source binds a table's rule to its columns, and gets a [`Filter`] that tests logged
 //! rows and prints the SQL for loads and verifications.
 
+mod collations;
 mod filter;
 mod logic;
 mod order;
@@ -10,6 +11,7 @@ mod syntax;
 use towpath_connect::{ConfigMap, Finding, FindingKind, Severity};
 use towpath_connector_kit::SettingError;
 
+pub use self::collations::{Collation, Question, Questions};
 pub use self::filter::{Dialect, Filter, Operand, OperandType, Test, ToSql};
 pub use self::probes::{PROBE_TIMEOUT, PROBES_DEADLINE, Probe};
 use self::syntax::Rule;

@@ -4,6 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use super::collations::{Collated, Collation};
 use super::logic::Logic;
 use super::syntax::{Comparison, Literal, Rule};
 use super::{Mark, checksum, order};
@@ -36,8 +37,6 @@ pub enum OperandType {
     Boolean,
     Uuid,
     Text,
-    /// PostgreSQL's `citext`. A condition compares it exactly, like other text.
-    CaselessText,
     /// Text whose trailing spaces do not count.
     PaddedText,
     Labels(Vec<String>),
@@ -91,6 +90,7 @@ pub struct Test {
     pub(super) is_negated: bool,
     /// Empty for `IS NULL`.
     pub(super) values: BTreeSet<String>,
+    pub(super) collated: Option<Collated>,
 }
 
 impl Filter {
@@ -111,6 +111,18 @@ impl Filter {
             tests: rule.comparisons.iter().map(bind).collect(),
             logic: rule.logic.clone(),
         }
+    }
+
+    /// Makes the tests of text use their columns' collations. `collation` gets a [`Test::position`], and returns `None` if
+    /// only identical texts are equal.
+    #[must_use]
+    pub fn with_collations(mut self, collation: impl Fn(usize) -> Option<Collation>) -> Self {
+        for test in self.tests.iter_mut().flatten() {
+            if matches!(test.r#type, OperandType::Text | OperandType::PaddedText) && !test.is_null_test() {
+                test.collated = collation(test.position).map(Collated::new);
+            }
+        }
+        self
     }
 
     /// Why the condition does not fit the table, which the source must then withhold.
@@ -154,8 +166,10 @@ impl Filter {
                 Ordering::Equal => "",
                 Ordering::Greater => ">",
             };
+            let collation = test.collated.as_ref().map(|own| own.collation.sql.concat());
             format!(
-                "{order}{} {} {} {values}",
+                "{}{order}{} {} {} {values}",
+                collation.unwrap_or_default(),
                 test.column,
                 test.is_negated,
                 test.values.len()
@@ -202,6 +216,7 @@ impl Test {
             order: comparison.order,
             is_negated: comparison.is_negated,
             values: values.collect::<Result<_, _>>()?,
+            collated: None,
         })
     }
 
@@ -210,13 +225,18 @@ impl Test {
         self.values.is_empty()
     }
 
-    /// Tests a value as the source prints it.
-    pub fn accepts(&self, value: Option<&[u8]>) -> bool {
+    /// Whether [`Self::accepts`] can need the source's answer. See [`Filter::questions`].
+    pub fn has_collation(&self) -> bool {
+        self.collated.is_some()
+    }
+
+    /// Tests a value as the source prints it. Returns `None` if only the source can tell, and has not answered.
+    pub fn accepts(&self, value: Option<&[u8]>) -> Option<bool> {
         if self.is_null_test() {
-            return value.is_none() != self.is_negated;
+            return Some(value.is_none() != self.is_negated);
         }
-        let Some(mut text) = value.and_then(|value| str::from_utf8(value).ok()) else {
-            return false;
+        let Some(text) = value.and_then(|value| str::from_utf8(value).ok()) else {
+            return Some(false);
         };
         if let Some(compare) = self.r#type.comparator() {
             let is_met = match self.r#type {
@@ -227,20 +247,31 @@ impl Test {
                     .iter()
                     .any(|constant| compare(text, constant) == self.order),
             };
-            return is_met != self.is_negated;
+            return Some(is_met != self.is_negated);
         }
 
-        if self.r#type == OperandType::PaddedText {
-            text = text.trim_end_matches(' ');
-        }
+        let text = self.significant(text);
         // Reject an unknown label in a negated test, because it can be the new name of an excluded label.
         if let OperandType::Labels(labels) = &self.r#type
             && self.is_negated
             && !labels.iter().any(|label| label == text)
         {
-            return false;
+            return Some(false);
         }
-        self.values.contains(text) != self.is_negated
+        let is_listed = match &self.collated {
+            Some(collated) => collated.is_among(text, &self.values)?,
+            None => self.values.contains(text),
+        };
+        Some(is_listed != self.is_negated)
+    }
+
+    /// Returns a value without its padding.
+    pub(super) fn significant<'a>(&self, text: &'a str) -> &'a str {
+        if self.r#type == OperandType::PaddedText {
+            text.trim_end_matches(' ')
+        } else {
+            text
+        }
     }
 
     pub(super) fn sql(&self, dialect: &Dialect) -> String {
@@ -278,12 +309,21 @@ impl Test {
                     .collect();
                 format!("{} IN ({list}NULL)", (dialect.exact_text)(&column))
             }
-            _ => format!(
-                "{} {not}IN ({})",
-                (dialect.exact_text)(&column),
-                list(dialect.quote_literal)
-            ),
+            _ => self.text_sql(dialect, &column, operator),
         }
+    }
+
+    /// Compares a quoted column or constant with the test's constants, as text.
+    pub(super) fn text_sql(&self, dialect: &Dialect, operand: &str, operator: &str) -> String {
+        let constants = self.values.iter().map(|value| (dialect.quote_literal)(value));
+        let (operand, constants): (_, Vec<_>) = match &self.collated {
+            Some(Collated { collation, .. }) => (
+                collation.apply(operand),
+                constants.map(|constant| collation.apply(&constant)).collect(),
+            ),
+            None => ((dialect.exact_text)(operand), constants.collect()),
+        };
+        format!("{operand} {operator} ({})", constants.join(", "))
     }
 }
 
@@ -320,9 +360,9 @@ impl OperandType {
             (Self::Boolean, _) => needs("`true` or `false`"),
             (Self::Uuid, Literal::Text(text)) if is_uuid(text) => Ok(text.to_ascii_lowercase()),
             (Self::Uuid, _) => needs("a hyphenated UUID in single quotes"),
-            (Self::Text | Self::CaselessText, Literal::Text(text)) => Ok(text.clone()),
+            (Self::Text, Literal::Text(text)) => Ok(text.clone()),
             (Self::PaddedText, Literal::Text(text)) => Ok(text.trim_end_matches(' ').to_owned()),
-            (Self::Text | Self::CaselessText | Self::PaddedText, _) => needs("text in single quotes"),
+            (Self::Text | Self::PaddedText, _) => needs("text in single quotes"),
             (Self::Labels(labels), Literal::Text(text)) if labels.contains(text) => Ok(text.clone()),
             (Self::Labels(labels), _) => {
                 let labels = choices(labels.iter().map(String::as_str));

@@ -16,15 +16,13 @@ const MAX_VALUE_CHARS: usize = 200;
 pub struct Probe {
     pub sql: String,
     doubt: Doubt,
-    /// Whether such rows are common enough to warn if the probe cannot finish.
-    is_likely: bool,
 }
 
 #[derive(Debug)]
 enum Doubt {
     NoMatch,
-    /// The source equates a value of this column with a constant, although their bytes differ.
-    Spelling(String),
+    /// A value of this column has one backslash where a constant has two.
+    Backslash(String),
     /// The source's `IS NULL` matches a zero date in this column.
     ZeroDate {
         column: String,
@@ -45,7 +43,6 @@ impl Filter {
                 self.sql(dialect)
             ),
             doubt: Doubt::NoMatch,
-            is_likely: false,
         };
         let tests = self.tests().iter().filter_map(|test| test.probe(dialect, from));
         tests.chain([no_match]).collect()
@@ -70,8 +67,8 @@ impl Test {
                 .has_zero_dates
                 .then(|| (format!("{column} IS NULL"), doubt))?
         } else {
-            let theirs = self.collated_sql(dialect, &column)?;
-            (theirs, Doubt::Spelling(self.name.clone()))
+            let theirs = self.unescaped_sql(dialect, &column)?;
+            (theirs, Doubt::Backslash(self.name.clone()))
         };
 
         let positive = Self {
@@ -82,44 +79,22 @@ impl Test {
         Some(Probe {
             sql: format!("SELECT {column} FROM {from} WHERE {theirs} AND NOT ({ours}) LIMIT 1"),
             doubt,
-            is_likely: self.r#type == OperandType::CaselessText
-                || (dialect.ignores_case && !self.is_null_test()),
         })
     }
 
-    /// Compares a text column with the constants as an application's query would.
-    fn collated_sql(&self, dialect: &Dialect, column: &str) -> Option<String> {
-        // Name the function, because the session's search path hides the operators of `citext`.
-        let fold: fn(&str) -> String = match self.r#type {
-            OperandType::Text | OperandType::PaddedText => str::to_owned,
-            OperandType::CaselessText => |sql| format!("lower({sql}::text)"),
-            _ => return None,
-        };
-
-        let constants = self.values.iter().map(|value| {
-            let unescaped = dialect.has_backslash_escapes.then(|| value.replace(r"\\", r"\"));
-            fold(&(dialect.quote_literal)(unescaped.as_ref().unwrap_or(value)))
-        });
-        Some(format!(
-            "{} IN ({})",
-            fold(column),
-            Vec::from_iter(constants).join(", ")
-        ))
+    /// Compares a text column with the constants as the source would read them, if that differs.
+    fn unescaped_sql(&self, dialect: &Dialect, column: &str) -> Option<String> {
+        let escaped = self.values.iter().filter(|value| value.contains(r"\\"));
+        let constants: Vec<_> = escaped
+            .map(|value| (dialect.quote_literal)(&value.replace(r"\\", r"\")))
+            .collect();
+        let is_text = matches!(self.r#type, OperandType::Text | OperandType::PaddedText);
+        (dialect.has_backslash_escapes && is_text && !constants.is_empty())
+            .then(|| format!("{column} IN ({})", constants.join(", ")))
     }
 }
 
 impl Probe {
-    /// The warning, if any, for a probe that has failed or had no time.
-    pub fn unfinished_warning(&self, table: &str) -> Option<String> {
-        self.is_likely.then(|| {
-            format!(
-                "table \"{table}\" could not be searched for values that the source equates with those of its row \
-                 condition, which compares text exactly; to find one, run `{}`",
-                self.sql
-            )
-        })
-    }
-
     /// The warning for a row that the probe has returned.
     pub fn warning(&self, table: &str, value: &str) -> String {
         match &self.doubt {
@@ -127,12 +102,12 @@ impl Probe {
                 "no row of table \"{table}\" matches its row condition, so its copy will be empty; check the \
                  condition's values"
             ),
-            Doubt::Spelling(column) => {
+            Doubt::Backslash(column) => {
                 let value: String = value.chars().take(MAX_VALUE_CHARS).collect();
                 format!(
                     "column \"{column}\" of table \"{table}\" has a value that the source equates with one in the row \
-                     condition, but the copy does not, because case, accents, trailing spaces and each backslash \
-                     count; correct the rows, or add '{}' to the condition with `[NOT] IN (…)`",
+                     condition, but the copy does not, because a backslash is an ordinary character there; write \
+                     '{}' in the condition",
                     value.replace('\'', "''")
                 )
             }

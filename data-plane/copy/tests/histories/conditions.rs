@@ -4,7 +4,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use towpath_connect::ConfigMap;
-use towpath_copy::conditions::{Conditions, Dialect, Filter, Operand, OperandType};
+use towpath_copy::conditions::{Collation, Conditions, Dialect, Filter, Operand, OperandType};
 use towpath_copy::keys::{ORDERED, WHERE};
 
 const PIECES: [&str; 28] = [
@@ -99,10 +99,14 @@ fn any_quoted_name_and_text_stay_one_name_and_one_value() {
         let filter = bind(&rules, &name).unwrap();
         let [test] = filter.tests() else { panic!("{rules}") };
         assert!(
-            test.accepts(Some(listed.as_bytes())) && !test.accepts(None),
+            test.accepts(Some(listed.as_bytes())) == Some(true) && test.accepts(None) == Some(false),
             "{rules}"
         );
-        assert_eq!(test.accepts(Some(other.as_bytes())), other == listed, "{rules}");
+        assert_eq!(
+            test.accepts(Some(other.as_bytes())),
+            Some(other == listed),
+            "{rules}"
+        );
         let reparsed = bind(&format!("t: {}", filter.sql(&OWN_SYNTAX)), &name);
         assert_eq!(reparsed.unwrap().mark(), filter.mark(), "{rules}");
     }
@@ -192,7 +196,7 @@ fn stored_mark_keeps_its_value_however_the_condition_is_spelled() {
 fn matches(condition: &str, value: Option<&str>) -> bool {
     let filter = bind(&format!("t: {condition}"), "v").unwrap();
     filter
-        .matches(|_, test| Some(test.accepts(value.map(str::as_bytes))))
+        .matches(|_, test| test.accepts(value.map(str::as_bytes)))
         .unwrap()
 }
 
@@ -325,7 +329,7 @@ fn random_conditions_follow_three_valued_logic() {
         let evaluate = |filter: &Filter, hidden: Option<usize>| {
             filter.matches(|_, test| {
                 let index = usize::from(test.column != 2);
-                (hidden != Some(index)).then(|| test.accepts(texts[index].as_deref().map(str::as_bytes)))
+                (hidden != Some(index)).then(|| test.accepts(texts[index].as_deref().map(str::as_bytes)))?
             })
         };
         let expected = truth == Some(true);
@@ -358,4 +362,60 @@ fn mark_changes_with_the_meaning_of_a_condition() {
         mark("x BETWEEN 1 AND 2.50 OR n = 1"),
         mark("((n = 1) OR (x <= 2.5 AND x >= 1.0))")
     );
+}
+
+fn collated(condition: &str, distinguishes_ascii: bool) -> Filter {
+    let collation = Collation {
+        sql: ["ci(".to_owned(), ")".to_owned()],
+        distinguishes_ascii,
+    };
+    let filter = bind(&format!("t: {condition}"), "v").unwrap();
+    filter.with_collations(|_| Some(collation.clone()))
+}
+
+#[test]
+fn source_is_asked_once_about_each_value_that_its_collation_could_equate() {
+    for (value, distinguishes_ascii, known) in [
+        ("draft", false, Some(false)),
+        ("live", false, None),
+        ("live", true, Some(true)),
+        ("drafts", true, Some(true)),
+        ("dra", true, Some(true)),
+        ("lïve", true, Some(true)),
+        ("Draft", true, None),
+        ("draft  ", true, None),
+        ("dräft", true, None),
+        ("\u{1}draft", true, None),
+        ("draft\u{301}", true, None),
+    ] {
+        let filter = collated("v <> 'draft'", distinguishes_ascii);
+        let outcome = || filter.tests()[0].accepts(Some(value.as_bytes()));
+        let ask = || {
+            let mut questions = filter.questions().unwrap();
+            questions.add(0, value.as_bytes());
+            questions.add(0, value.as_bytes());
+            questions.finish(&OWN_SYNTAX)
+        };
+        assert_eq!(outcome(), known, "{value}");
+
+        let questions = ask();
+        assert_eq!(questions.len(), usize::from(known.is_none()), "{value}");
+        for question in questions {
+            question.answer(true);
+            assert_eq!(outcome(), Some(false), "{value}");
+            assert!(ask().is_empty(), "{value}");
+        }
+    }
+}
+
+#[test]
+fn collation_changes_the_mark_only_of_a_condition_that_compares_text() {
+    for (condition, is_same) in [("v = 'a'", false), ("v IS NULL", true)] {
+        let exact = bind(&format!("t: {condition}"), "v").unwrap();
+        assert_eq!(
+            collated(condition, true).mark() == exact.mark(),
+            is_same,
+            "{condition}"
+        );
+    }
 }

@@ -13,19 +13,17 @@ impl Checker<'_> {
         let deadline = Instant::now() + PROBES_DEADLINE;
         for definition in schema.definitions() {
             for probe in definition.condition_probes() {
-                let table = definition.name.to_string();
-                let sql = with_timeout(&probe.sql, self.connection.flavor());
-                let warning = if Instant::now() < deadline {
-                    match self.connection.query(&sql).await {
-                        Ok(rows) => rows.first().map(|row| probe.warning(&table, text(row, 0))),
-                        Err(error) if error.code().is_some() => probe.unfinished_warning(&table),
-                        Err(error) => return Err(error),
-                    }
-                } else {
-                    probe.unfinished_warning(&table)
-                };
+                if Instant::now() >= deadline {
+                    return Ok(());
+                }
 
-                if let Some(warning) = warning {
+                let sql = with_timeout(&probe.sql, self.connection.flavor());
+                let rows = match self.connection.query(&sql).await {
+                    Err(error) if error.code().is_some() => continue,
+                    outcome => outcome?,
+                };
+                if let Some(row) = rows.first() {
+                    let warning = probe.warning(&definition.name.to_string(), text(row, 0));
                     self.findings.validation_only(WHERE, warning);
                 }
             }

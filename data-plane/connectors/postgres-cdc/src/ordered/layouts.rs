@@ -7,9 +7,9 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use towpath_copy::conditions::Filter;
+use towpath_copy::conditions::{Filter, Question};
 use towpath_copy::messages::Layout;
-use towpath_postgres_wire::{Cell, Relation, RelationColumn, Tuple};
+use towpath_postgres_wire::{Cell, Message, Relation, RelationColumn, Tuple};
 
 use super::definitions::{Definition, Definitions};
 use super::rows::RowEncoder;
@@ -117,6 +117,28 @@ impl Mapping {
         relation.replica_identity == b'f' || (!self.key.is_empty() && self.key.iter().all(is_logged))
     }
 
+    /// Returns what the server must answer before the row condition can test the rows of a change.
+    #[inline]
+    pub(super) fn questions(&self, message: &Message) -> Vec<Question> {
+        let Some(mut questions) = self.filter.as_ref().and_then(Filter::questions) else {
+            return Vec::new();
+        };
+        let rows = match message {
+            Message::Insert { new: row, .. } | Message::Delete { old: row, .. } => [Some(row), None],
+            Message::Update { old, new, .. } => [old.as_ref(), Some(new)],
+            _ => [None, None],
+        };
+
+        for row in rows.into_iter().flatten() {
+            for (index, position) in self.tested.iter().enumerate() {
+                if let Some(Cell::Text(text)) = row.cells().nth(*position) {
+                    questions.add(index, text);
+                }
+            }
+        }
+        questions.finish(Definition::DIALECT)
+    }
+
     /// Whether a row meets the row condition. `old` supplies its unchanged values. Returns `None` if a value is missing.
     #[inline]
     pub(super) fn admits(&self, row: Option<&Tuple>, old: Option<&Tuple>) -> Option<bool> {
@@ -133,10 +155,10 @@ impl Mapping {
             return Some(true);
         };
         filter.matches(|index, test| match cell(self.tested[index])? {
-            Cell::Text(text) => Some(test.accepts(Some(text))),
-            Cell::Null => Some(test.accepts(None)),
+            Cell::Text(text) => test.accepts(Some(text)),
+            Cell::Null => test.accepts(None),
             // The server never omits a null.
-            Cell::Unchanged => test.is_null_test().then(|| test.accepts(Some(b""))),
+            Cell::Unchanged => test.is_null_test().then(|| test.accepts(Some(b"")))?,
         })
     }
 

@@ -181,7 +181,7 @@ fn find_secret_columns(definitions: &Definitions, settings: &Settings) -> Vec<St
     })
 }
 
-/// Looks for rows that a row condition reads differently than the server does, and for conditions that match no row.
+/// Looks for row conditions that match no row.
 async fn probe_conditions(
     connection: &mut Connection,
     definitions: &Definitions,
@@ -190,25 +190,21 @@ async fn probe_conditions(
     let deadline = Instant::now() + PROBES_DEADLINE;
     for definition in definitions.tables.values() {
         for probe in definition.condition_probes() {
-            let table = &definition.surveyed.name;
+            if Instant::now() >= deadline {
+                return Ok(());
+            }
+
             let sql = format!(
                 "SET LOCAL statement_timeout = {}; {}",
                 PROBE_TIMEOUT.as_millis(),
                 probe.sql
             );
-            let warning = if Instant::now() < deadline {
-                match connection.query(&sql).await {
-                    Ok(rows) => rows
-                        .first()
-                        .map(|row| probe.warning(table, row.text(0).unwrap_or_default())),
-                    Err(error) if error.code().is_some() => probe.unfinished_warning(table),
-                    Err(error) => return Err(error.into()),
-                }
-            } else {
-                probe.unfinished_warning(table)
+            let rows = match connection.query(&sql).await {
+                Err(error) if error.code().is_some() => continue,
+                outcome => outcome?,
             };
-
-            if let Some(warning) = warning {
+            if let Some(row) = rows.first() {
+                let warning = probe.warning(&definition.surveyed.name, row.text(0).unwrap_or_default());
                 findings.validation_only(WHERE, warning);
             }
         }

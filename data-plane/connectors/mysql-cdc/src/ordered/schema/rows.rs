@@ -372,11 +372,17 @@ impl Mapped {
                 _ => self.print(row, test.position, buffer),
             };
             value
-                .map(|value| test.accepts(value))
                 .map_err(|error| failure = Some(error))
                 .ok()
+                .and_then(|value| test.accepts(value))
         });
-        failure.map_or(Ok(outcome == Some(true)), Err)
+        let undecided = || {
+            RowError::Other(Problem::new(
+                "the server could not compare a value with its row condition",
+                "if this recurs, test a column with shorter values",
+            ))
+        };
+        failure.map_or_else(|| outcome.ok_or_else(undecided), Err)
     }
 
     /// Builds the stream's change for a row. Returns `None` if the row condition excludes both the old and the new row.

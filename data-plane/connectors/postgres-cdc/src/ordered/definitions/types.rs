@@ -5,14 +5,14 @@ use std::collections::{BTreeSet, HashMap};
 use bytes::Bytes;
 use futures::try_join;
 use towpath_connect::Result;
-use towpath_copy::conditions::OperandType;
+use towpath_copy::conditions::{Collation, OperandType};
 use towpath_copy::messages::user_type::Kind;
 use towpath_copy::messages::{Column, Composite, Enumeration, Label, Name, Type, TypeKind, UserType};
-use towpath_postgres_wire::{Connection, Tuple, quote_literal};
+use towpath_postgres_wire::{Connection, Tuple, quote_identifier, quote_literal};
 
 use super::{field, group, grouped, name_at, numbers, referenced_columns};
 use crate::auto_backfill::survey::{FIRST_USER_OID, Surveyed, oid_array};
-use crate::database::parsed;
+use crate::database::{is_true, parsed};
 
 const INTERVAL: u32 = 1186;
 
@@ -26,7 +26,8 @@ const ELEMENT: &str = "CASE WHEN t.typtype = 'm' THEN (SELECT rngtypid FROM pg_r
     ELSE (SELECT e.oid FROM pg_type e WHERE e.oid = t.typelem AND e.typarray = t.oid) END";
 /// The values of a [`Member`] `a`, and the joins that they need.
 const MEMBER: &str = "a.attnum, a.attname, a.atttypid, a.atttypmod, \
-    CASE WHEN a.atttypmod >= 0 THEN format_type(a.atttypid, a.atttypmod) END, n.nspname, c.collname";
+    CASE WHEN a.atttypmod >= 0 THEN format_type(a.atttypid, a.atttypmod) END, n.nspname, c.collname, \
+    c.collisdeterministic";
 const COLLATION: &str = "LEFT JOIN pg_type y ON y.oid = a.atttypid \
     LEFT JOIN pg_collation c ON c.oid = NULLIF(a.attcollation, y.typcollation) LEFT JOIN pg_namespace n ON n.oid = c.collnamespace";
 
@@ -55,6 +56,8 @@ pub(super) struct Member {
     pub(super) type_oid: u32,
     modifiers: Vec<String>,
     collation: Option<Name>,
+    /// Whether `collation` treats only identical texts as equal.
+    is_deterministic: bool,
     /// The size of the type, which the catalog keeps even for a dropped column.
     pub(super) length: i16,
     pub(super) fill: Option<Bytes>,
@@ -96,9 +99,10 @@ impl Member {
             type_oid: field(row, 3),
             modifiers: modifiers(field(row, 3), field(row, 4), row.text(5)),
             collation: name_at(row, 6),
-            length: field(row, 8),
-            fill: parsed::<String>(row, 9).map(Bytes::from),
-            generator: parsed(row, 10).map(|oid| (oid, numbers(row, 11))),
+            is_deterministic: is_true(row, 8),
+            length: field(row, 9),
+            fill: parsed::<String>(row, 10).map(Bytes::from),
+            generator: parsed(row, 11).map(|oid| (oid, numbers(row, 12))),
         }
     }
 }
@@ -279,8 +283,7 @@ impl Types {
             ('e', _) => {
                 OperandType::Labels(self.labels(oid)?.iter().map(|label| label.text.clone()).collect())
             }
-            ('b', "text" | "varchar" | "name") => OperandType::Text,
-            ('b', "citext") => OperandType::CaselessText,
+            ('b', "text" | "varchar" | "name" | "citext") => OperandType::Text,
             ('b', "numeric") => OperandType::Decimal,
             ('b', "date") => OperandType::Date,
             ('b', "timestamp") => OperandType::Timestamp,
@@ -290,6 +293,38 @@ impl Types {
             ('b', "int2" | "int4" | "int8") => OperandType::Integer,
             ('b', "uuid") => OperandType::Uuid,
             _ => return None,
+        })
+    }
+
+    /// Returns how a row condition compares a column's text, or `None` if only identical texts are equal.
+    pub(super) fn collation(&self, column: &Member) -> Option<Collation> {
+        let domains = std::iter::successors(Some(column), |member| {
+            let is_domain = self.types.get(&member.type_oid)?.class == 'd';
+            self.members(member.type_oid).first().filter(|_| is_domain)
+        });
+
+        // Do what the operators of `citext` do, because the session's search path hides them.
+        let base = self.types.get(&domains.clone().last()?.type_oid)?;
+        if base.name.name == "citext" {
+            let sql = [
+                "pg_catalog.lower(",
+                "::pg_catalog.text COLLATE pg_catalog.\"default\")",
+            ];
+            return Some(Collation {
+                sql: sql.map(str::to_owned),
+                distinguishes_ascii: true,
+            });
+        }
+
+        let member = domains.into_iter().find(|member| member.collation.is_some())?;
+        let name = member.collation.as_ref().filter(|_| !member.is_deterministic)?;
+        let [schema, name] = [&name.schema, &name.name].map(|part| quote_identifier(part));
+        Some(Collation {
+            sql: [
+                String::new(),
+                format!("::pg_catalog.text COLLATE {schema}.{name}"),
+            ],
+            distinguishes_ascii: false,
         })
     }
 

@@ -10,6 +10,7 @@ use towpath_postgres_wire::{Cell, Lsn, Message, Received, Relation, Tuple};
 use super::Session;
 use super::upserts::{KeyedChanges, MatchingKeys, Unsent, Upserts};
 use crate::captured::updated_cells;
+use crate::database::is_true;
 use crate::ordered::layouts::Mapping;
 use crate::ordered::tables::Need;
 
@@ -229,6 +230,14 @@ impl Session {
             self.counts.filtered += 1;
             return Ok(());
         };
+        for question in mapping.questions(message) {
+            match Box::pin(self.checks.database.connection.query(&question.sql)).await {
+                Ok(rows) => question.answer(rows.first().is_some_and(|row| is_true(row, 0))),
+                // The value stays undecided, and is treated like one that the log lacks.
+                Err(error) if error.code().is_some() => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
         if mapping.needs_upserts && matches!(message, Message::Update { .. } | Message::Delete { .. }) {
             return Box::pin(self.send_by_key(oid, message)).await;
         }

@@ -22,13 +22,18 @@ async fn stream_and_loads_select_the_same_rows_of_each_type() {
         ("int2", "<> 1", "2", "NULL"),
         ("bool", "= false", "false", "true"),
         ("uuid", &format!("= {uuid}"), uuid, "gen_random_uuid()"),
-        ("citext", r"= 'é''\;$1'", r"'é''\;$1'", r"'É''\;$1'"),
+        ("citext", r"= 'é''\;$1'", r"'é''\;$1'", r"'e''\;$1'"),
+        ("email", "= 'ann@x'", "'Ann@X'", "'Änn@x'"),
+        ("text COLLATE loose", "<> 'draft'", "'live'", "'Dräft'"),
+        ("char(9) COLLATE loose", "= 'ab'", "'A-b'", "'abc'"),
+        ("label", "IN ('a', 'b')", "'B'", "'c'"),
+        (r#"label COLLATE "C""#, "= 'a'", "'a'", "'A'"),
         ("text", "= ''", "''", "' '"),
         ("code", "= 'a'", "'a'", "'A'"),
         ("state", "<> 'draft'", "'live'", "'draft'"),
         ("pair", "IS NULL", "NULL", "'(,)'"),
         ("json", "IS NOT NULL", "'null'", "NULL"),
-        ("citext", "<> 'a'", "'A'", "'a'"),
+        ("citext", "<> 'a'", "'a '", "'A'"),
         ("char(3)", "NOT IN ('a', 'b')", "'c'", "NULL"),
         ("int4", "< -1 OR v IS NULL", "NULL", "-1"),
         ("numeric", "> 1.5", "'NaN'", "1.50"),
@@ -49,7 +54,9 @@ async fn stream_and_loads_select_the_same_rows_of_each_type() {
     ];
     let mut database = Database::create(
         "CREATE EXTENSION citext; CREATE DOMAIN code AS char(3); CREATE TYPE state AS ENUM ('draft', 'live'); \
-         CREATE TYPE pair AS (a int, b int)",
+         CREATE TYPE pair AS (a int, b int); CREATE DOMAIN email AS citext; \
+         CREATE COLLATION loose (provider = icu, locale = 'und-u-ka-shifted-ks-level1', deterministic = false); \
+         CREATE DOMAIN label AS text COLLATE loose",
     )
     .await;
     let mut rules = String::new();
@@ -330,16 +337,15 @@ async fn row_that_cannot_be_read_as_of_its_transaction_defers_the_commit() {
 }
 
 #[tokio::test]
-async fn validation_finds_rows_that_the_server_reads_differently() {
+async fn validation_finds_a_condition_that_matches_no_row() {
     let mut database = Database::create(
         "CREATE EXTENSION citext; CREATE TABLE t (id int PRIMARY KEY, c citext, v text); \
          INSERT INTO t VALUES (1, 'live', 'live'), (2, 'Live', 'Live')",
     )
     .await;
     for (condition, expected) in [
-        ("c = 'live'", Some("add 'Live' to the condition")),
-        ("c <> 'Live'", Some("add 'live' to the condition")),
-        ("c IN ('live', 'Live')", None),
+        ("c = 'LIVE'", None),
+        ("c <> 'LIVE'", Some("no row of table \"public.t\" matches")),
         ("v = 'live'", None),
         ("v = 'published'", Some("no row of table \"public.t\" matches")),
     ] {
