@@ -20,6 +20,7 @@ const REMOVE_MASK: Field = Field("remove_masks");
 
 const EXCLUDE_KEY: &str = "column.exclude.list";
 const STARS_KEY: &str = "column.mask.with.8.chars";
+const ALLOW_KEY: &str = "column.mask.none";
 const HASH_PREFIX: &str = "column.mask.hash.v2.SHA-256.with.salt.";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -209,8 +210,7 @@ fn expressions(source: &ConnectorConfig) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Replaces the source's rules. A setting whose rules stay keeps its text, because any change of the text ends the
-/// source's protection of renamed columns.
+/// Replaces the source's rules. A setting whose rules stay keeps its text, so that a repeated request changes nothing.
 fn store(rules: &[ColumnRule], source: &mut ConnectorConfig) {
     let old = ColumnRule::all(source);
     let keys: BTreeSet<_> = old.iter().chain(rules).map(|rule| rule.key.as_str()).collect();
@@ -247,6 +247,7 @@ fn split_mask(value: &str) -> (&str, &str) {
 fn mask_key(how: &str) -> Option<String> {
     let is_salt = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     match how.trim().split_once(':') {
+        None if how.trim() == "none" => Some(ALLOW_KEY.to_owned()),
         None => (how.trim() == "stars").then(|| STARS_KEY.to_owned()),
         // Require a salt, because the plain hash of an address or a short number is easy to reverse.
         Some(("hash", salt)) if !salt.is_empty() && salt.chars().all(is_salt) => {

@@ -1,6 +1,8 @@
 //! Lets a new sink adopt the tables that an earlier sink with the same name copied from the same source.
 //! Runs during validation.
 
+mod secrets;
+
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
@@ -11,6 +13,7 @@ use towpath_connect::{ConfigMap, ConfigWarning};
 use crate::keys::{CHECK_FINGERPRINT, CHECK_RELEASED, CHECK_TABLES, ORDERED};
 use crate::messages::{Name, Table};
 use crate::sink::{Stored, TableCopy};
+use crate::translation::decode_definitions;
 
 /// How long to wait for a commit that reveals another running sink. Even an idle sink commits every second.
 const OBSERVATION_TIME: Duration = Duration::from_secs(3);
@@ -22,9 +25,23 @@ pub fn fingerprint(identity: &dyn Display, address: &dyn Display) -> u32 {
     crc32fast::hash(format!("{identity}@{address}").as_bytes()).max(1)
 }
 
-/// The source's fingerprint, if the validation is for a new sink.
-pub fn requested(config: &ConfigMap) -> Option<u32> {
-    target_check(config).adoptable_source
+/// The source of a new sink.
+#[derive(Debug, Default)]
+pub struct Adopter {
+    pub fingerprint: u32,
+    /// The source's definitions of the tables that it would copy.
+    pub definitions: Vec<Table>,
+}
+
+/// The source, if the validation is for a new sink.
+pub fn requested(config: &ConfigMap) -> Option<Adopter> {
+    let check = target_check(config);
+    let fingerprint = check.adoptable_source?;
+    let decoded = check.schema.definitions.as_deref().and_then(decode_definitions);
+    Some(Adopter {
+        fingerprint,
+        definitions: decoded.unwrap_or_default().1,
+    })
 }
 
 /// Returns the source names of the `tables` that `stored` lists as copies from this source, and adds a warning for
@@ -34,7 +51,7 @@ pub fn requested(config: &ConfigMap) -> Option<u32> {
 /// # Errors
 /// If `later` fails.
 pub async fn find_own<E>(
-    fingerprint: u32,
+    adopter: Adopter,
     tables: &[(Name, Table)],
     stored: &Stored,
     later: impl Future<Output = Result<Stored, E>>,
@@ -56,9 +73,10 @@ pub async fn find_own<E>(
         copies.insert((source.unwrap_or(table.name()), Some(table.name())));
     }
 
+    let is_same_source = state.stream.fingerprint == adopter.fingerprint;
     let mut own = BTreeSet::new();
     for (source, table) in tables {
-        if state.stream.fingerprint == fingerprint && copies.contains(&(source, table.name.as_ref())) {
+        if is_same_source && copies.contains(&(source, table.name.as_ref())) {
             own.insert(source.clone());
         }
     }
@@ -88,6 +106,16 @@ pub async fn find_own<E>(
             );
             warnings.push(ConfigWarning::new(ORDERED, message));
         }
+    }
+
+    if is_same_source {
+        let earlier = Vec::from_iter(state.tables.iter().filter(is_from_source));
+        let forgotten = secrets::find_forgotten(&earlier, &state.stream.exclusions, &adopter.definitions);
+        warnings.extend(
+            forgotten
+                .into_iter()
+                .map(|message| ConfigWarning::new(ORDERED, message)),
+        );
     }
 
     if !own.is_empty() {

@@ -6,6 +6,7 @@ pub mod adoption;
 pub mod cells;
 pub mod conditions;
 pub mod connector;
+pub mod hiding;
 pub mod keys;
 pub mod messages;
 pub mod record;

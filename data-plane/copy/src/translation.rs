@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use towpath_connect::{ConfigMap, Result};
 
+pub(crate) use self::check::decode_definitions;
 pub use self::check::{Checked, encode_definitions};
 pub use self::embedding::{EmbedRules, EmbedSyntaxError, Embeddings, TableList};
 pub(crate) use self::names::table_collision;

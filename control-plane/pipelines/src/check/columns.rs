@@ -60,11 +60,9 @@ impl Checker<'_> {
         stored.map_or_else(Vec::new, |stored| ColumnRule::all(&stored.config))
     }
 
-    /// Reports an error for each new rule without a wildcard in its table's name. If any rule changes, the old ones
-    /// must match too, because the source then stops protecting the columns that were renamed.
+    /// Reports an error for each new rule without a wildcard in its table's name, and a warning for the others.
     fn report_unmatched_rules(&mut self, source: &Connector, unmatched: &[&ColumnRule], omitted: &[Table]) {
         let stored = self.stored_column_rules(source);
-        let is_changed = self.changes_columns(source);
         for rule in unmatched {
             let is_new = !stored.contains(rule);
             let has_table = |tables: &[Table]| tables.iter().any(|table| rule.glob.matches_table(table));
@@ -78,11 +76,6 @@ impl Checker<'_> {
                                  wildcard into the table's name, as in 'users*.ssn'"
                         .to_owned()
                 }
-                (false, false) if is_changed => format!(
-                    "if a column was renamed, add a rule for its new name; then remove this one with `{}`. If it \
-                     is meant for a future column, add it again afterwards",
-                    rule.removal()
-                ),
                 (_, false) => {
                     "check the spelling and the case, unless the column will be added later".to_owned()
                 }
@@ -98,7 +91,7 @@ impl Checker<'_> {
             .with_code(Code::NoColumn)
             .with_key(rule.field().0)
             .with_fix(fix);
-            if is_changed && (rule.glob.names_table() || !is_new) {
+            if is_new && rule.glob.names_table() {
                 self.report.error(finding);
             } else {
                 self.report.warning(finding);

@@ -203,7 +203,7 @@ fn repeated_request_adds_column_rules_before_a_target_and_keeps_the_earlier_ones
 }
 
 #[test]
-fn rule_for_a_renamed_column_prevents_only_changes_of_the_column_rules() {
+fn rule_for_a_renamed_column_prevents_no_change() {
     let request = ordered(json!({"exclude_columns": ["users.password_hash"]}));
     let cluster = cluster().with_pipeline(request.clone()).on(SOURCE, |answer| {
         describe(answer, &["public.users.email", "public.users.digest"]);
@@ -212,22 +212,14 @@ fn rule_for_a_renamed_column_prevents_only_changes_of_the_column_rules() {
     assert_valid(&cluster.check(request), &["matches no column"]);
     assert_valid(&cluster.change(json!({"conditions": [PUBLISHED]})), &[]);
 
-    let advice = "--remove-exclude-columns users.password_hash";
-    assert_refused(&cluster.change(json!({"masks": ["users.email"]})), &[advice]);
+    assert_valid(&cluster.change(json!({"masks": ["users.email=none"]})), &[]);
+    assert_eq!(
+        matched(&cluster.config(SOURCE), "column.mask.none"),
+        ["public.users.email"]
+    );
     let change =
         json!({"exclude_columns": ["users.digest"], "remove_exclude_columns": ["users.password_hash"]});
     assert_eq!(findings(&cluster.change(change)), "");
-}
-
-#[test]
-fn wildcard_rule_for_a_renamed_column_prevents_changes_of_the_column_rules() {
-    let request = ordered(json!({"exclude_columns": ["*.password_hash"]}));
-    let cluster = cluster().with_pipeline(request).on(SOURCE, |answer| {
-        describe(answer, &["public.users.email", "public.users.digest"]);
-    });
-
-    let advice = "--remove-exclude-columns '*.password_hash'";
-    assert_refused(&cluster.change(json!({"masks": ["users.email"]})), &[advice]);
 }
 
 #[test]

@@ -71,7 +71,8 @@ impl SinkTask for FormatTask {
 
 impl Stored {
     /// Returns the `stream` to store after an offset reset, which clears the position and the origin. It keeps the table
-    /// numbering and `fingerprint`, so that the sink still recognizes its tables, and the `revision` of their types.
+    /// numbering and `fingerprint`, so that the sink still recognizes its tables, the `revision` of their types, and
+    /// the `exclusions`.
     ///
     /// # Errors
     /// If the request is not a reset, or the state cannot be read.
@@ -87,6 +88,7 @@ impl Stored {
             last_number,
             fingerprint,
             revision,
+            exclusions,
             ..
         } = self.decode()?.stream;
         Ok(StreamState {
@@ -94,6 +96,7 @@ impl Stored {
             last_number,
             fingerprint,
             revision,
+            exclusions,
             ..StreamState::default()
         }
         .encode_to_vec()

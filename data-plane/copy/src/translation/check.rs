@@ -11,7 +11,7 @@ use towpath_connect::{ConfigMap, ConfigWarning};
 use super::values::{from_hex, to_hex};
 use super::{Translator, table_collision};
 use crate::keys::{CASTS, CHECK_DEFINITIONS, ORDERED};
-use crate::messages::{Column, ForeignKey, Name, Problem, Table};
+use crate::messages::{Column, ForeignKey, Name, Problem, Secrets, Table};
 
 /// The maximum number of notes shown. A single missing collation can cause a note for every table.
 const MAX_NOTES: usize = 5;
@@ -28,6 +28,9 @@ struct ColumnKeys {
     /// The table's `condition`.
     #[prost(fixed32, tag = "1001")]
     condition: u32,
+    /// The table's `secrets`, only with its first column.
+    #[prost(message, optional, tag = "1002")]
+    secrets: Option<Secrets>,
 }
 
 #[derive(Debug, Default)]
@@ -50,6 +53,7 @@ pub fn encode_definitions<'a>(engine: &str, tables: impl IntoIterator<Item = &'a
     let mut shared = BTreeMap::new();
     let mut outlines = Vec::<Outline>::new();
     for table in tables.into_iter().filter(|table| table.withheld.is_none()) {
+        let mut secrets = table.secrets.clone();
         let columns = table.columns.iter().cloned().map(|mut column| {
             let id = std::mem::take(&mut column.id);
             let name = std::mem::take(&mut column.name);
@@ -63,6 +67,7 @@ pub fn encode_definitions<'a>(engine: &str, tables: impl IntoIterator<Item = &'a
             let keys = ColumnKeys {
                 foreign_keys: keys.cloned().collect(),
                 condition: table.condition,
+                secrets: secrets.take(),
             };
             let properties = [column.encode_to_vec(), keys.encode_to_vec()].concat();
             (id, name, *shared.entry(to_hex(&properties)).or_insert(next))
@@ -77,7 +82,7 @@ pub fn encode_definitions<'a>(engine: &str, tables: impl IntoIterator<Item = &'a
         .replace('$', r"\u0024")
 }
 
-fn decode_definitions(text: &str) -> Option<(String, Vec<Table>)> {
+pub(crate) fn decode_definitions(text: &str) -> Option<(String, Vec<Table>)> {
     let (engine, encoded, outlines): (String, BTreeMap<String, usize>, Vec<Outline>) =
         serde_json::from_str(text).ok()?;
     let mut shared = BTreeMap::new();
@@ -106,6 +111,7 @@ fn decode_definitions(text: &str) -> Option<(String, Vec<Table>)> {
             name: Some(Name { schema, name }),
             key,
             condition: keys.first().map_or(0, |first| first.condition),
+            secrets: keys.first().and_then(|first| first.secrets.clone()),
             foreign_keys: keys.iter().flat_map(|one| &one.foreign_keys).cloned().collect(),
             columns: columns.into_iter().map(column).collect::<Option<_>>()?,
             ..Table::default()

@@ -5,7 +5,7 @@ mod index;
 use towpath_connector_kit::{SettingError, Values};
 
 use self::index::Index;
-use crate::hidden::HiddenColumns;
+use crate::hidden::{ALLOW_KEY, HiddenColumns};
 use crate::{Table, TableId};
 
 /// A list of regular expressions. As in Debezium, they match whole names and ignore case.
@@ -22,22 +22,9 @@ impl Patterns {
     }
 
     fn parse_selected(key: &str, text: &str, is_selected: fn(&str) -> bool) -> Result<Self, SettingError> {
-        let mut expressions = vec![String::new()];
-        let mut characters = text.chars().peekable();
-        while let Some(character) = characters.next() {
-            let escaped = (character == '\\').then(|| characters.next_if_eq(&',')).flatten();
-            match expressions.last_mut() {
-                Some(last) if character != ',' => last.push(escaped.unwrap_or(character)),
-                _ => expressions.push(String::new()),
-            }
-        }
-
-        let expressions = expressions
-            .iter()
-            .map(|text| text.trim())
-            .filter(|text| !text.is_empty() && is_selected(text));
+        let expressions = split(text);
         let mut index = Box::<Index>::default();
-        for text in expressions {
+        for text in expressions.iter().filter(|text| is_selected(text)) {
             index.push(text).map_err(|error| {
                 SettingError::new(
                     key,
@@ -85,6 +72,24 @@ impl Patterns {
     }
 }
 
+fn split(list: &str) -> Vec<String> {
+    let mut expressions = vec![String::new()];
+    let mut characters = list.chars().peekable();
+    while let Some(character) = characters.next() {
+        let escaped = (character == '\\').then(|| characters.next_if_eq(&',')).flatten();
+        match expressions.last_mut() {
+            Some(last) if character != ',' => last.push(escaped.unwrap_or(character)),
+            _ => expressions.push(String::new()),
+        }
+    }
+
+    let trimmed = expressions.iter().map(|text| text.trim());
+    trimmed
+        .filter(|text| !text.is_empty())
+        .map(str::to_owned)
+        .collect()
+}
+
 /// Whether the expression is meant as one name. A dot does not make it a pattern, because few users escape dots.
 pub(crate) fn is_name(expression: &str) -> bool {
     !expression.contains(['*', '+', '?', '|', '[', '{'])
@@ -125,7 +130,10 @@ pub struct Filters {
     pub tables: Selection,
     /// The entries of `table.include.list` that are not patterns.
     named_tables: Patterns,
+    /// See [`Self::table_exclusions`].
+    table_exclusions: Vec<String>,
     columns: Selection,
+    allowed_columns: Patterns,
     pub hidden: HiddenColumns,
     /// The expressions of `message.key.columns`, one for each column, in key order.
     key_columns: Vec<Patterns>,
@@ -135,9 +143,20 @@ impl Filters {
     /// `namespace` is `schema` or `database`: the first word of the keys that select namespaces.
     pub(crate) fn read<F>(values: &Values<'_, F>, namespace: &str) -> Result<Self, SettingError> {
         let included = values.untrimmed(TABLE_LIST).unwrap_or_default();
+        let namespaces = Selection::read(values, namespace)?;
+        let tables = Selection::read(values, "table")?;
+
+        let listed = split(values.untrimmed("table.exclude.list").unwrap_or_default());
+        let listed = listed.iter().map(|text| format!("(?i){text}"));
+        let mut table_exclusions: Vec<_> = listed.chain(tables.included.0.exclusions()).collect();
+        table_exclusions.sort();
+
+        let allowed = values.given.get(ALLOW_KEY).unwrap_or_default();
         Ok(Self {
-            namespaces: Selection::read(values, namespace)?,
-            tables: Selection::read(values, "table")?,
+            namespaces,
+            tables,
+            table_exclusions,
+            allowed_columns: Patterns::parse(ALLOW_KEY, allowed)?,
             named_tables: Patterns::parse_selected(TABLE_LIST, included, is_name)?,
             columns: Selection::read(values, "column")?,
             hidden: HiddenColumns::read(values.given)?,
@@ -147,6 +166,24 @@ impl Filters {
 
     pub fn admits_table(&self, id: &TableId) -> bool {
         self.namespaces.admits(&id.namespace) && self.tables.admits(&id.to_string())
+    }
+
+    /// Whether a rule omits the table on purpose, as opposed to an include list that does not mention it. An ordered
+    /// sink's own tables do not count, because it renames them to publish a load.
+    pub fn excludes_table(&self, id: &TableId) -> bool {
+        let name = id.to_string();
+        let is_matched = self.tables.excluded.matches(&name) || self.tables.included.0.excludes(&name);
+        is_matched && !self.admits_table(id) && !name.contains("_towpath_")
+    }
+
+    /// The expressions of [`Self::excludes_table`], each with its flags.
+    pub fn table_exclusions(&self) -> &[String] {
+        &self.table_exclusions
+    }
+
+    /// Whether [`ALLOW_KEY`] matches a column's qualified name.
+    pub fn allows_column(&self, name: &str) -> bool {
+        self.allowed_columns.matches(name)
     }
 
     /// Whether `table.include.list` has the table's name, rather than only a pattern that matches it.

@@ -1,5 +1,8 @@
 //! Keeps a column hidden after it, or its table, is renamed. `column.exclude.list` and the masks match names, so a
 //! renamed column is matched by its earlier name too, until that rule is removed. The offset stores those names.
+//! An ordered copy stores a [`Mark`] with each column instead.
+
+mod marks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
@@ -8,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use towpath_connect::{ConfigMap, Finding, FindingKind, OffsetMap, OffsetValue, Severity};
 use towpath_connector_kit::SettingError;
 
+pub use self::marks::{ALLOW_KEY, Hiding, Mark, Ruling, update_marks};
 use crate::TableId;
 use crate::filter::Patterns;
 use crate::validation::listed;
@@ -53,7 +57,7 @@ impl HiddenColumns {
     pub(crate) fn read(config: &ConfigMap) -> Result<Self, SettingError> {
         let hides = |key: &str| {
             key == "column.exclude.list"
-                || key.starts_with("column.mask.")
+                || (key.starts_with("column.mask.") && key != ALLOW_KEY)
                 || key.starts_with("column.truncate.")
         };
         let rules = config.iter().filter(|(key, _)| hides(key));

@@ -11,6 +11,7 @@ use towpath_connector_kit::SettingError;
 use towpath_connector_kit::change_events::is_placeholder;
 
 use crate::filter::Patterns;
+use crate::hidden::ALLOW_KEY;
 use crate::modes::hex;
 use crate::{Column, CommonSettings, TableId};
 
@@ -176,6 +177,8 @@ impl Rule {
             Self::Asterisks(length)
         } else if let Some(hash) = key.strip_prefix("column.mask.hash.").and_then(Hash::parse) {
             Self::Hash(Arc::new(hash))
+        } else if key == ALLOW_KEY {
+            return Ok(None);
         } else if key.starts_with("column.mask.") || key.starts_with("column.truncate.") {
             let forms = "is not a valid key; use `column.truncate.to.N.chars`, `column.mask.with.N.chars` or \
                  `column.mask.hash[.v2].ALGORITHM.with.salt.SALT`, with MD5, SHA-1, SHA-256, SHA-384 or SHA-512";

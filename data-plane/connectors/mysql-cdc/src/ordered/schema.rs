@@ -8,6 +8,7 @@ mod catalog;
 mod conditions;
 mod definition;
 mod foldings;
+mod hiding;
 mod rows;
 mod schedule;
 mod server;

@@ -113,6 +113,7 @@ impl Session {
             resync: offset.resync,
             request: offset.request,
             fingerprint: adoption::fingerprint(&server.id, &server.settings.connection),
+            exclusions: server.settings.common.filters.table_exclusions().to_vec(),
         };
         let mut session = Self {
             loads: Loads::new(ordered.writer.load_chunk_bytes()),

@@ -1,19 +1,20 @@
 //! Checks the catalog. A check computes one checksum if any transaction has ended, and surveys the catalog only if the
 //! checksum has changed.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{TryFutureExt, try_join};
 use tokio::time::{Instant, sleep};
+use towpath_cdc::TableId;
 use towpath_connect::{ConnectorError, Finding, Result};
 use towpath_postgres_wire::{Connection, Lsn};
 
 use super::definitions::{Definitions, field, grouped};
 use crate::auto_backfill::inheritance::Children;
 use crate::auto_backfill::{CatalogSnapshot, update_publication};
-use crate::database::{BEGIN_CHECK, Database, parsed};
+use crate::database::{BEGIN_CHECK, Database, is_true, parsed};
 use crate::on_demand::visibility::{Gate, HORIZON, Horizon};
 use crate::settings::Creation;
 
@@ -35,6 +36,9 @@ const WRITERS: &str = "WITH locks AS (SELECT * FROM pg_locks WHERE granted) SELE
     FROM locks r JOIN locks x USING (virtualtransaction) WHERE x.locktype = 'transactionid' \
     AND r.mode IN ('RowExclusiveLock', 'AccessExclusiveLock') \
     AND r.database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+
+const TABLES: &str = "SELECT c.oid, n.nspname, c.relname, c.relispartition OR c.relpersistence = 't' \
+    FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p')";
 
 /// A snapshot, and its place in the log.
 #[derive(Clone)]
@@ -67,6 +71,8 @@ pub(super) struct Reading {
     pub(super) definitions: Definitions,
     /// All tables, including those that are not copied.
     pub(super) existing: BTreeSet<u64>,
+    /// The tables that a rule excludes, apart from partitions.
+    pub(super) excluded: BTreeMap<u32, TableId>,
     /// See [`WRITERS`].
     pub(super) writers: HashMap<u32, Vec<u32>>,
     pub(super) inheritance: Option<Finding>,
@@ -294,13 +300,20 @@ async fn try_read(
         checksum(database),
         Box::pin(Definitions::from_survey(connection, &settings, survey, previous)),
         grouped(connection, WRITERS, |row| field(row, 1)),
-        connection
-            .pipelined("SELECT oid FROM pg_class WHERE relkind IN ('r', 'p')")
-            .err_into(),
+        connection.pipelined(TABLES).err_into(),
     )?;
     database.connection.end_reading().await?;
 
+    let names = existing.iter().filter(|row| !is_true(row, 3)).map(|row| {
+        let name = TableId {
+            namespace: field(row, 1),
+            name: field(row, 2),
+        };
+        (field(row, 0), name)
+    });
+    let filters = &settings.common.filters;
     let reading = Reading {
+        excluded: names.filter(|(_, name)| filters.excludes_table(name)).collect(),
         needs_retry: needs_publishing || !definitions.incomplete.is_empty(),
         existing: existing.iter().map(|row| field(row, 0)).collect(),
         definitions,

@@ -6,6 +6,7 @@ mod conditions;
 mod expressions;
 mod flaws;
 mod foreign_keys;
+mod hiding;
 mod indexes;
 mod types;
 
@@ -61,8 +62,8 @@ pub(crate) struct Definition {
     discards_generated: bool,
     /// For each of the survey's attributes, what happens to its cells, and the size of its type.
     pub(super) attributes: Vec<(Treatment, i16)>,
-    /// The IDs of the columns that a truncation matches, but leaves whole because of their types.
-    left_whole: Vec<u32>,
+    /// The IDs of the generated columns that are omitted because they have a hidden input.
+    derived: Vec<u32>,
 }
 
 impl Definitions {
@@ -93,7 +94,10 @@ impl Definitions {
             let oid = table.listed.oid;
             let mut definition = Definition::new(table, &columns, &types, settings);
             let members = columns.get(&oid).map_or(&[][..], Vec::as_slice);
+            definition.omit_derived_columns(members, &settings.common.filters);
             definition.add_filter(&settings.conditions, members, &types);
+            let rulings = definition.rulings(&settings.common.filters);
+            definition.table.secrets = definition.secrets(&rulings, &[]).into_option();
             let indexes = indexes::take(&mut indexes, &definition.surveyed);
             definition.discards_generated = survey.publication.discards_generated;
             definition.choose_key(&indexes);
@@ -194,7 +198,6 @@ impl Definition {
             .collect();
 
         let mut attributes = Vec::new();
-        let mut left_whole = Vec::new();
         for (member, attribute) in columns
             .get(&oid)
             .into_iter()
@@ -215,11 +218,7 @@ impl Definition {
                 ..types.column(member)
             };
             let rule = settings.common.text_mask(id, &member.name);
-            let has_rule = rule.is_some();
             let mask = rule.and_then(|mask| mask_column(&mut column, mask));
-            if has_rule && mask.is_none() {
-                left_whole.push(member.id);
-            }
             attribute.column.treatment = digest(mask.iter().map(|mask| hash(mask.signature().bytes())));
             if mask.is_none() {
                 types.collect(member.type_oid, &mut table.types);
@@ -239,7 +238,7 @@ impl Definition {
             is_managed: false,
             discards_generated: false,
             attributes,
-            left_whole,
+            derived: Vec::new(),
         }
     }
 
@@ -396,29 +395,6 @@ impl Definition {
     /// Whether the copy has the column's original values.
     pub(super) fn is_verbatim(&self, id: u32) -> bool {
         matches!(self.attribute(id), Some((_, Treatment::Keep)))
-    }
-
-    /// Whether the column is copied, and no mask matches its name.
-    pub(super) fn lacks_rule(&self, id: u32) -> bool {
-        self.is_verbatim(id) && !self.left_whole.contains(&id)
-    }
-
-    pub(super) fn truncated_columns(&self) -> impl Iterator<Item = u32> {
-        (1..).zip(&self.attributes).filter_map(|(id, (treatment, _))| {
-            matches!(treatment, Treatment::Mask(TextMask::Truncate(_))).then_some(id)
-        })
-    }
-
-    /// The IDs of the columns that are excluded, hashed or replaced by asterisks.
-    pub(super) fn hidden_columns(&self) -> impl Iterator<Item = u32> {
-        let numbered = (1..).zip(self.surveyed.own.attributes.iter().zip(&self.attributes));
-        numbered.filter_map(|(id, (attribute, (treatment, _)))| {
-            let is_shown = matches!(
-                treatment,
-                Treatment::Keep | Treatment::Mask(TextMask::Truncate(_))
-            );
-            (!is_shown && !attribute.column.is_dropped()).then_some(id)
-        })
     }
 
     /// Returns the table's fingerprint, without the parts that only the default format reacts to.

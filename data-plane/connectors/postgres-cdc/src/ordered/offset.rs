@@ -10,6 +10,7 @@ use towpath_copy::connector::offset::{self, Resync, VERSION, VERSION_KEY, invali
 use towpath_postgres_wire::{Connection, Lsn};
 
 use super::tables;
+use super::tables::hidden::HiddenTables;
 use crate::auto_backfill::CatalogSnapshot;
 use crate::position::Run;
 use crate::settings::Settings;
@@ -37,6 +38,8 @@ pub(crate) struct Offset {
     pub(super) request: u64,
     /// See [`tables::decode`].
     pub(super) tables: Arc<str>,
+    /// See [`HiddenTables`].
+    pub(super) hidden: Option<Arc<str>>,
 }
 
 impl Offset {
@@ -57,6 +60,13 @@ impl Offset {
         }
 
         let number = |key| offset::number(offset, key);
+        let hidden = text(offset, "hidden");
+        if hidden
+            .as_ref()
+            .is_some_and(|text| HiddenTables::decode(text).is_none())
+        {
+            return Err(invalid("hidden"));
+        }
         let server = offset
             .get_long("timeline")
             .zip(offset.get_long("server_start_ms"));
@@ -74,6 +84,7 @@ impl Offset {
             tables: text(offset, "tables")
                 .filter(|text| tables::decode(text).is_some())
                 .ok_or_else(|| invalid("tables"))?,
+            hidden,
         })
     }
 
@@ -96,6 +107,7 @@ impl Offset {
             ("resync", number(self.resync)),
             ("request", number(self.request)),
             ("tables", Some(OffsetValue::String(Arc::clone(&self.tables)))),
+            ("hidden", self.hidden.clone().map(OffsetValue::String)),
         ])
     }
 }

@@ -74,7 +74,8 @@ impl Session {
         let checks = Checks::start(database, ordered.check_interval).await?;
 
         offset.run = checks.moment.time.unsigned_abs().max(offset.run + 1);
-        let tables = Tables::restore(&offset, Arc::clone(&checks.latest), ordered.column_rules);
+        let filters = &checks.database.settings.common.filters;
+        let tables = Tables::restore(&offset, Arc::clone(&checks.latest), filters.clone());
         if offset.log == 0 {
             offset.log = offset.run;
         }
@@ -91,6 +92,7 @@ impl Session {
             resync: offset.resync,
             request: offset.request,
             fingerprint,
+            exclusions: filters.table_exclusions().to_vec(),
         };
         let mut session = Self {
             writer: Writer::new(ordered.writer.clone(), offset.run, start),
@@ -228,6 +230,7 @@ impl Session {
     fn store_tables(&mut self) {
         if self.stored_version != self.tables.version && !self.writer.is_in_transaction() {
             self.offset.tables = self.tables.encode();
+            self.offset.hidden = self.tables.hidden.encode().map(Arc::from);
             self.stored_version = self.tables.version;
         }
     }

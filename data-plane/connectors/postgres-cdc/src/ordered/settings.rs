@@ -1,6 +1,5 @@
 //! The keys of an ordered source, and the values that the format implies for the others.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,6 @@ use towpath_connector_kit::{SettingError, Values};
 use towpath_copy::connector::{CHECK_INTERVAL, KeyRules};
 use towpath_copy::keys::{ORDERED, topic, writer_keys};
 
-use crate::auto_backfill::fingerprint::{digest, hash};
 use crate::keys::{Postgres, definition};
 use crate::settings::Settings;
 
@@ -69,8 +67,6 @@ const RULES: KeyRules = KeyRules {
 pub(crate) struct OrderedSettings {
     pub(super) writer: towpath_copy::source::Settings,
     pub(super) check_interval: Duration,
-    /// A digest of the column filters and masks.
-    pub(super) column_rules: u64,
 }
 
 pub(crate) fn keys() -> Vec<ConfigKey> {
@@ -107,10 +103,7 @@ pub(crate) fn read_settings(values: &Values<'_, Postgres>) -> Result<Settings, S
     let partition = Polls::partition(&settings.common);
     let writer =
         towpath_copy::source::Settings::from_config(topic.as_str().into(), Arc::new(partition), values.given);
-    let rules = config.iter().filter(|(key, _)| key.starts_with("column."));
-    let rules = rules.map(|(key, value)| hash(key.bytes().chain(value.unwrap_or_default().bytes())));
     settings.ordered = Some(OrderedSettings {
-        column_rules: digest(rules.collect::<BTreeSet<_>>()),
         writer: writer.map_err(invalid)?,
         check_interval: values.duration_ms(CHECK_INTERVAL),
     });

@@ -1,38 +1,36 @@
 //! What the offset remembers of each table, and the decisions about generations and refreshes. It does no I/O.
 
+pub(super) mod hidden;
 pub(super) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use towpath_cdc::filter::Filters;
+use towpath_cdc::hidden::Hiding;
 use towpath_copy::conditions::{Conditions, Mark};
-use towpath_copy::messages::{Problem, Table};
+use towpath_copy::messages::{Problem, Secrets, Table};
 use tracing::info;
 
+use self::hidden::HiddenTables;
 use super::checks::Reading;
 use super::definitions::{Definition, Types, oid_of};
 use super::empty_partitions::EmptyPartitions;
 use super::offset::Offset;
 use crate::auto_backfill::comparison::{Comparison, keeps_values};
 use crate::auto_backfill::fingerprint::{EXCLUDED, Fingerprint, Storage, pack, unpack};
-use crate::database::joined;
 use crate::on_demand::visibility::Horizon;
 
-/// Marks a truncated column's ID in an offset. Earlier releases ignore such numbers, which do not fit a `u32`.
+/// An offset of 0.1.7 lists the IDs of hidden columns in `Fingerprint::retired`, and adds this to those of truncated ones.
 const TRUNCATED: u64 = 1 << 32;
 
 #[derive(Default)]
 pub(super) struct Tracked {
     pub(super) generation: u64,
     refresh: u64,
-    /// The table's fingerprint. Its `modes` is the digest of the column filters and masks.
     print: Fingerprint,
-    /// The IDs of the columns that a filter or mask has ever hidden. Filters and masks match column names, which a
-    /// migration can change.
-    hidden: BTreeSet<u32>,
-    /// The IDs of the columns that have ever been truncated. Any mask may cover these, but a truncation must not cover
-    /// those in `hidden`.
-    truncated: BTreeSet<u32>,
+    /// What the definition says is hidden. Not stored.
+    secrets: Option<Secrets>,
     /// The row condition, which protects the rows even after a rename.
     condition: Option<Mark>,
     /// Why the table is withheld. Not stored.
@@ -54,35 +52,50 @@ pub(super) struct Tables {
     tracked: BTreeMap<u32, Tracked>,
     /// The last generation or refresh. It counts up from the run's number, which is a time in microseconds.
     token: u64,
-    column_rules: u64,
+    pub(super) hidden: HiddenTables,
+    filters: Filters,
     /// Increases with every change.
     pub(super) version: u64,
 }
 
 impl Tables {
     /// Restores the tables from an offset. The caller must then call [`Self::apply`].
-    pub(super) fn restore(offset: &Offset, reading: Arc<Reading>, column_rules: u64) -> Self {
+    pub(super) fn restore(offset: &Offset, reading: Arc<Reading>, filters: Filters) -> Self {
         let mut tracked = decode(&offset.tables).unwrap_or_default();
         let token = tracked
             .values()
             .flat_map(|table| [table.generation, table.refresh])
             .fold(offset.run, u64::max);
-        for table in tracked.values_mut() {
+        let mut hidden = offset
+            .hidden
+            .as_deref()
+            .and_then(HiddenTables::decode)
+            .unwrap_or_default();
+        for (oid, table) in &mut tracked {
             // Reset the generation of an unsettled table too, because the earlier run may have gone on to load it, and
             // this run would skip its changes.
             if offset.log == 0 || table.settled.is_none() {
                 table.generation = 0;
             }
-            if table.print.modes != column_rules {
-                table.hidden.clear();
-                table.truncated.clear();
+            for id in table.print.retired.drain(..) {
+                let hiding = if id < TRUNCATED {
+                    Hiding::Whole
+                } else {
+                    Hiding::Part
+                };
+                hidden.add_unnamed(
+                    *oid,
+                    usize::from(u16::try_from(id % TRUNCATED).unwrap_or_default()),
+                    hiding,
+                );
             }
         }
         Self {
             reading,
             tracked,
             token,
-            column_rules,
+            hidden,
+            filters,
             version: 0,
         }
     }
@@ -114,6 +127,7 @@ impl Tables {
             generation: tracked.generation,
             refresh: tracked.refresh,
             withheld: tracked.withheld.clone(),
+            secrets: tracked.secrets.clone(),
             ..definition.table.clone()
         })
     }
@@ -145,9 +159,11 @@ impl Tables {
     pub(super) fn apply(&mut self, reading: &Arc<Reading>, empty: &BTreeSet<u64>, conditions: &Conditions) {
         let is_first = self.version == 0;
         self.reading = Arc::clone(reading);
-        self.hide_in_detached_partitions(|tracked| &mut tracked.hidden);
-        self.hide_in_detached_partitions(|tracked| &mut tracked.truncated);
+        let known = self.tracked.keys().copied().collect();
         let marks = self.marks_by_relation();
+        let mut verdicts = self
+            .hidden
+            .apply(reading, &known, &marks, &self.filters, conditions);
         self.version += 1;
         self.tracked
             .retain(|oid, _| reading.definitions.tables.contains_key(oid));
@@ -164,15 +180,10 @@ impl Tables {
             }
 
             let was_withheld = tracked.withheld.is_some();
-            tracked.hidden.extend(definition.hidden_columns());
-            tracked.truncated.extend(definition.truncated_columns());
-            let previous = tracked.condition;
-            let mut relations = definition.surveyed.relations();
-            tracked.condition = relations.find_map(|one| marks.get(&one.storage.oid).copied());
-            let escape = conditions.update_mark(&mut tracked.condition, definition.filter.as_ref());
-            tracked.withheld = escape
-                .or_else(|| tracked.exposure(definition))
-                .or_else(|| definition.problem());
+            let verdict = verdicts.remove(&oid).unwrap_or_default();
+            let previous = std::mem::replace(&mut tracked.condition, verdict.condition);
+            tracked.secrets = verdict.secrets;
+            tracked.withheld = verdict.problem.or_else(|| definition.problem());
 
             let need = if tracked.generation == 0 {
                 Need::Generation("its earlier changes are not in the stream")
@@ -184,10 +195,7 @@ impl Tables {
                 tracked.compare(definition, &reading.definitions.types, empty)
             };
 
-            tracked.print = Fingerprint {
-                modes: self.column_rules,
-                ..print
-            };
+            tracked.print = print;
             self.demand(oid, need);
         }
     }
@@ -199,36 +207,6 @@ impl Tables {
             relations.map_while(|one| Some((one.oid, tracked.condition?)))
         });
         marks.collect()
-    }
-
-    /// Marks the parent's hidden columns as hidden in each detached partition. A detached partition is a new table that
-    /// holds its parent's rows, but the parent's masks no longer match it.
-    fn hide_in_detached_partitions(&mut self, hidden: fn(&mut Tracked) -> &mut BTreeSet<u32>) {
-        let definitions = &self.reading.definitions.tables;
-        let mut found = Vec::new();
-        for (oid, tracked) in &mut self.tracked {
-            let Some(parent) = definitions.get(oid) else {
-                continue;
-            };
-            let names: Vec<_> = hidden(tracked)
-                .iter()
-                .filter_map(|id| Some(&parent.attribute(*id)?.0.name))
-                .collect();
-
-            let former = tracked.print.storage.iter().skip(1);
-            for table in former.filter_map(|one| definitions.get(&one.oid.try_into().ok()?)) {
-                let columns = table
-                    .table
-                    .columns
-                    .iter()
-                    .filter(|column| names.contains(&&column.name));
-                found.extend(columns.map(|column| (table.surveyed.listed.oid, column.id)));
-            }
-        }
-
-        for (oid, column) in found {
-            hidden(self.tracked.entry(oid).or_default()).insert(column);
-        }
     }
 
     pub(super) fn demand(&mut self, oid: u32, need: Need) {
@@ -308,24 +286,6 @@ impl Tracked {
         self.print.storage.iter().any(|known| known.oid == oid)
     }
 
-    /// Describes the hidden columns whose values the definition would send.
-    fn exposure(&self, definition: &Definition) -> Option<Problem> {
-        let mut exposed = &self.hidden - &definition.hidden_columns().collect();
-        exposed.extend(self.truncated.iter().filter(|id| definition.lacks_rule(**id)));
-        let columns = exposed.into_iter().filter_map(|id| definition.table.column(id));
-        let names = joined(columns.map(|column| format!("`{}.{}`", definition.surveyed.name, column.name)));
-        let fix = format!(
-            "make the masks or column filters cover {names}. Do so for all such tables at once, because any change of a \
-             `column.*` setting ends this protection"
-        );
-        (!names.is_empty()).then(|| {
-            Problem::new(
-                "a masked or excluded column has a new qualified name, which no rule hides",
-                fix,
-            )
-        })
-    }
-
     fn compare(&self, definition: &Definition, types: &Types, empty: &BTreeSet<u64>) -> Need {
         let Some(settled) = &self.settled else {
             return Need::Nothing;
@@ -395,9 +355,6 @@ impl Tracked {
             })
             .collect();
         let mut print = self.print.clone();
-        print.retired.extend(self.hidden.iter().copied().map(u64::from));
-        let truncated = self.truncated.iter().map(|id| u64::from(*id) | TRUNCATED);
-        print.retired.extend(truncated);
         print.evidence.partitions.extend(&self.lost);
         let header = pack(&[[self.refresh, self.settled.is_some().into()]], |header| header);
         let condition = self.condition.map_or_else(String::new, |mark| {
@@ -421,13 +378,6 @@ impl Tracked {
         let (generation, mut print) = Fingerprint::decode(parts.next()?)?;
         let oid = print.oid.try_into().ok()?;
         let lost = print.evidence.partitions.drain(..).collect();
-        let marked = print.retired.iter().filter_map(|id| id.checked_sub(TRUNCATED));
-        let truncated = marked.filter_map(|id| id.try_into().ok()).collect();
-        let hidden = print
-            .retired
-            .drain(..)
-            .filter_map(|id| id.try_into().ok())
-            .collect();
         let settled = (is_settled != 0).then_some(versions);
         let mark = |numbers: [u64; 3]| numbers.map(|number| number.try_into().unwrap_or_default());
         let condition = unpack(parts.next().unwrap_or_default(), mark)?.pop();
@@ -440,8 +390,6 @@ impl Tracked {
                 print,
                 settled,
                 lost,
-                hidden,
-                truncated,
                 condition,
                 ..Self::default()
             },

@@ -76,6 +76,7 @@ pub(super) fn start(start: Start, latest_revision: u32, ledger: &mut Ledger) {
     stream.resync = start.resync;
     stream.request = start.request;
     stream.fingerprint = start.fingerprint;
+    stream.exclusions = start.exclusions;
 }
 
 /// Lets a new copy, and the tables that an operator has asked to resync, get the types of the latest revision.

@@ -43,7 +43,7 @@ pub(super) fn start() -> Start {
         position: 100,
         resync: 6,
         request: 7,
-        fingerprint: 0,
+        ..Start::default()
     }
 }
 

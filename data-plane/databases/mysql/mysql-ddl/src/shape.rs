@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use towpath_cdc::TableId;
+use towpath_cdc::hidden::Mark;
 
 pub use self::edit::{Edit, Edited};
 pub use self::steps::{Step, steps};
@@ -64,6 +65,9 @@ pub struct Column {
     /// The caller's digest of the rule that hides the column, or 0. Like the ID, it follows the column.
     #[serde(skip_serializing_if = "is_default")]
     pub hidden_by: u64,
+    /// Set if the column has hidden values. It follows the column too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub mark: Option<Mark>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -44,6 +44,18 @@ impl Index {
             .map_or(named, |(position, ..)| Some(*position))
     }
 
+    /// Whether the lookahead of any expression rejects the name.
+    pub(super) fn excludes(&self, name: &str) -> bool {
+        self.exclusions.values().any(|list| list.position(name).is_some())
+    }
+
+    /// The lookaheads, as expressions for the names that they reject.
+    pub(super) fn exclusions(&self) -> impl Iterator<Item = String> {
+        self.exclusions
+            .keys()
+            .map(|list| format!("{CASE_SENSITIVE}(?:{list})"))
+    }
+
     /// Adds an expression in one of the forms that a pipeline generates. Returns `None` if it is invalid or has another
     /// form.
     fn push_parts(&mut self, text: &str) -> Option<()> {

@@ -112,10 +112,12 @@ impl Catalogs {
         (catalog != Catalog::default()).then_some(catalog)
     }
 
-    /// If `name` is the shadow table of an online schema change, returns the selected table that it will replace.
+    /// If `name` is the shadow table of an online schema change, returns the selected or excluded table that it will
+    /// replace.
     fn original_of(&self, tables: &Tables, name: &TableId) -> Option<TableId> {
         let exists = |entry: &Entry| entry.has_columns() && tables.scope().admits(&entry.name);
-        let original = shadowed(name).find(|original| tables.entry(original).is_some_and(exists));
+        let original = shadowed(name)
+            .find(|original| tables.entry(original).is_some_and(exists) || tables.scope().excludes(original));
         original.filter(|_| !self.named.contains(name))
     }
 
@@ -145,8 +147,7 @@ impl Catalogs {
             let exists = entry.has_columns() || entry.flaw.is_some();
             // Keep the entry of a table with hidden columns or rows, because a rename can bring the table back into the
             // filter.
-            let has_hidden =
-                entry.condition.is_some() || entry.shape.columns.iter().any(|column| column.hidden_by != 0);
+            let has_hidden = entry.has_secrets();
             if exists && view.is_admitted && !view.is_shadow {
                 copied.insert(key.clone());
             } else if (exists || entry.is_unknown || entry.is_other_object)

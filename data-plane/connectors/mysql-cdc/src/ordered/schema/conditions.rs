@@ -75,6 +75,15 @@ impl Entry {
         if let Some(problem) = escape.or_else(|| view.filter.as_ref()?.problem().cloned()) {
             view.table.withheld = Some(problem);
         }
+
+        if self.condition.is_some() {
+            let secrets = view.table.secrets.get_or_insert_default();
+            let tests = view.filter.iter().flat_map(Filter::tests);
+            secrets.has_hidden_rows = true;
+            secrets.tested = tests
+                .map(|test| self.shape.columns[test.position].name.clone())
+                .collect();
+        }
     }
 }
 
@@ -107,7 +116,11 @@ pub(super) fn mark_possible_renames(tables: &mut Tables, survey: &CatalogSnapsho
 pub(super) fn unmute_tables(tables: &mut Tables) {
     for entry in tables.entries_mut().values_mut().filter(|entry| entry.is_muted) {
         entry.is_muted = false;
-        entry.reload(Reload::Generation, "its row condition was removed");
+        entry.view = None;
+        entry.reload(
+            Reload::Generation,
+            "its row condition or a column rule was removed",
+        );
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use towpath_cdc::hidden::Hiding;
 use towpath_cdc::{CommonSettings, TableId, TextMask};
 use towpath_copy::cells::Cell;
 use towpath_copy::conditions::Filter;
@@ -11,6 +12,7 @@ use towpath_mysql_types::{TextCodec, ValueError};
 use towpath_mysql_wire::{TextRow, quote_identifier};
 
 use super::Reload;
+use super::hiding::Treated;
 use super::state::Entry;
 use crate::hash::stable_hash;
 use crate::snapshot::tables::quoted;
@@ -122,7 +124,7 @@ impl Field {
 }
 
 impl Treatment {
-    fn new(common: &CommonSettings, table: &TableId, column: &shape::Column) -> Self {
+    pub(super) fn new(common: &CommonSettings, table: &TableId, column: &shape::Column) -> Self {
         if common.filters.admits_column(table, &column.name) {
             Self::from_masks(common, table, column)
         } else {
@@ -130,7 +132,7 @@ impl Treatment {
         }
     }
 
-    fn from_masks(common: &CommonSettings, table: &TableId, column: &shape::Column) -> Self {
+    pub(super) fn from_masks(common: &CommonSettings, table: &TableId, column: &shape::Column) -> Self {
         match (common.text_mask(table, &column.name), kind(&column.r#type)) {
             (Some(TextMask::Truncate(bytes)), TypeKind::Binary) => {
                 Self::Mask(TextMask::Truncate(bytes.saturating_add(1).saturating_mul(2)))
@@ -140,7 +142,15 @@ impl Treatment {
         }
     }
 
-    fn digest(&self) -> u64 {
+    pub(super) fn hiding(&self) -> Hiding {
+        match self {
+            Self::Keep => Hiding::Nothing,
+            Self::Skip => Hiding::Whole,
+            Self::Mask(mask) => Hiding::from_mask(Some(mask)),
+        }
+    }
+
+    pub(super) fn digest(&self) -> u64 {
         match self {
             Self::Keep => 0,
             Self::Skip => EXCLUDED,
@@ -150,25 +160,6 @@ impl Treatment {
 }
 
 impl Entry {
-    /// Unhides the columns that no rule hides any longer, after the operator has changed the rules.
-    pub(super) fn reveal_columns(&mut self, common: &CommonSettings) {
-        let mut is_revealed = false;
-        for column in self
-            .shape
-            .columns
-            .iter_mut()
-            .filter(|column| column.hidden_by != 0)
-        {
-            if Treatment::new(common, &self.name, column).digest() == 0 {
-                column.hidden_by = 0;
-                is_revealed = true;
-            }
-        }
-        if is_revealed {
-            self.reload(Reload::Generation, "a column is no longer masked or excluded");
-        }
-    }
-
     /// Builds the table's view. `original` is the table whose rules apply to a shadow table.
     pub(super) fn build_view(
         &mut self,
@@ -176,56 +167,33 @@ impl Entry {
         is_admitted: bool,
         original: Option<&TableId>,
     ) -> View {
-        let mut fields = Vec::new();
-        let mut exposed = Vec::new();
-        let mut is_remasked = false;
-        for column in &mut self.shape.columns {
-            // Apply only masks to a parent table that is not copied, because a user has no reason to name its columns
-            // in `column.include.list`.
-            let mut treatment = match original.or(is_admitted.then_some(&self.name)) {
-                Some(table) => Treatment::new(common, table, column),
-                None => Treatment::from_masks(common, &self.name, column),
-            };
-            match treatment.digest() {
-                digest if digest == column.hidden_by => {}
-                0 => {
-                    exposed.push(format!("`{}.{}`", self.name, column.name));
-                    treatment = Treatment::Skip;
-                }
-                digest => {
-                    is_remasked |= digest != EXCLUDED;
-                    column.hidden_by = digest;
-                }
-            }
-
-            fields.push(Field {
-                name: column.name.clone(),
-                codec: TextCodec::new(&column.r#type),
-                treatment,
-                identifies: true,
-                is_generated: !column.inputs.is_empty(),
-            });
-        }
+        let ruled = original.unwrap_or(&self.name).clone();
+        let Treated {
+            treatments,
+            secrets,
+            exposure,
+        } = self.treat_columns(common, &ruled, is_admitted || original.is_some());
+        let columns = self.shape.columns.iter().zip(treatments);
+        let mut fields = Vec::from_iter(columns.map(|(column, treatment)| Field {
+            name: column.name.clone(),
+            codec: TextCodec::new(&column.r#type),
+            treatment,
+            identifies: true,
+            is_generated: !column.inputs.is_empty(),
+        }));
 
         let mut table = describe(&self.shape, &fields);
         for (field, column) in fields.iter_mut().zip(&self.shape.columns) {
             field.identifies = table.key.is_empty() || table.key.contains(&column.id);
         }
-        if is_remasked || table.key != self.key {
+        if table.key != self.key {
             self.key.clone_from(&table.key);
-            self.reload(Reload::Generation, "its key or a mask has changed");
+            self.reload(Reload::Generation, "its key has changed");
         }
 
-        if !exposed.is_empty() {
-            let fix = format!(
-                "make the masks or column filters cover {}. Do so for all such tables at once, because any change of a \
-                 `column.*` setting ends this protection",
-                exposed.join(", ")
-            );
-            table.withheld = Some(Problem::new(
-                "a masked or excluded column has a new qualified name, which no rule hides",
-                fix,
-            ));
+        table.secrets = secrets.into_option();
+        if exposure.is_some() {
+            table.withheld = exposure;
         } else if table.columns.is_empty() {
             table.withheld = Some(Problem::new(
                 "the column filters exclude all its columns",

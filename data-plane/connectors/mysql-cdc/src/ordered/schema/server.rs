@@ -103,6 +103,11 @@ impl Scope {
         !name.name.starts_with("_towpath_") && self.settings.captures(&self.spelling(name))
     }
 
+    /// Whether a rule omits the table on purpose.
+    pub(super) fn excludes(&self, name: &TableId) -> bool {
+        self.settings.common.filters.excludes_table(&self.spelling(name))
+    }
+
     pub(super) fn tracks(&self, name: &TableId) -> bool {
         self.admits(name) || shadowed(name).any(|original| self.admits(&original))
     }

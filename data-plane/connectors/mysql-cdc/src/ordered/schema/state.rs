@@ -13,6 +13,7 @@ use tracing::info;
 
 use super::Reload;
 use super::definition::View;
+use super::hiding::{inherit, is_hidden};
 
 /// How many dropped tables are remembered for a sink that has missed the catalog that dropped them. Such a sink keeps
 /// its copies of tables that were dropped earlier.
@@ -73,8 +74,11 @@ pub(super) struct Entry {
     /// The table's row condition. It is stored so that it still filters the rows after a rename.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) condition: Option<Mark>,
-    /// Whether rows are skipped because the table's row condition is no longer configured under its name. The rule may
-    /// have moved to a new name that the table gets later in the binlog.
+    /// The excluded table whose rows this one can have, until its columns are marked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) excluded_as: Option<TableId>,
+    /// Whether rows are skipped because a row condition or a column rule is no longer configured under the table's
+    /// name. The rule may have moved to a new name that appears later in the binlog.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_muted: bool,
     #[serde(skip)]
@@ -164,12 +168,15 @@ impl Entry {
             .columns
             .iter()
             .filter(|column| new.column(&column.name).is_none());
-        let suspected = gone.map(|column| column.hidden_by).max().unwrap_or(0);
+        let suspected = gone
+            .filter(|column| is_hidden(column))
+            .max_by_key(|column| column.mark.as_ref().map(|mark| mark.hiding))
+            .cloned();
 
         for column in &mut new.columns {
             let before = old.column(&column.name).cloned();
-            if column.hidden_by == 0 {
-                column.hidden_by = before.as_ref().map_or(suspected, |before| before.hidden_by);
+            if let Some(source) = before.as_ref().or(suspected.as_ref()) {
+                inherit(column, source);
             }
             column.id = before.as_ref().map_or_else(|| old.next_id(), |before| before.id);
             if let Some(before) = before {

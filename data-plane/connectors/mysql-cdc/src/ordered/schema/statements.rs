@@ -1,13 +1,16 @@
 //! Applies the binlog's statements to the tracked tables.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use towpath_cdc::TableId;
+use towpath_copy::hiding::keeps_exclusion;
 use towpath_mysql_ddl::Session;
 use towpath_mysql_ddl::shape::{Column, Edit, Edited, Shape, Step, is_same_name, steps};
 
 use super::Reload;
 use super::definition::EXCLUDED;
+use super::hiding::{Originals, inherit, is_hidden};
 use super::state::Entry;
 use super::tables::Tables;
 
@@ -122,10 +125,12 @@ fn create(tables: &mut Tables, name: &TableId, shape: Option<Shape>) {
         return tables.lose(name, NOT_UNDERSTOOD);
     };
 
-    let spelling = tables.scope().spelling(name);
+    let scope = Arc::clone(tables.scope());
+    let originals = Originals::new(tables);
     if let Some(entry) = tables.touch(name) {
-        entry.name = spelling;
+        entry.name = scope.spelling(name);
         entry.replace_shape(shape);
+        originals.pass_on(entry, &scope);
         entry.reload(Reload::Generation, REPLACED);
     }
 }
@@ -135,11 +140,24 @@ fn create_like(tables: &mut Tables, table: &TableId, original: &TableId) {
         shape.foreign_keys.clear();
         for column in &mut shape.columns {
             column.hidden_by = 0;
+            column.mark = None;
             column.fill = None;
         }
         shape
     });
     create(tables, table, shape);
+    pass_on_exclusion(tables, original, table);
+}
+
+/// If `from` is excluded, hides the table that can have its rows.
+fn pass_on_exclusion(tables: &mut Tables, from: &TableId, to: &TableId) {
+    let origin = tables.scope().spelling(from);
+    if tables.scope().excludes(from)
+        && keeps_exclusion(&from.name, &to.name)
+        && let Some(entry) = tables.edit(&tables.key(to))
+    {
+        entry.excluded_as = Some(origin);
+    }
 }
 
 fn alter(tables: &mut Tables, name: &TableId, edit: &Edit) {
@@ -185,7 +203,7 @@ fn move_rows(tables: &mut Tables, names: &[TableId]) {
         .iter()
         .filter_map(|name| tables.entry(name))
         .flat_map(|entry| &entry.shape.columns);
-    let hidden: Vec<_> = columns.filter(|column| column.hidden_by != 0).cloned().collect();
+    let hidden: Vec<_> = columns.filter(|column| is_hidden(column)).cloned().collect();
     let condition = names.iter().find_map(|name| tables.entry(name)?.condition);
 
     for name in names {
@@ -194,16 +212,13 @@ fn move_rows(tables: &mut Tables, names: &[TableId]) {
 
         // Hidden rows and values stay hidden in the table that receives them.
         entry.condition = entry.condition.or(condition);
-        for column in entry
-            .shape
-            .columns
-            .iter_mut()
-            .filter(|column| column.hidden_by == 0)
-        {
-            let source = hidden
+        for column in &mut entry.shape.columns {
+            if let Some(source) = hidden
                 .iter()
-                .find(|other| is_same_name(&other.name, &column.name));
-            column.hidden_by = source.map_or(0, |source| source.hidden_by);
+                .find(|other| is_same_name(&other.name, &column.name))
+            {
+                inherit(column, source);
+            }
         }
     }
 }
@@ -229,12 +244,16 @@ fn rename(tables: &mut Tables, pairs: &[(TableId, TableId)]) {
         let moved = tables
             .entries_mut()
             .remove(&old_key)
-            .filter(|entry| entry.has_columns() || entry.id != 0);
+            .filter(|entry| entry.has_columns() || entry.id != 0 || entry.has_secrets());
         let mut entry = moved.unwrap_or_else(|| Entry::unknown(name.clone()));
         entry.shape.rename(&entry.name.name, &name.name);
         tables
             .entries_mut()
             .insert(new_key.clone(), Entry { name, ..entry });
+        // A name that a table has only within the statement hides nothing.
+        if !origins.contains_key(&old_key) {
+            pass_on_exclusion(tables, from, to);
+        }
         tables.edit_children(from, |key| key.parent.clone_from(&new_key));
         let origin = origins.remove(&old_key).unwrap_or(old_key);
         origins.insert(new_key, origin);
@@ -270,6 +289,7 @@ impl Entry {
     /// original, so the original's copy can continue to receive changes.
     fn take_over(&mut self, arrival: Self, is_shadow: bool) {
         self.condition = self.condition.or(arrival.condition);
+        self.excluded_as = arrival.excluded_as;
         self.is_muted |= arrival.is_muted;
         if arrival.is_unknown {
             self.is_unknown = true;

@@ -13,6 +13,7 @@ use towpath_mysql_ddl::shape::{Column, ForeignKey, Shape};
 use super::Reload;
 use super::cascades::Children;
 use super::conditions::{mark_possible_renames, unmute_tables};
+use super::hiding::Originals;
 use super::server::Request;
 use super::state::{Entry, Flaw};
 use super::tables::Tables;
@@ -62,6 +63,10 @@ pub(super) fn adopt(tables: &mut Tables, children: &Children, survey: CatalogSna
         return;
     };
 
+    // The tables that exist when a pipeline is created are the user's choice.
+    let originals = tables.is_complete().then(|| Originals::new(tables));
+    let scope = Arc::clone(tables.scope());
+
     if survey.is_listing && !tables.surveys().has_listed() {
         tables.mark_listed();
         unmute_tables(tables);
@@ -75,8 +80,13 @@ pub(super) fn adopt(tables: &mut Tables, children: &Children, survey: CatalogSna
         let has_new_parent = matches!(&shown, Shown::Table(shape) if shape.cascading_keys().any(|key| mentioned.has_table(&key.parent)));
         if has_new_parent || mentioned.has_table(&key) || mentioned.has_database(&key.namespace) {
             tables.touch(&name);
-        } else {
-            adopt_table(tables, children, name, shown, survey.time_ms);
+            continue;
+        }
+
+        let is_new = matches!(shown, Shown::Table(_)) && !tables.entry(&name).is_some_and(Entry::has_columns);
+        adopt_table(tables, children, name, shown, survey.time_ms);
+        if is_new && let Some((originals, entry)) = originals.as_ref().zip(tables.edit(&key)) {
+            originals.pass_on(entry, &scope);
         }
     }
 }

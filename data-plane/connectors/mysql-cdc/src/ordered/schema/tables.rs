@@ -56,7 +56,7 @@ impl Tables {
         );
         if std::mem::replace(&mut state.column_rules, rules) != rules {
             for entry in state.entries.values_mut() {
-                entry.reveal_columns(&scope.settings.common);
+                entry.mute_if_revealed(&scope.settings.common);
             }
         }
 

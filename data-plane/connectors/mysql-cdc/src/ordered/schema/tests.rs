@@ -323,11 +323,11 @@ fn copy_is_released_at_once_and_dropped_after_the_delay_despite_a_restart() {
 }
 
 #[test]
-fn hidden_column_stays_hidden_under_a_new_name_until_the_rules_change() {
+fn hidden_column_stays_hidden_under_a_new_name_until_a_rule_hides_or_allows_it() {
     for (sql, table) in [
         ("ALTER TABLE t RENAME COLUMN a TO c", "t"),
         ("RENAME TABLE t TO u", "u"),
-        ("RENAME TABLE t TO x; RENAME TABLE x TO u", "u"),
+        ("RENAME TABLE t TO mysql.t; RENAME TABLE mysql.t TO u", "u"),
         (
             "CREATE TABLE u LIKE t; ALTER TABLE t EXCHANGE PARTITION p WITH TABLE u",
             "u",
@@ -338,6 +338,12 @@ fn hidden_column_stays_hidden_under_a_new_name_until_the_rules_change() {
             "t",
         ),
         ("ALTER TABLE t FROBNICATE", "t"),
+        ("CREATE TABLE u (id int, a text)", "u"),
+        ("CREATE TABLE t_new (id int, b int, c text)", "t_new"),
+        (
+            "CREATE TABLE u LIKE t; DROP TABLE t; ALTER TABLE u CHANGE a c text",
+            "u",
+        ),
     ] {
         for rule in [MASK, ("column.exclude.list", MASK.1)] {
             let mut schema = surveyed(TABLE, &[rule]);
@@ -350,16 +356,73 @@ fn hidden_column_stays_hidden_under_a_new_name_until_the_rules_change() {
             let stored = schema.stored();
             let withheld = schema.table(table);
             let fix = open(&stored, &[rule]).table(table).withheld.expect(sql).fix;
-            for columns in [fix.split('`').nth(1).unwrap(), "none"] {
-                assert!(
-                    open(&stored, &[(rule.0, columns)])
-                        .fate(&withheld)
-                        .starts_with("generation"),
-                    "{sql}"
-                );
+            let columns = fix.split('`').nth(1).unwrap();
+            for key in [rule.0, "column.mask.none"] {
+                let mut resumed = open(&stored, &[(key, columns)]);
+                resumed.show("other", Shown::Missing, 1);
+                let fate = resumed.fate(&withheld);
+                assert!(fate.starts_with("generation"), "{sql}: {fate}");
             }
+            let unrelated = open(&stored, &[(rule.0, "other")]);
+            assert!(unrelated.table(table).withheld.is_some(), "{sql}");
         }
     }
+}
+
+#[test]
+fn removed_rule_reveals_its_column_only_after_the_earlier_statements() {
+    let stored = surveyed(TABLE, &[MASK]).stored();
+    let mut schema = open(&stored, &[]);
+    let id = schema.table("t").id;
+    assert!(schema.definition(id).is_none());
+    schema.run("CREATE TABLE u LIKE t");
+
+    schema.request_survey();
+    schema.finish_survey(TABLE);
+    assert!(schema.definition(id).is_some());
+    assert_eq!(schema.table("t").secrets, None);
+    assert!(schema.table("u").withheld.is_some());
+}
+
+#[test]
+fn excluded_table_stays_hidden_unless_it_was_made_to_replace_another() {
+    for (sql, table, is_withheld) in [
+        ("RENAME TABLE x TO u", "u", true),
+        ("RENAME TABLE x TO u, u TO v", "v", true),
+        ("RENAME TABLE t TO u, x TO t", "t", true),
+        ("CREATE TABLE u LIKE x", "u", true),
+        ("CREATE TABLE old_x (id int)", "old_x", true),
+        ("RENAME TABLE t_tmp TO u", "u", true),
+        ("RENAME TABLE t TO u, t_tmp TO t", "t", false),
+    ] {
+        let mut schema = surveyed(TABLE, &[("table.exclude.list", r"db\.x,db\..*_tmp")]);
+        schema.run(sql);
+        let shown = schema.tables.scope().parse("db", TABLE);
+        schema.show(table, shown, 1);
+        assert_eq!(schema.table(table).withheld.is_some(), is_withheld, "{sql}");
+
+        let allowed = open(&schema.stored(), &[("column.mask.none", ".*")]);
+        assert_eq!(allowed.table(table).withheld, None, "{sql}");
+    }
+}
+
+#[test]
+fn generated_column_is_omitted_while_an_input_is_hidden() {
+    let sql =
+        "CREATE TABLE t (id int PRIMARY KEY, g text AS (lower(a)), h text AS (g), n int AS (id), a text)";
+    for (rules, expected) in [
+        (&[MASK][..], "id n a"),
+        (&[MASK, ("column.mask.none", r"db\.t\.g")], "id g h n a"),
+        (&[("column.truncate.to.1.chars", r"db\.t\.[ag]")], "id g n a"),
+    ] {
+        let columns = surveyed(sql, rules).table("t").columns;
+        let names = Vec::from_iter(columns.iter().map(|column| column.name.as_str()));
+        assert_eq!(names.join(" "), expected);
+    }
+
+    let mut schema = surveyed(sql, &[MASK]);
+    schema.run("ALTER TABLE t MODIFY g text");
+    assert!(schema.table("t").withheld.is_some());
 }
 
 #[test]
@@ -369,7 +432,7 @@ fn excluded_rows_stay_hidden_under_a_new_name_until_their_rule_is_removed() {
         ("ALTER TABLE t RENAME COLUMN b TO c", "t"),
         ("ALTER TABLE t MODIFY b text", "t"),
         ("RENAME TABLE t TO u", "u"),
-        ("RENAME TABLE t TO x; RENAME TABLE x TO u", "u"),
+        ("RENAME TABLE t TO mysql.t; RENAME TABLE mysql.t TO u", "u"),
         ("CREATE TABLE u LIKE t; RENAME TABLE t TO x, u TO t, x TO u", "u"),
         (
             "CREATE TABLE u LIKE t; ALTER TABLE t EXCHANGE PARTITION p WITH TABLE u",

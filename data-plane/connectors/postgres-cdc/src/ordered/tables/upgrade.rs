@@ -14,7 +14,7 @@ pub(crate) fn migrate(stored: &str, definitions: &Definitions) -> Option<String>
     for (oid, tracked) in &mut tables {
         let definition = definitions.tables.get(oid)?;
         let print = Fingerprint {
-            modes: tracked.print.modes,
+            retired: tracked.print.retired.clone(),
             ..definition.fingerprint()
         };
         let is_relabeled = |column: &Column| definitions.types.may_be_relabeled(column.type_oid);

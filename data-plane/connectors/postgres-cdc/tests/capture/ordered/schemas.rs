@@ -269,14 +269,8 @@ async fn masks_apply_to_loads_changes_and_fills_and_a_masked_key_makes_the_table
     ]);
     let mut follower = Follower::start(&mut database).await;
     follower.catch_up(&mut database).await;
-    let [key, generated] = ["t", "g"].map(|name| follower.replica(name).table.withheld.clone().unwrap());
-    assert!(
-        generated.reason.contains("`derived`") && generated.fix.contains("column.exclude.list"),
-        "{generated:?}"
-    );
+    let key = follower.replica("t").table.withheld.clone().unwrap();
     database.sql(printed_sql(&key.fix)[0]).await;
-    database.set(&[("column.exclude.list", ".*secret,.*derived")]);
-    follower.restart(&mut database).await;
     follower.catch_up(&mut database).await;
 
     database.sql("INSERT INTO t VALUES (2, 'y', 'bcd'); ALTER TABLE t ADD s text DEFAULT 'long'; UPDATE t SET n = 45 WHERE id = 2; UPDATE g SET id = 2").await;
@@ -357,6 +351,52 @@ async fn rename_or_detach_does_not_reveal_a_hidden_column() {
         ["1 *", "1 *"]
     );
     assert!(follower.replicas.values().all(|one| one.table.withheld.is_none()));
+}
+
+#[tokio::test]
+async fn hidden_data_under_another_name_is_withheld_until_a_rule_hides_or_allows_it() {
+    for (sql, parked) in [
+        ("ALTER TABLE t RENAME secret TO code", "t"),
+        (
+            "CREATE TABLE u (LIKE t INCLUDING ALL); INSERT INTO u TABLE t; DROP TABLE t",
+            "u",
+        ),
+        (
+            "DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY, code text); INSERT INTO t VALUES (1, 'x')",
+            "t",
+        ),
+        ("ALTER TABLE tokens RENAME TO u", "u"),
+        (
+            "CREATE TABLE tokens_old (LIKE tokens INCLUDING ALL); INSERT INTO tokens_old TABLE tokens",
+            "tokens_old",
+        ),
+    ] {
+        let mut database = Database::create(
+            "CREATE TABLE t (id int PRIMARY KEY, secret text); CREATE TABLE tokens (id int PRIMARY KEY, token text); \
+             INSERT INTO t VALUES (1, 'x'); INSERT INTO tokens TABLE t",
+        )
+        .await;
+        database.set(&[
+            ("column.exclude.list", "public.t.secret"),
+            ("table.exclude.list", "public.tokens"),
+        ]);
+        let mut follower = Follower::start(&mut database).await;
+        follower.catch_up(&mut database).await;
+        follower.restart(&mut database).await;
+        follower.kill();
+
+        database.sql(sql).await;
+        database.set(&[("column.exclude.list", "public.other.secret")]);
+        follower.restart(&mut database).await;
+        follower.catch_up(&mut database).await;
+        let problem = follower.replica(parked).table.withheld.clone().expect(sql);
+        assert!(!follower.replica(parked).lines().concat().contains('x'), "{sql}");
+
+        database.set(&[("column.mask.none", problem.fix.split('`').nth(1).unwrap())]);
+        follower.restart(&mut database).await;
+        follower.catch_up(&mut database).await;
+        assert_eq!(follower.replica(parked).lines(), ["1 x"], "{sql}");
+    }
 }
 
 #[tokio::test]

@@ -1,0 +1,233 @@
+//! Keeps hidden columns, rows and tables hidden when their values get other names.
+
+use towpath_cdc::hidden::{Hiding, Mark, Ruling, update_marks};
+use towpath_cdc::{CommonSettings, TableId};
+use towpath_copy::conditions;
+use towpath_copy::hiding::{Outline, exposure, stems};
+use towpath_copy::messages::{Problem, Secrets};
+use towpath_mysql_ddl::shape::Column;
+
+use super::Reload;
+use super::definition::{EXCLUDED, Treatment};
+use super::server::Scope;
+use super::state::Entry;
+use super::tables::Tables;
+
+/// What the rules do to the columns of a table.
+pub(super) struct Treated {
+    /// One treatment for each column of the shape.
+    pub(super) treatments: Vec<Treatment>,
+    pub(super) secrets: Secrets,
+    /// Set if the table has hidden values that no rule covers.
+    pub(super) exposure: Option<Problem>,
+}
+
+/// The tables with hidden data, at one time. A new table can be a backup of any of them.
+pub(super) struct Originals(Vec<Original>);
+
+struct Original {
+    outline: Outline,
+    hidden: Vec<Column>,
+    condition: Option<conditions::Mark>,
+    tested: Vec<String>,
+}
+
+pub(super) fn is_hidden(column: &Column) -> bool {
+    column.hidden_by != 0 || column.mark.is_some()
+}
+
+/// Hides a column that can have the values of `source`, unless it is hidden already.
+pub(super) fn inherit(column: &mut Column, source: &Column) {
+    if !is_hidden(column) {
+        column.hidden_by = source.hidden_by;
+        column.mark.clone_from(&source.mark);
+    }
+}
+
+impl Originals {
+    pub(super) fn new(tables: &Tables) -> Self {
+        let originals = tables.entries().values().filter(|entry| entry.has_secrets());
+        let original = |entry: &Entry| Original {
+            outline: entry.outline(),
+            hidden: Vec::from_iter(
+                entry
+                    .shape
+                    .columns
+                    .iter()
+                    .filter(|column| is_hidden(column))
+                    .cloned(),
+            ),
+            condition: entry.condition,
+            tested: entry.tested_columns(),
+        };
+        Self(originals.map(original).collect())
+    }
+
+    /// Passes the hidden columns and the row condition of each original on to a new table that resembles it.
+    pub(super) fn pass_on(&self, entry: &mut Entry, scope: &Scope) {
+        let outline = entry.outline();
+        for original in &self.0 {
+            for source in &original.hidden {
+                for index in outline.receivers(&original.outline, &source.name) {
+                    inherit(&mut entry.shape.columns[index], source);
+                }
+            }
+            if original.condition.is_some() && outline.may_have_rows_of(&original.outline, &original.tested) {
+                entry.condition = entry.condition.or(original.condition);
+            }
+        }
+
+        let mut namesakes = stems(&entry.name.name).into_iter().map(|name| TableId {
+            namespace: entry.name.namespace.clone(),
+            name,
+        });
+        if entry.excluded_as.is_none() {
+            entry.excluded_as = namesakes.find(|name| scope.excludes(name));
+        }
+        entry.view = None;
+    }
+}
+
+impl Entry {
+    pub(super) fn has_secrets(&self) -> bool {
+        self.condition.is_some() || self.excluded_as.is_some() || self.shape.columns.iter().any(is_hidden)
+    }
+
+    /// The columns that the table's row condition tests.
+    pub(super) fn tested_columns(&self) -> Vec<String> {
+        let is_tested = |column: &&Column| self.filter().is_some_and(|filter| filter.tests_column(column.id));
+        let tested = self.shape.columns.iter().filter(is_tested);
+        tested.map(|column| column.name.clone()).collect()
+    }
+
+    fn outline(&self) -> Outline {
+        let columns = self.shape.columns.iter().map(|column| &column.name);
+        Outline::new(&self.name.namespace, &self.name.name, columns)
+    }
+
+    /// Mutes the table if the rule for one of its columns was removed. The rule may have moved to a name that the
+    /// column gets later in the binlog.
+    pub(super) fn mute_if_revealed(&mut self, common: &CommonSettings) {
+        self.is_muted |= self.shape.columns.iter().any(|column| {
+            column.mark.as_ref().is_some_and(|mark| {
+                !mark.is_derived
+                    && mark.name == format!("{}.{}", self.name, column.name)
+                    && mark.hiding > Treatment::new(common, &self.name, column).hiding()
+            })
+        });
+    }
+
+    /// Applies the rules for the name `ruled` to the columns, and updates their marks. `is_selected` is false for a
+    /// table that is neither copied nor the shadow table of a copied one.
+    pub(super) fn treat_columns(
+        &mut self,
+        common: &CommonSettings,
+        ruled: &TableId,
+        is_selected: bool,
+    ) -> Treated {
+        self.mark_excluded_table(common, is_selected && *ruled == self.name);
+        let (mut treatments, rulings) = self.apply_rules(common, ruled, is_selected);
+
+        let columns = self.shape.columns.iter().zip(&treatments);
+        // An offset can say that a column is hidden without saying under which name.
+        let mut marks = Vec::from_iter(columns.map(|(column, treatment)| {
+            let is_unexplained = column.hidden_by != 0 && treatment.digest() == 0;
+            let unnamed = || is_unexplained.then(|| Mark::new(String::new(), Hiding::Whole));
+            column.mark.clone().or_else(unnamed)
+        }));
+        let exposed = update_marks(&rulings, &mut marks);
+
+        let mut secrets = Secrets::default();
+        let mut is_remasked = false;
+        for (index, (column, mark)) in self.shape.columns.iter_mut().zip(marks).enumerate() {
+            match mark.as_ref().map(|mark| mark.hiding) {
+                Some(Hiding::Whole) => secrets.hidden.push(column.name.clone()),
+                Some(Hiding::Part) => secrets.truncated.push(column.name.clone()),
+                Some(Hiding::Nothing) | None => {}
+            }
+            if rulings[index].is_allowed {
+                secrets.allowed.push(column.name.clone());
+            }
+            // A muted table keeps its marks, for the renames and backups that the stream has yet to pass.
+            let hiding = |mark: &Option<Mark>| mark.as_ref().map(|mark| mark.hiding);
+            if !self.is_muted || hiding(&mark) >= hiding(&column.mark) {
+                column.mark = mark;
+            }
+
+            if exposed.contains(&index) {
+                treatments[index] = Treatment::Skip;
+            }
+            let digest = treatments[index].digest();
+            is_remasked |= std::mem::replace(&mut column.hidden_by, digest) != digest && digest != EXCLUDED;
+        }
+        if is_remasked {
+            self.reload(Reload::Generation, "the rule for one of its columns has changed");
+        }
+
+        let exposed = exposed.iter().map(|index| &self.shape.columns[*index]);
+        let exposed = Vec::from_iter(exposed.map(|column| {
+            let origin = column.mark.as_ref().map(|mark| mark.name.as_str());
+            (column.name.as_str(), origin.unwrap_or_default())
+        }));
+        Treated {
+            exposure: exposure(&self.name.to_string(), &exposed, treatments.len()),
+            treatments,
+            secrets,
+        }
+    }
+
+    /// Marks all columns of a table that has the rows of an excluded one, once they are known.
+    fn mark_excluded_table(&mut self, common: &CommonSettings, is_copied: bool) {
+        if common.filters.excludes_table(&self.name) {
+            self.excluded_as = None;
+        }
+        let is_due = is_copied && self.is_known();
+        if let Some(origin) = self
+            .excluded_as
+            .take_if(|_| is_due)
+            .filter(|origin| *origin != self.name)
+        {
+            for column in &mut self.shape.columns {
+                column.mark = Some(Mark::new(format!("{origin}.*"), Hiding::Whole));
+            }
+        }
+    }
+
+    fn apply_rules(
+        &self,
+        common: &CommonSettings,
+        ruled: &TableId,
+        is_selected: bool,
+    ) -> (Vec<Treatment>, Vec<Ruling>) {
+        let mut treatments = Vec::new();
+        let mut rulings = Vec::new();
+        for column in &self.shape.columns {
+            // Apply only masks to a parent table that is not copied, because a user has no reason to name its columns
+            // in `column.include.list`.
+            let treatment = if is_selected || is_hidden(column) {
+                Treatment::new(common, ruled, column)
+            } else {
+                Treatment::from_masks(common, ruled, column)
+            };
+            let name = format!("{ruled}.{}", column.name);
+            rulings.push(Ruling {
+                hiding: treatment.hiding(),
+                is_allowed: common.filters.allows_column(&name),
+                is_generated: !column.inputs.is_empty(),
+                is_derived: false,
+                name,
+            });
+            treatments.push(treatment);
+        }
+
+        // One pass is enough, because a generated column can use only the generated columns before it.
+        for (index, column) in self.shape.columns.iter().enumerate() {
+            let inputs = column.inputs.iter().filter_map(|name| self.shape.position(name));
+            let input = inputs.map(|input| rulings[input].hiding).max();
+            if rulings[index].derive(input.unwrap_or_default()) {
+                treatments[index] = Treatment::Skip;
+            }
+        }
+        (treatments, rulings)
+    }
+}

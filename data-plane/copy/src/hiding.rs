@@ -1,0 +1,212 @@
+//! Recognizes the tables that can have another table's hidden data, such as a backup or a migration's shadow table.
+//! No log says where a table's rows came from, so this compares the names of tables and columns.
+
+use crate::keys::shell_word;
+use crate::messages::{Problem, Secrets, Table};
+
+/// The words that are added to a table's name to name a backup or a replacement.
+const AFFIXES: [&str; 22] = [
+    "archive", "archived", "backup", "bak", "bk", "bkp", "bkup", "copy", "del", "deleted", "gho", "new",
+    "next", "old", "orig", "original", "prev", "shadow", "snapshot", "staging", "temp", "tmp",
+];
+
+/// The names of a table and of all its columns, including the hidden ones.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Outline {
+    schema: String,
+    table: String,
+    stems: Vec<String>,
+    columns: Vec<String>,
+}
+
+impl Outline {
+    pub fn new(schema: &str, table: &str, columns: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Self {
+            schema: schema.to_owned(),
+            table: table.to_owned(),
+            stems: stems(table),
+            columns: columns.into_iter().map(Into::into).collect(),
+        }
+    }
+
+    pub(crate) fn from_table(table: &Table) -> Self {
+        let name = table.name.clone().unwrap_or_default();
+        let hidden = table.secrets.iter().flat_map(|secrets| &secrets.hidden);
+        let copied = table.columns.iter().map(|column| &column.name);
+        let mut outline = Self::new(&name.schema, &name.name, copied.chain(hidden));
+        outline.columns.sort();
+        outline.columns.dedup();
+        outline
+    }
+
+    pub fn columns(&self) -> &[String] {
+        &self.columns
+    }
+
+    /// Returns the indexes of the columns that can have the values of a column of `original`.
+    pub fn receivers(&self, original: &Self, column: &str) -> Vec<usize> {
+        let is_namesake = self.is_namesake(original);
+        if let Some(index) = self.position(column) {
+            let is_similar = is_namesake || 2 * self.count_shared(original) > self.columns.len();
+            return Vec::from_iter(is_similar.then_some(index));
+        }
+
+        // A migration may have renamed the column to any that the original lacks.
+        if !is_namesake
+            || self.schema != original.schema
+            || 2 * self.count_shared(original) < self.columns.len()
+        {
+            return Vec::new();
+        }
+        let is_new = |index: &usize| original.position(&self.columns[*index]).is_none();
+        (0..self.columns.len()).filter(is_new).collect()
+    }
+
+    /// Whether the table can have the rows of `original`, whose row condition reads the `tested` columns. Unrelated
+    /// tables often share such a column, so one with an unrelated name must not have any column of its own.
+    pub fn may_have_rows_of(&self, original: &Self, tested: &[String]) -> bool {
+        if self.is_namesake(original) {
+            return 2 * self.count_shared(original) >= self.columns.len();
+        }
+        !tested.is_empty()
+            && tested.iter().all(|column| self.position(column).is_some())
+            && self.count_shared(original) == self.columns.len()
+    }
+
+    fn is_namesake(&self, original: &Self) -> bool {
+        self.table == original.table || self.stems.contains(&original.table)
+    }
+
+    fn position(&self, column: &str) -> Option<usize> {
+        self.columns
+            .iter()
+            .position(|own| own.eq_ignore_ascii_case(column))
+    }
+
+    fn count_shared(&self, other: &Self) -> usize {
+        let shared = self.columns.iter().filter(|own| other.position(own).is_some());
+        shared.count()
+    }
+}
+
+impl Secrets {
+    /// Returns `None` if there is nothing to store, so that the definition of an ordinary table stays small.
+    pub fn into_option(self) -> Option<Self> {
+        (self != Self::default()).then_some(self)
+    }
+}
+
+/// Returns the names of the tables that `table` is named after, such as `users` for `users_backup_2027`.
+pub fn stems(table: &str) -> Vec<String> {
+    let is_affix = |word: &&&str| {
+        let word = word.trim_end_matches(|character: char| character.is_ascii_digit());
+        ["", "v"].contains(&word) || AFFIXES.iter().any(|affix| affix.eq_ignore_ascii_case(word))
+    };
+    let words: Vec<_> = table.split('_').collect();
+    let leading = words.iter().take_while(is_affix).count();
+    let trailing = words.iter().rev().take_while(is_affix).count();
+
+    let mut stems = Vec::new();
+    for start in 0..=leading {
+        let ends = (words.len() - trailing).max(start + 1)..=words.len();
+        stems.extend(ends.map(|end| words[start..end].join("_")));
+    }
+    stems.retain(|stem| !stem.is_empty() && stem != table);
+    stems
+}
+
+/// Whether an excluded table stays hidden after this rename. It does not if it was prepared to replace the table whose
+/// name it takes, as when `orders_new` becomes `orders`.
+pub fn keeps_exclusion(from: &str, to: &str) -> bool {
+    !stems(from).iter().any(|stem| stem == to)
+}
+
+/// Returns why a table is withheld, if it has exposed columns. Each is given as its name, and as the qualified name
+/// under which its values were hidden, which can be empty.
+pub fn exposure(table: &str, exposed: &[(&str, &str)], column_count: usize) -> Option<Problem> {
+    let origin = match exposed.first()? {
+        (_, "") => "a masked or excluded column".to_owned(),
+        (_, name) => format!("the hidden `{name}`"),
+    };
+    let columns = exposed.iter().map(|(column, _)| *column);
+    Some(Problem::new(
+        format!("it can have values of {origin} under a name that no rule hides"),
+        advice(table, &Vec::from_iter(columns), column_count),
+    ))
+}
+
+/// Names the choices for the columns that no rule hides or allows.
+pub(crate) fn advice(table: &str, columns: &[&str], column_count: usize) -> String {
+    let columns = if columns.len() == column_count {
+        &["*"]
+    } else {
+        columns
+    };
+    let globs: Vec<_> = columns.iter().map(|column| format!("{table}.{column}")).collect();
+    let globs = globs.join(",");
+    format!(
+        "hide `{globs}` with `--exclude-columns` or `--mask`, or exclude the table; to copy the values, add `--mask {}` \
+         (a connector's `column.mask.none`)",
+        shell_word(&format!("{globs}=none"))
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses `SCHEMA TABLE COLUMN...`.
+    fn outline(text: &str) -> Outline {
+        let words: Vec<_> = text.split(' ').collect();
+        Outline::new(words[0], words[1], words[2..].iter().copied())
+    }
+
+    #[test]
+    fn backups_and_shadow_tables_receive_a_hidden_column() {
+        let users = outline("s users id name email");
+        for (table, expected) in [
+            ("s saved id email", &[1][..]),
+            ("s saved id name Email at", &[2]),
+            ("s users_2027 email a b c", &[0]),
+            ("backup users email a b c", &[0]),
+            ("s users_new id name mail age", &[2, 3]),
+            ("s users id mail", &[1]),
+            ("s invitations id email token sender", &[]),
+            ("s users_roles id role", &[]),
+            ("s users_old id name", &[]),
+            ("other users id name role", &[]),
+        ] {
+            assert_eq!(outline(table).receivers(&users, "email"), expected, "{table}");
+        }
+    }
+
+    #[test]
+    fn backups_can_have_filtered_rows() {
+        let orders = outline("s orders id status total");
+        for (table, expected) in [
+            ("s saved id status", true),
+            ("s orders_bak id total at", true),
+            ("s totals id total", false),
+            ("s jobs id status name", false),
+        ] {
+            let found = outline(table).may_have_rows_of(&orders, &["status".to_owned()]);
+            assert_eq!(found, expected, "{table}");
+        }
+    }
+
+    #[test]
+    fn only_the_words_of_backups_are_removed_from_a_name() {
+        for name in [
+            "api_keys_old",
+            "_api_keys_gho",
+            "tmp_api_keys",
+            "api_keys_BAK2_2027_01",
+            "api_keys_v2",
+        ] {
+            assert!(stems(name).contains(&"api_keys".to_owned()), "{name}");
+        }
+        for name in ["api_keys", "api_keys_usage", "old", "_", ""] {
+            assert_eq!(stems(name), [""; 0], "{name}");
+        }
+    }
+}
