@@ -52,6 +52,8 @@ pub enum Service {
     PostgresPrimary,
     /// A standby that can take over logical slots. It starts `PostgresPrimary` too.
     PostgresStandby,
+    /// Pools the connections to `Postgres`, and starts it too.
+    PgBouncer,
     OpenSearch,
     /// OpenSearch behind TLS and basic authentication.
     OpenSearchSecure,
@@ -102,6 +104,7 @@ impl Service {
             Self::Postgres => "postgres",
             Self::PostgresPrimary => "postgres-primary",
             Self::PostgresStandby => "postgres-standby",
+            Self::PgBouncer => "pgbouncer",
             Self::OpenSearch => "opensearch",
             Self::OpenSearchSecure => "opensearch-secure",
             Self::Elasticsearch => "elasticsearch",

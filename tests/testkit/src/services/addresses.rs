@@ -122,6 +122,11 @@ impl Services {
         self.database("POSTGRES_STANDBY")
     }
 
+    /// PgBouncer, in front of [`Self::postgres`]. It pools by transaction for the user `app`, and by session for `postgres`.
+    pub fn pgbouncer(&self) -> Database {
+        self.database("PGBOUNCER")
+    }
+
     /// ClickHouse's HTTP URL, without a trailing slash. The user `app` has the password `secret`.
     pub fn clickhouse_url(&self) -> &str {
         self.get("CLICKHOUSE_URL")

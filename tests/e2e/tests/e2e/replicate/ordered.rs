@@ -8,6 +8,7 @@ mod failover;
 mod loads;
 mod no_kafka;
 mod own_target;
+mod pooler;
 mod recovery;
 mod resources;
 mod setup;
