@@ -31,6 +31,15 @@ pub enum DbError {
         #[source]
         source: BoxError,
     },
+    #[error(
+        "could not connect to {database}: it has reached a connection limit; close other connections, or raise the \
+         limit of the server, the database or the user"
+    )]
+    ConnectionLimit {
+        database: String,
+        #[source]
+        source: BoxError,
+    },
     #[error("could not connect to {database}: {advice}")]
     Refused {
         database: String,
@@ -167,6 +176,13 @@ impl DbError {
         }
     }
 
+    pub(crate) fn connection_limit(database: &str, source: BoxError) -> Self {
+        Self::ConnectionLimit {
+            database: database.to_owned(),
+            source,
+        }
+    }
+
     /// Creates the error for a login that lacked a password, or that the server rejected.
     pub(crate) fn login(database: &str, advice: String, source: BoxError) -> Self {
         Self::Login {
@@ -180,7 +196,9 @@ impl DbError {
     /// host may be a typo. `NotFound` is retried only if an earlier connection has succeeded.
     pub fn is_transient_at_start(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::Lost { .. } | Self::Busy(_) => true,
+            Self::Unreachable { .. } | Self::ConnectionLimit { .. } | Self::Lost { .. } | Self::Busy(_) => {
+                true
+            }
             Self::Token(error) => error.is_transient,
             Self::NotFound { .. }
             | Self::Refused { .. }
@@ -198,9 +216,11 @@ impl DbError {
 
     pub fn remedy(&self) -> Remedy {
         match self {
-            Self::Unreachable { .. } | Self::NotFound { .. } | Self::Lost { .. } | Self::Stalled => {
-                Remedy::Reconnect
-            }
+            Self::Unreachable { .. }
+            | Self::NotFound { .. }
+            | Self::ConnectionLimit { .. }
+            | Self::Lost { .. }
+            | Self::Stalled => Remedy::Reconnect,
             Self::Busy(_) => Remedy::Retry,
             Self::Token(error) if error.is_transient => Remedy::Reconnect,
             Self::Refused { .. }

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::sink::{Alteration, Place};
 use towpath_sql_client::connection::Connection;
 use towpath_sql_client::error::DbError;
@@ -29,6 +30,9 @@ const OPTIONS: &str = "-c search_path=pg_catalog -c DateStyle=ISO,MDY -c Interva
 const HAS_OPTIONS: &str = "SELECT pg_catalog.current_setting('towpath.has_options', true)";
 /// Makes a busy server notice that the job was dropped. PostgreSQL 13 and servers on Windows reject the setting.
 const CHECK_CLIENT: &str = "SET client_connection_check_interval = '250ms'";
+
+/// How long a build must have run before the transaction that it waits for is reported.
+const REPORT_WAIT_AFTER: &str = "5s";
 
 /// The comment that starts a concurrent statement. It identifies the job's server process, which holds no lock on the
 /// state.
@@ -99,6 +103,30 @@ pub(super) async fn build_indexes(db: &Database, builds: &Builds, alteration: &A
         }
     }
     Ok(())
+}
+
+/// Names the session that the job's concurrent statement waits for. Call it on the first connection, between
+/// transactions. Omits the session's query, which could contain row values.
+pub(super) async fn find_blocker(db: &Database) -> Result<Option<Finding>, DbError> {
+    let sql = format!(
+        "{}; SELECT a.pid, a.usename, a.application_name FROM pg_stat_activity job \
+         JOIN pg_stat_activity a ON a.pid = ANY(pg_blocking_pids(job.pid)) \
+         WHERE job.datname = current_database() AND starts_with(job.query, {}) AND a.usename IS NOT NULL \
+         AND job.query_start < clock_timestamp() - interval '{REPORT_WAIT_AFTER}' ORDER BY a.pid LIMIT 1; COMMIT",
+        db.link().begin(),
+        literal(&tag(&db.own().to_string()))
+    );
+    Ok(db.rows(&sql).await?.pop().map(|[pid, user, application]| {
+        let message = format!(
+            "an index build waits for the open transaction of process {pid} of the target (user \"{user}\", application \
+             \"{application}\"), and delays other index builds and reloads"
+        );
+        let fix = format!(
+            "the build continues once that transaction ends; to end it now, in the target, run \
+             `SELECT pg_terminate_backend({pid})`"
+        );
+        Finding::new(FindingKind::NoProgress, Severity::Degraded, message, fix)
+    }))
 }
 
 /// Drops the indexes that the sink's interrupted or failed builds have left. The server still updates them at each write.

@@ -149,7 +149,13 @@ impl Target for PostgresTarget {
     }
 
     async fn inspect(&mut self, tables: &[Place]) -> Result<Inspection, TargetError> {
-        self.session()?.inspect(tables).await
+        let has_job = !self.is_ready();
+        let session = self.session()?;
+        let mut inspection = session.inspect(tables).await?;
+        if has_job {
+            inspection.findings.extend(session.find_job_blocker().await?);
+        }
+        Ok(inspection)
     }
 
     async fn close(&mut self) {

@@ -83,6 +83,11 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
         .await?;
         locked = link.read(&lock).await;
     }
+    if locked.as_ref().is_err_and(is_timeout)
+        && let Some(error) = name_lock_holder(link, &own).await?
+    {
+        return Err(error);
+    }
 
     if let count @ (0 | 2..) = locked?.len() {
         let problem = match count {
@@ -112,6 +117,25 @@ pub(super) async fn open(link: &Link, schema: &str) -> Result<Stored, DbError> {
     // Each step sends all of its requests when it is first polled, so the commit comes last.
     let ((), stored, ()) = try_join!(journal, read_tables(link, schema, &names), link.run(&commit))?;
     Ok(stored)
+}
+
+/// Names another role's session that has locked the state. It may be a restore, so the sink does not terminate it. If it
+/// is a task that froze during a `COPY`, no timeout of the server ends it.
+async fn name_lock_holder(link: &Link, own: &str) -> Result<Option<DbError>, DbError> {
+    let sql = format!(
+        "ROLLBACK; SELECT a.pid, a.usename, a.application_name FROM pg_catalog.pg_locks l \
+         JOIN pg_catalog.pg_stat_activity a ON a.pid = l.pid WHERE {} AND l.granted \
+         AND a.datname = pg_catalog.current_database() AND a.usename <> current_user ORDER BY a.pid LIMIT 1",
+        state_lock(own, "RowExclusiveLock")
+    );
+    Ok(link.rows(&sql).await?.pop().map(|[pid, user, application]| {
+        let message = format!(
+            "process {pid} of the target (user \"{user}\", application \"{application}\") has locked the sink's state; if \
+             it belongs to an earlier task, in the target, as that user or a superuser, run \
+             `SELECT pg_terminate_backend({pid})`"
+        );
+        DbError::Busy(message.into())
+    }))
 }
 
 /// Terminates the server process of any job of this sink, and waits for it to release its locks.

@@ -12,6 +12,8 @@ pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> 
         Error::Server(server) => match server.code {
             // Variants of "access denied", and "password required".
             1044 | 1045 | 1698 | 3118 | 4151 => return DbError::login(database, denied, cause(error)),
+            // `max_connections`, `max_user_connections`, and an account's own limits.
+            1040 | 1203 | 1226 => return DbError::connection_limit(database, cause(error)),
             1049 => Some("it has no such database; check `connection.url`".to_owned()),
             1298 => Some(
                 "the server does not know the session time zone; load its time zone tables (`mariadb-tzinfo-to-sql`, \
@@ -149,6 +151,9 @@ mod tests {
             let error = while_connecting(server(code, state), "d", String::new());
             assert_eq!(error.remedy(), remedy, "{code}");
         }
+        let full = while_connecting(server(1226, "42000"), "d", String::new());
+        assert!(full.is_transient_at_start() && full.to_string().contains("connection limit"));
+
         let denied = crate::error::access_denied(Some("app"));
         let message = while_connecting(server(1045, "28000"), "mysql://h:1/d", denied).to_string();
         assert_eq!(

@@ -14,7 +14,11 @@ pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> 
         Some(state) if state.starts_with("3D") => {
             Some("it has no such database; check `connection.url`".to_owned())
         }
-        _ if is_pooler_error(&error) => Some(
+        Some("53300") => return DbError::connection_limit(database, error.into()),
+        _ if has_message(&error, "no more connections allowed") => {
+            return DbError::connection_limit(database, error.into());
+        }
+        _ if has_message(&error, "unsupported startup parameter") => Some(
             "a connection pooler rejects the connection properties `options` and `currentSchema`; remove them, or \
              configure the pooler to ignore them (PgBouncer's `ignore_startup_parameters`)"
                 .to_owned(),
@@ -43,13 +47,10 @@ pub(super) fn while_connecting(error: Error, database: &str, denied: String) -> 
     DbError::not_connected(database, advice, source)
 }
 
-fn is_pooler_error(error: &Error) -> bool {
+/// Identifies an error of PgBouncer, which uses one SQLSTATE for all of them.
+fn has_message(error: &Error, start: &str) -> bool {
     let server_error = error.as_db_error();
-    server_error.is_some_and(|server_error| {
-        server_error
-            .message()
-            .starts_with("unsupported startup parameter")
-    })
+    server_error.is_some_and(|server_error| server_error.message().starts_with(start))
 }
 
 /// Returns advice for client-side errors. They have no error code, so the message is matched.

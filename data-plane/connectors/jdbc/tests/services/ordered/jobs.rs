@@ -1,5 +1,6 @@
 //! The PostgreSQL target's jobs and journal. These tests call the target directly, to control when a job ends.
 
+use towpath_connect::FindingKind;
 use towpath_copy::sink::{
     Action, Alteration, Checkpoint, Deletion, FaultKind, Jobs, Page, Pages, Place, Publication, Role, RowSet,
     Target, TargetError,
@@ -326,6 +327,74 @@ async fn online_index_build_blocks_no_write_and_leaves_no_invalid_index() {
         query(&db, "SELECT to_regclass('good'), count(*) FROM t").await,
         "(good,3)"
     );
+}
+
+#[tokio::test]
+async fn inspection_names_the_transaction_that_delays_an_online_index_build() {
+    let db = Postgres::create().await;
+    let mut target = open(&db).await;
+    let old = keyed(1, "t", &["id int4!"]);
+    let mut new = old.clone();
+    new.indexes.push(index("good", 0, "id + 1"));
+    load(&mut target, &old, &["1"]).await;
+    let analyst = db.as_user("postgres").await;
+    analyst
+        .run("SET application_name = analyst; BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        .await;
+
+    let actions = start_online(&mut target, alter(&old, &new));
+    let mut findings = Vec::new();
+    wait_until(async || {
+        findings = target.inspect(&[]).await.unwrap().findings;
+        !findings.is_empty()
+    })
+    .await;
+    assert!(findings[0].message.contains("analyst"), "{findings:?}");
+
+    db.as_user("postgres").await.run(advice(&findings[0].fix)).await;
+    finish(&mut target, &actions).await;
+    assert_eq!(query(&db, "SELECT to_regclass('good')").await, "(good)");
+}
+
+#[tokio::test]
+async fn health_stays_degraded_while_a_failed_job_is_repeated() {
+    let db = Postgres::create().await;
+    let admin = db.as_user("postgres").await;
+    // The first build loses its connection, and the second waits for the test's lock.
+    admin
+        .run(
+            "CREATE SEQUENCE builds; CREATE FUNCTION fail() RETURNS event_trigger SECURITY DEFINER LANGUAGE plpgsql AS \
+             $$BEGIN IF nextval('public.builds') = 1 THEN PERFORM pg_terminate_backend(pg_backend_pid()); END IF; \
+             PERFORM pg_advisory_xact_lock(1); END$$; \
+             CREATE EVENT TRIGGER fail ON ddl_command_start WHEN TAG IN ('CREATE INDEX') EXECUTE FUNCTION fail(); \
+             SELECT pg_advisory_lock(1)",
+        )
+        .await;
+    let mut config = config_at(&db.url_with("&options=-c%20lock_timeout=0"), "sink");
+    config.insert("copy.job.min.rows", "1");
+    let table = keyed(1, "t", &["id int4!"]);
+    let mut stream = Stream::start(&config, &[&table]).await;
+    let is_degraded = |stream: &Stream| {
+        let mut findings = stream.task.findings().into_iter();
+        findings.any(|finding| finding.kind == FindingKind::Unavailable)
+    };
+
+    stream.stage(&table, &["1"]).await;
+    wait_until(async || {
+        stream.deliver().await;
+        query(&admin, "SELECT last_value FROM builds").await == "(2)"
+    })
+    .await;
+    stream.commit().await;
+    assert!(is_degraded(&stream));
+
+    admin.run("SELECT pg_advisory_unlock(1)").await;
+    wait_until(async || {
+        stream.deliver().await;
+        stream.report(&table).state == TableState::Live
+    })
+    .await;
+    assert!(!is_degraded(&stream));
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! Parked tables and their advice, stale tasks, and restored or unavailable targets.
 
 use tokio::process::Command;
+use towpath_copy::sink::{Target, TargetError};
+use towpath_postgres_target::PostgresTarget;
 use towpath_testkit::Services;
 
 use super::*;
@@ -272,4 +274,30 @@ async fn restored_dump_continues_without_a_load_once_it_is_writable() {
     stream.idle().await;
     stream.live(&table).await;
     assert_eq!(query(&db, "TABLE t").await, "(1,b) (2,b) (3,b)");
+}
+
+#[tokio::test]
+async fn successor_names_a_connection_limit_and_the_frozen_session_of_another_role() {
+    let db = Postgres::create().await;
+    let admin = db.as_user("postgres").await;
+    let (config, table) = (config(&db, "sink"), keyless(1, "t", &["id int4"]));
+    let mut frozen = Stream::start(&config_at(&db.url(), "sink"), &[&table]).await;
+    frozen.task.stop().await;
+    let mut frozen = frozen.successor(&self::config(&admin, "sink")).await;
+    frozen.load(&table, &[]).await;
+    frozen.change(&table, &["+1"]).send().await;
+    let mut successor = PostgresTarget::from_config("sink", &config).unwrap();
+    let mut error = async || match successor.open().await {
+        Err(TargetError::Target(error)) if error.kind() == ErrorKind::Retriable => Chain(&error).to_string(),
+        other => panic!("{other:?}"),
+    };
+
+    let limit = format!("ALTER DATABASE {} CONNECTION LIMIT", db.name);
+    admin.run(&format!("{limit} 0")).await;
+    let message = error().await;
+    assert!(message.contains("has reached a connection limit"), "{message}");
+    admin.run(&format!("{limit} -1")).await;
+
+    admin.run(advice(&error().await)).await;
+    successor.open().await.unwrap();
 }

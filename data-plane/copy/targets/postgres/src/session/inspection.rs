@@ -12,7 +12,7 @@ use super::Session;
 use crate::columns::Rows;
 use crate::errors::{describe, is_missing, is_permanent};
 use crate::integrity::{self, TableStates};
-use crate::{indexes, publish};
+use crate::{concurrent, indexes, publish};
 
 impl Session {
     pub(crate) async fn inspect(&mut self, places: &[Place]) -> Result<Inspection, TargetError> {
@@ -60,6 +60,18 @@ impl Session {
 
         limit_findings(&mut inspection.findings);
         Ok(inspection)
+    }
+
+    pub(crate) async fn find_job_blocker(&mut self) -> Result<Option<Finding>, TargetError> {
+        match concurrent::find_blocker(&self.db).await {
+            Ok(finding) => Ok(finding),
+            // An administrator can revoke access to `pg_stat_activity`.
+            Err(error) if is_permanent(&error) => {
+                self.recover(error.into()).await;
+                Ok(None)
+            }
+            Err(error) => Err(self.recover(error.into()).await),
+        }
     }
 
     async fn clean_up_and_read_states(&mut self) -> Result<TableStates, DbError> {
