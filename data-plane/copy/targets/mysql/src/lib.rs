@@ -14,6 +14,7 @@ mod changes;
 mod comparison;
 mod dialect;
 mod errors;
+mod grants;
 mod inspection;
 mod journal;
 mod link;

@@ -45,6 +45,8 @@ struct Server {
     max_packet: usize,
     /// Whether `binlog_format` is `STATEMENT`. That format causes harmless warnings, so warnings are then ignored.
     logs_statements: bool,
+    /// The lines of `SHOW GRANTS`.
+    grants: Vec<String>,
 }
 
 impl Link {
@@ -61,6 +63,7 @@ impl Link {
                 is_mariadb: false,
                 max_packet: usize::MAX,
                 logs_statements: false,
+                grants: Vec::new(),
             },
             names: Names::new(&settings.schema, ""),
             lock_holder: String::new(),
@@ -77,6 +80,8 @@ impl Link {
             is_mariadb: version.contains("MariaDB"),
             max_packet: packet.parse().unwrap_or(usize::MAX),
             logs_statements: format == "STATEMENT",
+            // Ignore a failure, because only the swap of a table needs the grants.
+            grants: link.rows::<1>("SHOW GRANTS").await.unwrap_or_default().concat(),
         };
 
         let numbers: Vec<_> = version
@@ -114,6 +119,10 @@ impl Link {
 
     pub(super) fn is_mariadb(&self) -> bool {
         self.server.is_mariadb
+    }
+
+    pub(super) fn grants_at_login(&self) -> &[String] {
+        &self.server.grants
     }
 
     pub(super) fn max_packet(&self) -> usize {

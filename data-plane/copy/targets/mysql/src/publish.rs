@@ -26,7 +26,7 @@ use crate::staging::StagingTables;
 use crate::tables::{self, has_indexes, index_additions, missing_indexes};
 use crate::transaction::Transaction;
 use crate::values::{Field, same_key, same_values};
-use crate::{locks, state};
+use crate::{grants, locks, state, validation};
 
 /// Tables below this size are indexed in one shared request. A crash during the request forces all of them to be
 /// reloaded.
@@ -385,6 +385,7 @@ async fn prepare_swap(
         algorithm = Algorithm::Copy;
     }
     if let Some(old_name) = &member.old_name {
+        require_visible_triggers(link, old_name).await?;
         require_no_dependents(link, old_name).await?;
         // Rebuild the table, so that a reader with an older snapshot gets a retriable error instead of a partial
         // load.
@@ -527,6 +528,17 @@ async fn first_locked<'a>(link: &mut Link, members: &'a [Member<'_>]) -> Result<
         }
     }
     Ok(None)
+}
+
+/// Fails if the table could have triggers that [`require_no_dependents`] would not find.
+async fn require_visible_triggers(link: &mut Link, name: &str) -> Result<()> {
+    if grants::can_see_triggers(link, name).await? {
+        return Ok(());
+    }
+    Err(TableError::rejected(
+        "its reload replaces the table in the target, and could lose triggers that the sink's user cannot see",
+        validation::grant_advice(link).await?,
+    ))
 }
 
 /// Fails if the table has triggers or incoming foreign keys, because a swap would lose them.

@@ -259,6 +259,37 @@ async fn reloads_keep_what_users_have_added() {
 }
 
 #[tokio::test]
+async fn swap_waits_until_the_sink_can_see_the_triggers_that_it_would_lose() {
+    let services = Services::require(&[mysql_service()]).await.unwrap();
+    let db = MariaDb::create_on(&services).await;
+    let as_root = async |sql: &str| services.tool(mysql_service(), &["-e", sql]).await.unwrap();
+    let user = &db.name;
+    as_root(&format!(
+        "CREATE USER {user} IDENTIFIED BY 'secret'; \
+         GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP ON {user}.* TO {user}"
+    ))
+    .await;
+    let config = sink(&db.url().replace("user=app", &format!("user={user}")));
+    let mut table = table(1, "t", &["id int!", "a varchar(5)"]);
+    let mut stream = Stream::start_as("mysql", &config, &[&table]).await;
+    stream.load(&table, &["1|a"]).await;
+    db.run("CREATE TRIGGER note BEFORE UPDATE ON t FOR EACH ROW SET @n = 1")
+        .await;
+
+    table.columns[1] = typed(2, "b int");
+    table.generation += 1;
+    stream.define(&[&table], &[]).commit().await;
+    stream.stage(&table, &["2|3"]).await;
+    as_root(advice(&stream.parked(&table).await.fix)).await;
+    let report = stream
+        .until(&table, |report| report.fix.contains("DROP TRIGGER"))
+        .await;
+    db.run(advice(&report.fix)).await;
+    stream.live(&table).await;
+    assert_eq!(copied(&config, &table).await, ["2|3"]);
+}
+
+#[tokio::test]
 async fn swaps_keep_the_values_of_added_columns_or_park() {
     let mut table = table(1, "t", &["id int!", "a int"]);
     let (db, config, mut stream) = loaded("mysql", &[&table], &["1|1", "2|2"]).await;
