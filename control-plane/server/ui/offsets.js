@@ -69,7 +69,7 @@ async function offsetStore(name) {
   const at = async (ms) => parseExactly(await send("GET", `${url}/at?time_ms=${ms}`)).offsets;
   /** The first and end offsets of each partition that a sink reads. */
   const ranges = async () => {
-    const [firsts, ends] = await Promise.all([at(0), at(Number.MAX_SAFE_INTEGER)]);
+    const [firsts, ends] = await Promise.all([at(0), at(Date.now())]);
     const endOf = new Map(ends.map((entry) => [partitionKey(entry), entry.offset]));
     return firsts.map((entry) => ({ ...entry, end: endOf.get(partitionKey(entry)) }));
   };
