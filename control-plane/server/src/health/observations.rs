@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use towpath_state::{ClusterState, UnitReport};
-use towpath_types::{Epoch, UnitId, UnitState, WorkerId};
+use towpath_types::{Epoch, Revision, UnitId, UnitState, WorkerId};
 use towpath_wire::convert::required_unit;
 use towpath_wire::v1;
 
 use super::text::{causes, truncated};
+use super::verdict::UNAVAILABLE;
 use crate::clock::now_ms;
 
 /// The most findings kept for a unit. The least severe are dropped.
@@ -25,6 +26,9 @@ const MAX_NAME_BYTES: usize = 256;
 const RECOVERY_MARGIN: Duration = Duration::from_secs(3);
 /// A failure after an attempt of this length is a new failure, and does not continue a crash loop.
 const MAX_ATTEMPT: Duration = Duration::from_secs(60);
+/// How long a restarted unit must run before the outage of its previous epoch counts as over. A worker reports an
+/// outage after five seconds of retries, and a sink first has to join its group.
+const OUTAGE_CHECK: Duration = Duration::from_secs(10);
 
 /// The observations of the units in the worker's assignment. The std mutex is never held across an await.
 #[derive(Debug, Default)]
@@ -38,6 +42,16 @@ pub(super) struct Observed {
     /// The last reported state, and since when the unit has had it.
     pub(super) state: Option<(UnitState, Instant)>,
     pub(super) failure: Option<Failure>,
+    outage: Option<Outage>,
+}
+
+/// The latest outage of a unit. It outlasts the epoch, so that a restart does not make the unit look healthy.
+#[derive(Debug, Clone)]
+struct Outage {
+    reason: v1::HealthReason,
+    /// The connector's configuration at the time. A new one may have removed the cause.
+    revision: Revision,
+    is_from_earlier_epoch: bool,
 }
 
 /// The latest failure of a unit. The status forgets it at every automatic restart, so a crash loop would look healthy
@@ -63,9 +77,11 @@ impl Failure {
 impl Observations {
     pub(crate) fn note_findings(&self, state: &ClusterState, worker: &WorkerId, reports: v1::HealthReports) {
         for report in reports.units {
-            if let Ok(unit) = required_unit(report.unit) {
+            if let Ok(unit) = required_unit(report.unit)
+                && let Some(connector) = state.connector(unit.connector_name().as_str())
+            {
                 self.update(state, worker, (&unit, Epoch(report.epoch)), |observed| {
-                    observed.findings = Some(bounded(report.findings));
+                    observed.note_findings(bounded(report.findings), connector.config_revision);
                 });
             }
         }
@@ -87,8 +103,12 @@ impl Observations {
 
     pub(super) fn get(&self, unit: &UnitId, epoch: Epoch) -> Option<Observed> {
         let units = self.lock();
-        let (_, observed) = units.get(unit).filter(|(known, _)| *known == epoch)?;
-        Some(observed.clone())
+        let (known, observed) = units.get(unit)?;
+        Some(if *known == epoch {
+            observed.clone()
+        } else {
+            observed.for_next_epoch()
+        })
     }
 
     /// Updates a unit's observations. Ignores the report unless the unit is assigned to `worker` in this epoch.
@@ -105,7 +125,7 @@ impl Observations {
         let mut units = self.lock();
         let (known, observed) = units.entry(unit.clone()).or_default();
         if std::mem::replace(known, epoch) != epoch {
-            *observed = Observed::default();
+            *observed = observed.for_next_epoch();
         }
         change(observed);
     }
@@ -116,7 +136,52 @@ impl Observations {
 }
 
 impl Observed {
+    pub(super) fn for_next_epoch(&self) -> Self {
+        let mut outage = self
+            .outage
+            .clone()
+            .filter(|_| !self.has_passed_outage_check(Instant::now()));
+        if let Some(outage) = &mut outage {
+            outage.is_from_earlier_epoch = true;
+        }
+        Self {
+            outage,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the outage of an earlier epoch, until the unit has had time to report it again.
+    pub(super) fn earlier_outage(&self, revision: Revision, now: Instant) -> Option<v1::HealthReason> {
+        let outage = self.outage.as_ref()?;
+        (outage.is_from_earlier_epoch && outage.revision == revision && !self.has_passed_outage_check(now))
+            .then(|| outage.reason.clone())
+    }
+
+    fn has_passed_outage_check(&self, now: Instant) -> bool {
+        self.outage
+            .as_ref()
+            .is_some_and(|outage| outage.is_from_earlier_epoch)
+            && matches!(self.state, Some((UnitState::Running, since)) if now >= since + OUTAGE_CHECK)
+    }
+
+    pub(super) fn note_findings(&mut self, findings: Arc<[v1::HealthReason]>, revision: Revision) {
+        let current = findings
+            .iter()
+            .find(|finding| finding.code == UNAVAILABLE && finding.severity() == v1::Severity::Failing)
+            .map(|reason| Outage {
+                reason: reason.clone(),
+                revision,
+                is_from_earlier_epoch: false,
+            });
+        let earlier = self.outage.take().filter(|outage| outage.is_from_earlier_epoch);
+        self.outage = current.or(earlier);
+        self.findings = Some(findings);
+    }
+
     pub(super) fn note_state(&mut self, state: UnitState, trace: Option<&str>, now: Instant) {
+        if self.has_passed_outage_check(now) || state == UnitState::Stopped {
+            self.outage = None;
+        }
         if self.state.is_none_or(|(last, _)| last != state) {
             self.state = Some((state, now));
         }

@@ -128,7 +128,7 @@ impl Case {
     }
 
     fn find<const N: usize>(&mut self, unit: usize, findings: [v1::HealthReason; N]) -> &mut Self {
-        self.observed[unit].findings = Some(findings.into());
+        self.observed[unit].note_findings(findings.into(), self.connector.config_revision);
         self
     }
 
@@ -136,6 +136,13 @@ impl Case {
     fn forget(&mut self, unit: usize) -> &mut Self {
         self.observed[unit] = Observed::default();
         self
+    }
+
+    /// Restarts a unit that has reported an outage. The new epoch is RUNNING, and has no findings yet.
+    fn restart_during_outage(&mut self, unit: usize) -> &mut Self {
+        self.find(unit, [finding("unavailable", Failing)]);
+        self.observed[unit] = self.observed[unit].for_next_epoch();
+        self.report(unit, UnitState::Running, None).find(unit, [])
     }
 
     fn with_old_worker(&mut self, unit: usize) -> &mut Self {
@@ -374,6 +381,34 @@ fn crash_loop_stays_failing_until_a_restart_outlasts_the_previous_one() {
         .fail(TASK_0)
         .report(TASK_0, UnitState::Running, None);
     assert_eq!(case.wait(3).summary(), "Healthy");
+}
+
+#[test]
+fn outage_outlasts_a_restart_until_the_unit_could_have_reported_it_again() {
+    let rows: &[Row] = &[
+        ("Failing unavailable[0]", |c| {
+            c.restart_during_outage(TASK_0).wait(9)
+        }),
+        ("Healthy", |c| c.restart_during_outage(TASK_0).wait(10)),
+        ("Healthy", |c| {
+            c.restart_during_outage(TASK_0).target(TargetState::Paused)
+        }),
+        ("Failing failed[0]", |c| {
+            c.restart_during_outage(TASK_0).fail(TASK_0)
+        }),
+        // The new epoch has reported the outage, and then its end.
+        ("Healthy", |c| {
+            c.restart_during_outage(TASK_0);
+            c.find(TASK_0, [finding("unavailable", Failing)]).find(TASK_0, [])
+        }),
+        // A pause does not revive an outage that is over.
+        ("Healthy", |c| {
+            c.restart_during_outage(TASK_0).wait(10);
+            c.report(TASK_0, UnitState::Paused, None)
+                .report(TASK_0, UnitState::Running, None)
+        }),
+    ];
+    check(1, rows);
 }
 
 #[test]

@@ -150,6 +150,16 @@ impl Evidence<'_> {
             Some(findings) => reasons.extend_from_slice(findings),
             None => reasons.extend(self.waiting(unit)),
         }
+        if self.should_run()
+            && reasons
+                .iter()
+                .all(|reason| reason.severity() != Severity::Failing)
+        {
+            reasons.extend(
+                unit.observed
+                    .earlier_outage(self.connector.config_revision, self.now),
+            );
+        }
         reasons
     }
 
