@@ -54,9 +54,20 @@ impl App {
             source_time_ms,
             lag_ms: source_time_ms.map(|time| now_ms().saturating_sub(time.unsigned_abs())),
             activity: report.progress.activity.clone(),
-            tables: table_statuses(&report),
+            tables: self.table_statuses(name, &report),
             ..unreported
         })
+    }
+
+    pub(super) fn table_statuses(&self, sink: &str, report: &SinkReport) -> Vec<v1::CopyTable> {
+        let mut tables = Vec::from_iter(report.tables.iter().map(|table| table_status(report, table)));
+        for table in &mut tables {
+            for reason in table.reason.iter_mut().chain(&mut table.restart_reason) {
+                *reason = self.with_visible_keys(sink, reason);
+            }
+        }
+        tables.sort_by(|one, other| one.name.cmp(&other.name));
+        tables
     }
 
     pub(crate) async fn resync(
@@ -161,16 +172,6 @@ pub(super) fn retain_able(workers: &mut Vec<&LiveSession>, request: &Request) ->
         return Err(ApiError::Refused { status, message });
     }
     Ok(())
-}
-
-pub(super) fn table_statuses(report: &SinkReport) -> Vec<v1::CopyTable> {
-    let mut tables: Vec<_> = report
-        .tables
-        .iter()
-        .map(|table| table_status(report, table))
-        .collect();
-    tables.sort_by(|one, other| one.name.cmp(&other.name));
-    tables
 }
 
 fn table_status(report: &SinkReport, table: &v1::ReportedTable) -> v1::CopyTable {

@@ -11,8 +11,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use http::StatusCode;
 use tokio_util::task::TaskTracker;
 use towpath_pipelines::members::Members;
+use towpath_state::ClusterState;
 use tracing::Instrument as _;
 
+use self::describe::default_schema;
 use super::{App, Node};
 use crate::error::ApiError;
 use crate::guard::Role;
@@ -72,6 +74,23 @@ impl App {
         };
         let task = changes.tasks.spawn(steps.in_current_span());
         task.await.map_err(|error| ApiError::Internal(Box::new(error)))?
+    }
+
+    /// Adds the default schema to the table names that have none, if `source` is the source of a pipeline.
+    pub(super) fn qualify_tables(
+        &self,
+        state: &ClusterState,
+        source: &str,
+        tables: &[String],
+    ) -> Vec<String> {
+        let pipelines = pipelines_in(state, &self.node.directory.tenants.current());
+        let members = pipelines.iter().find(|members| members.source == source);
+        let schema = members.and_then(|members| default_schema(state, members));
+        let qualified = |table: &String| match &schema {
+            Some(schema) if !table.contains('.') && !table.trim().is_empty() => format!("{schema}.{table}"),
+            Some(_) | None => table.clone(),
+        };
+        tables.iter().map(qualified).collect()
     }
 
     /// Finds a pipeline, and requires the role for each of its connectors.

@@ -1,15 +1,17 @@
 //! The health verdicts that a caller may read, and acknowledgements of known loss. Viewers can read traces and
-//! warnings, so no reason is masked.
+//! warnings, so only the keys of rows are masked.
 
 use std::collections::BTreeSet;
 
 use http::StatusCode;
 use towpath_state::{ClusterState, Command, Difference, KeyChange, LossChange, LossStep, Notice, Origin};
 use towpath_types::ConnectorName;
+use towpath_types::copy::row_key;
 use towpath_wire::v1;
 
 use super::{App, unexpected};
 use crate::error::ApiError;
+use crate::guard::{Need, Role};
 use crate::health::Verdicts;
 use crate::losses::listed;
 
@@ -112,7 +114,32 @@ impl App {
         names: impl Iterator<Item = &'a ConnectorName>,
     ) -> Vec<v1::ConnectorHealth> {
         let verdicts = Verdicts::new(state, &self.node.directory);
-        let may_view = |other: &str| self.permit.may_view(other);
-        names.filter_map(|name| verdicts.get(name, may_view)).collect()
+        names
+            .filter_map(|name| self.visible_verdict(&verdicts, name))
+            .collect()
+    }
+
+    pub(super) fn visible_verdict(
+        &self,
+        verdicts: &Verdicts<'_>,
+        name: &ConnectorName,
+    ) -> Option<v1::ConnectorHealth> {
+        let mut health = verdicts.get(name, |other| self.permit.may_view(other))?;
+        for reason in &mut health.reasons {
+            reason.message = self.with_visible_keys(name.as_str(), &reason.message);
+        }
+        Some(health)
+    }
+
+    /// Hides the keys of rows in a connector's message, unless the caller may read the connector's records.
+    pub(super) fn with_visible_keys(&self, connector: &str, message: &str) -> String {
+        if self
+            .permit
+            .has_role_for(Need::Connector(Role::Operator), Some(connector))
+        {
+            message.to_owned()
+        } else {
+            row_key::redact(message)
+        }
     }
 }

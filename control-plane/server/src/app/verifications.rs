@@ -30,9 +30,12 @@ const MAX_AUDITED_CHARS: usize = 1_000;
 impl App {
     pub(crate) async fn start_verification(
         &self,
-        request: v1::StartVerificationRequest,
+        mut request: v1::StartVerificationRequest,
     ) -> Result<v1::Verification, ApiError> {
         let name = request.connector.clone();
+        request.tables = self
+            .read(|state| self.qualify_tables(state, &name, &request.tables))
+            .await?;
         let request = Arc::new(stored_request(request));
         self.permit.note_difference(|| audited_start(&request));
         self.require_sink_operator(&request)?;
@@ -81,20 +84,8 @@ impl App {
         let stored = self.read(|state| numbered(state, name, number)).await??;
         let mut shown = self.verification_summary(name, &stored);
 
-        let is_operator = |connector: &str| {
-            self.permit
-                .has_role_for(Need::Connector(Role::Operator), Some(connector))
-        };
-        if !is_operator(name) || !stored.request.sink.as_deref().is_none_or(is_operator) {
-            return Ok(shown);
-        }
-
-        // If the verification was interrupted, the worker's conclusions about its tables do not hold.
-        if let Some(details) = self.node.verifications.details(name, &stored).await
-            && let Some(result) = shown
-                .result
-                .as_mut()
-                .filter(|result| result.state == details.state)
+        if let Some(result) = &mut shown.result
+            && let Some(details) = self.visible_details(name, &stored, &result.state).await
         {
             if !details.differences.is_empty() {
                 self.permit
@@ -109,6 +100,38 @@ impl App {
             result.differences = details.differences;
         }
         Ok(shown)
+    }
+
+    /// Adds the worker's error to the summary of a failed verification, if the caller may see it.
+    pub(super) async fn add_worker_error(&self, name: &str, summary: &mut v1::Verification) {
+        let number = summary.number;
+        if let Some(result) = &mut summary.result
+            && result.state == VerificationOutcome::Failed.as_str()
+            && let Ok(stored) = self.node.store.read_local(|state| numbered(state, name, number))
+            && let Some(details) = self.visible_details(name, &stored, &result.state).await
+        {
+            result.reason = details.reason;
+        }
+    }
+
+    /// Returns the worker's result, if the caller is an operator of both connectors. `state` is the stored one.
+    async fn visible_details(
+        &self,
+        name: &str,
+        stored: &Verification,
+        state: &str,
+    ) -> Option<v1::VerificationResult> {
+        let is_operator = |connector: &str| {
+            self.permit
+                .has_role_for(Need::Connector(Role::Operator), Some(connector))
+        };
+        if !is_operator(name) || !stored.request.sink.as_deref().is_none_or(is_operator) {
+            return None;
+        }
+
+        // If the verification was interrupted, the worker's conclusions about its tables do not hold.
+        let details = self.node.verifications.details(name, stored).await;
+        details.filter(|details| details.state == state)
     }
 
     pub(crate) async fn verifications(&self, name: &str) -> Result<v1::ListVerificationsResponse, ApiError> {

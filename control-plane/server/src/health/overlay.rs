@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use towpath_state::{ClusterState, Connector, UnitStatus};
+use towpath_types::copy::row_key;
 use towpath_types::{ConnectorName, Epoch, Revision, TargetState, TaskNumber, UnitState, WorkerId};
 use towpath_wire::v1;
 
@@ -49,7 +50,8 @@ impl Failure {
             .iter()
             .filter(|reason| reason.severity() == v1::Severity::Failing)
         {
-            let trace: Arc<str> = format!("{}\n{}", reason.message, reason.fix).trim_end().into();
+            let message = row_key::redact(&reason.message);
+            let trace: Arc<str> = format!("{message}\n{}", reason.fix).trim_end().into();
             let tasks = if reason.tasks.is_empty() {
                 &all
             } else {

@@ -4,6 +4,7 @@ use towpath_state::{
     ClusterState, DesiredUnit, JsonTextError, OffsetChange, OffsetCommit, Release, SourceOffset,
     SourcePartition, TaskTopics, UnitReport,
 };
+use towpath_types::copy::row_key;
 use towpath_types::{ConnectorConfig, Epoch, TaskNumber, UnitId, UnitState, shortened_trace};
 use towpath_wire::convert::{WireError, connector_name, required_unit};
 use towpath_wire::v1;
@@ -27,7 +28,8 @@ pub(super) fn unit_reports(reports: v1::UnitReports) -> Result<Vec<UnitReport>, 
             unit: required_unit(report.unit)?,
             epoch: Epoch(report.epoch),
             state,
-            trace: report.trace.map(shortened_trace),
+            // Viewers can read a status, so it must not name a row.
+            trace: report.trace.map(|trace| shortened_trace(row_key::redact(&trace))),
             version: report.version,
         })
     });

@@ -13,12 +13,14 @@ use towpath_wire::v1;
 
 pub(super) use self::urls::default_schema;
 use crate::app::App;
-use crate::app::copies::table_statuses;
+use crate::app::slots::stopped_slot;
 use crate::error::ApiError;
 use crate::guard::Role;
 use crate::health::Verdicts;
 use crate::pipeline_status::Link;
 use crate::pipelines::pipelines_in;
+
+const UNKNOWN: &str = "UNKNOWN";
 
 impl App {
     pub(crate) async fn list_pipelines(&self) -> Result<v1::ListPipelinesResponse, ApiError> {
@@ -47,10 +49,8 @@ impl App {
                 self.pipeline_summary(state, &Verdicts::new(state, directory), &members)?;
             for target in &mut pipeline.targets {
                 let report = directory.copies.get(state, &target.sink);
-                let mut reasons = pipeline.reasons.iter();
-                let is_failing = reasons.any(|one| one.connector == target.sink && one.severity == "FAILING");
-                target.tables = report.as_deref().map(table_statuses).unwrap_or_default();
-                if is_failing && target.tables.is_empty() {
+                target.tables = report.map_or_default(|report| self.table_statuses(&target.sink, &report));
+                if target.tables.is_empty() && is_failing(&pipeline.reasons, &target.sink) {
                     let names = directory.copies.last_table_names(&target.sink);
                     target.tables = names.into_iter().map(unknown_table).collect();
                 }
@@ -66,6 +66,9 @@ impl App {
             if link.is_default_format() {
                 Box::pin(link.describe(directory, target)).await;
             }
+            if let Some(last) = &mut target.last_verification {
+                Box::pin(self.add_worker_error(&members.source, last)).await;
+            }
         }
         Ok(with_totals(pipeline))
     }
@@ -77,11 +80,7 @@ impl App {
         verdicts: &Verdicts<'_>,
         members: &Members,
     ) -> Option<(v1::Pipeline, Vec<Link>)> {
-        let health = |name: &str| {
-            verdicts.get(state.connector_info(name)?.name, |other| {
-                self.permit.may_view(other)
-            })
-        };
+        let health = |name: &str| self.visible_verdict(verdicts, state.connector_info(name)?.name);
         let source = state.connector(&members.source)?;
         let mut healths = vec![health(&members.source)?];
         let mut targets = Vec::new();
@@ -99,6 +98,9 @@ impl App {
 
         if links.is_empty() {
             healths[0].reasons.insert(0, no_sink(&members.name));
+        }
+        if !source.config.contains_key(towpath_schedule::SCHEDULE) {
+            promote_stopped_slot(state, members, &mut healths[0]);
         }
 
         let has_state = |wanted: &TargetState| {
@@ -186,13 +188,31 @@ impl App {
 fn unknown_table(name: String) -> v1::CopyTable {
     v1::CopyTable {
         name,
-        state: "UNKNOWN".to_owned(),
+        state: UNKNOWN.to_owned(),
         load: "NONE".to_owned(),
         ..v1::CopyTable::default()
     }
 }
 
-fn with_totals(pipeline: v1::Pipeline) -> v1::Pipeline {
+fn is_failing(reasons: &[v1::PipelineFinding], connector: &str) -> bool {
+    reasons
+        .iter()
+        .any(|reason| reason.connector == connector && reason.severity == "FAILING")
+}
+
+/// Derives the pipeline's figures from its targets. No table counts as live while the source or its sink is failing,
+/// because a sink's report does not change during an outage.
+fn with_totals(mut pipeline: v1::Pipeline) -> v1::Pipeline {
+    let is_source_failing = is_failing(&pipeline.reasons, &pipeline.source);
+    for target in &mut pipeline.targets {
+        if is_source_failing || is_failing(&pipeline.reasons, &target.sink) {
+            target.is_complete = false;
+            for table in target.tables.iter_mut().filter(|table| table.state == "LIVE") {
+                UNKNOWN.clone_into(&mut table.state);
+            }
+        }
+    }
+
     let targets = &pipeline.targets;
     // The pipeline's lag is unknown if any target's lag is, because that target may be the slowest.
     let lags: Option<Vec<_>> = targets.iter().map(|target| target.lag_ms).collect();
@@ -230,6 +250,21 @@ fn findings(healths: Vec<v1::ConnectorHealth>) -> Vec<v1::PipelineFinding> {
         fix: reason.fix,
     };
     reasons.into_iter().map(finding).collect()
+}
+
+/// Makes the slot of a stopped source a problem of its pipeline. A failed deletion leaves a pipeline in this state.
+fn promote_stopped_slot(state: &ClusterState, members: &Members, source: &mut v1::ConnectorHealth) {
+    let notice = stopped_slot(state, &members.source);
+    let found = source
+        .reasons
+        .iter_mut()
+        .find(|reason| Some(&**reason) == notice.as_ref());
+    if let Some(reason) = found {
+        let name = shell_word(&members.name);
+        reason.set_severity(v1::Severity::Degraded);
+        reason.fix =
+            format!("run `kcctl resume {name}`, or drop the slot with `kcctl delete pipeline {name}`");
+    }
 }
 
 fn no_sink(name: &str) -> v1::HealthReason {

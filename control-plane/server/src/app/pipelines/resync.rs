@@ -5,7 +5,6 @@ use towpath_pipelines::members::Members;
 use towpath_rest::backfill::BackfillRequest;
 use towpath_wire::{features, v1};
 
-use super::describe::default_schema;
 use crate::app::App;
 use crate::app::backfill::Signal;
 use crate::clock::now_ms;
@@ -18,12 +17,9 @@ impl App {
         request: &v1::ResyncPipelineRequest,
     ) -> Result<v1::ResyncResponse, ApiError> {
         let members = self.pipeline_members(&request.name, Role::Editor).await?;
-        let schema = self.read(|state| default_schema(state, &members)).await?;
-        let qualified = |table: &String| match &schema {
-            Some(schema) if !table.contains('.') => format!("{schema}.{table}"),
-            Some(_) | None => table.clone(),
-        };
-        let tables = request.tables.iter().map(qualified).collect();
+        let tables = self
+            .read(|state| self.qualify_tables(state, &members.source, &request.tables))
+            .await?;
 
         if members.is_ordered {
             return self.resync(&members.source, tables).await;

@@ -1,6 +1,9 @@
 //! Tests of the roles that a pipeline needs for each of its connectors, and of its audit entries.
 
-use towpath_wire::features;
+use towpath_testkit::wait_until;
+use towpath_types::UnitId;
+use towpath_wire::v1::worker_message::Message as FromWorker;
+use towpath_wire::{features, v1};
 
 use super::*;
 use crate::copies::sink;
@@ -89,6 +92,74 @@ async fn pipeline_needs_roles_for_all_connectors_and_its_deletion_is_one_audit_e
     assert_eq!(entries[4]["target"], "db");
     for key in ["orders-in/topic.prefix", "billing-out/topics"] {
         assert!(entries[4]["changes"].to_string().contains(key), "{}", entries[4]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn key_of_a_rejected_row_is_shown_only_to_those_who_may_read_records() {
+    const REASON: &str = r#"a value does not fit, in the row with email = "ann@example.com""#;
+    let cluster = Guarded::start().await;
+    let mut options = options("w1");
+    options.features.push(features::ORDERED_COPIES.to_owned());
+    for plugin in &mut options.plugins {
+        plugin.keys_json = json!([{"name": "copy.ordered"}]).to_string();
+    }
+    let worker = ScriptedWorker::over(cluster.user("worker:w*").grpc, options).await;
+    let [admin, operator, viewer] = ["admin", "operator", "viewer"].map(|name| cluster.user(name));
+    create_connectors(&admin).await;
+    let task = UnitId::task(&"billing-out".parse().unwrap(), 0);
+    worker.wait_until_running(|units| units.contains_key(&task)).await;
+
+    let epoch = worker.running()[&task];
+    let unit = Some(v1::UnitId::from(&task));
+    let findings = vec![v1::HealthReason {
+        message: REASON.to_owned(),
+        ..Default::default()
+    }];
+    let units = vec![v1::UnitHealth {
+        unit: unit.clone(),
+        epoch,
+        findings,
+    }];
+    worker
+        .say(FromWorker::HealthReports(v1::HealthReports { units }))
+        .await;
+    let tables = vec![v1::ReportedTable {
+        reason: REASON.to_owned(),
+        ..Default::default()
+    }];
+    let report = v1::SinkCopyReport {
+        unit: unit.clone(),
+        epoch,
+        progress: Some(v1::CopyProgress::default()),
+        tables: Some(v1::ReportedTables { tables }),
+    };
+    worker.say(FromWorker::CopyReport(report)).await;
+    let reports = vec![v1::UnitReport {
+        unit,
+        epoch,
+        state: v1::UnitState::Running.into(),
+        trace: Some(REASON.to_owned()),
+        ..Default::default()
+    }];
+    worker
+        .say(FromWorker::UnitReports(v1::UnitReports { reports }))
+        .await;
+
+    for path in [
+        "/connectors/billing-out/status",
+        "/connectors/billing-out/health",
+        "/connectors/billing-out/copy",
+        "/connectors?expand=health",
+        "/overview",
+        "/pipelines",
+        PIPELINE,
+    ] {
+        let read = || async { Some(viewer.get(path).await.text).filter(|text| text.contains("email =")) };
+        let text = wait_until(path, Duration::from_secs(30), read).await.unwrap();
+        assert!(!text.contains("ann@"), "{text}");
+        let text = operator.get(path).await.text;
+        assert_eq!(text.contains("ann@"), !path.ends_with("status"), "{text}");
     }
 }
 
