@@ -23,7 +23,7 @@ import { badge, button, empty, number, plural, table, words } from "./widgets.js
 
 /** @typedef {{ text: string, state: string, rows: number }} Filter */
 
-const WORST_FIRST = ["PARKED", "LOADING", "LIVE"];
+const WORST_FIRST = ["PARKED", "LOADING", "UNKNOWN", "LIVE"];
 
 /** @type {Filter} */
 export const NO_FILTER = { text: "", state: "ALL", rows: 50 };
@@ -95,7 +95,10 @@ export function tableStates(tables, filter, change) {
   const chips = h(
     "div.bar.grow",
     { role: "group", "aria-label": "Filter by state" },
-    ["ALL", ...WORST_FIRST].map(chip),
+    // Tables are unknown only during an outage.
+    ["ALL", ...WORST_FIRST]
+      .filter((state) => state !== "UNKNOWN" || filter.state === state || inState(state).length > 0)
+      .map(chip),
   );
   return h(
     "div.stack.reflow.table-states",

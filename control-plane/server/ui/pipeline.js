@@ -14,8 +14,8 @@ import { findingList } from "./pipeline-findings.js";
 import { NO_FILTER, tableStates } from "./pipeline-tables.js";
 import { duration, healthOf, stateBadge } from "./pipelines.js";
 import { size } from "./tasks.js";
-import { verificationSummary } from "./verify.js";
-import { badge, empty, heading, linkTo } from "./widgets.js";
+import { confirmRepair, isRepairable, verificationLink, verificationSummary } from "./verify.js";
+import { badge, button, empty, heading, linkTo } from "./widgets.js";
 
 /** @import { ViewContext } from "./overview.js" */
 /** @import { Filter } from "./pipeline-tables.js" */
@@ -93,20 +93,35 @@ function sourceCard({ source, source_url, ordered }, retainedBytes, actions) {
 }
 
 /**
+ * Offers a repair if the last verification found a difference, or if an earlier one did that is still unresolved.
+ * @param {Pipeline} pipeline
+ * @param {Target} target
+ */
+function repairButton({ source, ordered, reasons }, { sink, last_verification: last }) {
+  const different = last && isRepairable(last.result) ? last : null;
+  const isUnresolved = reasons.some(({ code, connector }) => code === "copy-differs" && connector === sink);
+  if (last?.result.state === "RUNNING" || !(different || isUnresolved)) return null;
+  const copy = { isOrdered: ordered, extra: different?.result.counts?.extra };
+  return button("Repair…", () => confirmRepair(source, different?.request ?? { sink, tables: [] }, copy));
+}
+
+/**
  * @param {Pipeline} pipeline
  * @param {Target} target
  * @param {Node} tables
  * @param {string[]} actions
  */
-function targetCard({ source, ordered }, { sink, url, lag_ms, activity, last_verification }, tables, actions) {
-  const verification =
-    last_verification &&
-    h("a.verification", { href: linkTo(source, "verify") }, verificationSummary(last_verification));
+function targetCard(pipeline, target, tables, actions) {
+  const { source, ordered } = pipeline;
+  const { sink, url, lag_ms, activity, last_verification: last } = target;
+  const verification = last && h("a.verification", { href: verificationLink(source, last) }, verificationSummary(last));
+  // A repair has no action of its own. Like a backfill, it needs the editor role.
+  const repair = actions.includes("connector.backfill") && repairButton(pipeline, target);
   /** @type {[string, unknown][]} */
   const entries = [
     ["Connector", connectorLinks(sink, actions)],
     ["Lag", duration(lag_ms)],
-    ["Last verification", verification ?? "None"],
+    ["Last verification", [verification ?? "None", repair]],
   ];
   if (activity) entries.push(["In progress", activity]);
   return h(

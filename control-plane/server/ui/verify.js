@@ -5,7 +5,7 @@ import { h, render } from "./dom.js";
 import { action, announce } from "./feedback.js";
 import { formDialog } from "./form-dialog.js";
 import { facts } from "./limits.js";
-import { button, card, empty, plural, table, time, words } from "./widgets.js";
+import { button, card, empty, linkTo, plural, table, time, words } from "./widgets.js";
 
 /** @import { May } from "./limits.js" */
 
@@ -74,7 +74,7 @@ import { button, card, empty, plural, table, time, words } from "./widgets.js";
  * @typedef {{ title: string, style?: string, cell: (row: Row) => unknown }} Column
  */
 
-/** The server's default, which the confirmation names. */
+/** The server's default. The confirmation raises it to the number of extra keys that it names. */
 const MAX_DELETES = 100;
 const DELETE_LABEL = "Also delete extra keys";
 
@@ -99,6 +99,12 @@ const COUNTS = [
 const urlOf = (name) => path`connectors/${name}/verifications`;
 
 /**
+ * @param {string} name
+ * @param {Verification} verification
+ */
+export const verificationLink = (name, { number }) => linkTo(name, `verify/${number}`);
+
+/**
  * Shows every digit, because rounding would hide a small difference between two large counts.
  * @param {number} [count]
  */
@@ -107,6 +113,9 @@ const exact = (count) => count?.toLocaleString("en") ?? "–";
 /** @param {Counts | null} counts */
 const differing = (counts) =>
   counts ? counts.missing + counts.extra + counts.changed + (counts.schema_differences ?? 0) : 0;
+
+/** @param {Result} result */
+export const isRepairable = ({ state, counts }) => state !== "RUNNING" && differing(counts) > (counts?.repaired ?? 0);
 
 /** @param {string} state */
 const outcome = (state) => h("span.badge", { class: TONES[state] ?? "warn" }, words(state || "UNKNOWN"));
@@ -129,9 +138,9 @@ export function verificationSummary({ request, started_ms, result }) {
   return [outcome(result.state), " ", timeOf(started_ms), h("small.detail", notes.filter(Boolean).join(" · "))];
 }
 
-/** @type {Column<Verification>[]} */
-const HISTORY_COLUMNS = [
-  { title: "Number", cell: ({ number }) => number },
+/** @type {(name: string) => Column<Verification>[]} */
+const historyColumns = (name) => [
+  { title: "Number", cell: (one) => h("a", { href: verificationLink(name, one) }, one.number) },
   { title: "Outcome", cell: ({ result }) => [outcome(result.state), result.reason && h("p", h("small", result.reason))] },
   { title: "Started", style: "run-start", cell: ({ started_ms }) => timeOf(started_ms) },
   {
@@ -225,24 +234,36 @@ export function verifyDialog(name, sinks, selected) {
  * Asks for confirmation, and then repeats a verification with repairs.
  * @param {string} name
  * @param {Start} request
+ * @param {{ isOrdered: boolean, extra?: number }} copy `extra` is the number of extra keys that are known.
  */
-function confirmRepair(name, request) {
+export function confirmRepair(name, request, { isOrdered, extra = 0 }) {
   const deletes = h("input", { type: "checkbox", "aria-label": DELETE_LABEL });
+  const max_deletes = Math.max(extra, MAX_DELETES);
+  const tables = request.tables.join(", ") || "all tables";
+  const effects = isOrdered
+    ? [h("p", `This compares ${tables} again, and reloads each table that differs. A reload deletes extra keys.`)]
+    : [
+        h("p", `This compares ${scopeOf(request)} again, and sends the current row of each missing or changed key.`),
+        h("p.warn", "Every consumer of the topics receives these events."),
+      ];
   const content = [
-    h("p", `This compares ${scopeOf(request)} again, and sends the current row of each missing or changed key.`),
-    h("p.warn", "Every consumer of the topics receives these events. An ordered copy reloads each table that differs."),
+    effects,
+    extra > 0 && h("p.warn", `The verification found ${plural(extra, "extra key")}, which the source lacks.`),
     h("label.consent", deletes, DELETE_LABEL),
-    h("p.muted", `Delete only if nothing else writes to the target. With more than ${MAX_DELETES} extra keys, none is deleted.`),
+    h("p.muted", `Delete only if nothing else writes to the target. With more than ${exact(max_deletes)} extra keys, none is deleted.`),
   ];
-  formDialog(`Repair the copy of ${name}?`, content, "Verify and repair", () =>
-    start(name, { ...request, repair: true, delete_extra: deletes.checked, max_deletes: MAX_DELETES }),
-  );
+  formDialog(`Repair the copy of ${name}?`, content, "Verify and repair", async () => {
+    if (isOrdered && extra > 0 && !deletes.checked) {
+      throw new Error("A table with extra keys cannot be repaired without deleting them. Allow that, or verify only the other tables.");
+    }
+    await start(name, { ...request, repair: true, delete_extra: deletes.checked, max_deletes });
+  });
 }
 
 /** @param {Result} result */
 function details({ state, counts, has_details, tables, differences }) {
   if (!has_details) {
-    const reason = "They need the operator role on both connectors, and only the worker keeps them, until it restarts.";
+    const reason = "They need the operator role on both connectors. A worker keeps them only for each target's last verification, until it restarts.";
     return state !== "RUNNING" && empty(`The tables and differences are not available. ${reason}`);
   }
   // Masked keys are not unique, so rows have no key.
@@ -260,13 +281,19 @@ function details({ state, counts, has_details, tables, differences }) {
  * @param {Verification} verification
  * @param {Context} context
  */
-function latestCard({ number, request, result }, { name, may }) {
+function verificationCard({ number, request, result }, { name, may }) {
   const { state, reason, counts } = result;
   const cancel = action(async () => {
     await send("POST", `${urlOf(name)}/${number}/cancel`);
     announce(`Cancelled verification ${number}.`);
   });
-  const isRepairable = state !== "RUNNING" && differing(counts) > (counts?.repaired ?? 0);
+  const repair = action(async () => {
+    const view = location.hash;
+    /** @type {Record<string, string | null>} */
+    const config = await get(path`connectors/${name}/config`);
+    const isOrdered = config["copy.ordered"]?.trim().toLowerCase() === "true";
+    if (location.hash === view) confirmRepair(name, request, { isOrdered, extra: counts?.extra });
+  });
   return card(
     `Verification ${number}`,
     h(
@@ -274,7 +301,7 @@ function latestCard({ number, request, result }, { name, may }) {
       h("p.grow", { role: "status" }, outcome(state), reason && ` ${reason}`),
       state === "RUNNING" && may("verification.cancel") && button("Cancel verification", cancel),
       // A repair has no action of its own. Like a backfill, it needs the editor role.
-      isRepairable && may("connector.backfill") && button("Repair…", () => confirmRepair(name, request)),
+      isRepairable(result) && may("connector.backfill") && button("Repair…", repair),
     ),
     h("p.muted", `${request.repair ? "Compares and repairs" : "Compares"} ${scopeOf(request)}.`),
     facts(COUNTS.map(([label, field]) => [label, exact(counts?.[field])])),
@@ -305,31 +332,39 @@ function startCard(latest, nextMs, { name, may }) {
 }
 
 /**
+ * Shows the verification whose number is in the address, or the latest. One that starts later replaces it.
  * @param {HTMLElement} root
  * @param {Context} context
  */
 export function verifyTab(root, context) {
   const url = urlOf(context.name);
+  const linkedNumber = Number(location.hash.split("/")[4]);
+  /** @type {number | undefined} */
+  let latestAtOpening;
   /**
-   * The last verification with its details. They can be large, so they are not read again after it has ended.
+   * The shown verification with its details. They can be large, so they are not read again after it has ended.
    * @type {Verification | undefined}
    */
-  let latest;
+  let shown;
   return async () => {
     /** @type {{ verifications: Verification[], next_ms: number | null }} */
     const { verifications, next_ms } = await get(url);
-    const last = verifications.at(-1);
-    if (!last) latest = undefined;
-    else if (latest?.started_ms !== last.started_ms || latest?.result.state === "RUNNING") {
-      latest = await get(`${url}/${last.number}`);
+    const latest = verifications.at(-1);
+    latestAtOpening ??= latest?.number;
+    const linked = verifications.find(({ number }) => number === linkedNumber && latest?.number === latestAtOpening);
+    const wanted = linked ?? latest;
+    if (!wanted) shown = undefined;
+    else if (shown?.started_ms !== wanted.started_ms || shown?.result.state === "RUNNING") {
+      shown = await get(`${url}/${wanted.number}`);
     }
-    const earlier = verifications.slice(0, -1).toReversed();
+    const others = verifications.filter((one) => one !== wanted).toReversed();
+    const title = wanted === latest ? "Earlier verifications" : "Other verifications";
     const keyOf = (/** @type {Verification} */ { number }) => number;
     render(
       root,
       startCard(latest, next_ms, context),
-      latest && latestCard(latest, context),
-      earlier.length > 0 && card("Earlier verifications", table("Earlier verifications", HISTORY_COLUMNS, earlier, keyOf)),
+      shown && verificationCard(shown, context),
+      others.length > 0 && card(title, table(title, historyColumns(context.name), others, keyOf)),
     );
   };
 }

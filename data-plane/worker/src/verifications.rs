@@ -117,7 +117,8 @@ impl Verifications {
         match (wanted.ok_or(VerifyError::Unsupported)?, known) {
             (Wanted::Begin(_), Some(known)) => Ok(known.poll(v1::PollVerification::default())),
             (Wanted::Begin(begin), None) => {
-                state.make_room(&connector)?;
+                let sink = begin.request.as_ref().map_or("", |request| &request.sink);
+                state.make_room(&connector, sink)?;
                 let verification = self.begin(connector, id, begin, tenants)?;
                 state.known.push(Arc::clone(&verification));
                 Ok(verification.summary())
@@ -168,7 +169,7 @@ impl Verifications {
         let sink = participant(&request.sink, begin.sink_config, tenants.sink.as_ref());
         let sink = (!request.sink.is_empty()).then_some(sink);
         let scopes = sink.iter().chain([&source]).map(Participant::scope).collect();
-        let verification = Arc::new(Verification::new(connector, id, scopes));
+        let verification = Arc::new(Verification::new(connector, request.sink.clone(), id, scopes));
 
         let engine = self.engine;
         let runtime = self.runtime.clone();
@@ -212,8 +213,8 @@ impl Drop for Verifications {
 }
 
 impl State {
-    /// Prepares for a new verification of this source, which replaces its earlier ones.
-    fn make_room(&mut self, connector: &str) -> Result<(), VerifyError> {
+    /// Prepares for a new verification of this source and sink, which replaces their earlier ones.
+    fn make_room(&mut self, connector: &str, sink: &str) -> Result<(), VerifyError> {
         if self.is_stopping {
             return Err(VerifyError::Stopping);
         }
@@ -225,7 +226,7 @@ impl State {
             return Err(VerifyError::Busy);
         }
         self.known
-            .retain(|known| known.connector != connector || is_running(known));
+            .retain(|known| known.connector != connector || known.sink != sink || is_running(known));
         if self.known.len() >= MAX_KEPT
             && let Some(oldest) = self.known.iter().position(|known| !is_running(known))
         {

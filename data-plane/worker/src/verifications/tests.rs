@@ -111,7 +111,7 @@ fn until_cancelled(
 }
 
 #[tokio::test]
-async fn worker_runs_two_verifications_and_keeps_the_last_of_each_source() {
+async fn worker_runs_two_verifications_and_keeps_the_last_of_each_source_and_sink() {
     let all = Verifications::new(environment(), until_cancelled);
     for id in ["a1", "b1", "a1"] {
         assert_eq!(
@@ -122,7 +122,14 @@ async fn worker_runs_two_verifications_and_keeps_the_last_of_each_source() {
     assert_eq!(ask(&all, "c1", begin(&[], &[])), Err(503));
     ask(&all, "a1", Wanted::Stop(v1::StopVerification {})).unwrap();
     assert_eq!(result(&all, "a1").await.state, "CANCELLED");
-    ask(&all, "a2", begin(&[], &[])).unwrap();
+
+    let without_sink = Wanted::Begin(v1::BeginVerification::default());
+    ask(&all, "a2", without_sink).unwrap();
+    ask(&all, "a2", Wanted::Stop(v1::StopVerification {})).unwrap();
+    for id in ["a2", "a1"] {
+        assert_eq!(result(&all, id).await.state, "CANCELLED");
+    }
+    ask(&all, "a3", begin(&[], &[])).unwrap();
     assert_eq!(ask(&all, "a1", poll()), Err(404));
 }
 

@@ -23,6 +23,8 @@ const CANCELLED: &str = "CANCELLED";
 pub(super) struct Verification {
     /// The source connector.
     pub(super) connector: String,
+    /// The sink connector. Empty if only the topics are compared.
+    pub(super) sink: String,
     pub(super) id: String,
     pub(super) progress: Progress,
     /// Cancelled once there is a result.
@@ -49,9 +51,10 @@ struct Requests {
 }
 
 impl Verification {
-    pub(super) fn new(connector: String, id: String, scopes: Vec<SecretScope>) -> Self {
+    pub(super) fn new(connector: String, sink: String, id: String, scopes: Vec<SecretScope>) -> Self {
         Self {
             connector,
+            sink,
             id,
             progress: Progress::default(),
             ended: CancellationToken::new(),

@@ -4,6 +4,7 @@ mod cdc;
 mod form;
 mod operations;
 mod overview;
+mod pipeline_problems;
 mod pipelines;
 mod preview;
 mod without_kafka;
