@@ -101,6 +101,13 @@ impl Request {
         self
     }
 
+    /// Makes the server compute the new part's column statistics, which it otherwise does only in merges.
+    pub(crate) fn with_statistics(mut self) -> Self {
+        self.parameters
+            .push(("materialize_statistics_on_insert", "1".to_owned()));
+        self
+    }
+
     pub(crate) fn row_bytes(&self) -> usize {
         self.body.len() - self.statement_bytes
     }

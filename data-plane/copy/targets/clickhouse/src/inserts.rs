@@ -177,7 +177,7 @@ impl<'a> Insert<'a> {
     }
 
     /// Sends the insert, unless it is empty. Does not wait for the response.
-    pub(crate) async fn start(self, session: &mut Session) -> Result<()> {
+    pub(crate) async fn start(mut self, session: &mut Session) -> Result<()> {
         if self.row_bytes() == 0 {
             return Ok(());
         }
@@ -187,6 +187,9 @@ impl<'a> Insert<'a> {
             session
                 .state
                 .update(self.place.mark(), |storage| storage.has_rows = true);
+            // A small table may never be merged. If only some tables of a query have statistics, 26.7 orders their joins
+            // as cross joins.
+            self.request = self.request.with_statistics();
         }
         session.start_insert(self.place, self.request).await
     }
