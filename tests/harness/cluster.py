@@ -47,7 +47,8 @@ class Cluster:
         self._rest, self._grpc, self._peer = free_addresses(3)
         self._folder = Path(tempfile.mkdtemp(prefix="towpath-convergence-"))
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
-        self._lock = threading.Lock()
+        self._lock = threading.Condition()
+        self._sparing = 0
 
     def __enter__(self) -> Self:
         try:
@@ -142,12 +143,25 @@ class Cluster:
     def kill_worker(self, name: str | None) -> None:
         """Sends SIGKILL to this worker, or else to the oldest one, and starts another."""
         with self._lock:
+            self._lock.wait_for(lambda: not self._sparing)
             workers = [each for each in self._processes if each.startswith("worker-")]
             process = self._processes.pop(name if name in workers else workers[0])
             process.kill()
             process.wait()
             self._start_worker(self._workers + self._kills)
             self._kills += 1
+
+    @contextmanager
+    def without_kills(self) -> Iterator[None]:
+        """Delays the kills of concurrent cases."""
+        with self._lock:
+            self._sparing += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._sparing -= 1
+                self._lock.notify_all()
 
     @contextmanager
     def frozen_workers(self) -> Iterator[None]:

@@ -1,14 +1,15 @@
 """Runs `kcctl verify`, whose verdict must agree with the test's own comparison."""
 
 import json
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Any
 
 from .pipeline import SINK, SOURCE, Pipeline
 
 EQUAL, DIFFERENT, INCONCLUSIVE = "EQUAL", "DIFFERENT", "INCONCLUSIVE"
-# Another case can kill the worker that runs a verification. Some runs kill a worker every few seconds.
-ATTEMPTS = 12
+# Another case can kill the worker that runs a verification.
+ATTEMPTS = 4
 
 
 @dataclass(frozen=True)
@@ -33,11 +34,11 @@ def verify_once(pipeline: Pipeline, *options: str, sink: str = SINK) -> Verifica
 
 
 def verify_healthy(pipeline: Pipeline, *tables: str, sink: str = SINK) -> Verification:
-    """Repeats a verification without a verdict, or a refused repair, if a worker was killed meanwhile."""
+    """Repeats a verification without a verdict, or an unfinished repair, if a worker was killed meanwhile."""
     kills = pipeline.cluster.kills
-    for _ in range(ATTEMPTS):
-        verification = verify_once(pipeline, "--lag-timeout=40s", *tables, sink=sink)
-        # A repair is refused while the source's task moves to another worker.
+    for attempt in range(ATTEMPTS):
+        with pipeline.cluster.without_kills() if attempt else nullcontext():
+            verification = verify_once(pipeline, "--lag-timeout=40s", *tables, sink=sink)
         is_final = verification.differences and "--repair" not in tables
         if verification.state == EQUAL or is_final or pipeline.cluster.kills == kills:
             break

@@ -14,7 +14,7 @@ use towpath_state::{
     ClusterState, LossChange, Verification, VerificationChange, VerificationOutcome, VerificationRequest,
     VerificationResult, VerificationStep, VerifiedTables,
 };
-use towpath_types::{Chain, ConnectorName, RateLimit, WorkerId};
+use towpath_types::{Chain, ConnectorName, RateLimit, UnitState, WorkerId};
 use towpath_wire::v1::verify_question::Wanted;
 use towpath_wire::v1::worker_answer::Answer;
 use towpath_wire::v1::worker_request::Request;
@@ -37,6 +37,8 @@ const BEGIN_INTERVAL: Duration = Duration::from_secs(1);
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long polls may fail. A worker cancels a verification that has not been polled for a minute.
 const POLL_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long a repair waits for the source task to run again.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The deadline for a worker's answer from memory.
 const QUICK_DEADLINE: Duration = Duration::from_secs(5);
 /// The deadline for an answer that involves a config provider or a task. No poll is sent meanwhile.
@@ -61,6 +63,8 @@ pub(super) struct Follower {
     last_repair: u64,
     /// The outcome of that repair, until the worker has received it.
     repair_outcome: Option<v1::RepairOutcome>,
+    /// When a repair first found the source task without a worker.
+    moving_since: Option<Instant>,
     /// The known loss that the result clears, until it is logged with the end.
     cleared: Vec<LossChange>,
 }
@@ -91,6 +95,7 @@ impl Follower {
             last_answer: Instant::now(),
             last_repair: 0,
             repair_outcome: None,
+            moving_since: None,
             cleared: Vec::new(),
         }
     }
@@ -318,7 +323,8 @@ impl Follower {
             self.request_commit(sink).await;
         }
         match answer.repair {
-            Some(repair) if repair.sequence > self.last_repair => {
+            // The worker offers the repair again with each answer, so it can wait for a task that is moving.
+            Some(repair) if repair.sequence > self.last_repair && !self.awaits_source_task() => {
                 let sequence = repair.sequence;
                 self.last_repair = sequence;
                 let error = self.repair(repair, request).await.err();
@@ -327,6 +333,29 @@ impl Follower {
             Some(_) => {}
             None => self.repair_outcome = None,
         }
+    }
+
+    /// Whether the source task is between two workers, and has been so for less than [`MOVE_TIMEOUT`].
+    fn awaits_source_task(&mut self) -> bool {
+        let is_moving = self.store.read_local(|state| {
+            let source = state.connector(self.source.as_str());
+            source
+                .and_then(|source| source.tasks.first())
+                .is_some_and(|task| {
+                    let holder = task.unit.holder.as_ref();
+                    let is_connected =
+                        holder.is_some_and(|holder| self.directory.session(&holder.worker).is_some());
+                    let reported = task.unit.status.as_ref().map(|status| status.state);
+                    !is_connected
+                        || matches!(
+                            reported,
+                            None | Some(UnitState::Unassigned | UnitState::Restarting)
+                        )
+                })
+        });
+        self.moving_since = is_moving.then(|| self.moving_since.unwrap_or_else(Instant::now));
+        self.moving_since
+            .is_some_and(|since| since.elapsed() < MOVE_TIMEOUT)
     }
 
     /// Asks a connector's tasks to commit. Ignores failures, because the verification asks again, and tasks also commit

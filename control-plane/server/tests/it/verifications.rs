@@ -190,6 +190,34 @@ async fn verification_relays_commits_and_each_repair_once() {
 }
 
 #[tokio::test]
+async fn repair_waits_for_a_source_task_whose_worker_has_crashed() {
+    let cluster = Cluster::in_memory().await;
+    let first = with_connectors(&cluster).await;
+    let second = ScriptedWorker::start(cluster.grpc, options("w2")).await;
+    first.crash();
+    start(&cluster, json!({"sink": "sink", "repair": true})).await;
+
+    let repairing = Answer::Verified(v1::VerifyAnswer {
+        repair: Some(v1::RepairRows {
+            sequence: 1,
+            ..v1::RepairRows::default()
+        }),
+        ..verify_answer("RUNNING")
+    });
+    while let Request::Verify(question) = respond(&second, repairing.clone()).await {
+        if let Some(Wanted::Poll(poll)) = question.wanted {
+            assert_eq!(poll.repair, None, "the repair was refused");
+        }
+    }
+
+    assert_eq!(
+        cluster.wait_for("/connectors/cdc/status", |_| true).await.body["tasks"][0]["state"],
+        "RUNNING"
+    );
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn scheduled_verification_that_differs_degrades_both_connectors() {
     let cluster = Cluster::in_memory().await;
     let worker = with_connectors(&cluster).await;
