@@ -237,6 +237,7 @@ impl Writer {
                 || (table.withheld.is_none() && table.generation == layout.generation)
         };
         let Some(table) = self.tables.get(layout.table).filter(is_sent) else {
+            self.skip(layout.table);
             return Ok(());
         };
         let change = Change::from(change);
@@ -246,6 +247,16 @@ impl Writer {
         self.spool(transaction, layout, &change);
         self.batcher.push_change(transaction, layout, change);
         Ok(())
+    }
+
+    /// Notes that the open transaction changes a copied table, although no change is sent. A sink then shows the rest of
+    /// the transaction only together with the table's next load.
+    pub fn skip(&mut self, table: u64) {
+        if let Some(Owner::Transaction { position, id }) = self.transaction
+            && self.tables.get(table).is_some()
+        {
+            self.batcher.push_skipped(position, id, table);
+        }
     }
 
     /// Sends no commit until the log has reached `position`, so that the open transaction and those up to that position
@@ -333,6 +344,11 @@ impl Writer {
         // overtake earlier entries.
         self.batcher.seal_earlier_entries();
         self.tables.keep_new_foldings(&mut catalog.foldings);
+        let is_rewritten = |table: &&Table| {
+            self.table(table.id)
+                .is_some_and(|old| old.generation != table.generation)
+        };
+        let rewritten = Vec::from_iter(catalog.tables.iter().filter(is_rewritten).map(|table| table.id));
         let before = self.load_dependencies();
         let affected = self.tables.apply(&catalog);
         for (table, dependencies) in [before, self.load_dependencies()].concat() {
@@ -345,6 +361,9 @@ impl Writer {
         }
         self.batcher.push(Kind::Catalog(catalog));
         self.sinks.find_unknown(&self.tables);
+        for table in rewritten {
+            self.skip(table);
+        }
     }
 
     /// Deletes the rows of a dropped partition. Aborts any load of the table, because its snapshot may contain the rows.

@@ -296,6 +296,9 @@ impl<T: Backend> Pipeline<T> {
             .filter(|[_, after]| after.position >= exact_from)
         {
             checks::check_commit(&self.database, &before, &after, server.atomicity);
+            if server.atomicity != Atomicity::None {
+                server.shown.check_whole(&self.database, &before, &after);
+            }
             if self.settings.is_lockstep && server.atomicity != Atomicity::None {
                 checks::check_lockstep(&before, &after);
             } else if !server.has_refused {

@@ -7,8 +7,9 @@
 //!
 //! | part | its state | it may also change |
 //! |---|---|---|
-//! | [`Ledger`] | all that the target stores: the position, tables, holds and journals | |
+//! | [`Ledger`] | all that the target stores: the position, tables, holds, journals and ties | |
 //! | [`OpenTransaction`] | the unsent work, and the phase | the ledger |
+//! | [`Footprint`] | the tables that the source transaction has touched | the ledger, the transaction |
 //! | [`Definitions`] | the rules that translate catalogs | the ledger, the transaction |
 //! | [`Loads`] | each table's recent loads | the ledger, the transaction |
 //! | [`JobSlot`] | the job that runs concurrently with the stream | the ledger |
@@ -22,8 +23,9 @@
 //! # Where a held table resumes
 //!
 //! 1. [`holds::hold`] or [`holds::start_journal`] gives the table a journal, which then gets the table's changes.
+//!    The other tables of those transactions are held too, and [`ties`] makes them all advance together.
 //! 2. Between the stream's transactions, [`CatchUp::plan`] alters, scans or indexes the table, and then starts drains.
-//! 3. [`Drain::finish`](drains::Drain::finish) releases the table once its journal is empty.
+//! 3. [`Drain::finish`](drains::Drain::finish) releases the table once the journals of its tie are empty.
 //!
 //! The last step changes only the ledger (the journal's start and position; its tables' holds, problems and loads) and the
 //! open transaction. It never touches the input or the stream's position.
@@ -46,7 +48,6 @@ mod input;
 mod jobs;
 mod ledger;
 mod loads;
-mod lockstep;
 mod maintenance;
 mod names;
 mod report;
@@ -57,6 +58,7 @@ mod stale_deletes;
 mod streaming;
 #[cfg(test)]
 mod tests;
+mod ties;
 mod transaction;
 
 use std::mem::take;
@@ -81,6 +83,7 @@ use self::names::Names;
 pub(super) use self::report::activity;
 use self::report::{Reporting, Unstored};
 use self::streaming::Streaming;
+use self::ties::Footprint;
 use self::transaction::OpenTransaction;
 use super::lookup::Found;
 use super::settings::Settings;
@@ -108,6 +111,7 @@ pub struct Machine {
 
     ledger: Ledger,
     open: OpenTransaction,
+    footprint: Footprint,
     input: Input,
     grouping: Grouping,
     streaming: Streaming,
@@ -141,11 +145,18 @@ impl Machine {
             state.stream.offset = 0;
         }
         let mut ledger = Ledger::new(state, stored, first_token);
-        if settings.is_lockstep && target.atomicity() != Atomicity::None {
-            ledger.enable_lockstep();
+        let grouping = Grouping::new(target.max_locks(), target.commit_interval(), now);
+        if target.atomicity() != Atomicity::None {
+            ledger.enable_ties(ties::Policy {
+                is_lockstep: settings.is_lockstep,
+                max_published: if settings.is_lockstep {
+                    usize::MAX
+                } else {
+                    grouping.max_maintenance_tables()
+                },
+            });
         }
 
-        let grouping = Grouping::new(target.max_locks(), target.commit_interval(), now);
         let maintenance =
             Maintenance::new(&settings, grouping.max_maintenance_tables(), ledger.tables(), now);
 
@@ -171,6 +182,7 @@ impl Machine {
             committed_rows: 0,
             ledger,
             open: OpenTransaction::default(),
+            footprint: Footprint::default(),
             grouping,
             streaming,
             loads: Loads::default(),
@@ -232,7 +244,7 @@ impl Machine {
             }
 
             if !self.open.has_records() {
-                if self.enforce_lockstep() {
+                if self.settle_ties() {
                     continue;
                 }
                 if let Some(step) = self.maintenance_step() {
@@ -376,7 +388,7 @@ impl Machine {
 
         let mut findings = self.reporting.findings(&self.ledger, &self.settings, self.now);
         findings.extend(self.definitions.findings(&self.ledger));
-        findings.extend(lockstep::finding(&self.settings, &self.ledger));
+        findings.extend(ties::finding(&self.settings, &self.ledger));
         findings
     }
 
@@ -384,6 +396,12 @@ impl Machine {
     pub(super) fn enable_jobs(&mut self) {
         let min_rows = self.settings.job_min_rows.unwrap_or(SMALL_LOAD_ROWS);
         self.ledger.enable_jobs(min_rows);
+    }
+
+    /// Whether any table has work left that a job may do.
+    pub(super) fn may_need_job(&self) -> bool {
+        let mut tables = self.ledger.tables().iter();
+        tables.any(|table| table.needs_load() || table.is_behind() || table.awaits_indexes())
     }
 
     /// Takes the current [`Target::commit_interval`], and whether the sink is retrying after an error of the whole target.
@@ -440,13 +458,14 @@ impl Machine {
         Some(steps.into_iter().flatten().fold(ends_at, Instant::min))
     }
 
-    /// Starts a transaction that holds all tables, if `copy.lockstep` requires that. Returns whether it did.
-    fn enforce_lockstep(&mut self) -> bool {
-        if !self.ledger.is_lockstep() {
+    /// Starts a transaction that holds or freezes tables, if the ties require that. Returns whether it did.
+    fn settle_ties(&mut self) -> bool {
+        ties::enforce_lockstep(&mut self.ledger, &mut self.open);
+        if self.ledger.stream().ties.is_empty() {
             return false;
         }
 
-        lockstep::hold_all(&mut self.ledger, &mut self.open);
+        ties::settle(&mut self.ledger, &self.jobs);
         self.hasten_table_changes();
         self.ledger.tables().has_changes()
     }
@@ -571,6 +590,7 @@ impl Machine {
     /// Rolls every part back to the committed state, and schedules reloads of the marked tables. Does not rewind the input.
     fn abandon(&mut self) {
         self.open.abandon();
+        self.footprint.clear();
         self.ledger.roll_back();
         self.jobs.roll_back();
         self.catch_up.roll_back();

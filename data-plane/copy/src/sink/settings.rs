@@ -18,7 +18,7 @@ pub struct Settings {
     /// The name of the source connector.
     pub source: String,
     pub keeps_dropped: bool,
-    /// Whether all tables wait while one cannot take changes.
+    /// Whether all tables wait for one that cannot take changes, and not only those that share transactions with it.
     pub is_lockstep: bool,
     pub skipped_offsets: Vec<i64>,
     pub casts: Rules,
@@ -45,8 +45,8 @@ impl Settings {
                 "With `copy.ordered`, whether a table that the source drops is renamed aside instead of dropped.",
             ),
             ConfigKey::boolean(LOCKSTEP).default("false").doc(
-                "With `copy.ordered`, whether all tables wait while one cannot take changes, so that no join shows part \
-                 of a transaction. It needs a target with transactions.",
+                "With `copy.ordered`, whether all tables wait while one cannot take changes, and not only those that \
+                 share transactions with it. It needs a target with transactions.",
             ),
             ConfigKey::list(SKIP_OFFSETS).default("").valid(Validator::Custom(check_offsets)).low().doc(
                 "With `copy.ordered`, the offsets of damaged records to skip. If changes may be missing as a result, \

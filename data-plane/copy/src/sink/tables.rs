@@ -22,6 +22,8 @@ pub(super) struct Tables {
     children: BTreeSet<(u64, u64)>,
     /// `(journal, table number, role)` for each held table.
     held: BTreeSet<(u64, u64, Role)>,
+    /// How many tables are [behind](TableCopy::is_behind).
+    behind_count: usize,
     /// The committed state of each changed table, or `None` for a table that is new.
     undo: BTreeMap<u64, Option<TableCopy>>,
 }
@@ -83,6 +85,16 @@ impl Tables {
             .filter(|table| is_selected(table))
             .map(|table| table.progress.number)
             .collect()
+    }
+
+    /// Whether any table is held or frozen.
+    pub(super) fn has_behind(&self) -> bool {
+        self.behind_count > 0
+    }
+
+    pub(super) fn cohort(&self, cohort: u64) -> impl Iterator<Item = u64> {
+        let members = self.cohorts.range((cohort, false, 0)..=(cohort, true, u64::MAX));
+        members.map(|(_, _, number)| *number)
     }
 
     /// Returns the members of a cohort if all are ready to publish. Otherwise returns nothing.
@@ -191,6 +203,7 @@ impl Tables {
                 self.by_visible_name.remove(name);
             }
 
+            self.behind_count -= usize::from(before.is_behind());
             for link in links(before) {
                 self.children.remove(&link);
             }
@@ -210,6 +223,7 @@ impl Tables {
                     .as_deref()
                     .map(|visible| (name_of(visible).clone(), number)),
             );
+            self.behind_count += usize::from(table.is_behind());
             self.children.extend(links(&table));
             self.held.extend(holds(&table));
             self.cohorts.extend(membership(&table));

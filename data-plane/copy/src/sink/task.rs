@@ -363,8 +363,9 @@ impl<T: Target> Started<T> {
             self.outage = None;
             self.backoff.reset();
         }
-        self.job_failure
-            .take_if(|failure| !machine.has_job() && failure.at.elapsed() >= JOB_RESTART_TIMEOUT);
+        self.job_failure.take_if(|failure| {
+            !machine.has_job() && (failure.at.elapsed() >= JOB_RESTART_TIMEOUT || !machine.may_need_job())
+        });
         self.context.report_copy(machine.report());
         if let Some(due_at) = machine.due_at() {
             self.context.timeout(due_at - Instant::now());

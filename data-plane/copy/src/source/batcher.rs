@@ -147,6 +147,11 @@ impl Batcher {
         self.make_room(0);
     }
 
+    pub(super) fn push_skipped(&mut self, position: u64, id: u64, table: u64) {
+        self.make_room(draft::MAX_SKIPPED_BYTES);
+        self.draft.push_skipped(position, id, table);
+    }
+
     /// The size of the finished batches that are not completely sent.
     pub(super) fn unsent_bytes(&self) -> usize {
         self.sealed_bytes

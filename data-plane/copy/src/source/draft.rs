@@ -12,6 +12,10 @@ pub(crate) const FIELD_BYTES: usize = 6;
 const CHANGE_BYTES: usize = 4 * FIELD_BYTES;
 /// The maximum encoded size of an entry, excluding its changes.
 const OWNER_BYTES: usize = 6 * FIELD_BYTES;
+/// The maximum encoded size of one skipped table.
+const SKIPPED_BYTES: usize = 3 * FIELD_BYTES;
+/// An upper bound of the bytes that [`Draft::push_skipped`] adds.
+pub(crate) const MAX_SKIPPED_BYTES: usize = OWNER_BYTES + SKIPPED_BYTES;
 
 /// The entry to which a change belongs.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +31,7 @@ impl Owner {
                 position,
                 id,
                 changes,
+                skipped_tables: Vec::new(),
             }),
             Self::Load { table, family } => Kind::LoadChanges(LoadChanges {
                 table,
@@ -81,6 +86,27 @@ impl Draft {
         }
     }
 
+    /// Notes that the transaction at `position` has changed `table` without a change in the stream.
+    pub(crate) fn push_skipped(&mut self, position: u64, id: u64, table: u64) {
+        match self.entries.last_mut() {
+            Some(Kind::Transaction(last)) if last.position == position => {
+                if !last.skipped_tables.contains(&table) {
+                    self.bytes += SKIPPED_BYTES;
+                    last.skipped_tables.push(table);
+                }
+            }
+            _ => {
+                self.bytes += OWNER_BYTES + SKIPPED_BYTES;
+                self.entries.push(Kind::Transaction(Transaction {
+                    position,
+                    id,
+                    changes: Vec::new(),
+                    skipped_tables: vec![table],
+                }));
+            }
+        }
+    }
+
     pub(crate) fn take_all(&mut self) -> Batch {
         self.take_first(self.entries.len())
     }
@@ -95,12 +121,16 @@ impl Draft {
                 position,
                 id,
                 changes,
+                skipped_tables,
             }) = entry
             else {
                 self.push(entry);
                 continue;
             };
 
+            for table in skipped_tables {
+                self.push_skipped(position, id, table);
+            }
             for change in changes {
                 self.push_change(
                     Owner::Transaction { position, id },

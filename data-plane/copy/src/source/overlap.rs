@@ -71,6 +71,7 @@ impl Overlap {
                     position,
                     id,
                     changes,
+                    ..
                 } = transaction;
 
                 for change in changes {

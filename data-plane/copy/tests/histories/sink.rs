@@ -46,6 +46,8 @@ fn live() -> Pipeline {
 trait Scripted {
     fn write(&mut self, transaction: impl FnOnce(&mut Database));
     fn insert_into_both(&mut self, key: u8);
+    /// Like [`Scripted::insert_into_both`], with a transaction for each table.
+    fn insert_into_each(&mut self, key: u8);
     fn block(&self, table: &str, kind: FaultKind, count: usize);
     fn run_for(&mut self, seconds: u64);
     fn row_counts(&self) -> Vec<usize>;
@@ -61,6 +63,12 @@ impl Scripted for Pipeline {
 
     fn insert_into_both(&mut self, key: u8) {
         self.write(|database| [A, B].into_iter().for_each(|id| database.insert(id, key)));
+    }
+
+    fn insert_into_each(&mut self, key: u8) {
+        for id in [A, B] {
+            self.write(|database| database.insert(id, key));
+        }
     }
 
     fn block(&self, table: &str, kind: FaultKind, count: usize) {
@@ -192,12 +200,12 @@ async fn backlog_is_divided_by_its_locks_and_more_finely_after_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn locked_table_is_not_reloaded_stops_no_other_and_resumes_soon() {
+async fn locked_table_is_not_reloaded_stops_no_unrelated_table_and_resumes_soon() {
     let mut pipeline = live();
     let loads = pipeline.contents().loads;
     pipeline.block("a", FaultKind::Locked, ALL);
     for key in 2..5 {
-        pipeline.insert_into_both(key);
+        pipeline.insert_into_each(key);
         pipeline.run_for(30);
     }
     assert_eq!(pipeline.row_counts(), [1, 4]);
@@ -228,7 +236,7 @@ async fn brief_locks_and_replays_cause_no_reload() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn parked_table_does_not_hold_up_the_others_after_a_lost_slot() {
+async fn tables_wait_for_a_parked_one_after_a_lost_slot_until_it_is_excluded() {
     let mut pipeline = live();
     pipeline.block("a", FaultKind::Rejected, ALL);
     pipeline.insert_into_both(2);
@@ -240,7 +248,12 @@ async fn parked_table_does_not_hold_up_the_others_after_a_lost_slot() {
         pipeline.problems()[0]
             .starts_with("tables \"a\", \"b\" are being reloaded: the source could not continue")
     );
-    pipeline.run_for(2);
+    pipeline.run_for(10);
+    assert_eq!(pipeline.row_counts(), [1, 1]);
+    assert!(pipeline.problems()[1].starts_with("table \"b\" is held until table \"a\""));
+
+    pipeline.write(|database| database.toggle_filter(A));
+    pipeline.run_for(10);
     assert_eq!(pipeline.row_counts(), [1, 2]);
 }
 

@@ -292,6 +292,7 @@ impl Stream {
             position: self.position,
             id: self.position,
             changes,
+            ..Transaction::default()
         }))
     }
 

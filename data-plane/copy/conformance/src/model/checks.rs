@@ -1,14 +1,16 @@
 //! Assertions about the target, checked after each commit and at the end of a history.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::replace;
 
 use bytes::Bytes;
 use prost::Message;
 use towpath_copy::messages::{Hold, StreamState, TableProgress};
 use towpath_copy::sink::{Atomicity, Status, StoredTable};
+use towpath_copy::source::RowChange;
 
 use super::contents::Contents;
-use super::database::{Database, Row, SourceTable};
+use super::database::{Database, Event, Row, SourceTable, State};
 use super::table::TargetTable;
 
 /// A `TableState` with its definitions left encoded. Decoding them would dominate the test's run time.
@@ -134,19 +136,107 @@ fn positions(contents: &Contents) -> BTreeMap<u64, Option<u64>> {
         .collect()
 }
 
-/// Checks that no resync or index build stops a table's changes, which would show readers part of a transaction. Call it
-/// only if the target has refused nothing.
+/// Remembers which transactions readers have seen of each table. A frozen table's stored state does not say that.
+#[derive(Default)]
+pub(crate) struct Shown {
+    /// The token of the last checked commit.
+    token: i64,
+    /// By `Place::number`.
+    tables: BTreeMap<u64, ShownTable>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ShownTable {
+    id: u64,
+    /// The sink has received every transaction of the table after this position.
+    streamed_from: u64,
+    /// The last transaction that readers see. `None` if the table is not visible.
+    position: Option<u64>,
+}
+
+impl Shown {
+    /// Checks that readers see each transaction in all of its tables, or in none.
+    pub(super) fn check_whole(&mut self, database: &Database, before: &Contents, after: &Contents) {
+        self.follow(before, after);
+
+        let visible = || {
+            self.tables
+                .values()
+                .filter_map(|table| Some((table, table.position?)))
+        };
+        for (ahead, end) in visible() {
+            for (behind, start) in visible() {
+                let start = start.max(ahead.streamed_from).max(behind.streamed_from);
+                for position in start + 1..=end {
+                    assert!(
+                        !changes(database, position, ahead.id) || !changes(database, position, behind.id),
+                        "readers see transaction {position} in {ahead:?}, but not in {behind:?}"
+                    );
+                }
+            }
+        }
+    }
+
+    fn follow(&mut self, before: &Contents, after: &Contents) {
+        let positions = positions(after);
+        let run = |contents: &Contents| StreamState::decode(contents.stream.clone()).unwrap().run;
+        let is_restored = replace(&mut self.token, after.token) != before.token;
+        let may_have_lost_changes = run(before) != run(after) && positions.values().all(Option::is_none);
+        if is_restored || may_have_lost_changes {
+            self.tables.clear();
+        }
+
+        let copied = after.states.iter().filter_map(|(number, stored)| {
+            let table = summary(stored);
+            let id = table.wanted.and(table.progress.id)?;
+            let known = self.tables.get(number).filter(|known| known.id == id);
+            let streamed_from = known.map_or(after.position, |known| known.streamed_from);
+            let last = known.and_then(|known| known.position).unwrap_or(streamed_from);
+            let position = positions.get(number).map(|position| position.unwrap_or(last));
+            Some((
+                *number,
+                ShownTable {
+                    id,
+                    streamed_from,
+                    position,
+                },
+            ))
+        });
+        self.tables = copied.collect();
+    }
+}
+
+/// Whether the transaction at `position` changes rows of a table, directly or through a cascade.
+fn changes(database: &Database, position: u64, id: u64) -> bool {
+    let (events, state) = database.at(position);
+    let rows = |state: &State| {
+        state
+            .get(&id)
+            .map(|table| BTreeSet::from_iter(table.rows.clone()))
+    };
+    let has_only_changes = events.iter().all(|event| matches!(event, Event::Change(..)));
+
+    events.iter().any(|event| match event {
+        Event::Change(_, RowChange::Cascade { .. }) => {
+            has_only_changes && rows(state) != rows(&database.at(position - 1).1)
+        }
+        Event::Change(layout, _) => layout.table == id,
+        Event::SchemaChange | Event::Prune(..) => false,
+    })
+}
+
+/// Checks that no resync or index build stops a table's changes. Call it only if the target has refused nothing.
 pub fn check_no_new_hold(before: &Contents, after: &Contents) {
-    // The merge of a frozen table also holds the tables that exchange cascades with it.
-    if has_frozen_table(before) {
+    // A frozen table holds those that share transactions or cascades with it, until they have all caught up.
+    let is_held = |table: &StoredTable| summary(table).hold.is_some_and(|hold| hold.visible != 0);
+    if has_frozen_table(before) || has_frozen_table(after) || before.states.values().any(is_held) {
         return;
     }
 
     for (number, table) in after.states.iter() {
-        let is_held = |table: &StoredTable| summary(table).hold.is_some_and(|hold| hold.visible != 0);
         assert!(
-            !is_held(table) || before.states.get(number).is_some_and(is_held),
-            "table {number} was held although it could take changes, so readers see part of a transaction"
+            !is_held(table),
+            "table {number} was held although it could take changes"
         );
     }
 }

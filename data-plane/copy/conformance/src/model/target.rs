@@ -66,6 +66,7 @@ pub struct Server {
     pub failures: Vec<Failure>,
     /// Whether the target has reported a table's fault or declined a job. Until then, no table has a reason to be held.
     pub(crate) has_refused: bool,
+    pub(crate) shown: super::checks::Shown,
     /// A log of the actions in each `execute` call. `None` turns logging off.
     pub calls: Option<Vec<Vec<Action>>>,
 }

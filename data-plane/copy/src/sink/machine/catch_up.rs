@@ -1,5 +1,5 @@
 //! Parks tables, and chooses and paces the steps that bring held tables up to date: alter, scan, index, and then
-//! [drain](super::drains). [`holds`] decides which tables share a journal.
+//! [drain](super::drains). [`holds`] decides which tables share a journal, and [`ties`] which journals share a drain.
 
 use std::mem::replace;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::drains::{Drain, DrainError};
 use super::jobs::JobSlot;
 use super::ledger::Ledger;
 use super::transaction::OpenTransaction;
-use super::{alterations, holds, lockstep, maintenance, scans};
+use super::{alterations, holds, maintenance, scans, ties};
 use crate::messages::{ResumableLoad, ScanState};
 use crate::sink::lacking::Requested;
 use crate::sink::schedule::step_delay;
@@ -33,7 +33,7 @@ const MAX_SHARED_COST: Duration = Duration::from_secs(2);
 ///
 /// # Invariants
 ///
-/// - A transaction has at most one step of one journal, and no records.
+/// - A transaction has at most one step of one journal, and no records. The drain of a tie is a step of its leading journal.
 /// - Each journal gets at most one step per delivery of records, so that the other tables stay fresh.
 /// - After a fault in the stream, no journal gets a step until records have committed.
 ///   Releasing the table earlier would repeat the fault.
@@ -64,7 +64,8 @@ enum Turn {
     Step(u64),
     /// A drain that needs more pages.
     Draining(Box<Drain>),
-    Drained(u64),
+    /// A finished drain of these journals, of which the first leads.
+    Drained(Vec<u64>),
 }
 
 /// When a journal's next step is due.
@@ -114,7 +115,11 @@ impl CatchUp {
                 return Planned::Overflow(number);
             }
 
-            let arrived = self.take_arrived_bytes(number, journal.end, ledger.tables());
+            let journals = led_journals(number, ledger);
+            let arrived: u64 = journals
+                .iter()
+                .map(|journal| self.take_arrived_bytes(*journal, ledger))
+                .sum();
             let is_due = self.retry_at(number).is_none_or(|at| at <= now);
             let Some(step) = self.next_step(number, ledger, jobs).filter(|_| is_due) else {
                 continue;
@@ -131,7 +136,7 @@ impl CatchUp {
                     );
                 }
                 CatchUpStep::Index => index_held(number, ledger, open, jobs),
-                CatchUpStep::Drain => self.start_drain(number, SLICE_BYTES + 2 * arrived, ledger, open),
+                CatchUpStep::Drain => self.start_drain(&journals, SLICE_BYTES + 2 * arrived, ledger, open),
             }
             open.make_urgent();
             return Planned::Step;
@@ -145,8 +150,9 @@ impl CatchUp {
     /// The journal whose tables the open transaction helps to catch up.
     pub(super) fn journal(&self) -> Option<u64> {
         self.turn.as_ref().map(|turn| match turn {
-            Turn::Step(journal) | Turn::Drained(journal) => *journal,
-            Turn::Draining(drain) => drain.journal(),
+            Turn::Step(journal) => *journal,
+            Turn::Draining(drain) => drain.leading_journal(),
+            Turn::Drained(journals) => journals[0],
         })
     }
 
@@ -162,7 +168,7 @@ impl CatchUp {
     /// The pages that the open transaction's drain needs next.
     pub(super) fn needed_pages(&self) -> Option<Pages> {
         match self.turn.as_ref()? {
-            Turn::Draining(drain) => Some(drain.next_pages()),
+            Turn::Draining(drain) => drain.next_pages(),
             Turn::Step(_) | Turn::Drained(_) => None,
         }
     }
@@ -234,7 +240,10 @@ impl CatchUp {
     }
 
     pub(super) fn commit(&mut self) {
-        if let Some(Turn::Drained(journal)) = self.turn.take() {
+        let Some(Turn::Drained(journals)) = self.turn.take() else {
+            return;
+        };
+        for journal in journals {
             let pace = self.paces.entry(journal).or_default();
             pace.failures = 0;
             pace.cost = Duration::ZERO;
@@ -252,37 +261,41 @@ impl CatchUp {
 
     /// Returns how much a journal has grown since its last turn. Bytes that arrive during a scan by key count towards
     /// the next drain.
-    fn take_arrived_bytes(&mut self, journal: u64, end: u64, tables: &Tables) -> u64 {
-        let mut loads = tables
+    fn take_arrived_bytes(&mut self, journal: u64, ledger: &Ledger) -> u64 {
+        let mut loads = ledger
+            .tables()
             .held_in(journal)
             .filter_map(|(table, role)| table.resumable(role));
         if loads.any(|load| load.is_scanned && load.needs_scan()) {
             return 0;
         }
 
+        let end = ledger.stream().journals[&journal].end;
         let pace = self.paces.entry(journal).or_default();
         end - pace.end.replace(end).unwrap_or(end)
     }
 
     fn next_step(&self, journal: u64, ledger: &Ledger, jobs: &JobSlot) -> Option<CatchUpStep> {
-        let members = || ledger.tables().held_in(journal);
-        if self.awaits_records
-            || members().any(|(table, role)| {
-                table.following(role).is_none() || jobs.holds_table(table.progress.number)
-            })
-        {
+        if self.awaits_records || is_occupied(journal, ledger, jobs) {
             return None;
         }
-
-        if members().any(|(table, role)| alterations::is_due(table, role, ledger)) {
+        if needs_alteration(journal, ledger) {
             return (!jobs.is_busy() || !is_index_job(journal, ledger)).then_some(CatchUpStep::Alter);
         }
 
-        if lockstep::is_shared(journal, ledger) {
-            return lockstep::publishable(ledger).map(|_| CatchUpStep::Drain);
+        if let Some(tie) = ties::of_journal(journal, ledger) {
+            let tables = ledger.tables();
+            let is_ready =
+                |journal| !is_occupied(journal, ledger, jobs) && !needs_alteration(journal, ledger);
+            let can_drain = tie.leading_journal(tables) == Some(journal)
+                && tie
+                    .publishable(tables)
+                    .is_some_and(|frozen| frozen.len() <= ledger.max_published())
+                && tie.journals(tables).into_iter().all(is_ready);
+            return can_drain.then_some(CatchUpStep::Drain);
         }
 
-        let (first, role) = members().next()?;
+        let (first, role) = ledger.tables().held_in(journal).next()?;
         if let Some(load) = first.resumable(role).filter(|load| load.needs_scan()) {
             return (load.state() == ScanState::Unspecified)
                 .then_some(CatchUpStep::Scan(first.progress.number));
@@ -294,20 +307,29 @@ impl CatchUp {
         Some(CatchUpStep::Drain)
     }
 
-    fn start_drain(&mut self, journal: u64, mut bytes: u64, ledger: &mut Ledger, open: &mut OpenTransaction) {
-        avoid_lock_waits(journal, ledger, open);
-
-        if lockstep::is_shared(journal, ledger) {
-            // The loads are at the journal's end, so all tables must get there in this transaction. Publish first,
-            // because some targets allow no DDL after uncommitted rows.
-            for number in lockstep::publishable(ledger).unwrap_or_default() {
-                open.push_ahead(maintenance::publish(number, ledger));
-                bytes = MAX_JOURNAL_BYTES;
-            }
+    fn start_drain(
+        &mut self,
+        journals: &[u64],
+        mut bytes: u64,
+        ledger: &mut Ledger,
+        open: &mut OpenTransaction,
+    ) {
+        let tie = ties::of_journal(journals[0], ledger);
+        let frozen = tie
+            .and_then(|tie| tie.publishable(ledger.tables()))
+            .unwrap_or_default();
+        if frozen.is_empty() {
+            avoid_lock_waits(journals, ledger, open);
+        }
+        // The loads are at the journals' end, so all tables must get there in this transaction. Publish first, because
+        // some targets allow no DDL after uncommitted rows.
+        for number in frozen {
+            open.push_ahead(maintenance::publish(number, ledger));
+            bytes = u64::MAX;
         }
 
-        let requested = &self.paces.entry(journal).or_default().requested;
-        let drain = Drain::start(journal, bytes, requested, ledger, open);
+        let requested = &self.paces.entry(journals[0]).or_default().requested;
+        let drain = Drain::start(journals, bytes, requested, ledger, open);
         if drain.is_at_end() {
             self.finish_drain(drain, ledger, open);
         } else {
@@ -316,7 +338,7 @@ impl CatchUp {
     }
 
     fn finish_drain(&mut self, drain: Drain, ledger: &mut Ledger, open: &mut OpenTransaction) {
-        self.turn = Some(Turn::Drained(drain.journal()));
+        self.turn = Some(Turn::Drained(drain.journals()));
         drain.finish(ledger, open);
     }
 
@@ -352,6 +374,27 @@ impl CatchUp {
     }
 }
 
+/// The journals that a drain in this journal's turn applies. Empty if another journal leads its tie.
+fn led_journals(journal: u64, ledger: &Ledger) -> Vec<u64> {
+    let tables = ledger.tables();
+    match ties::of_journal(journal, ledger) {
+        None => vec![journal],
+        Some(tie) if tie.leading_journal(tables) == Some(journal) => tie.journals(tables),
+        Some(_) => Vec::new(),
+    }
+}
+
+/// Whether a table of the journal is still receiving its load, or belongs to a job.
+fn is_occupied(journal: u64, ledger: &Ledger, jobs: &JobSlot) -> bool {
+    let mut members = ledger.tables().held_in(journal);
+    members.any(|(table, role)| table.following(role).is_none() || jobs.holds_table(table.progress.number))
+}
+
+fn needs_alteration(journal: u64, ledger: &Ledger) -> bool {
+    let mut members = ledger.tables().held_in(journal);
+    members.any(|(table, role)| alterations::is_due(table, role, ledger))
+}
+
 fn held_numbers(journal: u64, tables: &Tables) -> Vec<u64> {
     let members = tables.held_in(journal);
     members.map(|(table, _)| table.progress.number).collect()
@@ -367,18 +410,15 @@ fn is_index_job(journal: u64, ledger: &Ledger) -> bool {
         && outdated.all(|(table, role)| table.lacks_only_indexes(role))
 }
 
-/// Whether the journal's next step retries a parked table, while other tables take changes.
+/// Whether the journal's next step retries a parked table.
 fn is_retry(journal: u64, ledger: &Ledger) -> bool {
-    !lockstep::is_shared(journal, ledger)
-        && ledger
-            .tables()
-            .held_in(journal)
-            .any(|(table, _)| table.has_failed())
+    let mut members = ledger.tables().held_in(journal);
+    members.any(|(table, _)| table.has_failed())
 }
 
 /// Disables lock waits for the retry of a parked table, so that it does not delay the other tables.
-fn avoid_lock_waits(journal: u64, ledger: &Ledger, open: &mut OpenTransaction) {
-    if is_retry(journal, ledger) {
+fn avoid_lock_waits(journals: &[u64], ledger: &Ledger, open: &mut OpenTransaction) {
+    if journals.iter().any(|journal| is_retry(*journal, ledger)) {
         open.push_ahead([Action::NoWait]);
     }
 }
@@ -406,7 +446,7 @@ fn alter_held(journal: u64, ledger: &mut Ledger, open: &mut OpenTransaction, job
             [vec![Action::NoWait], step(ledger)].concat()
         });
     } else {
-        avoid_lock_waits(journal, ledger, open);
+        avoid_lock_waits(&[journal], ledger, open);
         open.push_ahead(step(ledger));
     }
 }

@@ -8,7 +8,7 @@ use super::faults::Interruption;
 use super::grouping::is_groupable;
 use super::loads::{self, Failure};
 use super::transaction::Routes;
-use super::{Machine, catalog, lockstep, runs};
+use super::{Machine, catalog, runs, ties};
 use crate::messages::entry::Kind;
 use crate::messages::{Batch, Catalog};
 use crate::record::{DecodeError, Read};
@@ -78,6 +78,10 @@ impl Machine {
 
     fn apply(&mut self, batch: Batch) -> Result<(), Interruption> {
         let mut routes = Routes::new(TableSet::Following, &batch.layouts);
+        if batch.commit.is_none() {
+            self.footprint.note_split();
+        }
+
         for kind in batch.entries.into_iter().filter_map(|entry| entry.kind) {
             let ledger = &mut self.ledger;
             let open = &mut self.open;
@@ -95,12 +99,20 @@ impl Machine {
             match kind {
                 Kind::Start(start) => {
                     open.note_start();
+                    let before = (ledger.stream().log, ledger.stream().position);
                     runs::start(start, self.definitions.latest_revision(), ledger);
+                    if (ledger.stream().log, ledger.stream().position) != before {
+                        // Transactions were lost, and any tables may have shared them.
+                        ties::tie_all(ledger, open);
+                    }
                 }
                 _ if ledger.stream().refused_origin.is_some() => {}
                 Kind::Catalog(catalog) => self.receive_catalog(catalog)?,
                 Kind::Transaction(replayed) if replayed.position <= ledger.stream().position => {}
                 Kind::Transaction(transaction) => {
+                    if self.footprint.admit(&transaction, &batch.layouts, ledger, open)? {
+                        routes.forget();
+                    }
                     if self.takes_stale_deletes {
                         open.push_stale_deletes(&transaction, &batch.layouts, ledger);
                     }
@@ -122,6 +134,9 @@ impl Machine {
             }
         }
 
+        if batch.commit.is_some() {
+            self.footprint.clear();
+        }
         let stream = self.ledger.stream_mut();
         if let Some(commit) = batch.commit.filter(|_| stream.refused_origin.is_none()) {
             self.open
@@ -155,7 +170,7 @@ impl Machine {
         }
 
         if !self.open.may_have_written_any() {
-            lockstep::hold_all(&mut self.ledger, &mut self.open);
+            ties::enforce_lockstep(&mut self.ledger, &mut self.open);
         }
         Ok(())
     }

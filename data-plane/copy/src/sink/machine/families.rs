@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use super::jobs::JobSlot;
 use super::ledger::Ledger;
-use super::lockstep;
 use super::scans::can_scan;
+use super::ties;
 use super::transaction::OpenTransaction;
 use crate::messages::{LoadMode, StagingPhase};
 use crate::references::{reachable, relays, with_relays};
@@ -74,8 +74,8 @@ fn relatives(id: u64, is_exposed: bool, tables: &Tables) -> Vec<(u64, bool)> {
     let Some((table, definition)) = tables.with_id(id).zip(tables.definition(id)) else {
         return Vec::new();
     };
-    let exposes =
-        is_exposed || (table.following(Role::Staging).is_some() && table.following(Role::Visible).is_none());
+    let is_current = table.following(Role::Visible).is_some() && table.hold.visible == 0;
+    let exposes = is_exposed || (table.following(Role::Staging).is_some() && !is_current);
 
     let is_idle = |table: &TableCopy| table.progress.phase() == StagingPhase::Unspecified;
     let is_waiting = |table: &TableCopy| is_idle(table) && table.needs_load() && !table.has_failed();
@@ -99,7 +99,7 @@ fn relatives(id: u64, is_exposed: bool, tables: &Tables) -> Vec<(u64, bool)> {
 fn is_busy(table: &TableCopy, ledger: &Ledger, jobs: &JobSlot) -> bool {
     let tables = ledger.tables();
     let is_unhindered = table.progress.step_problem.is_none()
-        && !lockstep::is_waiting(ledger)
+        && ties::of_table(table.progress.number, ledger).is_none()
         && cohort_of(table).is_none_or(|cohort| tables.finished_cohort(cohort).next().is_some());
     let is_held = table.hold.staging != 0 || jobs.holds_table(table.progress.number);
     table.is_receiving() || is_held || (table.is_publishable() && is_unhindered)

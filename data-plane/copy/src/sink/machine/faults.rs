@@ -12,7 +12,8 @@ use tracing::info;
 use super::embedding::must_reload_root;
 use super::ledger::Ledger;
 use super::names::temporary_name;
-use super::{Machine, runs, stale_deletes};
+use super::ties::PartlyApplied;
+use super::{Machine, runs, stale_deletes, ties};
 use crate::messages::{Catalog, Hold, LoadMode, Problem, StagingPhase, Table};
 use crate::sink::state::TableCopy;
 use crate::sink::tables::Tables;
@@ -30,6 +31,8 @@ pub(super) enum Interruption {
     /// A catalog freezes a table that this source transaction has already changed.
     /// Committing would show readers a partial transaction.
     FrozenInTransaction,
+    /// The source transaction reaches a table that is behind, after it has changed others.
+    HeldInTransaction(PartlyApplied),
     /// The catalog must be applied in a transaction of its own.
     EarlyCatalog(Box<Catalog>),
     /// The source's history differs from the one that was copied.
@@ -45,6 +48,12 @@ pub(super) struct Retries {
 impl From<TableFault> for Interruption {
     fn from(fault: TableFault) -> Self {
         Self::Fault(fault)
+    }
+}
+
+impl From<PartlyApplied> for Interruption {
+    fn from(partly_applied: PartlyApplied) -> Self {
+        Self::HeldInTransaction(partly_applied)
     }
 }
 
@@ -83,6 +92,12 @@ impl Machine {
         match interruption {
             Interruption::Fault(fault) => return self.recover(&fault, Duration::ZERO),
             Interruption::FrozenInTransaction => self.freeze_before_transaction(),
+            Interruption::HeldInTransaction(PartlyApplied(numbers)) => {
+                // Keep what the transaction's catalogs have frozen, which may be the reason for the hold.
+                self.freeze_before_transaction();
+                ties::hold(&numbers, &mut self.ledger, &mut self.open);
+                self.catch_up.await_records();
+            }
             Interruption::EarlyCatalog(catalog) => {
                 self.abandon();
                 self.rewind();

@@ -1,5 +1,5 @@
-//! The *ledger* is the sink's copy of the state that the target stores: the place in the stream, the tables and the
-//! journals. It is all that survives a restart. Work in progress belongs to the machine's other parts.
+//! The *ledger* is the sink's copy of the state that the target stores: the place in the stream, the tables, the
+//! journals and the ties. It is all that survives a restart. Work in progress belongs to the machine's other parts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use prost::Message as _;
 
 use super::collisions::Collisions;
 use super::growth::Growth;
+use super::ties::Policy;
 use crate::messages::{self, Folding, ResumableLoad, StreamState};
 use crate::references::Folder;
 use crate::sink::cascades::{Foldings, Planner, TableSet};
@@ -40,8 +41,8 @@ pub(super) struct Ledger {
     /// `None` if the target cannot run jobs, which are the only reason to know a table's size.
     growth: Option<Growth>,
     collisions: Collisions,
-    /// See [`lockstep`](super::lockstep).
-    is_lockstep: bool,
+    /// `None` if the target has no transactions that span tables.
+    tie_policy: Option<Policy>,
 }
 
 /// Whether the target has pages that belong to no journal. Older sinks, offset resets and crashes can leave such pages.
@@ -75,7 +76,7 @@ impl Ledger {
             stray_pages,
             growth: None,
             collisions: Collisions::default(),
-            is_lockstep: false,
+            tie_policy: None,
         }
     }
 
@@ -155,12 +156,26 @@ impl Ledger {
         self.growth.is_some()
     }
 
-    pub(super) fn enable_lockstep(&mut self) {
-        self.is_lockstep = true;
+    pub(super) fn enable_ties(&mut self, policy: Policy) {
+        self.tie_policy = Some(policy);
+    }
+
+    pub(super) fn tie_policy(&self) -> Option<Policy> {
+        self.tie_policy
     }
 
     pub(super) fn is_lockstep(&self) -> bool {
-        self.is_lockstep
+        self.tie_policy.is_some_and(|policy| policy.is_lockstep)
+    }
+
+    /// How many tied loads one transaction may publish.
+    pub(super) fn max_published(&self) -> usize {
+        self.tie_policy.map_or(usize::MAX, |policy| policy.max_published)
+    }
+
+    /// Removes the tables that no longer wait from their ties.
+    pub(super) fn prune_ties(&mut self) {
+        self.stream.ties.retain_mut(|tie| tie.prune(&self.tables));
     }
 
     pub(super) fn collisions(&self) -> &Collisions {

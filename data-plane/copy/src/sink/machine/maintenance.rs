@@ -13,7 +13,7 @@ use super::jobs::{JobSlot, POLL_INTERVAL};
 use super::ledger::Ledger;
 use super::names::Names;
 use super::transaction::OpenTransaction;
-use super::{alterations, families, holds, lockstep};
+use super::{alterations, families, holds, ties};
 use crate::messages::{Hold, StagingPhase, TableProgress};
 use crate::sink::difference::Difference;
 use crate::sink::schedule::{Queue, Schedule};
@@ -292,8 +292,8 @@ impl Planning<'_> {
             self.postpone(number, EMBEDDED_INTERVAL);
         } else if table.awaits_indexes() && !needs_preparation(&table) {
             self.plan_indexes(number);
-        } else if table.is_publishable() && lockstep::is_waiting(self.ledger) {
-            self.plan_joint_publication(number);
+        } else if table.is_publishable() && ties::of_table(number, self.ledger).is_some() {
+            self.plan_tied_publication(&table);
         } else if table.is_publishable() {
             self.plan_publication(&table);
         } else {
@@ -312,7 +312,8 @@ impl Planning<'_> {
         let cohort = cohort_of(table);
         let mut members = cohort.map_or(vec![number], |cohort| {
             let members = self.ledger.tables().finished_cohort(cohort);
-            members.take(self.maintenance.max_tables).collect()
+            let untied = members.filter(|member| ties::of_table(*member, self.ledger).is_none());
+            untied.take(self.maintenance.max_tables).collect()
         });
         // The limit may have excluded this table. Publish it anyway, since it is no longer scheduled.
         if !members.is_empty() && !members.contains(&number) {
@@ -335,13 +336,18 @@ impl Planning<'_> {
         self.run(execution, &members, |ledger| publish_all(&members, ledger));
     }
 
-    /// Publishes all frozen tables together, once they are loaded. If tables wait in a journal, its drain does that.
-    fn plan_joint_publication(&mut self, number: u64) {
-        let members = lockstep::publishable(self.ledger).filter(|members| members.contains(&number));
-        match members.filter(|_| lockstep::journal(self.ledger).is_none()) {
-            Some(members) => self.open.push_ahead(publish_all(&members, self.ledger)),
-            None => self.postpone(number, COHORT_INTERVAL),
+    /// Publishes the frozen tables of a tie together, once they are loaded.
+    fn plan_tied_publication(&mut self, table: &TableCopy) {
+        let number = table.progress.number;
+        let Some(members) = tied_publication(table, self.ledger) else {
+            return self.postpone(number, COHORT_INTERVAL);
+        };
+
+        let execution = self.choose_execution(&members, false);
+        if execution != Execution::Inline && self.jobs.is_busy() {
+            return self.postpone(number, COHORT_INTERVAL);
         }
+        self.run(execution, &members, |ledger| publish_all(&members, ledger));
     }
 
     /// Makes a visible table's deferred index changes.
@@ -365,8 +371,6 @@ impl Planning<'_> {
             Execution::Inline
         } else if may_be_online && !is_declined {
             Execution::Online
-        } else if self.ledger.is_lockstep() {
-            Execution::Inline
         } else {
             Execution::Held
         }
@@ -441,6 +445,36 @@ pub(super) fn can_publish_online(table: &TableCopy) -> bool {
     table.is_publishable()
         && table.hold.visible == 0
         && definitions.is_some_and(|(old, new)| Difference::between(old, new).is_empty())
+}
+
+/// The tables to publish now together with a tied table. `None` if it must wait for a load or for the tie's drain.
+fn tied_publication(table: &TableCopy, ledger: &Ledger) -> Option<Vec<u64>> {
+    let number = table.progress.number;
+    let tables = ledger.tables();
+    if cohort_of(table).is_some_and(|cohort| tables.finished_cohort(cohort).next().is_none()) {
+        return None;
+    }
+
+    let tie = ties::of_table(number, ledger)?;
+    let mut members = tie.publishable(tables)?;
+    let index = members.iter().position(|member| *member == number)?;
+    // If tables are held, their drain publishes the loads, unless the target's locks allow only a part at a time.
+    if tie.leading_journal(tables).is_some() && members.len() <= ledger.max_published() {
+        return None;
+    }
+
+    // After a failure, only the table that caused it tries again, so that its backoff applies.
+    let has_failed = |member: &u64| {
+        tables
+            .get(*member)
+            .is_some_and(|it| it.progress.step_problem.is_some())
+    };
+    if !has_failed(&number) && members.iter().any(has_failed) {
+        return None;
+    }
+    members.swap(0, index);
+    members.truncate(ledger.max_published());
+    Some(members)
 }
 
 /// Whether the table must be renamed, or has a staging table to drop or create.

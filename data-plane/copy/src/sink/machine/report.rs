@@ -11,7 +11,7 @@ use towpath_connect::{Finding, FindingKind, Severity};
 use tracing::{info, warn};
 
 use super::ledger::Ledger;
-use crate::keys::{LOCKSTEP, shell_word};
+use crate::keys::shell_word;
 use crate::messages::{LoadRequest, Name, ResumableLoad, ScanState, StagingPhase, StreamState};
 use crate::sink::settings::Settings;
 use crate::sink::state::{Status, TableCopy, name_of};
@@ -60,8 +60,8 @@ enum Cause<'a> {
     },
     Reload(&'a str),
     Held(&'a str),
-    /// Held because of `copy.lockstep`.
-    Waiting,
+    /// Ready to take changes, but [tied](super::ties) to this table, which is not.
+    Waiting(&'a Name),
     /// A first load with `copy.replaces`.
     Takeover,
     FirstLoad,
@@ -178,18 +178,16 @@ impl Reporting {
             );
         }
 
+        let awaited = awaited_tables(ledger);
         let mut causes = BTreeMap::<_, Vec<_>>::new();
-        for (cause, name) in ledger
-            .tables()
-            .all_committed()
-            .filter_map(|table| Some((cause_of(table)?, table.source_name())))
-        {
-            let cause = match cause {
-                Cause::FirstLoad if settings.replaces.is_some() => Cause::Takeover,
-                Cause::Held(_) if ledger.is_lockstep() => Cause::Waiting,
-                other => other,
+        for table in ledger.tables().all_committed() {
+            let cause = match (cause_of(table), awaited.get(&table.progress.number)) {
+                (None, _) => continue,
+                (Some(_), Some(name)) => Cause::Waiting(name),
+                (Some(Cause::FirstLoad), None) if settings.replaces.is_some() => Cause::Takeover,
+                (Some(cause), None) => cause,
             };
-            causes.entry(cause).or_default().push(name);
+            causes.entry(cause).or_default().push(table.source_name());
         }
 
         let mut causes = causes.into_iter();
@@ -247,9 +245,11 @@ impl Cause<'_> {
                 Severity::Degraded,
                 format!("{subject} behind the other tables: {reason}"),
             ),
-            Self::Waiting => (
+            Self::Waiting(awaited) => (
                 Severity::Degraded,
-                format!("{subject} waiting until all tables can take changes, because `{LOCKSTEP}` is true"),
+                format!(
+                    "{subject} held until table \"{awaited}\" can take changes, so that readers see whole transactions"
+                ),
             ),
             Self::Takeover => (
                 Severity::Degraded,
@@ -293,6 +293,32 @@ pub(super) fn refusal(stream: &StreamState, source: &str) -> Option<Finding> {
         message,
         fix,
     ))
+}
+
+/// For the number of each table that waits only for its tie, the name of a table that delays the tie.
+fn awaited_tables(ledger: &Ledger) -> BTreeMap<u64, &Name> {
+    let committed = |number: &u64| ledger.tables().committed(*number);
+    let is_ready =
+        |table: &&TableCopy| table.problem().is_none() && (table.hold.visible != 0 || table.is_publishable());
+
+    let mut awaited = BTreeMap::new();
+    for tie in &ledger.committed().ties {
+        let unready = tie
+            .tables
+            .iter()
+            .filter_map(committed)
+            .filter(|table| !is_ready(table));
+        if let Some(cause) = unready.min_by_key(|table| table.problem().is_none()) {
+            let waiting = tie
+                .tables
+                .iter()
+                .chain(&tie.unpublished)
+                .filter_map(committed)
+                .filter(is_ready);
+            awaited.extend(waiting.map(|table| (table.progress.number, cause.source_name())));
+        }
+    }
+    awaited
 }
 
 fn cause_of(table: &TableCopy) -> Option<Cause<'_>> {

@@ -267,6 +267,7 @@ impl OpenTransaction {
 
         let mut actions = take(&mut self.actions);
         if commits {
+            ledger.prune_ties();
             actions.extend(ledger.trim_unused_journals());
         }
         let pages = self.appender.take_pages(&mut ledger.stream_mut().journals);

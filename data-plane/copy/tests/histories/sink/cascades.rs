@@ -125,7 +125,7 @@ async fn live_ancestor_is_loaded_with_its_descendant_but_not_published() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn descendants_of_a_parked_table_become_live_under_constant_cascades() {
+async fn descendants_of_a_parked_table_become_live_under_constant_cascades_only_without_transactions() {
     for atomicity in [Atomicity::Full, Atomicity::Rows, Atomicity::None] {
         let mut pipeline = tree(|_| {});
         pipeline.server().atomicity = atomicity;
@@ -134,10 +134,20 @@ async fn descendants_of_a_parked_table_become_live_under_constant_cascades() {
         pipeline.write(delete_parent);
         pipeline.produce(ALL);
         pipeline.consume(ALL);
-        assert!(pipeline.problems()[1].starts_with("tables \"c\", \"d\" are behind the other tables"));
-        pipeline.cascade_until(|report| report == [true, false, true, true]);
-        pipeline.write(|database| database.alter(C).generation += 1);
-        pipeline.cascade_until(|report| report == [true, false, true, true]);
+        if atomicity == Atomicity::None {
+            assert!(pipeline.problems()[1].starts_with("tables \"c\", \"d\" are behind the other tables"));
+            pipeline.cascade_until(|report| report == [true, false, true, true]);
+            pipeline.write(|database| database.alter(C).generation += 1);
+            pipeline.cascade_until(|report| report == [true, false, true, true]);
+        } else {
+            assert!(
+                pipeline.problems()[1].starts_with("tables \"a\", \"c\", \"d\" are held until table \"b\"")
+            );
+            pipeline.run_for(60);
+            assert_eq!(pipeline.row_counts(), [1; 4]);
+            pipeline.server().failures.clear();
+            pipeline.cascade_until(|report| report == [true; 4]);
+        }
         pipeline.server().failures.clear();
         pipeline.settle();
         assert_eq!(pipeline.problems(), [""; 0]);

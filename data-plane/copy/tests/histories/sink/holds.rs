@@ -51,7 +51,7 @@ async fn long_lock_with_restarts_a_new_column_and_many_pages_causes_no_reload() 
         for key in 2..6 {
             pipeline.restart_sink();
             pipeline.restart_source(LARGE_RECORDS);
-            pipeline.insert_into_both(key);
+            pipeline.insert_into_each(key);
             pipeline.run_for(100);
             pipeline.write(|database| database.add_column(A));
         }

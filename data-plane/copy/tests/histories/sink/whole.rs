@@ -1,12 +1,14 @@
 //! Whether readers see whole transactions while a table is resynced, indexed, locked or frozen.
 
 use towpath_connect::SinkTask as _;
+use towpath_copy::messages::Problem;
 use towpath_copy::sink::{Action, Atomicity, FaultKind};
 use towpath_copy_conformance::model::database::Database;
 use towpath_copy_conformance::model::jobs::Pace;
 use towpath_copy_conformance::model::{ALL, Pipeline, pass};
 
-use super::{A, Scripted as _, live};
+use super::holds::C;
+use super::{A, B, Scripted as _, live};
 
 /// A live copy in which every table is large.
 fn with_jobs(is_lockstep: bool) -> Pipeline {
@@ -31,6 +33,28 @@ fn insert_rows(pipeline: &mut Pipeline, count: usize) -> Vec<Vec<usize>> {
         seen.push(pipeline.row_counts());
     }
     seen
+}
+
+/// Like [`with_jobs`], with an empty table `c`.
+fn with_three_tables(is_lockstep: bool) -> Pipeline {
+    let mut pipeline = with_jobs(is_lockstep);
+    pipeline.write(|database| {
+        database.create("c", &[0]);
+    });
+    pipeline.settle();
+    pipeline
+}
+
+/// Inserts a row into each of these tables in one transaction, and returns the row counts that readers then see.
+fn insert_into(pipeline: &mut Pipeline, ids: &[u64]) -> Vec<usize> {
+    pipeline.write(|database| {
+        for id in ids {
+            let key = database.tables[id].rows.len() + 1;
+            database.insert(*id, key.try_into().unwrap());
+        }
+    });
+    pipeline.run_for(1);
+    pipeline.row_counts()
 }
 
 fn is_whole(seen: &[Vec<usize>]) -> bool {
@@ -76,19 +100,17 @@ async fn table_takes_changes_during_its_resync_and_its_index_build() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn declined_job_holds_its_table_unless_the_tables_are_in_lockstep() {
-    for is_lockstep in [false, true] {
-        for change in &SLOW_CHANGES[..2] {
-            let mut pipeline = with_jobs(is_lockstep);
-            pipeline.server().pace().declines = true;
+async fn declined_job_holds_whole_transactions() {
+    for change in &SLOW_CHANGES[..2] {
+        let mut pipeline = with_jobs(false);
+        pipeline.server().pace().declines = true;
 
-            pipeline.write(change);
-            let seen = insert_rows(&mut pipeline, 80);
+        pipeline.write(change);
+        let seen = insert_rows(&mut pipeline, 80);
 
-            assert_eq!(is_whole(&seen), is_lockstep);
-            assert_eq!(seen.last().unwrap(), &[81, 81]);
-            pipeline.settle();
-        }
+        assert!(is_whole(&seen));
+        assert_eq!(seen.last().unwrap(), &[81, 81]);
+        pipeline.settle();
     }
 }
 
@@ -103,7 +125,7 @@ async fn report_says_since_when_a_parked_table_is_behind() {
     insert_rows(&mut pipeline, 5);
     pipeline.restart_sink();
     insert_rows(&mut pipeline, 5);
-    assert_eq!(behind_since(&pipeline), [last_commit, 0]);
+    assert_eq!(behind_since(&pipeline), [last_commit; 2]);
     assert!(pipeline.report(0).unwrap().commit_time > last_commit);
 
     pipeline.server().failures.clear();
@@ -112,38 +134,154 @@ async fn report_says_since_when_a_parked_table_is_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn tables_in_lockstep_wait_for_a_locked_table() {
-    let mut pipeline = with_jobs(true);
+async fn tables_wait_for_a_locked_table_only_if_they_share_a_transaction() {
+    let mut pipeline = with_three_tables(false);
     pipeline.block("a", FaultKind::Locked, ALL);
 
-    assert_eq!(insert_rows(&mut pipeline, 10), [[1, 1]; 10]);
+    assert_eq!(insert_into(&mut pipeline, &[A]), [1, 1, 0]);
+    assert_eq!(insert_into(&mut pipeline, &[B]), [1, 2, 0]);
+    assert_eq!(insert_into(&mut pipeline, &[B, A]), [1, 2, 0]);
+    assert_eq!(insert_into(&mut pipeline, &[C]), [1, 2, 1]);
     assert_eq!(
         pipeline.problems(),
         [
             "table \"a\" is parked: it is blocked: unblock it",
-            "table \"b\" is waiting until all tables can take changes, because `copy.lockstep` is true"
+            "table \"b\" is held until table \"a\" can take changes, so that readers see whole transactions"
         ]
     );
 
+    pipeline.restart_sink();
+    assert_eq!(insert_into(&mut pipeline, &[C, B]), [1, 2, 1]);
+
     pipeline.server().failures.clear();
-    assert!(is_whole(&insert_rows(&mut pipeline, 20)));
-    assert_eq!(pipeline.row_counts(), [31, 31]);
+    pipeline.settle();
     assert_eq!(pipeline.contents().reloads, 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn tables_in_lockstep_wait_for_a_frozen_table_and_are_not_reloaded() {
+async fn locked_tables_catch_up_separately_until_they_share_a_transaction() {
+    for (shared, expected) in [(&[B, C][..], [2, 1, 0]), (&[A, C], [1, 1, 0])] {
+        let mut pipeline = with_three_tables(false);
+        pipeline.block("a", FaultKind::Locked, ALL);
+        pipeline.block("c", FaultKind::Locked, ALL);
+        for ids in [&[A][..], &[C], shared] {
+            insert_into(&mut pipeline, ids);
+        }
+
+        pipeline.server().failures.remove(0);
+        pipeline.run_for(60);
+        assert_eq!(pipeline.row_counts(), expected);
+
+        pipeline.server().failures.clear();
+        pipeline.settle();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_transaction_that_reaches_a_locked_table_last_is_rolled_back() {
+    let mut pipeline = with_three_tables(false);
+    pipeline.restart_source(100);
+    pipeline.block("a", FaultKind::Locked, ALL);
+    insert_into(&mut pipeline, &[A]);
+
+    let ids = [vec![B; 30], vec![A]].concat();
+    assert_eq!(insert_into(&mut pipeline, &ids), [1, 1, 0]);
+    assert_eq!(insert_into(&mut pipeline, &[C]), [1, 1, 1]);
+
+    pipeline.server().failures.clear();
+    pipeline.settle();
+    assert_eq!(pipeline.contents().reloads, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_journals_are_drained_in_slices_that_end_at_one_commit() {
+    let mut pipeline = with_three_tables(false);
+    pipeline.restart_source(4096);
+    pipeline.block("a", FaultKind::Locked, ALL);
+    insert_into(&mut pipeline, &[A]);
+
+    // The pipeline checks each commit. The journal of `b` grows much faster than that of `a`.
+    for round in 0..40 {
+        pipeline.write(|database| {
+            if round % 7 == 0 {
+                database.insert(A, 10 + round);
+            }
+            for value in (1..=250).cycle().take(1000) {
+                let mut row = database.tables[&B].rows[0];
+                row[2] = value;
+                database.modify(B, 0, Some(row), None);
+            }
+            database.insert(B, 10 + round);
+        });
+    }
+    pipeline.run();
+
+    pipeline.server().failures.clear();
+    pipeline.take_calls();
+    pipeline.settle();
+    let is_trim = |action: &Action| matches!(action, Action::Trim(Some(_)));
+    let calls = pipeline.take_calls();
+    assert!(calls.iter().filter(|call| call.iter().any(is_trim)).count() > 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn table_waits_for_a_withheld_table_until_that_is_excluded() {
+    let mut pipeline = with_three_tables(false);
+    pipeline.write(|database| database.alter(A).withheld = Some(Problem::new("unreadable", "")));
+
+    assert_eq!(insert_into(&mut pipeline, &[B, A]), [1, 1, 0]);
+    assert_eq!(insert_into(&mut pipeline, &[C]), [1, 1, 1]);
+
+    pipeline.write(|database| database.toggle_filter(A));
+    pipeline.settle();
+    assert_eq!(pipeline.row_counts(), [1, 2, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_table_appears_only_with_the_rest_of_its_transactions() {
+    let mut pipeline = with_jobs(false);
+    pipeline.block("a", FaultKind::Locked, ALL);
+    insert_into(&mut pipeline, &[A]);
+
+    pipeline.write(|database| {
+        database.create("c", &[0]);
+        database.insert(C, 1);
+        database.insert(A, 9);
+    });
+    pipeline.run_for(60);
+    assert_eq!(pipeline.row_counts(), [1, 1]);
+
+    pipeline.server().failures.clear();
+    pipeline.settle();
+}
+
+#[tokio::test(start_paused = true)]
+async fn tables_in_lockstep_wait_without_a_shared_transaction() {
+    let mut pipeline = with_three_tables(true);
+    pipeline.block("a", FaultKind::Locked, ALL);
+
+    for id in [A, B, C] {
+        assert_eq!(insert_into(&mut pipeline, &[id]), [1, 1, 0]);
+    }
+
+    pipeline.server().failures.clear();
+    pipeline.settle();
+    assert_eq!(pipeline.contents().reloads, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tables_wait_for_a_frozen_table_and_are_not_reloaded() {
     for is_lockstep in [false, true] {
         let mut pipeline = with_jobs(is_lockstep);
 
         pipeline.write(|database| {
-            database.insert(A + 1, 2);
+            database.insert(B, 2);
             database.rewrite(A);
             database.insert(A, 2);
         });
         let seen = insert_rows(&mut pipeline, 80);
 
-        assert_eq!(is_whole(&seen), is_lockstep);
+        assert!(is_whole(&seen));
         assert_eq!(seen.last().unwrap(), &[82, 82]);
         assert_eq!(pipeline.contents().reloads, 1);
     }
@@ -170,7 +308,9 @@ async fn parked_table_is_altered_by_a_job_while_the_others_continue() {
     pipeline.server().pace().is_stalled = true;
 
     pipeline.write(|database| database.add_column(A));
-    insert_rows(&mut pipeline, 20);
+    for _ in 0..20 {
+        insert_into(&mut pipeline, &[B]);
+    }
     assert_eq!(pipeline.server().pace().steps, 1, "one job has started");
     assert_eq!(pipeline.row_counts(), [1, 21]);
 

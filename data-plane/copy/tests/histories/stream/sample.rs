@@ -83,6 +83,7 @@ pub(super) fn batch() -> Batch {
             position: 102,
             id: 77,
             changes,
+            ..Transaction::default()
         }),
         Kind::Prune(Prune {
             table: 1,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use towpath_connect::copy::{CopyReport, LoadState};
+use towpath_copy::messages::entry::Kind;
 use towpath_copy::messages::{Batch, Catalog, Commit, Problem, Table};
 use towpath_copy::source::Settings;
 
@@ -137,8 +138,15 @@ fn changes_of_unknown_withheld_and_regenerated_tables_are_not_sent() {
         ..sample::table(2)
     });
     source.poll();
-    (1..=3).for_each(|table| source.transaction(table, &["a"]));
-    assert!(!source.writer.has_output());
+    (1..=3).for_each(|table| source.transaction(table, &["a", "b"]));
+
+    // The copied tables are named, so that a sink can hold the rest of their transactions.
+    let entries = source.poll().into_iter().flat_map(|batch| batch.entries);
+    let skipped = entries.map(|entry| match entry.kind {
+        Some(Kind::Transaction(transaction)) if transaction.changes.is_empty() => transaction.skipped_tables,
+        other => panic!("{other:?}"),
+    });
+    assert_eq!(Vec::from_iter(skipped), [[1], [2]]);
 }
 
 #[test]

@@ -103,6 +103,7 @@ impl Sink {
             position: self.topic.len() as u64,
             id: 0,
             changes: vec![change],
+            ..Transaction::default()
         })])
     }
 

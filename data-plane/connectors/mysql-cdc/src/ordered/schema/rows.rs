@@ -211,7 +211,23 @@ impl Row<'_> {
     }
 }
 
+impl super::Schema {
+    /// The ID of a table map's table, if it is tracked.
+    pub(crate) fn table_id(&self, map: &TableMap) -> Option<u64> {
+        let key = self.tables.key(&TableId {
+            namespace: map.database.clone(),
+            name: map.table.clone(),
+        });
+        Some(self.tables.entries().get(&key)?.id)
+    }
+}
+
 impl Mapped {
+    /// Whether the table's own changes are sent, and not only their cascades.
+    pub(crate) fn is_sent(&self) -> bool {
+        self.layout.is_some()
+    }
+
     /// Returns the copied generated columns that the rows lack. Without a key, the copy would need their old values too.
     pub(crate) fn lookup(&self, rows: &Rows) -> Option<Lookup<'_>> {
         if self.layout.is_none() || self.view.table.key.is_empty() {

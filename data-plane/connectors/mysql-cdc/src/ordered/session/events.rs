@@ -301,7 +301,13 @@ impl Session {
 
     pub(super) async fn send_rows(&mut self, rows: Rows) -> Result<()> {
         self.begin()?;
-        let Some(mapped) = self.schema.mapped(rows.table()) else {
+        let mapped = self.schema.mapped(rows.table());
+        if mapped.as_ref().is_none_or(|mapped| !mapped.is_sent())
+            && let Some(table) = self.schema.table_id(rows.table())
+        {
+            self.writer.skip(table);
+        }
+        let Some(mapped) = mapped else {
             self.counts.filtered += 1;
             return self.send_catalog().await;
         };

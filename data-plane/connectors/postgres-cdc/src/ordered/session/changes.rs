@@ -227,6 +227,7 @@ impl Session {
 
         let announced = self.relations.announced.get(&oid).filter(|_| is_copied);
         let Some(mapping) = announced.and_then(|one| one.mapping.as_ref()) else {
+            self.writer.skip(oid.into());
             self.counts.filtered += 1;
             return Ok(());
         };
@@ -292,6 +293,7 @@ impl Session {
         let announced = self.relations.announced.get_mut(&oid);
         let mapped = announced.and_then(|one| Some((one.mapping.as_ref()?, &mut one.matching)));
         let Some(((mapping, matching), (definition, _))) = mapped.zip(self.tables.get(oid)) else {
+            self.writer.skip(oid.into());
             return Ok(Ok(KeyedChanges::default()));
         };
 

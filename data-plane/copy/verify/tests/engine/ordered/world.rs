@@ -202,6 +202,7 @@ impl World {
                         position,
                         id,
                         changes: part.to_vec(),
+                        ..Transaction::default()
                     }),
                     is_last,
                 );

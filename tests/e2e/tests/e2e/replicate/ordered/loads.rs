@@ -84,9 +84,8 @@ async fn write_and_unlock(pipeline: &Pipeline<'_>) {
         .unwrap();
     source.run("DELETE FROM orders WHERE id = 4").await;
     pipeline.await_parked("public.orders").await;
-    source
-        .run("INSERT INTO orders VALUES (4, 'again'); INSERT INTO visits VALUES (1)")
-        .await;
+    source.run("INSERT INTO orders VALUES (4, 'again')").await;
+    source.run("INSERT INTO visits VALUES (1)").await;
     pipeline.await_rows("TABLE visits").await;
     copy.run(&format!("SELECT pg_cancel_backend(pid) FROM {LOCK_HOLDER}"))
         .await;
