@@ -65,22 +65,32 @@ impl Conditions {
         Some(Filter::bind(rule, schema, &columns))
     }
 
-    /// Updates a table's stored mark. Returns a problem if the table has lost its filter only because it was renamed.
-    /// The table then keeps its mark, until it gets a rule or the rule for its former name is removed.
-    pub fn update_mark(&self, mark: &mut Option<Mark>, filter: Option<&Filter>) -> Option<Problem> {
-        let escaped = mark.filter(|_| filter.is_none()).and_then(|[schema, table, _]| {
-            self.rules.iter().find(|rule| {
-                checksum(&rule.table) == table
-                    && rule.schema.as_ref().is_none_or(|own| checksum(own) == schema)
-            })
-        });
-        let Some(name) = escaped.map(Rule::name) else {
+    /// Updates a table's stored mark. Returns a problem if the table has no filter, and its mark is from another name.
+    /// The table then keeps its mark until it gets a rule, even if the rule for that other name is removed.
+    pub fn update_mark(
+        &self,
+        mark: &mut Option<Mark>,
+        filter: Option<&Filter>,
+        schema: &str,
+        table: &str,
+    ) -> Option<Problem> {
+        let is_foreign = |mark: &Mark| filter.is_none() && mark[..2] != [checksum(schema), checksum(table)];
+        let Some([_, origin, _]) = mark.filter(is_foreign) else {
             *mark = filter.map(Filter::mark);
             return None;
         };
+
+        let rule = self.rules.iter().find(|rule| checksum(&rule.table) == origin);
+        let origin = rule.map_or_else(
+            || "a table that was filtered".to_owned(),
+            |rule| format!("the filtered table \"{}\"", rule.name()),
+        );
         Some(Problem::new(
-            format!("it has rows of the filtered table \"{name}\", but no row condition"),
-            format!("give it a rule in `{WHERE}` (`--where`), or exclude it"),
+            format!("it can have rows of {origin}, but has no row condition"),
+            format!(
+                "give it a rule in `{WHERE}` (`--where`), or exclude it; to copy all its rows, give it a condition \
+                 that they all meet, such as `id IS NOT NULL`"
+            ),
         ))
     }
 

@@ -79,14 +79,17 @@ class Script:
         needed = needed_rules(model.tables)
         self.operate(FIX, replace(needed, excluded=needed.excluded | self.rules.excluded))
 
+    def change_columns(self, kind: str, columns: dict[str, str]) -> None:
+        """Also removes the conditions whose tables are gone, because the checks refuse them."""
+        names = {table.name for table in self._model.tables}
+        conditions = {name: state for name, state in self.rules.conditions.items() if name in names}
+        self.operate(kind, replace(self.rules, columns=columns, conditions=conditions))
+
     def change_unrelated_rule(self) -> None:
-        """Removing a row condition ends it, and one whose table is gone prevents every other change."""
-        if not self.rules.conditions.keys() <= {table.name for table in self._model.tables}:
-            return
         columns = dict(self.rules.columns)
         if not columns.pop(UNRELATED, None):
             columns[UNRELATED] = STARS
-        self.operate(CHANGE_RULES, replace(self.rules, columns=columns))
+        self.change_columns(CHANGE_RULES, columns)
 
     def remove_rule(self) -> None:
         """The column's backups still have the marker."""
@@ -94,14 +97,13 @@ class Script:
         table = model.random.choice(model.tables)
         column = model.random.choice(table.columns)
         name = f"{table.name}.{column.name}"
-        is_blocked = not self.rules.conditions.keys() <= {each.name for each in model.tables}
-        if is_blocked or table.is_secret or name not in self.rules.columns:
+        if table.is_secret or name not in self.rules.columns:
             return
         model.redefine(table, table.with_column(column, replace(column, rule=None)))
         self.steps.append(Change("write", [f"UPDATE {table.name} SET {column.name} = {model.visible()}"], 0))
         self.operate(SETTLE)
         columns = {key: rule for key, rule in self.rules.columns.items() if key != name}
-        self.operate(REMOVE_RULE, replace(self.rules, columns=columns))
+        self.change_columns(REMOVE_RULE, columns)
 
     def lose_state(self) -> None:
         model = self._model

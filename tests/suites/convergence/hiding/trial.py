@@ -52,7 +52,7 @@ def texts(row: Row) -> dict[str, str]:
     """Omits nulls, as a document does."""
     values = {name: each.value if isinstance(each, DocumentValue) else each for name, each in row.items()}
     return {
-        name: str(value)
+        name: value.decode() if isinstance(value, bytes) else str(value)
         for name, value in values.items()
         if value is not None and not name.startswith(OWN_PREFIX)
     }

@@ -1,5 +1,7 @@
 //! Binds a table's row condition to its columns, and prints it for MySQL.
 
+use std::sync::Arc;
+
 use towpath_cdc::TableId;
 use towpath_copy::conditions::{Conditions, Dialect, Filter, Operand, OperandType, Probe};
 use towpath_mysql_ddl::shape::ColumnType;
@@ -65,11 +67,21 @@ impl Entry {
         view.filter = conditions.filter(&name.namespace, &name.name, operands);
         view.table.condition = view.filter.as_ref().map_or(0, Filter::id);
 
-        let previous = self.condition;
-        let escape = conditions.update_mark(&mut self.condition, view.filter.as_ref());
-        if self.condition != previous {
-            self.is_muted |= self.condition.is_none();
+        let mut mark = self.condition;
+        let escape = conditions.update_mark(&mut mark, view.filter.as_ref(), &name.namespace, &name.name);
+        if mark != self.condition {
+            // A muted table keeps its mark, for the renames and backups that the stream has yet to pass.
+            self.is_muted |= mark.is_none();
+            self.condition = mark.or(self.condition);
             self.reload(Reload::Generation, "its row condition has changed");
+        }
+        if let Some(filter) = view.filter.as_ref().filter(|filter| filter.problem().is_none()) {
+            let tested = self
+                .shape
+                .columns
+                .iter()
+                .filter(|column| filter.tests_column(column.id));
+            self.tested = tested.map(|column| column.name.clone()).collect();
         }
 
         if let Some(problem) = escape.or_else(|| view.filter.as_ref()?.problem().cloned()) {
@@ -78,11 +90,8 @@ impl Entry {
 
         if self.condition.is_some() {
             let secrets = view.table.secrets.get_or_insert_default();
-            let tests = view.filter.iter().flat_map(Filter::tests);
             secrets.has_hidden_rows = true;
-            secrets.tested = tests
-                .map(|test| self.shape.columns[test.position].name.clone())
-                .collect();
+            secrets.tested.clone_from(&self.tested);
         }
     }
 }
@@ -114,9 +123,20 @@ pub(super) fn mark_possible_renames(tables: &mut Tables, survey: &CatalogSnapsho
 /// Unmutes and reloads the muted tables. Call this once the stream has passed every rename that happened before this
 /// run was configured.
 pub(super) fn unmute_tables(tables: &mut Tables) {
+    if !tables.entries().values().any(|entry| entry.is_muted) {
+        return;
+    }
+
+    let scope = Arc::clone(tables.scope());
     for entry in tables.entries_mut().values_mut().filter(|entry| entry.is_muted) {
         entry.is_muted = false;
-        entry.view = None;
+        let view = entry.view.take();
+        let filter = view.as_ref().and_then(|view| view.filter.as_ref());
+        let TableId { namespace, name } = &entry.name;
+        scope
+            .settings
+            .conditions
+            .update_mark(&mut entry.condition, filter, namespace, name);
         entry.reload(
             Reload::Generation,
             "its row condition or a column rule was removed",

@@ -58,7 +58,7 @@ impl Originals {
                     .cloned(),
             ),
             condition: entry.condition,
-            tested: entry.tested_columns(),
+            tested: entry.tested.clone(),
         };
         Self(originals.map(original).collect())
     }
@@ -72,8 +72,12 @@ impl Originals {
                     inherit(&mut entry.shape.columns[index], source);
                 }
             }
-            if original.condition.is_some() && outline.may_have_rows_of(&original.outline, &original.tested) {
-                entry.condition = entry.condition.or(original.condition);
+            if entry.condition.is_none()
+                && original.condition.is_some()
+                && outline.may_have_rows_of(&original.outline, &original.tested)
+            {
+                entry.condition = original.condition;
+                entry.tested.clone_from(&original.tested);
             }
         }
 
@@ -91,13 +95,6 @@ impl Originals {
 impl Entry {
     pub(super) fn has_secrets(&self) -> bool {
         self.condition.is_some() || self.excluded_as.is_some() || self.shape.columns.iter().any(is_hidden)
-    }
-
-    /// The columns that the table's row condition tests.
-    pub(super) fn tested_columns(&self) -> Vec<String> {
-        let is_tested = |column: &&Column| self.filter().is_some_and(|filter| filter.tests_column(column.id));
-        let tested = self.shape.columns.iter().filter(is_tested);
-        tested.map(|column| column.name.clone()).collect()
     }
 
     fn outline(&self) -> Outline {

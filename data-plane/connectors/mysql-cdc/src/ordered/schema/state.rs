@@ -74,6 +74,9 @@ pub(super) struct Entry {
     /// The table's row condition. It is stored so that it still filters the rows after a rename.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) condition: Option<Mark>,
+    /// The columns that the row condition tests, or tested before a rename.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) tested: Vec<String>,
     /// The excluded table whose rows this one can have, until its columns are marked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) excluded_as: Option<TableId>,

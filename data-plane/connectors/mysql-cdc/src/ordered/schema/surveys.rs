@@ -69,6 +69,8 @@ pub(super) fn adopt(tables: &mut Tables, children: &Children, survey: CatalogSna
 
     if survey.is_listing && !tables.surveys().has_listed() {
         tables.mark_listed();
+    }
+    if tables.surveys().has_listed() {
         unmute_tables(tables);
     }
     mark_possible_renames(tables, &survey, &mentioned);

@@ -370,18 +370,20 @@ fn hidden_column_stays_hidden_under_a_new_name_until_a_rule_hides_or_allows_it()
 }
 
 #[test]
-fn removed_rule_reveals_its_column_only_after_the_earlier_statements() {
-    let stored = surveyed(TABLE, &[MASK]).stored();
-    let mut schema = open(&stored, &[]);
-    let id = schema.table("t").id;
-    assert!(schema.definition(id).is_none());
-    schema.run("CREATE TABLE u LIKE t");
+fn removed_rule_reveals_its_data_only_after_the_earlier_statements() {
+    for rule in [MASK, ("copy.where", "t: b = 1")] {
+        let stored = surveyed(TABLE, &[rule]).stored();
+        let mut schema = open(&stored, &[]);
+        let id = schema.table("t").id;
+        assert!(schema.definition(id).is_none());
+        schema.run("CREATE TABLE u LIKE t");
 
-    schema.request_survey();
-    schema.finish_survey(TABLE);
-    assert!(schema.definition(id).is_some());
-    assert_eq!(schema.table("t").secrets, None);
-    assert!(schema.table("u").withheld.is_some());
+        schema.request_survey();
+        schema.finish_survey(TABLE);
+        assert!(schema.definition(id).is_some());
+        assert_eq!(schema.table("t").secrets, None);
+        assert!(schema.table("u").withheld.is_some());
+    }
 }
 
 #[test]
@@ -426,7 +428,7 @@ fn generated_column_is_omitted_while_an_input_is_hidden() {
 }
 
 #[test]
-fn excluded_rows_stay_hidden_under_a_new_name_until_their_rule_is_removed() {
+fn excluded_rows_stay_hidden_under_a_new_name_until_it_has_a_rule() {
     let rule = ("copy.where", "t: b = 1");
     for (sql, table) in [
         ("ALTER TABLE t RENAME COLUMN b TO c", "t"),
@@ -442,6 +444,10 @@ fn excluded_rows_stay_hidden_under_a_new_name_until_their_rule_is_removed() {
         ("CREATE TABLE _t_new LIKE t; RENAME TABLE _t_new TO u", "u"),
         ("ALTER TABLE t RENAME u, ALGORITHM=COPY", "u"),
         ("ALTER TABLE t FROBNICATE", "u"),
+        (
+            "RENAME TABLE t TO v; CREATE TABLE u (id int, b int); DROP TABLE v",
+            "u",
+        ),
     ] {
         let mut schema = surveyed(TABLE, &[rule]);
         schema.run(sql);
@@ -463,7 +469,7 @@ fn excluded_rows_stay_hidden_under_a_new_name_until_their_rule_is_removed() {
         for (rules, is_withheld) in [
             ("t: b = 1; other: b = 1", true),
             ("u: id = 1", false),
-            ("", false),
+            ("", table != "t"),
         ] {
             let withheld = open(&stored, &[(rule.0, rules)]).table(table).withheld;
             assert_eq!(withheld.is_some(), is_withheld, "{sql} with {rules}");

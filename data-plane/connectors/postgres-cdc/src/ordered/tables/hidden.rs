@@ -274,23 +274,29 @@ impl Hidden {
                 self.mark(&own.columns()[index], mark);
             }
         }
-        if original.condition.is_some() && own.may_have_rows_of(outline, &original.tested) {
-            self.condition = self.condition.or(original.condition);
+        if self.condition.is_none()
+            && original.condition.is_some()
+            && own.may_have_rows_of(outline, &original.tested)
+        {
+            self.condition = original.condition;
+            self.tested.clone_from(&original.tested);
         }
     }
 
     /// Compares the marks with the current rules, and updates them.
     fn judge(&mut self, definition: &Definition, filters: &Filters, conditions: &Conditions) -> Verdict {
         let filter = definition.filter.as_ref();
-        let escape = conditions.update_mark(&mut self.condition, filter);
+        let escape =
+            conditions.update_mark(&mut self.condition, filter, &self.name.namespace, &self.name.name);
         let rulings = definition.rulings(filters);
         let exposed = update_marks(&rulings, &mut self.marks);
 
         let mut secrets = definition.secrets(&rulings, &self.marks);
         secrets.has_hidden_rows = self.condition.is_some();
-        if escape.is_none() {
-            self.tested.clone_from(&secrets.tested);
+        if secrets.has_hidden_rows && secrets.tested.is_empty() {
+            secrets.tested.clone_from(&self.tested);
         }
+        self.tested.clone_from(&secrets.tested);
 
         let exposed = Vec::from_iter(exposed.into_iter().map(|index| {
             let origin = self.marks[index].as_ref().map(|mark| mark.name.as_str());

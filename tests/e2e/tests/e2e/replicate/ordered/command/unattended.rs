@@ -299,11 +299,19 @@ async fn new_addresses_continue_without_a_reload_and_another_source_is_refused()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn once_adopts_a_table_that_an_earlier_run_omitted() {
+async fn once_adopts_a_table_that_an_earlier_run_excluded_only_if_a_rule_allows_it() {
     let services = Services::require(&[Service::Postgres]).await.unwrap();
     let (source, copy, options) = ends(&services, "nightly").await;
     let user = User::new();
-    for more in ["--once", "--once --exclude-tables users", "--once"] {
+    for more in [
+        "--once",
+        "--once --exclude-tables users",
+        "--once --mask public.users.*=none",
+    ] {
+        if more.ends_with("=none") {
+            user.run(&format!("{options} --once"), 1, "--mask 'public.users.*=none'")
+                .await;
+        }
         source.run("UPDATE users SET v = v || '+'").await;
         let output = user.run(&format!("{options} {more}"), 0, "Equal").await;
         assert!(!output.contains("another database"), "{output}");
