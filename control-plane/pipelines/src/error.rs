@@ -70,7 +70,7 @@ pub(crate) enum RequestError {
     #[error("`{0}` needs globs of the form TABLE.COLUMN, such as 'users.password_hash,*.api_key'")]
     ColumnForm(Field),
     #[error(
-        "`--mask` needs `stars`, `truncate:N` or `hash:SALT` after `=`, where SALT has ASCII letters, digits, `-` and `_`"
+        "`--mask` needs `stars`, `none`, `truncate:N` or `hash:SALT` after `=`, where SALT has ASCII letters, digits, `-` and `_`"
     )]
     MaskForm,
     #[error("`--embed` needs an Elasticsearch or OpenSearch target; in a database, join the copied tables")]

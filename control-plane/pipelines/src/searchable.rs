@@ -101,6 +101,13 @@ pub(crate) fn keeps_index(sink: &ConnectorConfig, table: &Table) -> bool {
     !copy::is_enabled(sink.get(EMBED_ONLY)) || listed.any(|one| names.iter().any(|name| name == one.trim()))
 }
 
+/// Whether a sink makes all copied columns of the table searchable.
+pub(crate) fn indexes(sink: &ConnectorConfig, table: &Table) -> bool {
+    let names = [entry(&[&table.schema, &table.name]), entry(&[&table.name])];
+    Engine::from_sink(sink).is_some_and(Engine::is_search)
+        && (keeps_index(sink, table) || roots(sink).iter().any(|root| names.contains(root)))
+}
+
 /// Lists the tables that are searchable in the stored sinks with `copy.embed.only`. `None` without such a sink.
 fn restricted_list(stored: &StoredConnectors, source: &str) -> Option<String> {
     let mut sinks: Vec<_> = sinks_of(stored, source).map(|(_, config)| config).collect();

@@ -1,4 +1,4 @@
-//! Finds the columns that are named like secrets, so that a pipeline's checks can warn about them. It reads no values.
+//! Finds the columns that are named like secrets, so that a pipeline's checks can report them. It reads no values.
 
 use crate::messages::{Column, Name, Table, TypeKind};
 

@@ -91,7 +91,10 @@ class Copy:
         say("the first copy is complete")
 
     def options(self) -> tuple[str, ...]:
+        has_search = any(isinstance(target, SearchTarget) for target in self.targets)
         return (
+            # The copies are compared whole, including the applications' password columns.
+            *(["--mask=*.*=none"] if has_search else []),
             f"--from={self._towpath_url}",
             *(f"--to={target.url}" for target in self.targets),
             *(f"--cast={rule}" for rule in self._casts),

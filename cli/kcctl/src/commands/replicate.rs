@@ -55,8 +55,8 @@ struct PipelineArgs {
     /// later, which removes them from the copy
     #[arg(long, value_name = "TABLE.COLUMN")]
     exclude_columns: Vec<String>,
-    /// Replace the values of these columns. HOW is stars (the default), hash:SALT or truncate:N. Can be
-    /// repeated, and added later
+    /// Replace the values of these columns. HOW is stars (the default), hash:SALT, truncate:N, or none
+    /// to copy a column that is suspected of holding secrets. Can be repeated, and added later
     #[arg(long = "mask", value_name = "TABLE.COLUMN[=HOW]")]
     masks: Vec<String>,
     /// Rename the copies of dropped tables instead of dropping them

@@ -3,20 +3,22 @@
 use towpath_rest::shell_word;
 use towpath_types::debezium::causes::NO_COLUMN;
 
-use super::Checker;
+use super::{Checker, Stage};
 use crate::columns::{self, ColumnRule, TRUNCATE_PREFIX};
 use crate::glob::ColumnGlob;
-use crate::pipeline::Connector;
+use crate::pipeline::{Connector, Pipeline};
 use crate::report::{Code, Finding, listed};
+use crate::searchable;
 use crate::tables::{EXCLUDE_LIST, Table};
 use crate::validation::Validation;
 
 impl Checker<'_> {
-    pub(super) fn check_columns(&mut self, source: &Connector, infos: &mut Validation) {
+    pub(super) fn check_columns(&mut self, pipeline: &Pipeline, infos: &mut Validation) {
+        let source = &pipeline.source;
         let Some(preparation) = &infos.preparation else {
             return;
         };
-        self.warn_of_secrets(&preparation.secret_columns);
+        self.check_secrets(&pipeline.sinks, &preparation.secret_columns);
 
         let rules = ColumnRule::all(&source.config);
         let expressions = &preparation.unmatched_column_rules;
@@ -99,29 +101,44 @@ impl Checker<'_> {
         }
     }
 
-    fn warn_of_secrets(&mut self, secrets: &[String]) {
-        let mut names = secrets.to_vec();
-        names.retain(|name| !self.known_secrets.contains(name));
-        if names.is_empty() {
-            return;
-        }
+    /// Refuses the secrets that would become searchable, because a search engine is often open to more people than the
+    /// database. Warns of the others.
+    fn check_secrets(&mut self, sinks: &[Connector], secrets: &[String]) {
+        let is_loaded =
+            |sink: &&Connector| self.stage != Stage::Existing || !self.stored.contains_key(&sink.name);
+        let is_indexed = |name: &String| {
+            let table = Table::parse(name.rsplit_once('.').unwrap_or_default().0);
+            let mut loaded = sinks.iter().filter(is_loaded);
+            loaded.any(|sink| searchable::indexes(&sink.config, &table))
+        };
+        let new = secrets.iter().filter(|name| !self.known_secrets.contains(name));
+        let (indexed, others): (Vec<_>, Vec<_>) = new.cloned().partition(is_indexed);
 
-        let globs = names.iter().filter_map(|name| ColumnGlob::from_name(name));
-        let globs: Vec<_> = globs.map(|glob| glob.to_string()).collect();
-        let message = format!(
-            "the copy gets columns that are named like secrets: {}",
-            listed(&names)
-        );
-        let fix = format!(
-            "to omit them, add `{} {}`",
-            columns::EXCLUDE,
-            shell_word(&globs.join(","))
-        );
-        self.report.warning(
-            Finding::general(message)
-                .with_code(Code::SecretColumns)
-                .with_key(columns::EXCLUDE.0)
-                .with_fix(fix),
-        );
+        if !indexed.is_empty() {
+            self.report
+                .error(secrets_finding("searches would find", &indexed));
+        }
+        if !others.is_empty() {
+            self.report.warning(secrets_finding("the copy gets", &others));
+        }
     }
+}
+
+fn secrets_finding(consequence: &str, names: &[String]) -> Finding {
+    let globs = names.iter().filter_map(|name| ColumnGlob::from_name(name));
+    let globs = Vec::from_iter(globs.map(|glob| glob.to_string())).join(",");
+    let message = format!(
+        "{consequence} columns that are named like secrets: {}",
+        listed(names)
+    );
+    let fix = format!(
+        "to omit them, add `{} {}`; to copy them, add `--mask {}`",
+        columns::EXCLUDE,
+        shell_word(&globs),
+        shell_word(&format!("{globs}=none"))
+    );
+    Finding::general(message)
+        .with_code(Code::SecretColumns)
+        .with_key(columns::EXCLUDE.0)
+        .with_fix(fix)
 }

@@ -61,7 +61,7 @@ impl Checker<'_> {
         if self.stage == Stage::New {
             pipeline.adapt(&infos, &[]);
         }
-        self.check_columns(&pipeline.source, &mut infos);
+        self.check_columns(pipeline, &mut infos);
         self.report_ordered(&name, &mut infos);
         self.check_slot(&name, &infos);
         if infos.preparation.is_none() && self.report.is_valid() {

@@ -74,6 +74,11 @@ fn cluster() -> Memory {
         .on(SOURCE, |answer| describe(answer, &COLUMNS))
 }
 
+/// A source whose columns may all be searched.
+fn cluster_without_secrets() -> Memory {
+    cluster().on(SOURCE, |answer| describe(answer, &COLUMNS[..3]))
+}
+
 fn ordered(mut fields: Value) -> Value {
     fields["ordered"] = json!(true);
     fields
@@ -186,7 +191,9 @@ fn advised_option_ends_the_warning_about_secrets() {
 #[test]
 fn repeated_request_adds_column_rules_before_a_target_and_keeps_the_earlier_ones() {
     let first = ordered(json!({"exclude_columns": ["users.password_hash"]}));
-    let cluster = cluster().with_pipeline(first.clone());
+    let cluster = cluster()
+        .on(SOURCE, |answer| describe(answer, &COLUMNS[..4]))
+        .with_pipeline(first.clone());
     assert_eq!(findings(&cluster.create(first)), "");
 
     let second = ordered(json!({"exclude_columns": ["users.email"], "target_urls": [TO, INDEXES]}));
@@ -220,6 +227,30 @@ fn rule_for_a_renamed_column_prevents_no_change() {
     let change =
         json!({"exclude_columns": ["users.digest"], "remove_exclude_columns": ["users.password_hash"]});
     assert_eq!(findings(&cluster.change(change)), "");
+}
+
+#[test]
+fn search_is_refused_until_each_secret_is_hidden_or_allowed() {
+    let advice = "--mask 'public.users.reset_token=none'";
+    let mut request = search(json!({"exclude_columns": ["users.password_hash"]}));
+    assert_refused(&cluster().create(request.clone()), &[advice]);
+    request["masks"] = json!(["public.users.reset_token=none"]);
+    assert_eq!(findings(&cluster().create(request)), "");
+
+    let joined = cluster().create(search(json!({"embeds": [AUTHOR]})));
+    assert_valid(&joined, &["named like secrets"]);
+    let articles = cluster().with_pipeline(search(json!({"tables": ["articles"]})));
+    assert_refused(
+        &articles.change(json!({"add_tables": ["users"]})),
+        &["searches would find"],
+    );
+
+    let running = cluster_without_secrets().with_pipeline(search(json!({})));
+    let running = running.on(SOURCE, |answer| describe(answer, &COLUMNS));
+    assert_valid(
+        &running.create(search(local(json!({"conditions": [PUBLISHED]})))),
+        &[],
+    );
 }
 
 #[test]
@@ -260,7 +291,7 @@ fn omitted_rules_stay_until_they_are_removed() {
         &cluster.create(removal.clone()),
         &["added public.secrets, public.tags"],
     );
-    let plain = self::cluster().with_pipeline(search(json!({})));
+    let plain = cluster_without_secrets().with_pipeline(search(json!({})));
     assert_eq!(cluster.config(SOURCE), plain.config(SOURCE));
     assert!(cluster.config(SINK)["copy.embed"].is_null());
     cluster.take_steps();
@@ -365,7 +396,7 @@ fn other_pipelines_keep_all_tables() {
         search(json!({"embeds": [AUTHOR], "tables": ["*"]})),
         search(json!({})),
     ] {
-        assert_eq!(tables(&cluster().create(request)), all);
+        assert_eq!(tables(&cluster_without_secrets().create(request)), all);
     }
 
     let earlier = cluster().with_pipeline(search(json!({"embeds": [AUTHOR], "tables": ["*"]})));
@@ -383,7 +414,7 @@ fn removed_table_gets_the_command_that_deletes_its_documents() {
         (vec![], "shop-secrets"),
         (vec!["public=blog"], "shop-blog.secrets"),
     ] {
-        let cluster = cluster().with_pipeline(search(json!({"target_schemas": schemas})));
+        let cluster = cluster_without_secrets().with_pipeline(search(json!({"target_schemas": schemas})));
         let command = format!("curl -X POST 'http://es:9200/{index}/_delete_by_query");
         assert_valid(
             &cluster.change(json!({"remove_tables": ["secrets"]})),

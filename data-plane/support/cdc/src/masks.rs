@@ -103,7 +103,7 @@ impl CommonSettings {
             .min_by_key(|mask| matches!(mask, TextMask::Truncate(_)))
     }
 
-    /// Whether the column's values leave the connector as they are.
+    /// Whether the column's values leave the connector as they are, although no rule allows that.
     pub fn exposes(&self, namespace: &str, table: &str, column: &str) -> bool {
         let table = TableId {
             namespace: namespace.into(),
@@ -112,6 +112,7 @@ impl CommonSettings {
         self.filters.admits_table(&table)
             && self.filters.admits_column(&table, column)
             && self.text_mask(&table, column).is_none()
+            && !self.filters.allows_column(&format!("{table}.{column}"))
     }
 
     fn text_masks(&self, table: &TableId, column: &str) -> impl Iterator<Item = TextMask> {

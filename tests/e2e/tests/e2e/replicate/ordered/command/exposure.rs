@@ -108,15 +108,16 @@ async fn hide_columns_later(services: &Services, from: &str) {
         targets.options()
     );
 
-    let mut process = user.start(&command);
+    let output = user.run(&command, 1, "named like secrets").await;
+    let [exclusion, permission] = ["--exclude-columns", "--mask"].map(|option| {
+        let advice = output.split('`').find(|text| text.starts_with(option));
+        advice.unwrap_or_else(|| panic!("{output}")).replace('\'', "")
+    });
+
+    let mut process = user.start(&format!("{command} {permission}"));
     await_line(&mut process, "Following changes").await;
     targets.await_all(|text| text.contains("private-address")).await;
     assert!(process.terminate(TIMEOUT).await.unwrap().success());
-    let output = process.output().unwrap();
-    let advice = output
-        .split('`')
-        .find(|text| text.starts_with("--exclude-columns"));
-    let advice = advice.unwrap_or_else(|| panic!("{output}"));
 
     for (option, reason) in [
         ("--mask authors.emial", "matches no column"),
@@ -126,7 +127,7 @@ async fn hide_columns_later(services: &Services, from: &str) {
         user.run(&format!("{command} {option}"), 1, reason).await;
     }
 
-    let mut process = user.start(&format!("{command} {advice} --mask authors.email"));
+    let mut process = user.start(&format!("{command} {exclusion} --mask authors.email"));
     targets
         .await_all(|text| text.contains("********") && !text.contains("private-"))
         .await;
