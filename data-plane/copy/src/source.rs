@@ -289,7 +289,7 @@ impl Writer {
             if position < deferral.until {
                 return;
             }
-            // A sink keeps transactions together only if they span batches.
+            // A sink can recognize deferred transactions only by a batch without a commit.
             self.batcher.split();
             self.deferral = None;
         }

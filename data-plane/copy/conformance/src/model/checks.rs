@@ -191,7 +191,8 @@ impl Shown {
             let id = table.wanted.and(table.progress.id)?;
             let known = self.tables.get(number).filter(|known| known.id == id);
             let streamed_from = known.map_or(after.position, |known| known.streamed_from);
-            let last = known.and_then(|known| known.position).unwrap_or(streamed_from);
+            // A table can be frozen as soon as it is visible, if its first publication is interrupted.
+            let last = known.and_then(|known| known.position).unwrap_or(after.position);
             let position = positions.get(number).map(|position| position.unwrap_or(last));
             Some((
                 *number,

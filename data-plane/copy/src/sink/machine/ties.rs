@@ -6,6 +6,7 @@
 //! carries those loads.
 
 use std::collections::BTreeSet;
+use std::mem::replace;
 
 use foldhash::HashSet;
 use towpath_connect::{Finding, FindingKind, Severity};
@@ -38,8 +39,11 @@ pub(super) struct Policy {
 #[derive(Debug, Default)]
 pub(super) struct Footprint {
     position: u64,
-    /// Whether a batch had no commit. All transactions up to the next commit then count as one.
+    /// Whether a batch had no commit. The source may then have deferred the commit of several transactions, because
+    /// some rows are exact only after all of them. So no table may be held between two of its changes.
     is_split: bool,
+    /// The tables of the earlier transactions since the split.
+    earlier: HashSet<u64>,
     changed: HashSet<u64>,
     /// The tables into which cascades lead. Any of their relatives may change.
     cascaded: HashSet<u64>,
@@ -57,6 +61,7 @@ impl Footprint {
 
     pub(super) fn clear(&mut self) {
         self.is_split = false;
+        self.earlier.clear();
         self.changed.clear();
         self.cascaded.clear();
     }
@@ -73,10 +78,13 @@ impl Footprint {
         if ledger.tie_policy().is_none() {
             return Ok(false);
         }
-        if !self.is_split && self.position != transaction.position {
-            self.clear();
+        if replace(&mut self.position, transaction.position) != transaction.position {
+            if self.is_split {
+                self.earlier.extend(&self.changed);
+            }
+            self.changed.clear();
+            self.cascaded.clear();
         }
-        self.position = transaction.position;
 
         let tables = ledger.tables();
         if !tables.has_behind() {
@@ -92,7 +100,8 @@ impl Footprint {
         }
 
         let live = live_among(&numbers, tables);
-        if is_partly_applied {
+        let was_changed = |table: &TableCopy| table.progress.id.is_some_and(|id| self.earlier.contains(&id));
+        if is_partly_applied || copies(&live, tables).any(was_changed) {
             return Err(PartlyApplied(live));
         }
         if let Some(journal) = hold(&live, ledger, open) {

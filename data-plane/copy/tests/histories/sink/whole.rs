@@ -3,7 +3,7 @@
 use towpath_connect::SinkTask as _;
 use towpath_copy::messages::Problem;
 use towpath_copy::sink::{Action, Atomicity, FaultKind};
-use towpath_copy_conformance::model::database::Database;
+use towpath_copy_conformance::model::database::{Database, Event};
 use towpath_copy_conformance::model::jobs::Pace;
 use towpath_copy_conformance::model::{ALL, Pipeline, pass};
 
@@ -191,6 +191,33 @@ async fn large_transaction_that_reaches_a_locked_table_last_is_rolled_back() {
     pipeline.server().failures.clear();
     pipeline.settle();
     assert_eq!(pipeline.contents().reloads, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn deferred_commit_holds_a_table_from_its_start_and_no_unrelated_table() {
+    let mut pipeline = with_three_tables(false);
+    pipeline.block("a", FaultKind::Locked, ALL);
+    insert_into(&mut pipeline, &[A]);
+
+    let until = pipeline.database.end() + 3;
+    for (key, ids) in [(7, &[B][..]), (8, &[C]), (9, &[A, B])] {
+        pipeline.write(|database| ids.iter().for_each(|id| database.insert(*id, key)));
+        let position = pipeline.database.end();
+        let writer = &mut pipeline.source.writer;
+        writer.begin(position, position).unwrap();
+        for event in &pipeline.database.at(position).0 {
+            if let Event::Change(layout, change) = event {
+                writer.change(layout, change.clone()).unwrap();
+            }
+        }
+        writer.defer_commit(until);
+        writer.commit(position, 0);
+    }
+    pipeline.run_for(1);
+    assert_eq!(pipeline.row_counts(), [1, 1, 1]);
+
+    pipeline.server().failures.clear();
+    pipeline.settle();
 }
 
 #[tokio::test(start_paused = true)]

@@ -161,11 +161,10 @@ impl Upserts<'_> {
         let mut encoded = (matches == Some(true)).then(|| self.encode(row));
         let mut read_at = None;
         if matches.is_none_or(|matches| matches && !is_in_copy && !omitted.is_empty()) {
-            let current;
-            (current, read_at) = match self.read_current(row, &omitted).await? {
-                Some(read) => read,
-                None => return Ok(Err(Unsent::Unreadable)),
+            let Some((current, position)) = self.read_current(row, &omitted).await? else {
+                return Ok(Err(Unsent::Unreadable));
             };
+            read_at = position;
             // Without a current row, a later change removes it. Until then, a copy that has it can take this update.
             if let Current::Row(values) = current {
                 let mut complete = row.to_vec();

@@ -331,7 +331,9 @@ async fn row_that_cannot_be_read_as_of_its_transaction_defers_the_commit() {
     assert_eq!(replica.lines(), [format!("1 live {}", "b".repeat(9000))]);
     assert_eq!(replica.loads, 1);
     for state in follower.states.unwrap() {
-        let initials = state[0].iter().map(|line| &line["1 live ".len()..][..1]);
+        let initials = state[0]
+            .iter()
+            .map(|line| line.strip_prefix("1 live ").unwrap().get(..1).unwrap());
         assert_eq!(Vec::from_iter(initials), state[1]);
     }
 }
