@@ -18,6 +18,7 @@ from tests.suites.convergence.observer.sources import Sources
 from . import (
     faults,
     kills,
+    locks,
     mediawiki,
     online_change,
     pgbench,
@@ -57,6 +58,7 @@ SCENARIOS = {
     ),
     "faults": Scenario(faults.run, brokers=faults.BROKERS),
     "whole": Scenario(whole.run, is_observed=False),
+    "locks": Scenario(locks.run, is_observed=False),
     "wordpress": Scenario(
         wordpress.run,
         "wordpress",
