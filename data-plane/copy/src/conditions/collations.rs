@@ -3,10 +3,12 @@
 //! Only the source knows all rules of a collation. If the bytes of a value do not decide a test, the source is asked,
 //! with a query that reads no table. Its answers are cached, so a column with few distinct values costs few queries.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::filter::{Dialect, Filter};
+use super::Conditions;
+use super::filter::{Filter, ToSql};
 
 /// The size at which a test's cached answers are discarded.
 const MAX_CACHED_BYTES: usize = 1 << 20;
@@ -56,9 +58,22 @@ pub struct Question {
 }
 
 impl Collation {
-    pub(super) fn apply(&self, operand: &str) -> String {
+    /// Returns the SQL that compares a quoted column or constant with a list of texts.
+    pub(super) fn compare(
+        &self,
+        operand: &str,
+        operator: &str,
+        texts: &BTreeSet<String>,
+        quote_literal: ToSql,
+    ) -> String {
         let [before, after] = &self.sql;
-        format!("{before}{operand}{after}")
+        let constants = texts
+            .iter()
+            .map(|text| format!("{before}{}{after}", quote_literal(text)));
+        format!(
+            "{before}{operand}{after} {operator} ({})",
+            Vec::from_iter(constants).join(", ")
+        )
     }
 }
 
@@ -84,6 +99,24 @@ impl Collated {
 
     fn answers(&self) -> MutexGuard<'_, Answers> {
         self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Conditions {
+    /// Returns the rules with the collations of a table's columns. `collation` gets a column's name, and returns `None`
+    /// if only identical texts are equal.
+    pub fn with_collations(
+        &self,
+        table: &str,
+        collation: impl Fn(&str) -> Option<Collation>,
+    ) -> Cow<'_, Self> {
+        let mut conditions = Cow::Borrowed(self);
+        for index in (0..self.rules.len()).filter(|index| self.rules[*index].table == table) {
+            for comparison in &mut conditions.to_mut().rules[index].comparisons {
+                comparison.collation = collation(&comparison.column);
+            }
+        }
+        conditions
     }
 }
 
@@ -118,13 +151,17 @@ impl Questions<'_> {
         }
     }
 
-    pub fn finish(self, dialect: &Dialect) -> Vec<Question> {
+    pub fn finish(self, quote_literal: ToSql) -> Vec<Question> {
         let question = |(index, value): (usize, String)| {
             let test = &self.filter.tests()[index];
             let collated = test.collated.clone()?;
-            let operand = (dialect.quote_literal)(&value);
             Some(Question {
-                sql: format!("SELECT {}", test.text_sql(dialect, &operand, "IN")),
+                sql: format!(
+                    "SELECT {}",
+                    collated
+                        .collation
+                        .compare(&quote_literal(&value), "IN", &test.values, quote_literal)
+                ),
                 value,
                 collated,
             })

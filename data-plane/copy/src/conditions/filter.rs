@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use super::collations::{Collated, Collation};
+use super::collations::Collated;
 use super::logic::Logic;
 use super::syntax::{Comparison, Literal, Rule};
 use super::{Mark, checksum, order};
@@ -62,8 +62,6 @@ pub struct Dialect {
     pub exact_times: (ToSql, ToSql),
     /// Whether the engine's own `IS NULL` can match a zero date.
     pub has_zero_dates: bool,
-    /// Whether the engine's default collations ignore case.
-    pub ignores_case: bool,
     /// Whether the engine's own SQL reads two backslashes in a string as one.
     pub has_backslash_escapes: bool,
 }
@@ -111,18 +109,6 @@ impl Filter {
             tests: rule.comparisons.iter().map(bind).collect(),
             logic: rule.logic.clone(),
         }
-    }
-
-    /// Makes the tests of text use their columns' collations. `collation` gets a [`Test::position`], and returns `None` if
-    /// only identical texts are equal.
-    #[must_use]
-    pub fn with_collations(mut self, collation: impl Fn(usize) -> Option<Collation>) -> Self {
-        for test in self.tests.iter_mut().flatten() {
-            if matches!(test.r#type, OperandType::Text | OperandType::PaddedText) && !test.is_null_test() {
-                test.collated = collation(test.position).map(Collated::new);
-            }
-        }
-        self
     }
 
     /// Why the condition does not fit the table, which the source must then withhold.
@@ -208,6 +194,8 @@ impl Test {
         }
 
         let values = comparison.literals.iter().map(|literal| r#type.print(literal));
+        let compares_text =
+            matches!(r#type, OperandType::Text | OperandType::PaddedText) && !comparison.literals.is_empty();
         Ok(Self {
             column: *id,
             position,
@@ -216,7 +204,11 @@ impl Test {
             order: comparison.order,
             is_negated: comparison.is_negated,
             values: values.collect::<Result<_, _>>()?,
-            collated: None,
+            collated: comparison
+                .collation
+                .clone()
+                .filter(|_| compares_text)
+                .map(Collated::new),
         })
     }
 
@@ -309,21 +301,17 @@ impl Test {
                     .collect();
                 format!("{} IN ({list}NULL)", (dialect.exact_text)(&column))
             }
-            _ => self.text_sql(dialect, &column, operator),
+            _ => match &self.collated {
+                Some(own) => own
+                    .collation
+                    .compare(&column, operator, &self.values, dialect.quote_literal),
+                None => format!(
+                    "{} {operator} ({})",
+                    (dialect.exact_text)(&column),
+                    list(dialect.quote_literal)
+                ),
+            },
         }
-    }
-
-    /// Compares a quoted column or constant with the test's constants, as text.
-    pub(super) fn text_sql(&self, dialect: &Dialect, operand: &str, operator: &str) -> String {
-        let constants = self.values.iter().map(|value| (dialect.quote_literal)(value));
-        let (operand, constants): (_, Vec<_>) = match &self.collated {
-            Some(Collated { collation, .. }) => (
-                collation.apply(operand),
-                constants.map(|constant| collation.apply(&constant)).collect(),
-            ),
-            None => ((dialect.exact_text)(operand), constants.collect()),
-        };
-        format!("{operand} {operator} ({})", constants.join(", "))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use super::collations::Collation;
 use super::logic::{Connective, Logic};
 use crate::tokens::{SyntaxError, Tokens};
 
@@ -62,6 +63,8 @@ pub(super) struct Comparison {
     pub(super) is_negated: bool,
     /// Empty for `IS NULL`.
     pub(super) literals: Vec<Literal>,
+    /// Set by [`Conditions::with_collations`](super::Conditions::with_collations).
+    pub(super) collation: Option<Collation>,
 }
 
 #[derive(Clone, Debug)]
@@ -214,6 +217,7 @@ impl Parser<'_, '_> {
             order,
             is_negated,
             literals,
+            collation: None,
         });
         Logic::Test(self.comparisons.len() - 1)
     }

@@ -46,7 +46,6 @@ const OWN_SYNTAX: Dialect = Dialect {
     is_null: "IS NULL",
     exact_times: (str::to_owned, |time| format!("'{time}'")),
     has_zero_dates: false,
-    ignores_case: false,
     has_backslash_escapes: false,
 };
 
@@ -369,8 +368,14 @@ fn collated(condition: &str, distinguishes_ascii: bool) -> Filter {
         sql: ["ci(".to_owned(), ")".to_owned()],
         distinguishes_ascii,
     };
-    let filter = bind(&format!("t: {condition}"), "v").unwrap();
-    filter.with_collations(|_| Some(collation.clone()))
+    let operand = Operand {
+        id: 1,
+        name: "v",
+        r#type: OperandType::Text,
+    };
+    let conditions = parse(&format!("t: {condition}")).unwrap();
+    let conditions = conditions.with_collations("t", |_| Some(collation.clone()));
+    conditions.filter("s", "t", [operand].into_iter()).unwrap()
 }
 
 #[test]
@@ -394,7 +399,7 @@ fn source_is_asked_once_about_each_value_that_its_collation_could_equate() {
             let mut questions = filter.questions().unwrap();
             questions.add(0, value.as_bytes());
             questions.add(0, value.as_bytes());
-            questions.finish(&OWN_SYNTAX)
+            questions.finish(OWN_SYNTAX.quote_literal)
         };
         assert_eq!(outcome(), known, "{value}");
 

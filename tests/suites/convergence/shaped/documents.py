@@ -80,9 +80,7 @@ class Documents:
         return f"{table} {alias} WHERE {' AND '.join(tests)}"
 
     def _test(self, test: Test, alias: str) -> str:
-        column = f"{alias}.{test.column}"
-        exact = f"CAST({column} AS BINARY)" if test.is_text and not self._is_postgres else column
-        return f"{exact} {in_dialect(self._source.engine, test.comparison)}"
+        return f"{alias}.{test.column} {in_dialect(self._source.engine, test.comparison)}"
 
     def _subquery(self, embedding: Embedding) -> str:
         """An array has each row of the last table once, however many paths lead to it."""

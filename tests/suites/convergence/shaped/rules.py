@@ -20,7 +20,6 @@ class Test:
     column: str
     # The operator and its literals.
     comparison: str
-    is_text: bool
     # A row also passes if it passes this test.
     alternative: Test | None = None
 
@@ -138,11 +137,11 @@ class RuleGenerator:
         kind = self._schema.columns(table)[column]
         is_text = kind.startswith("varchar") or (kind, self._source) == ("uuid", MYSQL)
         if self._has_ranges and kind in RANGES and random.random() < 0.6:
-            return Test(column, random.choice(RANGES[kind]), is_text)
+            return Test(column, random.choice(RANGES[kind]))
         if column == "deleted_on":
-            return Test(column, "IS NULL", is_text)
+            return Test(column, "IS NULL")
         if column == "body" or random.random() < 0.1:
-            return Test(column, "IS NOT NULL", is_text)
+            return Test(column, "IS NOT NULL")
         if column in TESTED:
             usual, *rare = TESTED[column][1]
             comparisons = [f"= {usual}", f"IN ({usual}, {random.choice(rare)})"]
@@ -153,7 +152,7 @@ class RuleGenerator:
             comparisons = [f"IN ({', '.join(ids[:15])})"]
         if self._has_ranges or not is_text:
             comparisons += [f"<> {random.choice(rare)}", f"NOT IN ({', '.join(random.choices(rare, k=2))})"]
-        return Test(column, random.choice(comparisons), is_text)
+        return Test(column, random.choice(comparisons))
 
     def _embedding(self, field: str) -> Embedding:
         random = self._random

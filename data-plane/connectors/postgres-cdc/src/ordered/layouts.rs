@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use towpath_copy::conditions::{Filter, Question};
 use towpath_copy::messages::Layout;
-use towpath_postgres_wire::{Cell, Message, Relation, RelationColumn, Tuple};
+use towpath_postgres_wire::{Cell, Message, Relation, RelationColumn, Tuple, quote_literal};
 
 use super::definitions::{Definition, Definitions};
 use super::rows::RowEncoder;
@@ -136,7 +136,7 @@ impl Mapping {
                 }
             }
         }
-        questions.finish(Definition::DIALECT)
+        questions.finish(quote_literal)
     }
 
     /// Whether a row meets the row condition. `old` supplies its unchanged values. Returns `None` if a value is missing.

@@ -28,7 +28,6 @@ const DIALECT: Dialect = Dialect {
         |time| time.trim_end_matches("+00").replace(['-', ' ', ':'], ""),
     ),
     has_zero_dates: true,
-    ignores_case: true,
     has_backslash_escapes: true,
 };
 

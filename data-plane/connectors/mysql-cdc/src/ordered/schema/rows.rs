@@ -6,12 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use towpath_cdc::TableId;
 use towpath_copy::cells;
+use towpath_copy::conditions::Question;
 use towpath_copy::messages::{Layout, Problem};
 use towpath_copy::source::RowChange;
 use towpath_mysql_ddl::shape::{IndexKind, is_same_name};
 use towpath_mysql_types::{TextCodec, ValueError};
 use towpath_mysql_wire::column_type::LONGLONG;
-use towpath_mysql_wire::{Cell, Image, Rows, RowsKind, TableMap, quote_identifier};
+use towpath_mysql_wire::{Cell, Image, Rows, RowsKind, TableMap, quote_identifier, quote_literal};
 
 use super::Unreadable;
 use super::cascades::{Cascades, Children, Event, Trigger};
@@ -253,6 +254,39 @@ impl Mapped {
             columns,
             key: key.collect(),
         })
+    }
+
+    /// Returns what the server must answer before the row condition can test these rows.
+    pub(crate) fn questions(&self, rows: &Rows, reselected: &Reselected) -> Vec<Question> {
+        let filter = self.view.filter.as_ref().filter(|_| self.layout.is_some());
+        let Some((filter, mut questions)) = filter.and_then(|filter| Some((filter, filter.questions()?)))
+        else {
+            return Vec::new();
+        };
+
+        // A malformed image or value is reported when the rows are emitted.
+        let mut rows = rows.clone();
+        rows.assume_whole_seconds();
+        let is_update = rows.kind() == RowsKind::Update;
+        let mut buffer = Vec::new();
+        let mut number = 0;
+        while let Ok(Some(image)) = rows.next_image() {
+            let row = Row {
+                old: &[],
+                new: &self.cells(Some(&image)),
+                current: reselected.after(if is_update { number / 2 } else { number }),
+            };
+            number += 1;
+
+            for (index, test) in filter.tests().iter().enumerate() {
+                if test.has_collation()
+                    && let Ok(Some(value)) = self.print(row, test.position, &mut buffer)
+                {
+                    questions.add(index, value);
+                }
+            }
+        }
+        questions.finish(quote_literal)
     }
 
     /// Emits each row's change, followed by its cascades if the session checked foreign keys.

@@ -6,6 +6,7 @@ use tokio::time::Instant;
 use towpath_cdc::TableId;
 use towpath_cdc::auto_backfill::incomplete_copy;
 use towpath_connect::{ConnectorError, Result};
+use towpath_copy::conditions::Question;
 use towpath_copy::messages::Problem;
 use towpath_copy::source::RowChange;
 use towpath_mysql_ddl::{
@@ -322,6 +323,11 @@ impl Session {
             }
         }
 
+        let questions = mapped.questions(&rows, &reselected);
+        if !questions.is_empty() {
+            Box::pin(self.ask(questions)).await?;
+        }
+
         let writer = &mut self.writer;
         let counts = &mut self.counts;
         let mut too_large = None;
@@ -357,6 +363,19 @@ impl Session {
             }
         }
         self.send_catalog().await
+    }
+
+    /// Has the server compare values with a row condition. A value that it refuses stays undecided, and reloads its table.
+    async fn ask(&mut self, questions: Vec<Question>) -> Result<()> {
+        let statements: Vec<_> = questions.iter().map(|question| question.sql.clone()).collect();
+        let reselector = Reselector::reuse_or_open(&mut self.reselector, self.server.connect()).await?;
+        let results = reselector.database.connection.query_all(&statements).await?;
+        for (question, rows) in questions.into_iter().zip(results) {
+            if let Ok([row]) = rows.as_deref() {
+                question.answer(row.text(0) == Some("1"));
+            }
+        }
+        Ok(())
     }
 
     /// Reads the generated columns that MariaDB has omitted from updates.

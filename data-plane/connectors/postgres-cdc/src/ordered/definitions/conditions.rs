@@ -21,21 +21,17 @@ const DIALECT: Dialect = Dialect {
     is_null: "IS NOT DISTINCT FROM NULL",
     exact_times: (str::to_owned, quote_literal),
     has_zero_dates: false,
-    ignores_case: false,
     has_backslash_escapes: false,
 };
 
 impl Definition {
-    /// The SQL of row conditions.
-    pub(crate) const DIALECT: &Dialect = &DIALECT;
-
     pub(super) fn add_filter(&mut self, conditions: &Conditions, members: &[Member], types: &Types) {
         let attributes = &mut self.surveyed.own.attributes;
         let columns = members
             .iter()
             .zip(&*attributes)
             .filter(|(_, attribute)| !attribute.column.is_dropped());
-        let operands = columns.clone().map(|(member, attribute)| Operand {
+        let operands = columns.map(|(member, attribute)| Operand {
             id: member.id,
             name: &member.name,
             r#type: if attribute.is_generated {
@@ -46,11 +42,11 @@ impl Definition {
         });
 
         let name = &self.surveyed.listed.id;
+        let collation = |column: &str| types.collation(members.iter().find(|member| member.name == column)?);
+        let conditions = conditions.with_collations(&name.name, collation);
         let Some(filter) = conditions.filter(&name.namespace, &name.name, operands) else {
             return;
         };
-
-        let filter = filter.with_collations(|position| types.collation(columns.clone().nth(position)?.0));
 
         for (id, attribute) in (1..).zip(attributes) {
             if attribute.column.treatment == EXCLUDED && filter.tests_column(id) {
