@@ -77,9 +77,11 @@ async fn load_together(config: &ConfigMap, tables: &[Table]) -> Stream {
     stream
 }
 
+/// Sends one batch with a transaction for each table.
 async fn change_together(stream: &mut Stream, tables: &[Table]) {
     for table in tables {
         stream.change(table, &["-1|NULL", "~2|a", "~3|b", "+4|c"]);
+        stream.position += 1;
     }
     stream.commit().await;
 }

@@ -73,9 +73,11 @@ async fn copy_together(config: &ConfigMap, tables: &[Table]) -> Stream {
     stream
 }
 
+/// Sends one batch with a transaction for each table.
 async fn change_together(stream: &mut Stream, tables: &[Table]) {
     for table in tables {
         stream.change(table, &["-1|NULL", "~2|b", "+3|a"]);
+        stream.position += 1;
     }
     stream.commit().await;
 }
