@@ -7,7 +7,7 @@ use towpath_cdc::TableId;
 use towpath_copy::messages::{Catalog, ForeignKey, Name, Problem, Reference, Table};
 
 use super::cascades::{Cascades, Children, ancestors};
-use super::foldings::{Foldings, collation};
+use super::foldings::Foldings;
 use super::state::{Entry, Flaw};
 use super::statements::shadowed;
 use super::tables::Tables;
@@ -140,12 +140,7 @@ impl Catalogs {
             let view = cached.unwrap_or_else(|| {
                 let is_admitted = scope.admits(&entry.name);
                 let mut view = entry.build_view(&scope.settings.common, is_admitted, original.as_ref());
-                let table = &original.as_ref().unwrap_or(&entry.name).name;
-                let conditions = scope
-                    .settings
-                    .conditions
-                    .with_collations(table, |column| collation(&entry.shape.column(column)?.r#type));
-                entry.add_filter(&mut view, &conditions, original.as_ref());
+                entry.add_filter(&mut view, &scope.settings.conditions, original.as_ref());
                 Arc::new(view)
             });
 

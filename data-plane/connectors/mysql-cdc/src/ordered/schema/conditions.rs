@@ -3,17 +3,31 @@
 use std::sync::Arc;
 
 use towpath_cdc::TableId;
-use towpath_copy::conditions::{Conditions, Dialect, Filter, Operand, OperandType, Probe};
-use towpath_mysql_ddl::shape::ColumnType;
+use towpath_copy::conditions::{Collation, Conditions, Dialect, Filter, Operand, OperandType, Probe};
+use towpath_mysql_ddl::shape::{ColumnType, charset_of};
 use towpath_mysql_wire::{quote_identifier, quote_literal};
 
 use super::definition::View;
+use super::foldings::family;
 use super::schedule::Mentioned;
 use super::state::Entry;
 use super::surveys::{CatalogSnapshot, Shown};
 use super::tables::Tables;
 use super::{Definition, Reload};
 use crate::snapshot::tables::quoted;
+
+/// The collation families without the rules of a language, besides `uca1400_ai_ci` and its variants.
+const NEUTRAL_FAMILIES: [&str; 9] = [
+    "0900_ai_ci",
+    "0900_as_ci",
+    "0900_as_cs",
+    "bin",
+    "general_ci",
+    "general_cs",
+    "general_mysql500_ci",
+    "unicode_520_ci",
+    "unicode_ci",
+];
 
 const DIALECT: Dialect = Dialect {
     quote_identifier,
@@ -63,6 +77,8 @@ impl Entry {
             r#type: operand_type(&column.r#type),
         });
         let name = original.unwrap_or(&self.name);
+        let conditions =
+            conditions.with_collations(&name.name, |column| collation(&self.shape.column(column)?.r#type));
         view.filter = conditions.filter(&name.namespace, &name.name, operands);
         view.table.condition = view.filter.as_ref().map_or(0, Filter::id);
 
@@ -158,4 +174,31 @@ fn operand_type(column: &ColumnType) -> OperandType {
         _ if column.integer_bytes().is_some() => OperandType::Integer,
         _ => OperandType::Other,
     }
+}
+
+/// Returns how a row condition compares a column's text, or `None` if only identical values are equal.
+fn collation(column: &ColumnType) -> Option<Collation> {
+    let name = column.collation.as_str();
+    let family = family(name);
+    let ignores_padding = !name.contains("_nopad_") && column.name != "char";
+    if family.is_empty() || family == "0900_bin" || (family == "bin" && !ignores_padding) {
+        return None;
+    }
+
+    let charset = charset_of(name);
+    let is_neutral = NEUTRAL_FAMILIES.contains(&family.as_str())
+        || matches!(
+            family.strip_prefix("uca1400_"),
+            Some("ai_ci" | "ai_cs" | "as_ci" | "as_cs")
+        );
+    let is_common = charset.starts_with("utf") || matches!(charset, "ascii" | "latin1");
+    let conversion = format!(
+        " USING {}) COLLATE {}",
+        quote_identifier(charset),
+        quote_identifier(name)
+    );
+    Some(Collation {
+        sql: ["CONVERT(".to_owned(), conversion],
+        distinguishes_ascii: (is_neutral && is_common) || name == "latin1_swedish_ci",
+    })
 }

@@ -1,4 +1,4 @@
-//! Describes collations for row conditions, and derives their foldings from the weights that the server gives characters.
+//! Derives a collation's folding from the weights that the server gives its characters.
 //!
 //! The folding is exact if two texts are equal whenever the sequences of their characters' weights are equal. That
 //! excludes collations with contractions or with several levels.
@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Mutex, PoisonError};
 
 use towpath_connect::Result;
-use towpath_copy::conditions::Collation;
 use towpath_copy::messages::Folding;
-use towpath_mysql_ddl::shape::{ColumnType, charset_of};
+use towpath_mysql_ddl::shape::charset_of;
 use towpath_mysql_wire::{Connection, Error, quote_identifier};
 
 use super::server::Scope;
@@ -20,18 +19,6 @@ const FULL_UCA: [&str; 2] = ["unicode_520_ci", "0900_ai_ci"];
 const BASIC_UCA: &str = "unicode_ci";
 /// The collations with one weight for each character. All those of `latin1` are suitable too.
 const SIMPLE: [&str; 3] = ["general_ci", "general_cs", "general_mysql500_ci"];
-/// The collation families without the rules of a language, besides `uca1400_ai_ci` and its variants.
-const NEUTRAL_FAMILIES: [&str; 9] = [
-    "0900_ai_ci",
-    "0900_as_ci",
-    "0900_as_cs",
-    "bin",
-    "general_ci",
-    "general_cs",
-    "general_mysql500_ci",
-    "unicode_520_ci",
-    "unicode_ci",
-];
 /// In the Unicode Collation Algorithm (UCA), the first byte of an implicit weight. Such a weight continues in the next
 /// weight.
 const IMPLICIT_WEIGHT: u8 = 0xfb;
@@ -143,7 +130,7 @@ async fn complete(
 }
 
 /// A collation's name without its character set and its padding.
-fn family(collation: &str) -> String {
+pub(super) fn family(collation: &str) -> String {
     collation
         .split_once('_')
         .unwrap_or_default()
@@ -294,31 +281,4 @@ fn derive(mut folding: Folding, weights: &[(char, Box<[u8]>)]) -> Option<Folding
         }
     }
     Some(folding)
-}
-
-/// Returns how a row condition compares a column's text, or `None` if only identical values are equal.
-pub(super) fn collation(column: &ColumnType) -> Option<Collation> {
-    let name = column.collation.as_str();
-    let family = family(name);
-    let ignores_padding = !name.contains("_nopad_") && column.name != "char";
-    if family.is_empty() || family == "0900_bin" || (family == "bin" && !ignores_padding) {
-        return None;
-    }
-
-    let charset = charset_of(name);
-    let is_neutral = NEUTRAL_FAMILIES.contains(&family.as_str())
-        || matches!(
-            family.strip_prefix("uca1400_"),
-            Some("ai_ci" | "ai_cs" | "as_ci" | "as_cs")
-        );
-    let is_common = charset.starts_with("utf") || matches!(charset, "ascii" | "latin1");
-    let conversion = format!(
-        " USING {}) COLLATE {}",
-        quote_identifier(charset),
-        quote_identifier(name)
-    );
-    Some(Collation {
-        sql: ["CONVERT(".to_owned(), conversion],
-        distinguishes_ascii: (is_neutral && is_common) || name == "latin1_swedish_ci",
-    })
 }
