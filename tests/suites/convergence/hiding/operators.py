@@ -31,11 +31,6 @@ class ReplicateProcess(LocalProcess):
     def is_spawned(self) -> bool:
         return bool(self._processes)
 
-    def terminate(self) -> None:
-        for process in self._processes.values():
-            process.terminate()
-            process.wait(START_SECONDS)
-
     @override
     def request(self, method: str, path: str, body: object = None) -> Any:
         """A stopped process has no connectors, so a case need not stop them when it ends."""
@@ -107,9 +102,6 @@ class LocalOperator(Operator):
         super().__init__(pipeline, source_url, target_url)
         assert isinstance(pipeline.cluster, ReplicateProcess)
         self._process = pipeline.cluster
-        # PostgreSQL logs no DDL. A kill can lose the offset that records a migration, and the manual lists
-        # two unseen migrations of one table as a limit. MySQL's binlog has both.
-        self._needs_clean_stop = source_url.startswith("postgresql:")
 
     def _run(self, options: list[str]) -> str | None:
         process = self._process
@@ -137,8 +129,6 @@ class LocalOperator(Operator):
         return self._run(list(dict.fromkeys([*rules.options(), *rules.options(earlier)])))
 
     def stop(self) -> None:
-        if self._needs_clean_stop:
-            self._process.terminate()
         if self._process.is_spawned:
             self._process.reap()
 
