@@ -62,12 +62,13 @@ struct PipelineArgs {
     /// Rename the copies of dropped tables instead of dropping them
     #[arg(long)]
     keep_dropped: bool,
-    /// Make all tables wait while one cannot take changes, so that no join shows part of a transaction
+    /// Hold all tables while one cannot take changes, not only those that share transactions with it
     #[arg(long)]
     lockstep: bool,
     /// A rule for a type, column or table, as in 'tinyint(1)=boolean' or 'pages.body=text'. RULE is a type
     /// (text, binary, boolean, float, decimal(P,S), keep), what to do with values that the target cannot hold (null,
-    /// park), rename:NAME for a column, or rename-table:NAME. Can be repeated; to add a rule to a pipeline, also repeat its existing ones
+    /// replace, park), rename:NAME for a column, or rename-table:NAME. Can be repeated; to add a rule to a pipeline, also
+    /// repeat its existing ones
     #[arg(long = "cast", value_name = "SELECTOR=RULE")]
     casts: Vec<String>,
     /// Copy only the rows of a table that match, as in "articles: status = 'published'". Can be repeated
