@@ -83,6 +83,7 @@ impl Blog {
     pub(crate) fn commit(&mut self, changes: &[impl AsRef<str>]) {
         let changes = changes.iter().map(|text| self.change(text.as_ref())).collect();
         let transaction = Transaction {
+            skipped_tables: Vec::new(),
             position: self.position,
             id: self.position,
             changes,
