@@ -34,7 +34,8 @@ class Copy:
     def create(self, programs: Path) -> None:
         """With two tasks, an old and a new worker can share the table of offsets."""
         ends = (f"--from={self.source}", f"--to={self.target}")
-        self._kcctl(programs, "replicate", self._name, *ends, *topic_per_table(programs), "--tasks=2", "--wait")
+        options = (*topic_per_table(programs), "--tasks=2", "--wait")
+        self._kcctl(programs, "replicate", self._name, *ends, *options)
         # A sink that lost its position, or a source that read the table again, would overwrite this.
         with closing(connect_sql(self.target)) as client:
             client.execute("UPDATE events SET note = 'edited' WHERE id = 1")
