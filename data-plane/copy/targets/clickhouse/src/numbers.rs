@@ -15,7 +15,7 @@ use crate::dialect::column_type;
 use crate::errors::RequestError;
 use crate::scales::{Digits, count_digits, shown_type};
 use crate::sql::list;
-use crate::storage::Storage;
+use crate::storage::{Field, Storage};
 use crate::values::Scalar;
 
 pub(crate) const MAX_PRECISION: u8 = 76;
@@ -32,6 +32,8 @@ const PRODUCT_DIGITS: u8 = 18;
 const SPARE_PLACES: u32 = 2;
 const MIN_ADVISED_SCALE: u32 = 6;
 const SAMPLE_ROWS: usize = 100_000;
+/// How long the stream waits while the server finds a table's largest values.
+const MAX_SCAN_SECONDS: u32 = 2;
 /// The most casts in one warning. The sink's health advises the others.
 const MAX_ADVISED_CASTS: usize = 20;
 
@@ -47,33 +49,24 @@ enum Limit {
 }
 
 impl Limit {
-    fn from_scalar(scalar: Scalar) -> Option<Self> {
-        let Scalar::Decimal { precision, scale } = scalar else {
+    /// Returns the limit that a view's column reaches if its values have this many digits before the point.
+    fn find(shown: Scalar, whole: u32) -> Option<Self> {
+        let Scalar::Decimal {
+            precision: MAX_PRECISION,
+            scale,
+        } = shown
+        else {
             return None;
         };
-        let computed = match precision {
-            ..=CHECKED_PRECISION => return None,
-            _ if precision <= MEDIUM_PRECISION => MEDIUM_PRECISION,
-            _ => MAX_PRECISION,
-        };
-        if 2 * scale > computed {
-            return Some(Self::NoDigits);
-        }
-
-        [2, 3]
+        [(2, Self::NoDigits), (3, Self::ThreeRefused)]
             .into_iter()
-            .find_map(|factors| match computed.checked_sub(factors * scale) {
-                Some(digits) => (digits < PRODUCT_DIGITS).then_some(Self::Overflow { factors, digits }),
-                None => Some(Self::ThreeRefused),
-            })
-    }
-
-    /// Whether values with this many digits before the point reach the limit.
-    fn affects(self, whole: u32) -> bool {
-        match self {
-            Self::NoDigits | Self::ThreeRefused => true,
-            Self::Overflow { factors, digits } => u32::from(factors) * whole > u32::from(digits),
-        }
+            .find_map(
+                |(factors, refusal)| match MAX_PRECISION.checked_sub(factors * scale) {
+                    Some(digits) => (u32::from(factors) * whole > u32::from(digits))
+                        .then_some(Self::Overflow { factors, digits }),
+                    None => Some(refusal),
+                },
+            )
     }
 
     fn describe(self) -> String {
@@ -169,36 +162,61 @@ fn describe_limit(column: &Column, whole: u32, places: u32) -> Option<String> {
     }
 
     let shown = shown_type(stored, digits);
-    let limit = Limit::from_scalar(shown).filter(|limit| limit.affects(whole))?;
+    let limit = Limit::find(shown, whole)?;
     Some(format!("becomes {shown}, so {}", limit.describe()))
 }
 
-/// Advises a cast for each column of a storage whose type limits arithmetic, from a sample of its values.
+/// Returns the most digits that each of `fields` has before and after the point. The places are from a sample, and so are
+/// the other digits if the table is too large to scan.
+async fn count_stored_digits(
+    client: &Client,
+    storage: &Storage,
+    fields: &[&Field],
+) -> Result<Vec<[u32; 2]>, RequestError> {
+    let table = client.table(&storage.table);
+    let counts = |source: String| {
+        format!(
+            "SELECT [{}] FROM ({source}) SETTINGS output_format_decimal_trailing_zeros = 0",
+            list(fields.iter().map(|field| count_digits(&field.quoted())))
+        )
+    };
+
+    let names = list(fields.iter().map(|field| field.quoted()));
+    let sample = format!("SELECT {names} FROM {table} LIMIT {SAMPLE_ROWS}");
+    let largest = list(
+        fields
+            .iter()
+            .map(|field| format!("max(abs(_towpath.{}))", field.quoted())),
+    );
+    let all = counts(format!(
+        "({sample}) UNION ALL SELECT {largest} FROM {table} AS _towpath"
+    ));
+    let (found,) = match client
+        .query_one(&format!("{all}, max_execution_time = {MAX_SCAN_SECONDS}"))
+        .await
+    {
+        Err(error) if !error.is_outage() => client.query_one(&counts(sample)).await?,
+        outcome => outcome?,
+    };
+    Ok(found)
+}
+
+/// Advises a cast for each column of a storage whose values reach a limit of its type.
 pub(crate) async fn advice(client: &Client, storage: &Storage) -> Result<Option<Finding>, RequestError> {
-    let fields = storage
-        .fields
-        .iter()
-        .filter(|field| !storage.key.contains(&field.id));
-    let limited: Vec<_> = fields
-        .filter_map(|field| Some((field, Limit::from_scalar(storage.shown_type(field))?)))
-        .collect();
-    if limited.is_empty() {
+    let may_reach_limit =
+        |field: &&Field| Limit::find(field.shown_type(), field.max_whole_digits().into()).is_some();
+    let fields: Vec<_> = storage.fields.iter().filter(may_reach_limit).collect();
+    if fields.is_empty() {
         return Ok(None);
     }
-
-    let query = format!(
-        "SELECT [{}] FROM (SELECT {} FROM {} LIMIT {SAMPLE_ROWS}) SETTINGS output_format_decimal_trailing_zeros = 0",
-        list(limited.iter().map(|(field, _)| count_digits(&field.quoted()))),
-        list(limited.iter().map(|(field, _)| field.quoted())),
-        client.table(&storage.table)
-    );
-    let (found,): (Vec<[u32; 2]>,) = client.query_one(&query).await?;
+    let found = count_stored_digits(client, storage, &fields).await?;
 
     let mut casts = Vec::new();
     let mut example = None;
-    for ((field, limit), [whole, scale]) in limited.into_iter().zip(found) {
-        // A column without values has no digits, and nothing to base advice on.
-        if whole > 0 && limit.affects(whole) {
+    for (field, [whole, scale]) in fields.into_iter().zip(found) {
+        // A column without values has nothing to base advice on, and whole numbers in a key are IDs, not factors.
+        let is_factor = whole > 0 && (scale > 0 || !storage.key.contains(&field.id));
+        if let Some(limit) = Limit::find(field.shown_type(), whole).filter(|_| is_factor) {
             let cast = match fitting_digits(whole, scale) {
                 Some((precision, scale)) => format!("decimal({precision},{scale})"),
                 None => "float".to_owned(),
@@ -214,11 +232,12 @@ pub(crate) async fn advice(client: &Client, storage: &Storage) -> Result<Option<
             casts.len(),
             storage.view,
             field.alias,
-            storage.shown_type(field),
+            field.shown_type(),
             limit.describe()
         );
         let fix = format!(
-            "in `{CASTS}`, cast {}; the digits are from a sample of the rows, and a cast rounds any further ones",
+            "in `{CASTS}`, cast {}; the places are from a sample of the rows, and a cast rounds any further ones; to keep \
+             the types, multiply `toFloat64` of such columns in queries",
             list(casts)
         );
         Finding::new(FindingKind::Setting, Severity::Notice, message, fix).with_key(CASTS)

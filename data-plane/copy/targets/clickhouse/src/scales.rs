@@ -4,6 +4,9 @@
 //! therefore shows each such decimal with 76 digits. If a column is stored with many places, as an unconstrained
 //! `numeric` is, the view shows only the places that its values need. The storage's types never change.
 //!
+//! A cast hides a column of the sorting key from the primary index. The view therefore widens such a column by adding a
+//! zero, which the index understands. If the view drops places, a `minmax` index on the cast finds the rows instead.
+//!
 //! Invariant: a field's [`Digits`] cover every row of its storage. The view is recreated before a row that needs more
 //! is inserted.
 
@@ -11,7 +14,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::cells::Cells;
+use towpath_copy::keys::CASTS;
 use towpath_copy::sink::{Place, Role};
 
 use crate::catalog::{Catalog, Columns};
@@ -21,7 +26,7 @@ use crate::history;
 use crate::numbers::{CHECKED_PRECISION, MAX_PRECISION, MEDIUM_PRECISION};
 use crate::session::Session;
 use crate::sql::list;
-use crate::storage::{Field, Storage};
+use crate::storage::{Field, Storage, index_name};
 use crate::values::{ColumnType, Scalar};
 
 /// The largest scale that a view shows regardless of the values.
@@ -83,7 +88,7 @@ fn reducible_scale(stored: Scalar) -> Option<u8> {
     }
 }
 
-/// Returns the type with which a view shows a column outside the sorting key. `digits` is `None` if they are unknown.
+/// Returns the type with which a view shows a column. `digits` is `None` if they are unknown.
 pub(crate) fn shown_type(stored: Scalar, digits: Option<Digits>) -> Scalar {
     match stored {
         Scalar::Decimal { precision, scale } if precision > CHECKED_PRECISION => Scalar::Decimal {
@@ -103,15 +108,62 @@ pub(crate) fn can_show(stored: Scalar, shown: &str) -> bool {
         .any(|scalar| shown == scalar.to_string() || shown == scalar.nullable().to_string())
 }
 
-impl Storage {
-    /// Returns a field's type in the view. The sorting key keeps its types, because a cast would disable its index.
-    pub(crate) fn shown_type(&self, field: &Field) -> Scalar {
-        let stored = field.data_type.scalar;
-        let shown = shown_type(stored, field.digits);
-        if shown != stored && self.position().contains(&field.id) {
-            return stored;
+impl Field {
+    pub(crate) fn shown_type(&self) -> Scalar {
+        shown_type(self.data_type.scalar, self.digits)
+    }
+
+    /// Returns the most digits that a stored value can have before the point.
+    pub(crate) fn max_whole_digits(&self) -> u8 {
+        match (self.data_type.scalar, self.digits) {
+            (Scalar::Decimal { scale, .. }, Some(digits)) if !digits.is_large => {
+                MEDIUM_PRECISION.saturating_sub(scale)
+            }
+            (Scalar::Decimal { precision, scale }, _) => precision.saturating_sub(scale),
+            _ => 0,
         }
-        shown
+    }
+
+    /// Whether the view shows fewer places than the storage has.
+    fn is_reduced(&self) -> bool {
+        let scales = self.digits.zip(reducible_scale(self.data_type.scalar));
+        scales.is_some_and(|(digits, stored)| digits.scale < stored)
+    }
+}
+
+impl Storage {
+    /// Returns the definitions of the indexes that serve the view's casts of the sorting key, by name.
+    pub(crate) fn cast_indexes(&self) -> BTreeMap<String, String> {
+        let index = |field: &Field| {
+            let cast = self.show(field, field.quoted(), field.data_type.is_nullable);
+            (index_name(&cast), format!("{cast} TYPE minmax GRANULARITY 1"))
+        };
+        let fields = self.fields_of(&self.position()).into_iter();
+        fields
+            .filter(|field| field.is_reduced() && !self.has_nullable_position())
+            .map(index)
+            .collect()
+    }
+
+    /// Reports a cast of the sorting key that no index can serve.
+    pub(crate) fn unindexed_cast(&self) -> Option<Finding> {
+        let mut fields = self.fields_of(&self.position()).into_iter();
+        let field = fields.find(|field| field.is_reduced() && self.has_nullable_position())?;
+        let message = format!(
+            "a filter on \"{}\" of \"{}\" uses no index, because the view casts it and the layout has a nullable column",
+            field.alias, self.view
+        );
+        let fix = format!(
+            "in `{CASTS}`, cast it to a decimal with at most {MAX_FIXED_SCALE} places, such as `decimal(38,10)`"
+        );
+        Some(Finding::new(FindingKind::Setting, Severity::Notice, message, fix).with_key(CASTS))
+    }
+
+    /// With `FINAL`, the server uses no skipping index of such a table.
+    fn has_nullable_position(&self) -> bool {
+        self.fields_of(&self.position())
+            .iter()
+            .any(|field| field.data_type.is_nullable)
     }
 
     /// Converts `value`, an expression of the field's stored type, to its type in the view.
@@ -122,11 +174,15 @@ impl Storage {
             scale,
         };
 
-        let shown = self.shown_type(field);
+        let shown = field.shown_type();
+        let is_sorted = self.position().contains(&field.id);
         match (field.data_type.scalar, field.digits) {
             (stored, _) if stored == shown => value,
+            _ if is_sorted && !field.is_reduced() => format!("{value} + toDecimal256(0, 0)"),
+            // An index has this cast and sees later rows too, so it must accept any value.
+            _ if is_sorted => cast(value, shown),
             // Drop the places in 128 bits, because a division in 256 bits takes many times as long.
-            (Scalar::Decimal { scale, .. }, Some(digits)) if digits.scale < scale && !digits.is_large => {
+            (Scalar::Decimal { scale, .. }, Some(digits)) if field.is_reduced() && !digits.is_large => {
                 cast(cast(cast(value, medium(scale)), medium(digits.scale)), shown)
             }
             _ => cast(value, shown),

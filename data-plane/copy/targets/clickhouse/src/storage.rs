@@ -183,7 +183,7 @@ impl Storage {
         }
     }
 
-    /// Returns the definitions of the indexes for lookups, by name. A name changes with the expression.
+    /// Returns the definitions of the indexes for lookups and the view, by name.
     pub(crate) fn indexes(&self, definition: &Table) -> BTreeMap<String, String> {
         let references = definition
             .references
@@ -192,10 +192,12 @@ impl Storage {
         let digests = references.chain(self.key.is_empty().then(|| row_digest(self)));
         let digests = digests.chain(self.needs_key_index().then(|| key_digest(self)));
         let index = |digest: String| {
-            let name = format!("_towpath_{:08x}", crc32fast::hash(digest.as_bytes()));
-            (name, format!("{digest} TYPE bloom_filter(0.001) GRANULARITY 1"))
+            (
+                index_name(&digest),
+                format!("{digest} TYPE bloom_filter(0.001) GRANULARITY 1"),
+            )
         };
-        let mut indexes: BTreeMap<_, _> = digests.map(index).collect();
+        let mut indexes: BTreeMap<_, _> = digests.map(index).chain(self.cast_indexes()).collect();
 
         // Many keys together defeat a Bloom filter, but not this index if they are recent and ascending.
         if let Some(first) = self
@@ -263,7 +265,7 @@ impl Storage {
         if self
             .fields
             .iter()
-            .all(|field| self.shown_type(field) == field.data_type.scalar)
+            .all(|field| field.shown_type() == field.data_type.scalar)
         {
             return comment;
         }
@@ -276,6 +278,11 @@ impl Storage {
     pub(crate) fn has_same_view(&self, other: &Self) -> bool {
         self.uuid == other.uuid && self.view == other.view && self.fields == other.fields
     }
+}
+
+/// Names one of the sink's indexes. The name changes with the expression.
+pub(crate) fn index_name(expression: &str) -> String {
+    format!("_towpath_{:08x}", crc32fast::hash(expression.as_bytes()))
 }
 
 /// The start of the comment that identifies this sink's views.

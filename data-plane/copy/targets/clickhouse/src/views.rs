@@ -47,7 +47,10 @@ impl Session {
 
         for (storage, check) in checks.iter_mut().take(VIEWS_PER_INSPECTION) {
             check.queried_at = Some(Instant::now());
-            check.failure = self.query_view(storage).await?;
+            check.failure = self
+                .query_view(storage)
+                .await?
+                .or(self.index_casts(storage).await?);
 
             let has_rows = catalog.find(storage).is_some_and(|table| table.rows > Some(0));
             if has_rows && check.advised_at.is_none_or(|at| at.elapsed() >= ADVICE_INTERVAL) {
@@ -109,6 +112,35 @@ impl Session {
         let read = format!("SELECT * FROM {} LIMIT 0 FORMAT Null", client.view(&storage.view));
         let error = client.attempt(read).await?;
         Ok(error.map(|error| failure(storage, "cannot be read", &error)))
+    }
+
+    /// Adds the indexes that the view has needed since its scales changed. The server builds them in the background.
+    async fn index_casts(&self, storage: &Storage) -> Result<Option<Finding>> {
+        let client = &self.client;
+        for (name, index) in storage.cast_indexes() {
+            let query = format!(
+                "SELECT 1 FROM system.tables WHERE database = {} AND name = {} AND position(create_table_query, {}) = 0",
+                literal(&client.storage_database),
+                literal(&storage.table),
+                literal(&name)
+            );
+            if client.query::<(u8,)>(&query).await?.is_empty() {
+                continue;
+            }
+
+            let table = client.table(&storage.table);
+            let add = format!(
+                "ALTER TABLE {table} ADD INDEX IF NOT EXISTS {name} {index}, MATERIALIZE INDEX {name}"
+            );
+            if let Some(error) = client.attempt(add).await? {
+                return Ok(Some(failure(
+                    storage,
+                    "cannot get an index for its sorting key",
+                    &error,
+                )));
+            }
+        }
+        Ok(None)
     }
 
     async fn recreate_view(&self, storage: &Storage) -> Result<Option<RequestError>> {

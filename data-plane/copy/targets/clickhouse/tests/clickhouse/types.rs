@@ -1,6 +1,7 @@
 //! The types that new and existing tables get, and the layouts that a table's columns allow.
 
 use towpath_clickhouse_target::ClickHouseTarget;
+use towpath_connect::ConfigMap;
 use towpath_copy::messages::{Column, Name, StreamState, Table, Type, TypeKind};
 use towpath_copy::sink::Target;
 use towpath_copy::translation::{Converted, Translator};
@@ -149,6 +150,10 @@ async fn a_layout_that_does_not_fit_withholds_its_table() {
 
 /// Loads rows with the decimals `a` and `b`, which have these modifiers in the source.
 async fn with_decimals(database: &Database, modifiers: [&[&str]; 2], rows: &[&str]) -> Driver {
+    load_decimals(&database.config(), modifiers, vec![1], rows).await
+}
+
+async fn load_decimals(config: &ConfigMap, modifiers: [&[&str]; 2], key: Vec<u32>, rows: &[&str]) -> Driver {
     let decimals = |table: &mut Table| {
         for (index, (id, name)) in [(2, "a"), (3, "b")].into_iter().enumerate() {
             table.columns[index + 1] = Column {
@@ -159,8 +164,9 @@ async fn with_decimals(database: &Database, modifiers: [&[&str]; 2], rows: &[&st
                 ..column(id, name, TypeKind::Decimal)
             };
         }
+        table.key = key;
     };
-    let mut driver = Driver::open_with(&database.config(), decimals).await;
+    let mut driver = Driver::open_with(config, decimals).await;
     driver.load(rows).await.unwrap();
     driver
 }
@@ -240,6 +246,66 @@ async fn products_of_everyday_numbers_are_right() {
             "{modifiers:?}"
         );
     }
+}
+
+#[tokio::test]
+async fn decimals_in_the_sorting_key_have_right_products_and_keep_an_index() {
+    let rows = Vec::from_iter((0..100_000).map(|id| format!("{id},{id}0.5,2")));
+    let rows = Vec::from_iter(rows.iter().map(String::as_str));
+    for modifiers in [&["38", "10"][..], &[]] {
+        for (layout, key) in [("ORDER BY a", 1), ("KEEP HISTORY", 2)] {
+            let database = Database::new("sorted_products").await;
+            database.clear().await;
+            let mut driver =
+                load_decimals(&database.with_layout(layout), [modifiers, &[]], vec![key], &rows).await;
+            let query = "SELECT a * a * a, a * a * b FROM $views.orders WHERE a > 500000 AND a < 500001";
+            let expected = "125000375000375000.125\t500001000000.5";
+            assert_eq!(database.sql(query).await, expected, "{modifiers:?} {layout}");
+            if modifiers.is_empty() && key == 1 {
+                assert!(
+                    driver
+                        .findings()
+                        .await
+                        .contains("\"a\" of \"orders\" uses no index")
+                );
+                continue;
+            }
+            assert!(database.rows_read(query).await < 50_000, "{modifiers:?} {layout}");
+
+            if modifiers.is_empty() {
+                driver.commit(driver.put(&["-1,0.000000000001,2"])).await.unwrap();
+            }
+            assert_eq!(driver.findings().await, "");
+            // This mutation ends after the one that builds the index.
+            database
+                .sql("ALTER TABLE $storage.orders DELETE WHERE false SETTINGS mutations_sync = 1")
+                .await;
+            assert_eq!(database.sql(query).await, expected, "{modifiers:?} {layout}");
+            assert!(database.rows_read(query).await < 50_000, "{modifiers:?} {layout}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn one_value_whose_product_overflows_is_reported_unless_it_is_an_id() {
+    let database = Database::new("large_values").await;
+    let mut rows = Vec::from_iter((0..150_000).map(|id| format!("{id},1.5,{id}{}", "0".repeat(30))));
+    rows.push("150000,-100000000000000000,1000000000000000000000000000000000000".to_owned());
+    let rows = Vec::from_iter(rows.iter().map(String::as_str));
+    let mut driver = load_decimals(&database.config(), [&["38", "10"], &["38", "0"]], vec![3], &rows).await;
+
+    let findings = driver.findings().await;
+    assert!(
+        findings.contains("3 such columns can overflow silently above 1e46"),
+        "{findings}"
+    );
+    assert!(findings.contains("cast \"a\" to `decimal(76,6)`;"), "{findings}");
+
+    let rows = ["1,-100000000000000000,1"];
+    let mut driver = load_decimals(&database.config(), [&["76", "6"], &[]], vec![1], &rows).await;
+    assert_eq!(driver.findings().await, "");
+    let cube = database.sql("SELECT a * a * a FROM $views.orders").await;
+    assert_eq!(cube, format!("-1{}", "0".repeat(51)));
 }
 
 #[tokio::test]
