@@ -70,6 +70,7 @@ impl Translator {
             }
         }
 
+        rename_secrets(source, table);
         translation.keeps_expressions = is_native && altered.is_empty();
         remove_expressions(table, translation, |expression| {
             expression.is_empty() || (is_native && !altered.iter().any(|name| expression.contains(name)))
@@ -177,6 +178,19 @@ impl Translator {
         column.r#type = Some(neutral);
         column.collation = None;
         Ok(conversion)
+    }
+}
+
+/// Gives the masked columns in a translated table's secrets the names that they have in the target.
+fn rename_secrets(source: &Table, table: &mut Table) {
+    let Some(secrets) = &mut table.secrets else {
+        return;
+    };
+    for name in secrets.hidden.iter_mut().chain(&mut secrets.truncated) {
+        let mut pairs = source.columns.iter().zip(&table.columns);
+        if let Some((_, column)) = pairs.find(|(original, _)| original.name == *name) {
+            name.clone_from(&column.name);
+        }
     }
 }
 

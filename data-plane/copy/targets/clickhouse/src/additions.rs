@@ -1,14 +1,16 @@
-//! Carries what a user has added to a storage over to its replacement: settings, columns, codecs, indexes, projections
-//! and constraints. It compares the two definitions as the server prints them.
+//! Carries what a user has added to a storage over to its replacement: settings, columns, codecs, indexes, projections,
+//! constraints and TTLs. It compares the two definitions as the server prints them.
 
 use towpath_connect::{Finding, FindingKind, Severity};
+use towpath_copy::messages::Problem;
+use towpath_copy::sink::{FaultKind, Place};
 
 use crate::catalog::Catalog;
 use crate::client::Client;
-use crate::errors::RequestError;
+use crate::errors::{ForTable, RequestError, Result};
 use crate::positions::TTL_START;
 use crate::settings::LAYOUTS;
-use crate::sql::{identifier, literal};
+use crate::sql::{identifier, list, literal};
 use crate::storage::Storage;
 
 /// The settings that are fixed at a table's creation, and that the sink has therefore chosen.
@@ -28,14 +30,35 @@ struct Definition {
     ttl_rules: Vec<String>,
 }
 
-/// Adds to `new` what only `old` has. Returns a description of each addition that does not fit.
+/// Adds to `new` what only `old` has. Returns a description of each addition that does not fit. If that is a TTL which
+/// removes data, fails instead, because `new` would bring that data back.
 pub(crate) async fn carry_over(
     client: &Client,
+    place: &Place,
     old: &Storage,
     new: &Storage,
-) -> Result<Vec<String>, RequestError> {
-    let before = Definition::read(client, old).await?;
-    let after = Definition::read(client, new).await?;
+) -> Result<Vec<String>> {
+    let before = Definition::read(client, old).await.for_table(place)?;
+    let after = Definition::read(client, new).await.for_table(place)?;
+    let lost_ttl = |ttl: &str, fix| {
+        let reason = format!(
+            "a reload or truncation would lose its storage's `TTL {}`",
+            ttl.replace('`', "")
+        );
+        place.fault(FaultKind::Rejected, Problem::new(reason, fix))
+    };
+
+    // The sink would take the rows that such a rule deletes for lost, so only a new TTL in the layout can replace it.
+    let (deleting, moving): (Vec<_>, Vec<_>) = before
+        .ttl_rules
+        .iter()
+        .filter(|rule| is_added(rule))
+        .partition(|rule| is_deleting(rule));
+    if let Some(rule) = deleting.first()
+        && [None, old.layout.expiry].contains(&new.layout.expiry)
+    {
+        return Err(lost_ttl(rule, ttl_advice(client, old)).into());
+    }
 
     // Settings come first, because a projection needs one.
     let settings = before.settings.iter().filter(|setting| {
@@ -49,46 +72,82 @@ pub(crate) async fn carry_over(
         .elements
         .iter()
         .filter(|element| !after.elements.contains(element));
-    clauses.extend(elements.filter_map(|element| clause(element, old, new)));
+    clauses.extend(elements.clone().filter_map(|element| clause(element, old, new)));
+    if moving.iter().any(|rule| !after.ttl_rules.contains(rule)) {
+        let own = after.ttl_rules.iter().filter(|rule| !is_added(rule));
+        clauses.push(format!("MODIFY TTL {}", list(own.chain(moving).cloned())));
+    }
 
+    let alter = |clause: &str| format!("ALTER TABLE {} {clause}", client.table(&new.table));
     let mut lost = Vec::new();
     for clause in clauses {
-        let statement = format!("ALTER TABLE {} {clause}", client.table(&new.table));
-        if let Some(error) = client.attempt(statement).await? {
+        if let Some(error) = client.attempt(alter(&clause)).await? {
             lost.push(format!("`{}` failed: {error}", clause.replace('`', "")));
         }
     }
-    for rule in before.ttl_rules.iter().filter(|rule| !is_deleting(rule)) {
-        lost.push(format!("`TTL {}` is not carried over", rule.replace('`', "")));
+
+    // The columns' TTLs come last, because they can read an added column.
+    for (column, ttl) in elements.filter_map(|element| column_ttl(element, new)) {
+        if let Some(error) = client
+            .attempt(alter(&format!("MODIFY COLUMN {column} TTL {ttl}")))
+            .await?
+        {
+            let fix = format!(
+                "{error}; change that TTL, or run in ClickHouse: ALTER TABLE {} MODIFY COLUMN {column} REMOVE TTL",
+                client.table(&old.table)
+            );
+            return Err(lost_ttl(&ttl, fix).into());
+        }
     }
     Ok(lost)
 }
 
 /// Reports a deleting TTL that a user has added. It also removes tombstones, whose times are placeholders.
-pub(crate) fn check_ttl(storage: &Storage, catalog: &Catalog) -> Option<Finding> {
-    let rules = added_ttl_rules(&catalog.find(storage)?.engine_full);
-    rules.iter().any(|rule| is_deleting(rule)).then(|| {
-        let message = format!(
-            "the storage of \"{}\" has a TTL that is not from `{LAYOUTS}`, so deleted rows can reappear",
-            storage.view
-        );
-        let fix = format!("set the TTL in `{LAYOUTS}`, or resync the table to remove it");
-        Finding::new(FindingKind::IncompleteCopy, Severity::Degraded, message, fix).with_key(LAYOUTS)
-    })
+pub(crate) fn check_ttl(client: &Client, storage: &Storage, catalog: &Catalog) -> Option<Finding> {
+    let rules = ttl_rules(&catalog.find(storage)?.engine_full);
+    rules
+        .iter()
+        .any(|rule| is_added(rule) && is_deleting(rule))
+        .then(|| {
+            let message = format!(
+                "the storage of \"{}\" has a TTL that is not from `{LAYOUTS}`, so deleted rows can reappear",
+                storage.view
+            );
+            let fix = ttl_advice(client, storage);
+            Finding::new(FindingKind::IncompleteCopy, Severity::Degraded, message, fix).with_key(LAYOUTS)
+        })
 }
 
-/// Returns the rules of a statement's `TTL` clause, except the one for the table's layout.
-fn added_ttl_rules(statement: &str) -> Vec<String> {
-    let words = split(statement, ' ').into_iter();
-    let clause = words.skip_while(|word| *word != "TTL").skip(1);
-    let clause: Vec<_> = clause.take_while(|word| *word != "SETTINGS").collect();
+fn ttl_advice(client: &Client, storage: &Storage) -> String {
+    format!(
+        "set the TTL in `{LAYOUTS}`; to copy all rows again instead, resync the table after you run in ClickHouse: \
+         ALTER TABLE {} REMOVE TTL",
+        client.table(&storage.table)
+    )
+}
 
-    let clause = clause.join(" ");
-    let rules = split(&clause, ',').into_iter();
-    rules
-        .filter(|rule| !rule.starts_with(TTL_START))
-        .map(str::to_owned)
-        .collect()
+/// Returns the `TTL` clause of a table or a column, without its keyword.
+fn ttl_clause(definition: &str) -> String {
+    let words = split(definition, ' ').into_iter();
+    let clause = words.skip_while(|word| *word != "TTL").skip(1);
+    Vec::from_iter(clause.take_while(|word| *word != "SETTINGS")).join(" ")
+}
+
+fn ttl_rules(statement: &str) -> Vec<String> {
+    let clause = ttl_clause(statement);
+    split(&clause, ',').into_iter().map(str::to_owned).collect()
+}
+
+/// Returns the quoted name and the TTL of an element that is one of `new`'s fields.
+fn column_ttl<'a>(element: &'a str, new: &Storage) -> Option<(&'a str, String)> {
+    let name = *split(element, ' ').first()?;
+    let ttl = ttl_clause(element);
+    (!ttl.is_empty() && new.fields.iter().any(|field| field.quoted() == name)).then_some((name, ttl))
+}
+
+/// Whether a TTL rule is the user's, and not the one for the table's layout.
+fn is_added(rule: &str) -> bool {
+    !rule.starts_with(TTL_START)
 }
 
 /// Whether a TTL rule removes rows, instead of moving or recompressing them.
@@ -148,7 +207,7 @@ impl Definition {
         Self {
             elements: items(elements.unwrap_or_default()),
             settings: items(&settings.join(" ")),
-            ttl_rules: added_ttl_rules(statement),
+            ttl_rules: ttl_rules(statement),
         }
     }
 }

@@ -150,6 +150,14 @@ impl Columns {
         Ok(columns)
     }
 
+    pub(crate) fn names(&self, table: &str) -> impl Iterator<Item = &str> {
+        self.0
+            .get(table)
+            .into_iter()
+            .flat_map(BTreeMap::keys)
+            .map(String::as_str)
+    }
+
     pub(crate) fn type_of(&self, table: &str, column: &str) -> Option<&String> {
         self.0.get(table)?.get(column)
     }

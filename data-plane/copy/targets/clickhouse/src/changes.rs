@@ -98,6 +98,7 @@ impl Session {
             let Some(storage) = self.state.storage(mark).cloned() else {
                 continue;
             };
+            self.undo_kept_appends(&storage, &ranges).await?;
             let statement = self.tombstones_sql(&storage, &appended_rows(&self.client, &storage, &ranges));
             // End the abandoned insert first, because a row with a layout can be deleted only after it has arrived.
             let request = Request::from(statement).exclusive(&storage.uuid);

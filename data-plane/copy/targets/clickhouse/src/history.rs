@@ -4,9 +4,11 @@
 //! and type that a field has ever had, so no schema change conflicts with it. Rows are added before their tombstones,
 //! and identified by a hash, so that a replay neither loses nor repeats one.
 
+mod hiding;
 mod reloads;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::sink::{Place, Role};
@@ -23,6 +25,8 @@ use crate::sql::{identifier, list, literal};
 use crate::storage::{DURABILITY, Field, Storage};
 
 const DELETED_AT: &str = "_towpath_deleted_at";
+/// The column that says whether the view shows a row. See [`hiding`] and [`Session::undo_kept_appends`].
+const STATUS: &str = "_status";
 const TABLE_PREFIX: &str = "_history_";
 const VIEW_SUFFIX: &str = "__history";
 
@@ -41,14 +45,29 @@ pub(crate) fn view_name(view: &str) -> String {
 
 /// Returns each column of the history table with its value. `values` are those of the fields, in the table `alias`.
 pub(crate) fn outputs(storage: &Storage, values: Vec<String>, alias: &str) -> Vec<(String, String)> {
-    let number = storage.key.is_empty().then(|| format!("{alias}._row"));
-    let identity = digest(values.iter().cloned().chain(number));
-
+    let identity = identity(storage, &values, alias);
     let names = storage.fields.iter().map(|field| identifier(&column_name(field)));
     let mut outputs: Vec<_> = names.zip(values).collect();
     outputs.push(("_id".to_owned(), identity));
     outputs.push((DELETED_AT.to_owned(), "now64(6, 'UTC')".to_owned()));
     outputs
+}
+
+fn identity(storage: &Storage, values: &[String], alias: &str) -> String {
+    let number = storage.key.is_empty().then(|| format!("{alias}._row"));
+    digest(values.iter().cloned().chain(number))
+}
+
+/// Returns the values of the fields in the table `_towpath`, with NULL for the `omitted` ones.
+fn stored_values(storage: &Storage, omitted: &BTreeSet<String>) -> Vec<String> {
+    let value = |field: &Field| {
+        if omitted.contains(&field.name) {
+            "NULL".to_owned()
+        } else {
+            format!("_towpath.{}", field.quoted())
+        }
+    };
+    storage.fields.iter().map(value).collect()
 }
 
 impl Session {
@@ -69,16 +88,20 @@ impl Session {
 
     /// Adds the stored rows that match `condition` to the history.
     pub(crate) async fn keep_rows_where(&mut self, place: &Place, condition: &str) -> Result<()> {
+        self.keep_rows_without(place, condition, &BTreeSet::new()).await
+    }
+
+    async fn keep_rows_without(
+        &mut self,
+        place: &Place,
+        condition: &str,
+        omitted: &BTreeSet<String>,
+    ) -> Result<()> {
         let storage = self.storage(place)?;
         self.flush().await?;
 
-        let values = storage
-            .fields
-            .iter()
-            .map(|field| format!("_towpath.{}", field.quoted()));
-        let (names, values): (Vec<_>, Vec<_>) = outputs(&storage, values.collect(), "_towpath")
-            .into_iter()
-            .unzip();
+        let outputs = outputs(&storage, stored_values(&storage, omitted), "_towpath");
+        let (names, values): (Vec<_>, Vec<_>) = outputs.into_iter().unzip();
         let statement = format!(
             "INSERT INTO {} ({}) SELECT {} FROM {} AND {condition} AND {}",
             self.client.table(&table_name(&storage)),
@@ -89,6 +112,24 @@ impl Session {
         );
         self.insert_history(place, &storage, |_| Ok(statement.clone().into()))
             .await
+    }
+
+    /// Takes back the keyless rows that an abandoned transaction has added and then truncated, because its replay records
+    /// them under other numbers. `ranges` has their numbers.
+    pub(crate) async fn undo_kept_appends(&self, storage: &Storage, ranges: &[Range<u64>]) -> Result<()> {
+        let is_appended = |range: &Range<u64>| format!("(_row >= {} AND _row < {})", range.start, range.end);
+        let table = self.client.table(&table_name(storage));
+        let statement = format!(
+            "INSERT INTO {table} (_id, {STATUS}) SELECT _id, 'undone' FROM {table} \
+             WHERE _id IN (SELECT {} FROM {} AS _towpath WHERE {}) AND {}",
+            identity(storage, &stored_values(storage, &BTreeSet::new()), "_towpath"),
+            self.client.table(&storage.table),
+            Vec::from_iter(ranges.iter().map(is_appended)).join(" OR "),
+            self.state.guard()
+        );
+        // The server refuses if the table has no history.
+        self.client.attempt(statement).await?;
+        Ok(())
     }
 
     /// Sends `request`, and repeats it once if the user has dropped the history table since it was prepared.
@@ -289,6 +330,12 @@ fn column_name(field: &Field) -> String {
     format!("{}_{:08x}", field.name, crc32fast::hash(data_type.as_bytes()))
 }
 
+/// The inverse of [`column_name`]. Returns `None` for the sink's own columns.
+fn field_name(column: &str) -> Option<&str> {
+    let (name, _) = column.rsplit_once('_')?;
+    (!column.starts_with('_')).then_some(name)
+}
+
 /// Returns an expression that hashes the text of `values`.
 fn digest(values: impl Iterator<Item = String>) -> String {
     let texts = values.map(|value| format!("toString({value})"));
@@ -310,15 +357,17 @@ fn prepare_sql(client: &Client, storage: &Storage) -> [String; 2] {
             "CREATE TABLE IF NOT EXISTS {table} (_id FixedString(16), {DELETED_AT} DateTime64(6, 'UTC')) \
              ENGINE ReplacingMergeTree ORDER BY _id SETTINGS {DURABILITY}"
         ),
-        format!("ALTER TABLE {table} {}", list(storage.fields.iter().map(add))),
+        format!(
+            "ALTER TABLE {table} ADD COLUMN IF NOT EXISTS {STATUS} Enum8('shown' = 0, 'withheld' = 1, 'undone' = 2), {}",
+            list(storage.fields.iter().map(add))
+        ),
     ]
 }
 
 /// Returns a field's value in the history table, whose columns are `columns`.
 fn deleted_value(field: &Field, columns: &BTreeSet<String>) -> String {
     let own = column_name(field);
-    let has_other_type =
-        |name: &&String| **name != own && name.rsplit_once('_').is_some_and(|(stem, _)| stem == field.name);
+    let has_other_type = |name: &&String| **name != own && field_name(name) == Some(&field.name);
     let data_type = literal(&field.data_type.scalar.to_string());
     let earlier = columns
         .iter()
@@ -335,7 +384,7 @@ fn view_query(client: &Client, storage: &Storage, columns: &BTreeSet<String>) ->
     let deleted = |field: &Field| storage.show(field, deleted_value(field, columns), true);
     format!(
         "SELECT {}, CAST(NULL AS Nullable(DateTime64(6, 'UTC'))) AS {DELETED_AT} FROM {} \
-         UNION ALL SELECT {}, {DELETED_AT} FROM {} FINAL",
+         UNION ALL SELECT {}, {DELETED_AT} FROM {} AS _towpath FINAL WHERE _towpath.{STATUS} = 'shown'",
         storage.shown_columns(),
         storage.visible_rows(client),
         list(storage.fields.iter().map(deleted)),

@@ -59,8 +59,10 @@ impl Session {
                 findings.extend(self.restore_view(storage, &catalog).await?);
                 findings.extend(self.check_view(storage, &catalog));
                 findings.extend(self.check_history(place, storage, &catalog, &columns).await?);
+                findings.extend(self.check_hidden_data(place, storage, &catalog, &columns).await?);
                 findings.extend(history::gap(storage));
-                findings.extend(additions::check_ttl(storage, &catalog));
+                findings.extend(additions::check_ttl(&self.client, storage, &catalog));
+                findings.extend(storage.unindexed_cast());
                 findings.extend(lost_additions(storage));
                 visible.push((place.number, Arc::clone(storage)));
             }

@@ -19,9 +19,7 @@ impl Session {
         let statement = storage.create_table_sql(&self.client, &place.definition);
         self.client.execute(statement).await.for_table(place)?;
         if let Some(replaced) = &replaced {
-            storage.lost_additions = additions::carry_over(&self.client, replaced, &storage)
-                .await
-                .for_table(place)?;
+            storage.lost_additions = additions::carry_over(&self.client, place, replaced, &storage).await?;
         }
         if place.role == Role::Visible {
             self.choose_destination(place, &mut storage).await?;
@@ -40,21 +38,26 @@ impl Session {
         }
         view_name(&place.definition).clone_into(&mut storage.view);
         self.require_free_name(&place, &storage.view).await?;
-        if let Some(replaced) = self.state.storage(place.mark()).cloned()
-            && catalog.find(&replaced).is_some()
-        {
+        self.choose_destination(&place, &mut storage).await?;
+
+        let replaced = self.state.storage(place.mark()).cloned();
+        let replaced = replaced.as_deref().filter(|old| catalog.find(old).is_some());
+        if let Some(old) = replaced {
             // Carry the additions over again, because the user may have made more during the load.
-            storage.lost_additions = additions::carry_over(&self.client, &replaced, &storage)
-                .await
-                .for_table(&place)?;
-            let earlier = publication.visible.as_ref().unwrap_or(&place.definition);
+            storage.lost_additions = additions::carry_over(&self.client, &place, old, &storage).await?;
+        }
+
+        let earlier = &**publication.visible.as_ref().unwrap_or(&place.definition);
+        let omitted = self
+            .restrict_history(&place, &storage, replaced.map(|old| (earlier, old)))
+            .await?;
+        if let Some(old) = replaced {
             let gap = self
-                .keep_replaced_rows(&place, earlier, &replaced, &storage)
+                .keep_replaced_rows(&place, earlier, old, &storage, &omitted)
                 .await?;
             storage.history_gap = gap.map(str::to_owned);
         }
 
-        self.choose_destination(&place, &mut storage).await?;
         self.state.set_storage(staging.mark(), None);
         self.state.set_storage(place.mark(), Some(storage));
         Ok(())

@@ -4,6 +4,8 @@
 //! A new mask, condition or type also makes rows disappear. Recording those would invent deletes, and keep the very
 //! values that the user wants to hide, so such a reload records nothing, and says so.
 
+use std::collections::BTreeSet;
+
 use towpath_connect::{Finding, FindingKind, Severity};
 use towpath_copy::messages::Table;
 use towpath_copy::sink::Place;
@@ -20,14 +22,15 @@ const NO_KEY: &str = "it has no lasting key, and a mask or type may have changed
 const OTHER_KEYS: &str = "a mask or type may have changed all its keys";
 
 impl Session {
-    /// Adds the rows that only `old` has to the history. `earlier` is that storage's definition. Returns the reason if
-    /// the two cannot be compared.
+    /// Adds the rows that only `old` has to the history, without the `omitted` fields. `earlier` is that storage's
+    /// definition. Returns the reason if the two cannot be compared.
     pub(crate) async fn keep_replaced_rows(
         &mut self,
         place: &Place,
         earlier: &Table,
         old: &Storage,
         new: &Storage,
+        omitted: &BTreeSet<String>,
     ) -> Result<Option<&'static str>> {
         if !self.can_keep(place, old).await? {
             return Ok(None);
@@ -75,7 +78,8 @@ impl Session {
 
         let mut conditions = vec![format!("{identity} NOT IN {identities}")];
         conditions.extend(outlives_new_ttl(old, new));
-        self.keep_rows_where(place, &conditions.join(" AND ")).await?;
+        self.keep_rows_without(place, &conditions.join(" AND "), omitted)
+            .await?;
         Ok(None)
     }
 }

@@ -1,7 +1,8 @@
 //! The deleted rows that `KEEP HISTORY` keeps.
 
-use towpath_copy::messages::{Name, Table, TypeKind};
+use towpath_copy::messages::{Name, Secrets, Table, TypeKind};
 use towpath_copy::sink::{Action, Deletion, Target};
+use towpath_copy::translation::Translator;
 
 use crate::database::Database;
 use crate::driver::{Driver, ORDERS, column, row, with_time};
@@ -281,4 +282,214 @@ async fn the_history_of_a_swapped_table_is_reported_until_it_is_merged() {
         database.sql(statement).await;
     }
     assert_eq!(deleted(&database, &mut driver).await, "1,0,a");
+}
+
+fn hide(table: &mut Table, column: &str) {
+    table
+        .secrets
+        .get_or_insert_default()
+        .hidden
+        .push(column.to_owned());
+}
+
+/// Returns everything that the history's table stores.
+async fn stored(database: &Database) -> String {
+    database
+        .sql("SELECT * EXCEPT (_id, _towpath_deleted_at), hex(_id) FROM $storage._history_orders")
+        .await
+}
+
+#[tokio::test]
+async fn a_later_mask_erases_the_clear_values_and_keeps_the_masked_ones() {
+    for case in ["reload", "without the rule", "after a drop", "renamed by a cast"] {
+        let database = Database::new("history_masked").await;
+        database.clear().await;
+        let mut config = database.with_layout("KEEP HISTORY");
+        let mut driver = Driver::with_rows(&config, &["1,0,secret", "2,0,secret", "3,0,secret"]).await;
+        driver.commit(driver.delete("1")).await.unwrap();
+        assert_eq!(deleted(&database, &mut driver).await, "1,0,secret");
+        let hash = database
+            .sql("SELECT hex(_id) FROM $storage._history_orders")
+            .await;
+
+        let mut expected = r"1,0,\N 2,0,\N 3,0,hash";
+        let mut secrets = Some(Secrets {
+            hidden: vec!["body".to_owned()],
+            ..Secrets::default()
+        });
+        if case == "without the rule" {
+            driver = Driver::open(&database.config()).await;
+            expected = r"1,0,\N";
+        } else if case == "after a drop" {
+            driver.commit(Action::Drop(driver.place.clone())).await.unwrap();
+            expected = r"1,0,\N 2,0,\N 3,0,hash 3,0,\N";
+        } else if case == "renamed by a cast" {
+            let mut source = Table::clone(&driver.place.definition);
+            source.columns[2].name = "email".to_owned();
+            hide(&mut source, "email");
+            config.insert("copy.casts", "orders.email=rename:body");
+            let translator = Translator::from_config(driver.target.dialect(), &config).unwrap();
+            secrets = translator.translate("postgresql", &source).0.secrets;
+        }
+        driver.redefine(|table| {
+            table.generation += 1;
+            table.secrets = secrets;
+        });
+        driver.load(&["3,0,hash"]).await.unwrap();
+        let rest = stored(&database).await;
+        assert!(
+            !rest.contains("secret") && !rest.contains(&hash),
+            "{case}: {rest}"
+        );
+
+        // A reload with the same mask erases nothing.
+        driver.commit(driver.delete("3")).await.unwrap();
+        driver.redefine(|table| table.generation += 1);
+        driver.load(&["4,0,hash"]).await.unwrap();
+        let found = deleted(&database, &mut driver).await;
+        assert_eq!(found, expected, "{case}");
+        assert_eq!(database.sql("SHOW TABLES FROM $storage LIKE '%load%'").await, "");
+    }
+}
+
+#[tokio::test]
+async fn a_later_exclusion_erases_its_column_under_any_name_but_a_dropped_column_stays() {
+    for (name, is_excluded) in [("body", true), ("renamed", true), ("body", false)] {
+        let database = Database::new("history_excluded").await;
+        database.clear().await;
+        let mut driver = Driver::with_rows(&database.with_layout("KEEP HISTORY"), &["1,7,secret"]).await;
+        assert_eq!(driver.findings().await, "");
+        driver.commit(driver.delete("1")).await.unwrap();
+        assert_eq!(driver.findings().await, "");
+
+        driver
+            .alter(|table| {
+                table.columns.pop();
+                if is_excluded {
+                    hide(table, name);
+                }
+            })
+            .await;
+        assert_eq!(deleted(&database, &mut driver).await, "1,7");
+        assert_eq!(stored(&database).await.contains("secret"), !is_excluded, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_history_without_recorded_rules_keeps_its_masked_values_and_loses_excluded_ones() {
+    let database = Database::new("history_unrecorded").await;
+    let mut driver = Driver::with_rows(&database.with_layout("KEEP HISTORY"), &["1,7654321,hash"]).await;
+    driver.commit(driver.delete("1")).await.unwrap();
+    driver.alter(|table| drop(table.columns.remove(1))).await;
+    database
+        .sql("ALTER TABLE $storage._history_orders DROP COLUMN _status")
+        .await;
+    assert_eq!(deleted(&database, &mut driver).await, "1,hash");
+
+    // The upgraded source reports the rules that it has had for a while.
+    driver.redefine(|table| ["n", "body"].into_iter().for_each(|name| hide(table, name)));
+    assert_eq!(deleted(&database, &mut driver).await, "1,hash");
+    assert!(!stored(&database).await.contains("7654321"));
+}
+
+#[tokio::test]
+async fn only_a_shorter_truncation_erases_truncated_values() {
+    let database = Database::new("history_truncated").await;
+    let truncated = |table: &mut Table| {
+        table
+            .secrets
+            .get_or_insert_default()
+            .truncated
+            .push("body".to_owned());
+    };
+    let mut driver = Driver::open_with(&database.with_layout("KEEP HISTORY"), truncated).await;
+    driver.load(&["1,0,abcd", "2,0,éfg"]).await.unwrap();
+    for (row, expected) in [("2,0,éfg", "1,0,abcd"), ("2,0,éf", r"1,0,\N")] {
+        driver.redefine(|table| table.generation += 1);
+        driver.load(&[row]).await.unwrap();
+        assert_eq!(deleted(&database, &mut driver).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_later_condition_withholds_earlier_rows_until_the_user_has_chosen() {
+    let database = Database::new("history_filtered").await;
+    let rows = ["1,0,draft", "2,0,live", "3,0,live"];
+    let mut driver = Driver::with_rows(&database.with_layout("KEEP HISTORY"), &rows).await;
+    driver
+        .commit(together([driver.delete("1"), driver.delete("2")]))
+        .await
+        .unwrap();
+    assert_eq!(deleted(&database, &mut driver).await, "1,0,draft 2,0,live");
+
+    driver.redefine(|table| table.condition = 1);
+    driver.load(&rows[2..]).await.unwrap();
+    assert_eq!(database.sql(DELETED).await, "");
+    driver.load(&[]).await.unwrap();
+    assert_eq!(database.sql(DELETED).await, r#"3,0,"live""#);
+
+    let inspection = driver.inspect().await;
+    let (_, statements) = inspection.findings[0].fix.split_once("ClickHouse: ").unwrap();
+    let column = "SELECT name FROM system.columns WHERE database = '$storage' AND name LIKE 'body\\_%'";
+    let condition = format!("{} = 'live'", database.sql(column).await);
+    for statement in statements.replace("CONDITION", &condition).split(';') {
+        database
+            .sql(&format!("{statement} SETTINGS mutations_sync = 1"))
+            .await;
+    }
+    assert_eq!(deleted(&database, &mut driver).await, "2,0,live 3,0,live");
+    assert!(!stored(&database).await.contains("draft"));
+
+    driver.redefine(|table| table.condition = 0);
+    driver.load(&[]).await.unwrap();
+    assert_eq!(database.sql(DELETED).await.lines().count(), 2);
+}
+
+#[tokio::test]
+async fn a_replayed_truncation_records_each_keyless_row_once() {
+    for (layout, crashes) in [("", true), ("", false), ("ORDER BY body", true)] {
+        let database = Database::new("history_keyless_replay").await;
+        database.clear().await;
+        let config = database.with_layout(&format!("{layout} KEEP HISTORY"));
+        let open = async || Driver::open_with(&config, |table| table.key.clear()).await;
+        let mut driver = open().await;
+        driver.load(&["1,0,a"]).await.unwrap();
+        let truncation = Action::Write(vec![driver.set(|set| set.truncates = true)]);
+        let changes = together([driver.insert(&["1,0,a", "2,0,b"]), truncation]);
+
+        for _ in 0..2 {
+            driver.begin(changes.clone()).await.unwrap();
+            if crashes {
+                driver = open().await;
+            } else {
+                driver.target.execute(&[Action::Rollback]).await.unwrap();
+            }
+        }
+        driver.commit(changes).await.unwrap();
+        assert_eq!(deleted(&database, &mut driver).await, "1,0,a 1,0,a 2,0,b");
+    }
+}
+
+#[tokio::test]
+async fn a_replay_keeps_a_deleted_row_whose_unchanged_value_was_overwritten() {
+    for commit_size in [1, 3] {
+        let database = Database::new("history_overwritten").await;
+        database.clear().await;
+        let config = database.with_layout("KEEP HISTORY");
+        let mut driver = Driver::with_rows(&config, &["1,0,old"]).await;
+        let changes = [
+            driver.put(&["1,7,="]),
+            driver.delete("1"),
+            driver.insert(&["1,0,new"]),
+        ];
+        driver.begin(together(changes.clone())).await.unwrap();
+
+        let mut driver = Driver::open(&config).await;
+        for commit in changes.chunks(commit_size) {
+            driver.commit(together(commit.to_vec())).await.unwrap();
+        }
+        let found = deleted(&database, &mut driver).await;
+        assert!(found.contains("1,7,old"), "{found}");
+        assert_eq!(database.sql(ORDERS).await, "1\t0\tnew");
+    }
 }

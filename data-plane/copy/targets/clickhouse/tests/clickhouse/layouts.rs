@@ -208,22 +208,65 @@ async fn expired_rows_disappear_and_return_with_a_newer_time() {
     assert_eq!(fault(outcome).kind, FaultKind::Diverged);
 }
 
+const AGE: &str = "toDateTime(assumeNotNull(at)) + toIntervalYear(10)";
+
 #[tokio::test]
-async fn an_added_ttl_is_reported_if_it_deletes_rows() {
+async fn an_added_ttl_that_deletes_rows_parks_a_reload_until_it_is_replaced_or_removed() {
     let database = Database::new("added_ttl").await;
     let mut driver = Driver::open_with(&database.config(), with_time).await;
     driver.load(&[]).await.unwrap();
-    let add = "ALTER TABLE $storage.orders MODIFY TTL toDateTime(assumeNotNull(at)) + INTERVAL 10 YEAR";
+    let add = format!("ALTER TABLE $storage.orders MODIFY TTL {AGE}");
 
-    database.sql(add).await;
+    database.sql(&add).await;
     let findings = driver.findings().await;
     assert!(findings.contains("deleted rows can reappear"), "{findings}");
+    let truncation = Action::Write(vec![driver.set(|set| set.truncates = true)]);
+    assert_eq!(fault(driver.commit(truncation).await).kind, FaultKind::Rejected);
+    let problem = fault(driver.load(&[]).await).problem;
+    assert!(problem.reason.contains(AGE), "{problem:?}");
+    database
+        .sql(problem.fix.split_once("ClickHouse: ").unwrap().1)
+        .await;
     driver.load(&[]).await.unwrap();
     assert_eq!(driver.findings().await, "");
 
-    database.sql(&format!("{add} RECOMPRESS CODEC(ZSTD(9))")).await;
-    assert_eq!(driver.findings().await, "");
+    database.sql(&add).await;
+    let mut driver = Driver::open_with(&database.with_layout("TTL at + 10 YEAR"), with_time).await;
     driver.load(&[]).await.unwrap();
-    let findings = driver.findings().await;
-    assert!(findings.contains("RECOMPRESS"), "{findings}");
+    assert_eq!(driver.findings().await, "");
+}
+
+#[tokio::test]
+async fn ttls_of_columns_and_for_recompression_survive_a_reload() {
+    let database = Database::new("carried_ttl").await;
+    let mut driver = Driver::open_with(&database.config(), with_time).await;
+    driver.load(&[]).await.unwrap();
+    let ttls = [
+        format!("{AGE} RECOMPRESS CODEC(ZSTD(9))"),
+        format!("`body` Nullable(String) TTL {AGE}"),
+    ];
+    let add = format!(
+        "ALTER TABLE $storage.orders MODIFY COLUMN {}, MODIFY TTL {}",
+        ttls[1], ttls[0]
+    );
+    database.sql(&add).await;
+
+    let mut driver = Driver::open_with(&database.with_layout("TTL at + 50 YEAR"), with_time).await;
+    driver.load(&["1,2000-01-01 00:00:00,expired"]).await.unwrap();
+    assert_eq!(driver.findings().await, "");
+    let definition = database.sql("SHOW CREATE $storage.orders FORMAT TSVRaw").await;
+    for ttl in [&ttls[0], &ttls[1], "least("] {
+        assert!(definition.contains(ttl), "{definition}");
+    }
+    database.sql("OPTIMIZE TABLE $storage.orders FINAL").await;
+    assert_eq!(database.sql("SELECT id, body FROM $views.orders").await, "1\t\\N");
+
+    // A column of the sorting key cannot have a TTL.
+    let mut driver = Driver::open_with(&database.with_layout("ORDER BY body"), with_time).await;
+    let fault = fault(driver.load(&[]).await);
+    assert_eq!(fault.kind, FaultKind::Rejected);
+    database
+        .sql(fault.problem.fix.split_once("run in ClickHouse: ").unwrap().1)
+        .await;
+    driver.load(&[]).await.unwrap();
 }
