@@ -39,6 +39,7 @@ pub type ProgressReporter = Box<dyn Fn(String) + Send + Sync>;
 ///    makes the sink reload the table.
 ///    - With [`Atomicity::Full`], no marks are needed.
 ///    - With [`Atomicity::Rows`], the sink sends schema changes first, so the only DDL after uncommitted rows is `Index`.
+///      If rows [may follow](Action::may_commit_rows) a `Publish`, it must take effect only with the commit.
 ///    - With [`Atomicity::None`], a replay can span several source commits.
 ///      Accept missing rows and duplicate keys in tables with a key.
 /// 6. **Interrupted DDL** can leave a marked table with any name and columns. Find tables by [`Place::number`] to
@@ -92,7 +93,8 @@ pub trait Target: Send + Sized {
     }
 
     /// How many table and index locks one transaction may take. The limit must leave enough locks for other sessions.
-    /// Called after each `open`.
+    /// Loads that must appear together are published in one transaction regardless. If they need more locks, reject the
+    /// first of them. Called after each `open`.
     fn max_locks(&self) -> usize {
         usize::MAX
     }
@@ -419,6 +421,14 @@ pub enum FaultKind {
     Collision,
     /// The target rejects the action, and an operator must fix the cause. The sink parks the table.
     Rejected,
+}
+
+impl Action {
+    /// Whether the transaction of this call of [`Target::execute`] changes rows in it, or may in a later call.
+    pub fn may_commit_rows(call: &[Self]) -> bool {
+        !matches!(call.last(), Some(Self::Commit(_)))
+            || call.iter().any(|action| matches!(action, Self::Write(_)))
+    }
 }
 
 impl RowSet {

@@ -241,7 +241,7 @@ impl Target for Connection {
                         .perform(action)
                         .inspect_err(|_| server.has_refused = true)?;
                     if server.atomicity == Atomicity::None
-                        || (server.atomicity == Atomicity::Rows && is_ddl(action))
+                        || (server.atomicity == Atomicity::Rows && commits_implicitly(action, actions))
                     {
                         assert!(
                             !self.has_uncommitted_rows,
@@ -407,7 +407,11 @@ fn rejection(action: &Action, value: u8) -> Option<TableFault> {
     }
 }
 
-pub(super) fn is_ddl(action: &Action) -> bool {
+/// Whether a target with `Atomicity::Rows` may show `action`, which is part of `call`, before the commit.
+pub(super) fn commits_implicitly(action: &Action, call: &[Action]) -> bool {
+    if let Action::Publish(_) = action {
+        return !Action::may_commit_rows(call);
+    }
     !matches!(
         action,
         Action::Load(..)

@@ -10,6 +10,8 @@ use crate::model::{ALL, Backend};
 const KEYED: u64 = 1;
 /// The ID of the table without a key. An insert that is applied twice shows up there as a duplicate row.
 const KEYLESS: u64 = 2;
+/// More than the commits from a rewrite to the publication of its reload.
+const RELOAD_COMMITS: usize = 8;
 
 impl<T: Backend> History<T> {
     pub(super) fn recover_from_each_fault(&mut self) {
@@ -41,6 +43,10 @@ impl<T: Backend> History<T> {
             self.assert_no_reload();
         }
 
+        if atomicity == Atomicity::Rows {
+            (0..RELOAD_COMMITS).for_each(|commits| self.interrupt_tied_reload(commits));
+        }
+
         self.pipeline.database.rewrite(KEYED);
         self.pipeline.database.drop_table(KEYLESS);
         self.pipeline.database.commit();
@@ -64,6 +70,19 @@ impl<T: Backend> History<T> {
         database.commit();
         self.pipeline.server().outage = Some((outage, 0));
         self.pipeline.settle();
+    }
+
+    /// Reloads a table with other columns while another is held for it, and loses the connection after `commits` commits.
+    fn interrupt_tied_reload(&mut self, commits: usize) {
+        let database = &mut self.pipeline.database;
+        database.alter(KEYED).columns[0].name.push('x');
+        database.rewrite(KEYED);
+        database.insert(KEYLESS, b'e');
+        database.commit();
+
+        self.pipeline.server().outage = Some((Outage::BeforeCommit, commits));
+        self.pipeline.settle();
+        self.pipeline.server().outage = None;
     }
 
     /// Tests fencing: a stale sink tries to insert a row that the new sink has already inserted and deleted.

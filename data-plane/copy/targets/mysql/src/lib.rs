@@ -1,9 +1,10 @@
 //! MySQL and MariaDB as the target of an ordered copy. All tables, and the sink's state, are in the URL's database.
 //!
-//! DDL commits implicitly in MySQL, which has three consequences:
+//! DDL commits implicitly in MySQL, which has four consequences:
 //! - The sink never runs DDL while it has uncommitted rows.
 //! - Before DDL, the sink stores a *mark* for the table, and the next checkpoint removes it. A table that is still
 //!   marked after a crash is reloaded.
+//! - A table that must be replaced together with other tables' changes is locked until both are done; see [`swaps`].
 //! - Stale tasks are fenced with a named lock, which outlasts transactions.
 //!
 //! The sink recognizes its own tables, columns and indexes by their SQL comments.
@@ -28,6 +29,7 @@ mod session;
 mod sql;
 mod staging;
 mod state;
+mod swaps;
 mod tables;
 mod transaction;
 mod validation;
@@ -82,6 +84,7 @@ impl Target for MySqlTarget {
         self.dialect = catalog::read_dialect(&mut link).await.map_err(target_error)?;
         locks::take_lock(&mut link).await.map_err(target_error)?;
         locks::end_job(&mut link).await.map_err(target_error)?;
+        locks::end_gate(&mut link).await.map_err(target_error)?;
 
         let (stored, marks) = match state::read(&mut link).await.map_err(target_error)? {
             Some(state) => state,
@@ -104,7 +107,9 @@ impl Target for MySqlTarget {
 
         self.has_had_state = true;
         let transaction = Transaction::resume(stored.token, marks);
-        self.session = Some(Session::new(link, transaction, &self.settings));
+        let mut session = Session::new(link, transaction, &self.settings);
+        session.resume_swaps().await.map_err(swaps::unfinished)?;
+        self.session = Some(session);
         Ok(stored)
     }
 

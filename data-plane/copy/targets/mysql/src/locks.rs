@@ -23,6 +23,21 @@ pub(super) async fn end_job(link: &mut Link) -> Result<(), DbError> {
     link.run(&sql).await.map(drop)
 }
 
+/// Kills the session with which an earlier task keeps tables locked for a [swap](crate::swaps), if any.
+pub(super) async fn end_gate(link: &mut Link) -> Result<(), DbError> {
+    let name = link.names().gate_lock_name();
+    kill_holder(link, &name).await.map(drop)
+}
+
+/// Lets [`end_gate`] find this session.
+pub(super) async fn take_gate_lock(gate: &mut Link) -> Result<(), DbError> {
+    let sql = format!(
+        "DO GET_LOCK({}, {TAKEOVER_SECONDS})",
+        gate.names().gate_lock_name()
+    );
+    gate.run(&sql).await.map(drop)
+}
+
 /// Returns the ID of the connection that holds a named lock, or an empty string.
 pub(super) async fn holder(link: &mut Link, lock: &str) -> Result<String, DbError> {
     link.value(&format!("SELECT IS_USED_LOCK({lock})")).await
@@ -81,6 +96,17 @@ pub(super) async fn locked_tables<'a>(
 pub(super) async fn ddl_conflict(link: &mut Link, place: &Place) -> Result<Option<DbError>, DbError> {
     let sql = format!("RENAME TABLE {0} TO {0}", link.names().table(place));
     Ok(refusal(link.run(&sql).await)?.filter(is_conflict))
+}
+
+/// Returns the table to blame for a failed statement on all of `places`: a locked one, or else the first. A lock timeout
+/// does not name its table.
+pub(super) async fn culprit<'a>(link: &mut Link, places: &[&'a Place]) -> Result<&'a Place, DbError> {
+    for place in &places[1..] {
+        if ddl_conflict(link, place).await?.is_some() {
+            return Ok(place);
+        }
+    }
+    Ok(places[0])
 }
 
 /// Fails at once if a table that `sets` change is locked.

@@ -45,8 +45,12 @@ impl Names {
     pub(super) fn name_of(&self, place: &Place) -> String {
         match place.role {
             Role::Visible => present(&place.definition.name).name.clone(),
-            Role::Staging => format!("{}{}", self.scratch_prefix(), place.number),
+            Role::Staging => self.staging_name(place.number),
         }
+    }
+
+    pub(super) fn staging_name(&self, number: u64) -> String {
+        format!("{}{number}", self.scratch_prefix())
     }
 
     pub(super) fn names_of(&self, places: &[&Place]) -> Vec<String> {
@@ -86,8 +90,16 @@ impl Names {
     }
 
     pub(super) fn job_lock_name(&self) -> String {
+        self.helper_lock_name("job")
+    }
+
+    pub(super) fn gate_lock_name(&self) -> String {
+        self.helper_lock_name("gate")
+    }
+
+    fn helper_lock_name(&self, purpose: &str) -> String {
         literal(&format!(
-            "{PREFIX}job_{}_{}",
+            "{PREFIX}{purpose}_{}_{}",
             digest(&self.state_table),
             digest(&self.database)
         ))

@@ -3,7 +3,8 @@
 //! - *Merge*: if no table's columns changed, one transaction writes the differing rows into the visible tables. This
 //!   blocks no reader.
 //! - *Swap*: otherwise, one `RENAME TABLE` replaces the visible tables with the staging tables. Views and grants still
-//!   apply, and columns and indexes that users added are carried over.
+//!   apply, and columns and indexes that users added are carried over. If other tables' changes must appear at the same
+//!   time, [`swaps`](crate::swaps) does this at the commit.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +24,7 @@ use crate::link::requests::Owner;
 use crate::registry::{self, Registry};
 use crate::sql::{column_tag, literal, quoted, tokens};
 use crate::staging::StagingTables;
+use crate::swaps::Swap;
 use crate::tables::{self, has_indexes, index_additions, missing_indexes};
 use crate::transaction::Transaction;
 use crate::values::{Field, same_key, same_values};
@@ -31,6 +33,14 @@ use crate::{grants, locks, state, validation};
 /// Tables below this size are indexed in one shared request. A crash during the request forces all of them to be
 /// reloaded.
 const SMALL_LOAD_BYTES: usize = 1 << 20;
+
+/// When a swap takes effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Timing {
+    Now,
+    /// Together with the rows that the transaction writes later.
+    AtCommit,
+}
 
 struct Member<'a> {
     publication: &'a Publication,
@@ -135,6 +145,7 @@ pub(super) async fn publish(
     staged: &mut StagingTables,
     predecessor: Option<&Predecessor>,
     actions: &[Action],
+    timing: Timing,
 ) -> Result<(), ActionError> {
     let mut members = Vec::new();
     for action in actions {
@@ -166,13 +177,17 @@ pub(super) async fn publish(
         let prepared = if can_merge {
             prepare_merge(link, registry, &member.visible).await
         } else {
-            prepare_swap(link, registry, staged, member).await
+            prepare_swap(link, registry, staged, member, timing).await
         };
         prepared.during(Step::Publish, &member.visible)?;
     }
 
     if !can_merge && !link.is_job() {
-        swap(link, transaction, registry, predecessor, &members).await?;
+        drop_replaced_tables(link, &members).await?;
+        match timing {
+            Timing::Now => swap(link, transaction, registry, predecessor, &members).await?,
+            Timing::AtCommit => defer_swap(link, transaction, &members).await?,
+        }
     }
 
     for member in &members {
@@ -366,6 +381,7 @@ async fn prepare_swap(
     registry: &mut Registry,
     staged: &mut StagingTables,
     member: &Member<'_>,
+    timing: Timing,
 ) -> Result<()> {
     let staging = &member.publication.staging;
     if member
@@ -388,15 +404,17 @@ async fn prepare_swap(
         require_visible_triggers(link, old_name).await?;
         require_no_dependents(link, old_name).await?;
         // Rebuild the table, so that a reader with an older snapshot gets a retriable error instead of a partial
-        // load.
-        if !staged.is_rebuilt(staging.number) {
+        // load. A deferred swap must do that after its commit.
+        if timing == Timing::Now && !staged.is_rebuilt(staging.number) {
             clauses += ", FORCE";
             algorithm = Algorithm::Copy;
         }
     }
 
     alter_staging(link, registry, staging, &(clauses, algorithm)).await?;
-    staged.note_rebuilt(staging.number);
+    if timing == Timing::Now {
+        staged.note_rebuilt(staging.number);
+    }
     tables::sync_indexes(link, registry, staging, Role::Visible).await?;
 
     for element in &member.additions {
@@ -473,6 +491,33 @@ async fn alter_staging(
     registry.register(link, staging.mark(), &name).await
 }
 
+/// Drops what earlier swaps have left under the names to which the old tables will move.
+async fn drop_replaced_tables(link: &mut Link, members: &[Member<'_>]) -> Result<(), ActionError> {
+    for member in members.iter().filter(|member| member.old_name.is_some()) {
+        let staging = link.names().name_of(&member.publication.staging);
+        let sql = format!("DROP TABLE IF EXISTS {staging}_old");
+        link.run(&sql).await.during(Step::Publish, &member.visible)?;
+    }
+    Ok(())
+}
+
+async fn defer_swap(
+    link: &mut Link,
+    transaction: &mut Transaction,
+    members: &[Member<'_>],
+) -> Result<(), DbError> {
+    for member in members {
+        let swap = Swap {
+            number: member.visible.number,
+            name: link.names().name_of(&member.visible),
+            old_name: member.old_name.clone(),
+        };
+        transaction.defer_swap(member.visible.clone(), swap);
+    }
+    // Release this connection's locks on the old tables, which another connection must lock.
+    link.run("COMMIT").await.map(drop)
+}
+
 async fn swap(
     link: &mut Link,
     transaction: &mut Transaction,
@@ -492,8 +537,6 @@ async fn swap(
     {
         let staging = link.names().name_of(&publication.staging);
         if let Some(old_name) = old_name {
-            let sql = format!("DROP TABLE IF EXISTS {staging}_old");
-            link.run(&sql).await.during(Step::Publish, visible)?;
             outgoing.push(format!("{} TO {staging}_old", quoted(old_name)));
         }
         incoming.push(format!("{staging} TO {}", link.names().table(visible)));
@@ -508,26 +551,15 @@ async fn swap(
     }
 
     let sql = format!("RENAME TABLE {}", [outgoing, incoming].concat().join(", "));
+    let places: Vec<_> = members.iter().map(|member| &member.visible).collect();
     if let Err(error) = transaction.run_marked(link, &marks, &sql).await {
-        let culprit = first_locked(link, members).await?.unwrap_or(&members[0].visible);
-        return Err(error).during(Step::Publish, culprit);
+        return Err(error).during(Step::Publish, locks::culprit(link, &places).await?);
     }
 
-    let places: Vec<_> = members.iter().map(|member| &member.visible).collect();
     for definition in registry.register_places(link, &places).await? {
         definition?;
     }
     Ok(())
-}
-
-/// Finds a locked table, because a lock timeout error does not name the table.
-async fn first_locked<'a>(link: &mut Link, members: &'a [Member<'_>]) -> Result<Option<&'a Place>, DbError> {
-    for Member { visible, .. } in &members[1..] {
-        if locks::ddl_conflict(link, visible).await?.is_some() {
-            return Ok(Some(visible));
-        }
-    }
-    Ok(None)
 }
 
 /// Fails if the table could have triggers that [`require_no_dependents`] would not find.

@@ -5,16 +5,16 @@ pub(super) mod jobs;
 use towpath_copy::sink::{Action, Found, Inspection, Lookup, Mark, Page, Pages, Place, TargetError};
 use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::{ActionError, During, Step, TableError};
-use towpath_sql_target::predecessor::Predecessor;
 use towpath_sql_target::settings::OrderedSettings;
 
 use crate::errors::{self, target_error};
 use crate::inspection::Inspector;
 use crate::link::Link;
+use crate::publish::Timing;
 use crate::registry::Registry;
 use crate::staging::StagingTables;
 use crate::transaction::Transaction;
-use crate::{changes, journal, locks, lookup, publish, tables};
+use crate::{changes, journal, locks, lookup, publish, swaps, tables};
 
 /// A connection that holds the sink's lock or runs a job, with the state that is discarded on reconnecting.
 pub(super) struct Session {
@@ -23,8 +23,7 @@ pub(super) struct Session {
     registry: Registry,
     staged: StagingTables,
     inspector: Inspector,
-    /// The sink that `copy.replaces` names.
-    predecessor: Option<Predecessor>,
+    settings: OrderedSettings,
 }
 
 impl Session {
@@ -35,8 +34,12 @@ impl Session {
             registry: Registry::default(),
             staged: StagingTables::default(),
             inspector: Inspector::default(),
-            predecessor: settings.predecessor.clone(),
+            settings: settings.clone(),
         }
+    }
+
+    pub(super) async fn resume_swaps(&mut self) -> Result<(), DbError> {
+        Box::pin(swaps::resume(&mut self.link, &mut self.registry, &self.settings)).await
     }
 
     pub(super) fn marks(&self) -> impl Iterator<Item = Mark> {
@@ -105,19 +108,19 @@ impl Session {
                 locks::require_ddl_locks(&mut self.link, &self.transaction, actions).await?;
                 has_ddl_locks = true;
             }
-            self.perform(group).await?;
+            self.perform(group, actions).await?;
         }
         self.link.flush().await
     }
 
-    /// Performs or queues a group of actions. Only `Create` and `Publish` come in groups of more than one.
-    async fn perform(&mut self, group: &[Action]) -> Result<(), ActionError> {
+    /// Performs or queues a group of `actions`. Only `Create` and `Publish` come in groups of more than one.
+    async fn perform(&mut self, group: &[Action], actions: &[Action]) -> Result<(), ActionError> {
         let Self {
             link,
             transaction,
             registry,
             staged,
-            predecessor,
+            settings,
             ..
         } = self;
 
@@ -156,7 +159,13 @@ impl Session {
                 .await
                 .during(Step::Rename, place),
             Action::Publish(_) => {
-                publish::publish(link, transaction, registry, staged, predecessor.as_ref(), group).await
+                let predecessor = settings.predecessor.as_ref();
+                let timing = if Action::may_commit_rows(actions) {
+                    Timing::AtCommit
+                } else {
+                    Timing::Now
+                };
+                publish::publish(link, transaction, registry, staged, predecessor, group, timing).await
             }
             Action::Drop(place) => tables::drop_table(link, transaction, registry, staged, place)
                 .await
@@ -170,7 +179,9 @@ impl Session {
                 Ok(())
             }
             Action::NoWait => Ok(link.shorten_waits().await?),
-            Action::Commit(checkpoint) => transaction.commit(link, registry, checkpoint).await,
+            Action::Commit(checkpoint) => {
+                Box::pin(swaps::commit(link, transaction, registry, settings, checkpoint)).await
+            }
             Action::Rollback => Ok(transaction.rollback(link).await?),
         }
     }

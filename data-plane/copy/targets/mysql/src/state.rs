@@ -19,7 +19,8 @@ use crate::sql::literal;
 use crate::{journal, validation};
 
 /// The state table's columns. All state is in one table, so that a dump restores it consistently. `kind` is `stream`,
-/// `foldings`, `table`, `mark` (DDL in progress) or `seen` (a table's structure after the sink's last DDL).
+/// `foldings`, `table`, `mark` (DDL in progress), `seen` (a table's structure after the sink's last DDL) or `swap` (a
+/// committed [swap](crate::swaps) that is unfinished).
 const COLUMNS: &str = "(kind varchar(16) NOT NULL, number bigint unsigned NOT NULL DEFAULT 0, \
     is_staging bool NOT NULL DEFAULT false, token bigint, next_offset bigint, source_position bigint unsigned, \
     source_time datetime(6), table_name longtext, status varchar(16), reason longtext, state longblob, \

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::mem::take;
 
-use towpath_copy::sink::{Checkpoint, Mark, Pages};
+use towpath_copy::sink::{Checkpoint, Mark, Pages, Place};
 use towpath_sql_client::error::DbError;
 use towpath_sql_target::faults::{ActionError, Result, TableError};
 use towpath_sql_target::names::joined;
@@ -15,6 +15,7 @@ use crate::link::Link;
 use crate::link::requests::Owner;
 use crate::registry::Registry;
 use crate::state::{self, row_key};
+use crate::swaps::Swap;
 
 /// What a connection has done since its last checkpoint.
 ///
@@ -30,6 +31,8 @@ pub(super) struct Transaction {
     marks: BTreeSet<Mark>,
     /// The journal pages to delete at the commit. `None` stands for all pages.
     trims: Vec<Option<Pages>>,
+    /// The swaps that take effect with the commit, each with its visible table.
+    swaps: Vec<(Place, Swap)>,
     /// The tables with uncommitted changes. The value is `true` if the table is known to be non-empty.
     written: HashMap<Mark, bool>,
 }
@@ -118,6 +121,7 @@ impl Transaction {
     pub(super) async fn rollback(&mut self, link: &mut Link) -> Result<(), DbError> {
         self.is_open = false;
         self.trims.clear();
+        self.swaps.clear();
         self.written.clear();
         link.discard_queue();
         link.run("ROLLBACK").await.map(drop)
@@ -209,6 +213,14 @@ impl Transaction {
         link.run("COMMIT").await?;
         self.marks.retain(|mark| !new.contains(mark));
         Err(error.into())
+    }
+
+    pub(super) fn defer_swap(&mut self, visible: Place, swap: Swap) {
+        self.swaps.push((visible, swap));
+    }
+
+    pub(super) fn take_swaps(&mut self) -> Vec<(Place, Swap)> {
+        take(&mut self.swaps)
     }
 
     pub(super) fn defer_trim(&mut self, pages: Option<Pages>) {

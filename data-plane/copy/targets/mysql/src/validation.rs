@@ -136,12 +136,12 @@ pub(super) async fn missing_privileges(link: &mut Link) -> Result<Option<String>
 }
 
 /// Returns advice with the `GRANT` that the sink needs. `TRIGGER` lets the sink see triggers that a reload would
-/// lose.
+/// lose, and `LOCK TABLES` is for [swaps](crate::swaps).
 pub(super) async fn grant_advice(link: &mut Link) -> Result<String, DbError> {
     let account = link.value("SELECT CURRENT_USER()").await?;
     let (user, host) = account.rsplit_once('@').unwrap_or_default();
     let [database, user, host] = [link.names().database(), user, host].map(quoted);
     Ok(format!(
-        "in the target, run `GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, TRIGGER ON {database}.* TO {user}@{host}`"
+        "in the target, run `GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, DROP, TRIGGER, LOCK TABLES ON {database}.* TO {user}@{host}`"
     ))
 }

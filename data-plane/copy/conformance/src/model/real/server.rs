@@ -13,7 +13,9 @@ use towpath_copy::verify::TargetReader;
 use super::wait;
 use crate::model::database::{Row, name};
 use crate::model::table::TargetTable;
-use crate::model::target::{Server, columns_of, connection_lost, is_ddl, places_of, unrepeatable};
+use crate::model::target::{
+    Server, columns_of, commits_implicitly, connection_lost, places_of, unrepeatable,
+};
 use crate::rows::{self, TextRow};
 
 /// Every name that a history gives to a copied table.
@@ -179,7 +181,9 @@ impl Server {
         let real = self.real();
         for action in actions {
             real.needs_read |= places_of(action).iter().any(|place| place.role == Role::Visible);
-            if atomicity == Atomicity::None || (atomicity == Atomicity::Rows && is_ddl(action)) {
+            if atomicity == Atomicity::None
+                || (atomicity == Atomicity::Rows && commits_implicitly(action, actions))
+            {
                 real.markable
                     .extend(unrepeatable(action).iter().map(|place| place.number));
             }

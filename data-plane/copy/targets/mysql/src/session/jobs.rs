@@ -15,6 +15,7 @@ use towpath_sql_target::faults::{ActionError, During, Result, Step};
 
 use super::Session;
 use crate::link::Link;
+use crate::publish::Timing;
 use crate::transaction::Transaction;
 use crate::{MySqlTarget, comparison, locks, publish, state, tables};
 
@@ -200,8 +201,9 @@ impl Session {
                 &mut self.transaction,
                 &mut self.registry,
                 &mut self.staged,
-                self.predecessor.as_ref(),
+                self.settings.predecessor.as_ref(),
                 actions,
+                Timing::Now,
             )
             .await;
         }

@@ -15,6 +15,7 @@ use super::*;
 /// With these timeouts, a test fails if the target waits for a lock that the test never releases.
 const LONG_WAITS: &str = "&sessionVariables=lock_wait_timeout=3600,innodb_lock_wait_timeout=3600";
 const ROWS: &str = "SELECT GROUP_CONCAT(id, a ORDER BY id) FROM t1";
+const NEW_ROWS: &str = "SELECT CONCAT((SELECT COUNT(*) FROM t1 WHERE a = 'new'), ' ', (SELECT COUNT(*) FROM t2 WHERE a = 'new'))";
 
 fn place(number: u64, role: Role) -> Place {
     let definition = Arc::new(table(number, &format!("t{number}"), &["id int!", "a varchar(5)"]));
@@ -85,7 +86,10 @@ async fn open(url: &str) -> MySqlTarget {
 
 /// Loads one row, and returns the action that publishes it.
 async fn stage(target: &mut MySqlTarget, number: u64, row: &str) -> [Action; 1] {
-    let staging = place(number, Role::Staging);
+    stage_in(target, place(number, Role::Staging), row).await
+}
+
+async fn stage_in(target: &mut MySqlTarget, staging: Place, row: &str) -> [Action; 1] {
     let rows = LoadRows {
         count: 1,
         rows: encode(&[row]),
@@ -192,6 +196,76 @@ async fn other_tables_commit_during_a_blocked_merge() {
     assert_eq!(db.text(ROWS).await.unwrap(), "1a");
     target.finish(&transaction(&merge)).await.unwrap();
     assert_eq!(db.text(ROWS).await.unwrap(), "1new");
+}
+
+/// Loads `t1` with a wider column, and returns the actions that publish it together with a change of `t2`.
+async fn stage_swap_with_rows(target: &mut MySqlTarget) -> [Action; 2] {
+    let staging = Place {
+        definition: Arc::new(table(1, "t1", &["id int!", "a text"])),
+        ..place(1, Role::Staging)
+    };
+    let [publication] = stage_in(target, staging, "1|new").await;
+    [publication, insert(2, &["2|new"])]
+}
+
+#[tokio::test]
+async fn swap_appears_together_with_the_rows_of_its_transaction() {
+    let db = MariaDb::create().await;
+    let mut target = with_two_tables(&db.url()).await;
+    let actions = stage_swap_with_rows(&mut target).await;
+
+    let mut reader = lock(&db, "BEGIN; SELECT * FROM t1").await;
+    let fault = fault(&mut target, &actions).await;
+    assert_eq!((fault.number, fault.kind), (1, FaultKind::Locked));
+    assert_eq!(db.text(NEW_ROWS).await.unwrap(), "0 0");
+    reader.query_drop("COMMIT").await.unwrap();
+
+    let actions = transaction(&actions);
+    let (writes, commit) = actions.split_at(3);
+    target.execute(writes).await.unwrap();
+    assert_eq!(db.text(NEW_ROWS).await.unwrap(), "0 0");
+
+    let mut snapshot = lock(&db, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await;
+    let read_until_changed = async {
+        loop {
+            let seen: String = reader.query_first(NEW_ROWS).await.unwrap().unwrap();
+            if seen != "0 0" {
+                return seen;
+            }
+        }
+    };
+    let (outcome, seen) = tokio::join!(target.execute(commit), read_until_changed);
+    outcome.unwrap();
+    assert_eq!(seen, "1 1");
+    let error = snapshot.query_drop(NEW_ROWS).await.unwrap_err();
+    assert!(error.to_string().contains("1412"), "{error}");
+}
+
+#[tokio::test]
+async fn committed_swap_is_resumed_without_a_reload() {
+    let db = MariaDb::create().await;
+    let mut target = with_two_tables(&db.url()).await;
+    let actions = transaction(&stage_swap_with_rows(&mut target).await);
+    let (writes, commit) = actions.split_at(3);
+    target.execute(writes).await.unwrap();
+
+    // A reader of the staging table makes its rebuild fail, which follows the commit.
+    let staging = "SELECT table_name FROM information_schema.tables \
+        WHERE table_schema = DATABASE() AND table_name LIKE '\\_towpath%\\_1'";
+    let staging = db.text(staging).await.unwrap();
+    let mut reader = lock(&db, &format!("BEGIN; SELECT * FROM {staging}")).await;
+    let outcome = target.execute(commit).await;
+    assert!(
+        matches!(&outcome, Err(TargetError::Target(error)) if error.kind() == ErrorKind::Retriable),
+        "{outcome:?}"
+    );
+    reader.query_drop("COMMIT").await.unwrap();
+
+    target.open().await.unwrap();
+    assert_eq!(db.text(NEW_ROWS).await.unwrap(), "1 1");
+    assert_eq!(target.marks(), []);
+    let places = [1, 2].map(|number| place(number, Role::Visible));
+    assert_eq!(target.inspect(&places).await.unwrap().faults, []);
 }
 
 #[tokio::test]
