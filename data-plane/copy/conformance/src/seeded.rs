@@ -123,6 +123,8 @@ impl<T: Backend> History<T> {
             pace.declines = seed % 7 == 3;
         }
         server.streams_loads = seed % 11 < 6;
+        // Such a lock table has room for the load of only one table.
+        server.max_locks = (seed % 13 < 3).then_some(30);
 
         let settings = Settings {
             job_min_rows: Some(dice.pick(&[0, 1, 3])),

@@ -87,7 +87,7 @@ use self::ties::Footprint;
 use self::transaction::OpenTransaction;
 use super::lookup::Found;
 use super::settings::Settings;
-use super::state::Stored;
+use super::state::{Stored, TableCopy};
 use super::step::Step;
 use super::target::{Atomicity, FaultKind, Mark, Page, TableFault, Target};
 
@@ -107,6 +107,8 @@ pub struct Machine {
     now: Instant,
     /// When a batch or an outcome last arrived.
     active_at: Instant,
+    /// When a load was last requested, or last came closer to its end.
+    load_advanced_at: Instant,
     committed_rows: u64,
 
     ledger: Ledger,
@@ -149,11 +151,6 @@ impl Machine {
         if target.atomicity() != Atomicity::None {
             ledger.enable_ties(ties::Policy {
                 is_lockstep: settings.is_lockstep,
-                max_published: if settings.is_lockstep {
-                    usize::MAX
-                } else {
-                    grouping.max_maintenance_tables()
-                },
             });
         }
 
@@ -179,6 +176,7 @@ impl Machine {
             marks,
             now,
             active_at: now,
+            load_advanced_at: now,
             committed_rows: 0,
             ledger,
             open: OpenTransaction::default(),
@@ -387,6 +385,10 @@ impl Machine {
         }
 
         let mut findings = self.reporting.findings(&self.ledger, &self.settings, self.now);
+        findings.extend(report::stalled_loads(
+            self.ledger.tables(),
+            self.now - self.load_advanced_at,
+        ));
         findings.extend(self.definitions.findings(&self.ledger));
         findings.extend(ties::finding(&self.settings, &self.ledger));
         findings
@@ -565,6 +567,9 @@ impl Machine {
             self.catch_up.note_records_committed();
             self.retries.clear();
         }
+        if self.jobs.is_busy() || self.catch_up.journal().is_some() {
+            self.load_advanced_at = self.now;
+        }
         self.committed_rows += self.open.commit();
         self.grouping.note_commit(self.now);
         self.jobs.commit();
@@ -575,6 +580,9 @@ impl Machine {
         for (number, before) in self.ledger.commit() {
             let after = self.ledger.tables().get(number);
             self.reporting.note_change(before.as_ref(), after, self.now);
+            if before.iter().chain(after).any(TableCopy::needs_load) {
+                self.load_advanced_at = self.now;
+            }
 
             let wanted_before = before.and_then(|table| table.wanted);
             if after.is_some_and(|table| table.wanted == wanted_before) {

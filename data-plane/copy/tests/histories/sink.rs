@@ -428,7 +428,9 @@ async fn many_tables_are_created_published_and_dropped_in_bounded_transactions()
     // Idle commits have only two actions.
     calls.retain(|actions| actions.len() > 2);
     assert!(calls.len() < 40, "{}", calls.len());
-    assert!(calls.iter().all(|actions| actions.len() < 260));
+    // Only the reloads after the lost slot must share a transaction.
+    let large = calls.iter().filter(|actions| actions.len() >= 260);
+    assert_eq!(Vec::from_iter(large.map(|actions| count_reloads(actions))), [302]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -448,8 +450,15 @@ async fn upkeep_fits_a_small_lock_table() {
     assert_eq!(pipeline.contents().reloads, 42);
     let is_upkeep = |action: &&Action| matches!(action, Action::Create(_) | Action::Publish(_));
     for actions in pipeline.take_calls() {
-        assert!(actions.iter().filter(is_upkeep).count() <= 10, "{actions:?}");
+        let fits = count_reloads(&actions) == 0 && actions.iter().filter(is_upkeep).count() <= 10;
+        assert!(fits || count_reloads(&actions) == 42, "{actions:?}");
     }
+}
+
+fn count_reloads(actions: &[Action]) -> usize {
+    let is_reload =
+        |action: &&Action| matches!(action, Action::Publish(publication) if publication.visible.is_some());
+    actions.iter().filter(is_reload).count()
 }
 
 #[tokio::test(start_paused = true)]

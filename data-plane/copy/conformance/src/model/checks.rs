@@ -143,6 +143,8 @@ pub(crate) struct Shown {
     token: i64,
     /// By `Place::number`.
     tables: BTreeMap<u64, ShownTable>,
+    /// The tables that show their rows from before a loss of changes, or from an earlier source.
+    outdated: BTreeSet<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -157,6 +159,7 @@ struct ShownTable {
 impl Shown {
     /// Checks that readers see each transaction in all of its tables, or in none.
     pub(super) fn check_whole(&mut self, database: &Database, before: &Contents, after: &Contents) {
+        self.check_lost_transactions(before, after);
         self.follow(before, after);
 
         let visible = || {
@@ -175,6 +178,38 @@ impl Shown {
                 }
             }
         }
+    }
+
+    /// Checks that one commit reloads all tables after a lost slot or an adoption, because any of them may have shared the
+    /// transactions that the sink never received.
+    fn check_lost_transactions(&mut self, before: &Contents, after: &Contents) {
+        let [earlier, stream] =
+            [before, after].map(|contents| StreamState::decode(contents.stream.clone()).unwrap());
+        if self.token != before.token {
+            self.outdated.clear();
+        }
+        if earlier.origin != stream.origin {
+            let visible = before
+                .states
+                .values()
+                .filter(|table| summary(table).visible.is_some());
+            self.outdated = visible.map(|table| table.number).collect();
+        } else if earlier.log != stream.log {
+            self.outdated.extend(positions(before).into_keys());
+        }
+        if !stream.has_catalog {
+            return;
+        }
+
+        let positions = positions(after);
+        self.outdated.retain(|number| positions.contains_key(number));
+        let count = self.outdated.len();
+        self.outdated.retain(|number| positions[number].is_none());
+        assert!(
+            self.outdated.is_empty() || self.outdated.len() == count,
+            "readers see lost transactions in some tables, but not in {:?}",
+            self.outdated
+        );
     }
 
     fn follow(&mut self, before: &Contents, after: &Contents) {

@@ -10,7 +10,7 @@ use super::grouping::MAX_TABLES;
 use super::ledger::Ledger;
 use super::names::Names;
 use super::transaction::OpenTransaction;
-use super::{conditions, embedding, holds, selection};
+use super::{conditions, embedding, holds, selection, ties};
 use crate::keys::CASTS;
 use crate::messages::{Catalog, Departure, PARTITION_REMOVED, Prune, Table, Translation};
 use crate::sink::cascades::TableSet;
@@ -150,7 +150,9 @@ impl Definitions {
         ledger.stream_mut().awaits_resync &= !catalog.is_complete;
 
         conditions::keep_names_filtered(cohort, ledger);
+        let leftovers = ledger.tables().numbers(|table| table.progress.id.is_none());
         self.names.inherit_all(ledger);
+        ties::tie_adopted(&leftovers, ledger);
         for number in selection::exposed_leftovers(&embeddings, ledger) {
             ledger.update(number, selection::remove_copy);
         }

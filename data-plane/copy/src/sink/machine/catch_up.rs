@@ -288,9 +288,7 @@ impl CatchUp {
             let is_ready =
                 |journal| !is_occupied(journal, ledger, jobs) && !needs_alteration(journal, ledger);
             let can_drain = tie.leading_journal(tables) == Some(journal)
-                && tie
-                    .publishable(tables)
-                    .is_some_and(|frozen| frozen.len() <= ledger.max_published())
+                && tie.publishable(tables).is_some()
                 && tie.journals(tables).into_iter().all(is_ready);
             return can_drain.then_some(CatchUpStep::Drain);
         }

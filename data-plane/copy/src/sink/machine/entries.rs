@@ -125,7 +125,10 @@ impl Machine {
                         self.delay_retry(failure);
                     }
                 }
-                Kind::LoadChanges(changes) => loads::receive_changes(changes, &batch.layouts, ledger, open)?,
+                Kind::LoadChanges(changes) => {
+                    self.load_advanced_at = self.now;
+                    loads::receive_changes(changes, &batch.layouts, ledger, open)?;
+                }
                 Kind::LoadEnd(end) => {
                     if let Some(failure) = loads::end(end, ledger, open) {
                         self.delay_retry(failure);

@@ -168,11 +168,6 @@ impl Ledger {
         self.tie_policy.is_some_and(|policy| policy.is_lockstep)
     }
 
-    /// How many tied loads one transaction may publish.
-    pub(super) fn max_published(&self) -> usize {
-        self.tie_policy.map_or(usize::MAX, |policy| policy.max_published)
-    }
-
     /// Removes the tables that no longer wait from their ties.
     pub(super) fn prune_ties(&mut self) {
         self.stream.ties.retain_mut(|tie| tie.prune(&self.tables));

@@ -310,6 +310,14 @@ impl Planning<'_> {
     fn plan_publication(&mut self, table: &TableCopy) {
         let number = table.progress.number;
         let cohort = cohort_of(table);
+        if cohort
+            .is_some_and(|cohort| ties::tie_large_cohort(cohort, self.maintenance.max_tables, self.ledger))
+        {
+            // Commit the tie first, so that it outlasts a failed publication.
+            self.maintenance.planned.push(number);
+            return self.postpone(number, COHORT_INTERVAL);
+        }
+
         let mut members = cohort.map_or(vec![number], |cohort| {
             let members = self.ledger.tables().finished_cohort(cohort);
             let untied = members.filter(|member| ties::of_table(*member, self.ledger).is_none());
@@ -458,8 +466,8 @@ fn tied_publication(table: &TableCopy, ledger: &Ledger) -> Option<Vec<u64>> {
     let tie = ties::of_table(number, ledger)?;
     let mut members = tie.publishable(tables)?;
     let index = members.iter().position(|member| *member == number)?;
-    // If tables are held, their drain publishes the loads, unless the target's locks allow only a part at a time.
-    if tie.leading_journal(tables).is_some() && members.len() <= ledger.max_published() {
+    // If tables are held, their drain publishes the loads.
+    if tie.leading_journal(tables).is_some() {
         return None;
     }
 
@@ -473,7 +481,6 @@ fn tied_publication(table: &TableCopy, ledger: &Ledger) -> Option<Vec<u64>> {
         return None;
     }
     members.swap(0, index);
-    members.truncate(ledger.max_published());
     Some(members)
 }
 

@@ -24,6 +24,8 @@ const ROW_COUNT_INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE_PER_HUNDRED_TABLES: Duration = Duration::from_millis(10);
 /// How long the notice about a diverged table stays visible. The reload itself may be too quick to notice.
 const DIVERGENCE_SHOWN_FOR: Duration = Duration::from_secs(15 * 60);
+/// How long loads may make no progress before the sink is degraded.
+const STALLED_AFTER: Duration = Duration::from_mins(5);
 /// How many causes get a finding of their own. The report has the cause of every table.
 const MAX_CAUSES: usize = 10;
 const MAX_NAMES: usize = 3;
@@ -262,6 +264,29 @@ impl Cause<'_> {
         };
         Finding::new(FindingKind::NeedsBackfill, severity, message, "").being_repaired()
     }
+}
+
+/// Reports the tables that wait for rows, if no load has advanced for too long.
+pub(super) fn stalled_loads(tables: &Tables, idle: Duration) -> Option<Finding> {
+    if idle < STALLED_AFTER {
+        return None;
+    }
+
+    let is_waiting =
+        |table: &&TableCopy| table.needs_load() && table.problem().is_none() && !table.is_publishable();
+    let names = Vec::from_iter(
+        tables
+            .all_committed()
+            .filter(is_waiting)
+            .map(TableCopy::source_name),
+    );
+    (!names.is_empty()).then(|| {
+        let minutes = STALLED_AFTER.as_secs() / 60;
+        let message = format!("{} waiting for rows, and no load has advanced for over {minutes} minutes", subject(names));
+        let fix = "check the source connector's health; if the sink's lag is growing, give the target more resources, \
+                   or copy fewer tables";
+        Finding::new(FindingKind::NoProgress, Severity::Degraded, message, fix)
+    })
 }
 
 /// The finding that replaces all others while the sink refuses to follow connector `source`.

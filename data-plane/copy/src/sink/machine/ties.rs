@@ -31,8 +31,6 @@ const RELAYS_CASCADES: &str = "it passes cascades to a table that is being reloa
 pub(super) struct Policy {
     /// Whether a table that is behind is tied to all others, even without a shared transaction.
     pub(super) is_lockstep: bool,
-    /// How many loads the target's locks allow one transaction to publish.
-    pub(super) max_published: usize,
 }
 
 /// The source tables that the current source transaction has touched so far.
@@ -213,6 +211,34 @@ pub(super) fn tie_all(ledger: &mut Ledger, open: &mut OpenTransaction) {
         hold(&all, ledger, open);
         tie(&all, ledger);
     }
+}
+
+/// Ties the tables that a catalog has adopted, because any of them may have shared the transactions since they were last
+/// copied. The catalog's new tables wait for them. `leftovers` are the tables that had no source table before it.
+pub(super) fn tie_adopted(leftovers: &[u64], ledger: &mut Ledger) {
+    if ledger.tie_policy().is_none() {
+        return;
+    }
+
+    let tables = ledger.tables();
+    let new = tables
+        .changed()
+        .filter(|number| tables.get(*number).is_some_and(is_unpublished));
+    let numbers = Vec::from_iter(leftovers.iter().copied().chain(new));
+    tie(&numbers, ledger);
+}
+
+/// Ties a finished cohort of more than `limit` tables, which would otherwise be published in parts. Returns whether it
+/// did.
+pub(super) fn tie_large_cohort(cohort: u64, limit: usize, ledger: &mut Ledger) -> bool {
+    let tables = ledger.tables();
+    let members = tables.finished_cohort(cohort);
+    let frozen = Vec::from_iter(members.filter(|number| tables.get(*number).is_some_and(is_frozen)));
+    let must_tie = ledger.tie_policy().is_some() && frozen.len() > limit;
+    if must_tie {
+        tie(&frozen, ledger);
+    }
+    must_tie
 }
 
 /// Brings the ties up to date with the tables' states. Call it between transactions, before any step is planned.

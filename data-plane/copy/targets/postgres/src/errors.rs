@@ -30,6 +30,7 @@ const ROW_CLASSES: [&str; 4] = [DATA_EXCEPTION_CLASS, "23", "54", "P0"];
 const MISSING_OBJECT_FIX: &str = "create the object in the target, or exclude the column that needs it; if a function \
     names it without its schema, use `ALTER FUNCTION … SET search_path` in the target";
 const LIMIT_FIX: &str = "in the target, raise `temp_file_limit` for the sink's user, and restart the sink";
+const LOCK_TABLE_FIX: &str = "raise the target's `max_locks_per_transaction`, and restart the target";
 const PUBLICATION_FIX: &str = "remove the table from the target's publications, or give it a replica identity that they \
     accept; check their row filters, column lists and `publish_generated_columns`";
 
@@ -145,6 +146,11 @@ pub(super) async fn explain(
 ) -> Result<(FaultKind, Problem), DbError> {
     if is_conflict(&error) {
         return Ok((FaultKind::Locked, explain_lock(db, step, place).await?));
+    }
+    let hint = server_error(&error).and_then(ServerError::hint);
+    if step == Step::Publish && hint.is_some_and(|hint| hint.contains("max_locks_per_transaction")) {
+        let reason = format!("{}: the target's lock table is full", step.failure());
+        return Ok((FaultKind::Locked, Problem::new(reason, LOCK_TABLE_FIX)));
     }
     if !is_permanent(&error) {
         return Err(error);

@@ -20,6 +20,7 @@ mod journal;
 mod labels;
 mod link;
 mod load;
+mod locks;
 mod lookup;
 mod pipeline;
 mod plugin;

@@ -19,7 +19,7 @@ use crate::pipeline::Pipeline;
 use crate::schema::{OwnSchema, registration};
 use crate::sql::{self, literal, quoted};
 use crate::tables::{self, mark};
-use crate::{integrity, takeover};
+use crate::{integrity, locks, takeover};
 
 /// Returns SQL for a row's text. Rows are compared as text, because `=` is missing or inexact for some types.
 pub(super) fn row_text(values: impl IntoIterator<Item = String>) -> String {
@@ -95,7 +95,7 @@ pub(super) async fn publish(
     };
     promote(db, &promotions).await?;
 
-    for publication in publications {
+    for (done, publication) in publications.iter().enumerate() {
         let staging = &publication.staging;
         if promotions
             .iter()
@@ -103,6 +103,11 @@ pub(super) async fn publish(
         {
             continue;
         }
+
+        // Blame the first table, so that each retry parks the same one.
+        locks::require_room(db, done, publications.len())
+            .await
+            .during(Step::Publish, &visible_place(&publications[0].staging))?;
 
         // Publishing can rename a type that other tables use, so clear the whole cache.
         cache.clear();

@@ -2,7 +2,7 @@
 
 use towpath_connect::copy::TableState;
 use towpath_copy_conformance::model::scans::Scans;
-use towpath_copy_conformance::model::{Dice, Pipeline};
+use towpath_copy_conformance::model::{ALL, Dice, Pipeline, pass};
 
 use super::holds::{C, ROWS, run_rounds, with_large_table};
 use super::{LARGE_RECORDS, Scripted as _};
@@ -88,4 +88,24 @@ async fn load_reports_why_and_how_often_it_started_over_until_it_is_published() 
 
     pipeline.settle();
     assert_eq!(restarts(&pipeline), (TableState::Live, 0, String::new()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn load_that_does_not_advance_degrades_the_sink_until_it_continues() {
+    let mut pipeline = loading();
+    pipeline.consume(ALL);
+    pass(299);
+    pipeline.consume(ALL);
+    assert_eq!(pipeline.problems(), [""; 0]);
+
+    pass(1);
+    pipeline.consume(ALL);
+    let problems = pipeline.problems();
+    assert!(
+        problems.len() == 1 && problems[0].starts_with("table \"c\" is waiting for rows"),
+        "{problems:?}"
+    );
+
+    run_rounds(&mut pipeline, 2);
+    assert_eq!(pipeline.problems(), [""; 0]);
 }

@@ -3,12 +3,13 @@
 use towpath_connect::SinkTask as _;
 use towpath_copy::messages::Problem;
 use towpath_copy::sink::{Action, Atomicity, FaultKind};
+use towpath_copy_conformance::model::consumer::Topic;
 use towpath_copy_conformance::model::database::{Database, Event};
 use towpath_copy_conformance::model::jobs::Pace;
 use towpath_copy_conformance::model::{ALL, Pipeline, pass};
 
 use super::holds::C;
-use super::{A, B, Scripted as _, live};
+use super::{A, B, LARGE_RECORDS, Scripted as _, live};
 
 /// A live copy in which every table is large.
 fn with_jobs(is_lockstep: bool) -> Pipeline {
@@ -311,6 +312,64 @@ async fn tables_wait_for_a_frozen_table_and_are_not_reloaded() {
         assert!(is_whole(&seen));
         assert_eq!(seen.last().unwrap(), &[82, 82]);
         assert_eq!(pipeline.contents().reloads, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn adoption_waits_for_a_parked_table() {
+    let mut pipeline = live();
+    pipeline.insert_into_both(2);
+
+    let stream = pipeline.contents().stored().reset_stream(&[]).unwrap();
+    pipeline.server().edit().stream = stream;
+    pipeline.topic = Topic {
+        id: 1,
+        ..Topic::default()
+    };
+    pipeline.lose_slot();
+    pipeline.restart_source(LARGE_RECORDS);
+    pipeline.restart_sink();
+    pipeline.block("a", FaultKind::Rejected, ALL);
+    pipeline.run_for(60);
+
+    assert_eq!(pipeline.row_counts(), [1, 1]);
+    assert_eq!(
+        pipeline.problems(),
+        [
+            "table \"a\" is parked: it is blocked: unblock it",
+            "table \"b\" is held until table \"a\" can take changes, so that readers see whole transactions"
+        ]
+    );
+
+    pipeline.server().failures.clear();
+    pipeline.settle();
+}
+
+#[tokio::test(start_paused = true)]
+async fn reloads_that_exceed_the_lock_limit_appear_together_or_not_at_all() {
+    let causes: [fn(&mut Pipeline); 2] = [
+        |pipeline| {
+            pipeline.insert_into_both(2);
+            pipeline.lose_slot();
+            pipeline.restart_source(LARGE_RECORDS);
+        },
+        |pipeline| {
+            pipeline.write(|database| [A, B].into_iter().for_each(|id| database.alter(id).key.clear()));
+        },
+    ];
+    for cause in causes {
+        let mut pipeline = live();
+        pipeline.server().max_locks = Some(30);
+        pipeline.restart_sink();
+        pipeline.block("b", FaultKind::Rejected, ALL);
+
+        cause(&mut pipeline);
+        pipeline.run_for(60);
+        assert_eq!(pipeline.contents().reloads, 0);
+
+        pipeline.server().failures.clear();
+        pipeline.settle();
+        assert_eq!(pipeline.contents().reloads, 2);
     }
 }
 
