@@ -1,6 +1,7 @@
 //! The writer of the stream. A database's source gives it log events, catalogs, snapshots and the sinks' reports, and
 //! takes records from it. It reads no clock, and its only I/O is to temporary files.
 
+mod backlog;
 mod batcher;
 pub(crate) mod draft;
 mod loads;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 use towpath_connect::copy::CopyReport;
 use towpath_connect::{ConnectRecord, ConnectorError, OffsetMap, Result, SourceRecord, Value};
 
+use self::backlog::Backlog;
 use self::batcher::Batcher;
 use self::draft::Owner;
 use self::loads::{Family, Load};
@@ -259,6 +261,13 @@ impl Writer {
         }
     }
 
+    /// Like [`Self::skip`], for a table whose changes are not logged, so that any transaction may have changed it.
+    pub fn skip_unlogged(&mut self, table: u64) {
+        if self.sinks.may_show(table) {
+            self.skip(table);
+        }
+    }
+
     /// Sends no commit until the log has reached `position`, so that the open transaction and those up to that position
     /// take effect together. Call it if a change has values that were read at that later position.
     pub fn defer_commit(&mut self, position: u64) {
@@ -377,7 +386,8 @@ impl Writer {
         self.batcher.unsent_bytes() >= FULL_BYTES
     }
 
-    /// Whether there are records to take, other than an idle commit.
+    /// Whether there are records to take, other than an idle commit. While a load's sinks are behind, a partly filled
+    /// record waits for that commit.
     pub fn has_output(&self) -> bool {
         self.batcher.has_output()
     }
@@ -427,6 +437,14 @@ impl Writer {
         self.batcher.window.has_live_tables = self.sinks.has_live_tables();
         let is_progressing = self.batcher.window.release(processed, now);
         self.sinks.note_progress(is_progressing, now);
+
+        let backlog = &mut self.batcher.window.backlog;
+        if self.sinks.may_load() {
+            backlog.update(processed, self.sinks.fastest(), now);
+        } else {
+            *backlog = Backlog::default();
+        }
+
         self.abort_unneeded_loads();
         self.complete_loads();
     }

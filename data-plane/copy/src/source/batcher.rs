@@ -158,7 +158,8 @@ impl Batcher {
     }
 
     pub(super) fn has_output(&self) -> bool {
-        self.sealed_bytes > 0 || self.committed_entries().is_some_and(|count| count > 0)
+        let has_entries = self.committed_entries().is_some_and(|count| count > 0);
+        self.sealed_bytes > 0 || (has_entries && !self.window.backlog.delays_all_sinks())
     }
 
     pub(super) fn has_unsent_commit(&self) -> bool {

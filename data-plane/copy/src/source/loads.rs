@@ -539,10 +539,7 @@ impl Writer {
     }
 
     fn can_send_load_data(&self) -> bool {
-        let window = &self.batcher.window;
-        !self.is_in_transaction()
-            && window.unprocessed_bytes() < self.settings.load_window_bytes
-            && !window.delays_changes()
+        !self.is_in_transaction() && self.batcher.window.has_room(self.settings.load_window_bytes)
     }
 
     pub(super) fn load_mut(&mut self, id: LoadId) -> Option<&mut Load> {

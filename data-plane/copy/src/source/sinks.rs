@@ -4,11 +4,12 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use prost::Message as _;
 use tokio::time::Instant;
 use towpath_connect::copy::{CopyReport, LoadState, TableReport, TableState};
 
+use super::backlog::Backlog;
 use super::pacing::Pacing;
 use super::tables::Tables;
 use crate::messages::entry::Kind;
@@ -46,6 +47,7 @@ pub(super) struct LoadWindow {
     /// The sequence of the last data released from the window. A sink that has not reached it is *lagging*.
     released: u64,
     pacing: Pacing,
+    pub(super) backlog: Backlog,
     /// Whether the run has had a transaction.
     has_changes: bool,
     pub(super) has_live_tables: bool,
@@ -88,19 +90,20 @@ impl LoadWindow {
                         in_flight_bytes: self.unprocessed_bytes,
                     });
                 }
-                Kind::Transaction(_) => self.has_changes = true,
+                Kind::Transaction(_) => {
+                    self.has_changes = true;
+                    self.backlog.push(sequence, || kind.encoded_len());
+                }
                 Kind::Start(_) | Kind::Catalog(_) | Kind::Prune(_) | Kind::LoadEnd(_) => {}
             }
         }
     }
 
-    pub(super) fn unprocessed_bytes(&self) -> usize {
-        self.unprocessed_bytes
-    }
-
-    /// Whether sending more load data would make live changes wait too long.
-    pub(super) fn delays_changes(&self) -> bool {
-        self.is_paced() && self.unprocessed_bytes >= self.pacing.window_bytes()
+    /// Whether more load data may be sent. The window is `max_bytes`, or less if live changes would wait too long.
+    pub(super) fn has_room(&self, max_bytes: usize) -> bool {
+        let bytes = self.unprocessed_bytes.saturating_sub(self.backlog.load_share());
+        let delays_changes = self.is_paced() && bytes >= self.pacing.window_bytes();
+        bytes < max_bytes && !delays_changes
     }
 
     /// Releases the data up to sequence `processed`.
@@ -141,7 +144,10 @@ pub(super) struct Sink {
     /// The request for each wanted table. An older sink's requests have no `mode`.
     requests: HashMap<u64, LoadRequest>,
     receiving: Vec<u64>,
+    /// The parked tables of which readers see no outdated rows, because they were never published.
+    unpublished: HashSet<u64>,
     has_live_tables: bool,
+    has_loading_tables: bool,
 }
 
 impl Sink {
@@ -149,10 +155,22 @@ impl Sink {
         let with = |state| report.tables.iter().filter(move |table| table.load == state);
         let request =
             |table: &TableReport| LoadRequest::decode(table.load_request.as_slice()).unwrap_or_default();
+        let is_unpublished =
+            |table: &&TableReport| table.state == TableState::Parked && table.behind_since == 0;
         Self {
             sequence: report.sequence,
+            unpublished: report
+                .tables
+                .iter()
+                .filter(is_unpublished)
+                .map(|table| table.id)
+                .collect(),
             tables: Arc::clone(&report.tables),
             has_live_tables: report.tables.iter().any(|table| table.state == TableState::Live),
+            has_loading_tables: report
+                .tables
+                .iter()
+                .any(|table| table.state == TableState::Loading),
             wanted: with(LoadState::Wanted).map(|table| table.id).collect(),
             requests: with(LoadState::Wanted)
                 .map(|table| (table.id, request(table)))
@@ -237,6 +255,25 @@ impl Sinks {
         self.readers.iter().any(|sink| sink.has_live_tables)
     }
 
+    /// Whether a responsive sink has a table that is not live yet. A load can be between two scans, or be catching up.
+    pub(super) fn may_load(&self) -> bool {
+        !self.has_timed_out
+            && self
+                .readers
+                .iter()
+                .any(|sink| sink.is_loading() || sink.has_loading_tables)
+    }
+
+    /// Whether any sink's readers may see a table that the source withholds.
+    pub(super) fn may_show(&self, table: u64) -> bool {
+        self.readers.is_empty() || self.readers.iter().any(|sink| !sink.unpublished.contains(&table))
+    }
+
+    /// The highest sequence that a sink has processed.
+    pub(super) fn fastest(&self) -> u64 {
+        self.readers.iter().map(|sink| sink.sequence).max().unwrap_or(0)
+    }
+
     pub(super) fn wanted_run(&self) -> Option<u64> {
         self.wanted_run
     }
@@ -251,7 +288,7 @@ impl Sinks {
             .map(|sink| sink.sequence);
         let lead = self.lead.take();
         let Some(fastest) = loading.clone().max() else {
-            return self.readers.iter().map(|sink| sink.sequence).max().unwrap_or(0);
+            return self.fastest();
         };
         let slowest = loading
             .filter(|sequence| *sequence >= window.released)

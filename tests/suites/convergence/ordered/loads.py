@@ -75,22 +75,18 @@ def generate(seed: int, targets: Sequence[str] = ()) -> LoadCase:
         steps,
         is_ordered=True,
         round_trips_ms=(round_trips[0], round_trips[1]),
-        options=tuple(choose_options(random, row_bytes, *round_trips)),
+        options=tuple(choose_options(random, row_bytes, round_trips[0])),
         write_interval=random.choice((0.1, 0.4, 1.5)),
     )
 
 
-def choose_options(
-    random: Random, row_bytes: int, source_round_trip_ms: int, target_round_trip_ms: int
-) -> Iterator[str]:
+def choose_options(random: Random, row_bytes: int, source_round_trip_ms: int) -> Iterator[str]:
     size = ROWS * row_bytes + KEYLESS_ROWS * SMALL_ROW_BYTES
     # Slow the sink and not the source, so that a poll usually finds more of the load.
     yield f"--sink-config=byte.rate.limit={size // LOAD_SECONDS}"
     if row_bytes == SMALL_ROW_BYTES:
         yield "--source-config=copy.record.max.bytes=16000"
-        # With one record per transaction, a distant target falls behind the writes, and no load ends.
-        min_records = 2 if target_round_trip_ms == max(ROUND_TRIPS_MS) else 1
-        yield f"--sink-config=consumer.override.max.poll.records={max(random.randint(1, 3), min_records)}"
+        yield f"--sink-config=consumer.override.max.poll.records={random.randint(1, 3)}"
     if random.random() < 0.6:
         # Live changes then arrive between the load's rows, instead of after them.
         yield f"--source-config=copy.load.window.bytes={size // random.choice((3, 8))}"

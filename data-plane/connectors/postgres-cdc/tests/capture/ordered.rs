@@ -132,6 +132,24 @@ async fn withheld_tables_stay_writable_and_resume_after_the_printed_fixes() {
 }
 
 #[tokio::test]
+async fn any_transaction_may_have_changed_a_table_that_left_the_publication() {
+    let mut database = Database::create(TABLES).await;
+    let mut follower = Follower::start(&mut database).await;
+    follower.assert_equal(&mut database).await;
+
+    database.sql("ALTER TABLE t DROP CONSTRAINT t_pkey").await;
+    follower.catch_up(&mut database).await;
+    let before = follower.replica("t").skips;
+    database
+        .sql("UPDATE t SET v = v - 1; UPDATE u SET v = v + 1")
+        .await;
+    follower.catch_up(&mut database).await;
+
+    assert_eq!(follower.replica("t").skips, before + 1);
+    assert_eq!(follower.replica("u").skips, 0);
+}
+
+#[tokio::test]
 async fn source_replays_without_loads_and_reloads_after_a_lost_slot_or_publication() {
     let mut database = Database::create(TABLES).await;
     let mut follower = Follower::start(&mut database).await;

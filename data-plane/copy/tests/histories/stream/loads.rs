@@ -123,6 +123,52 @@ fn full_window_stops_rows_but_not_transactions_until_the_loading_sink_catches_up
 }
 
 #[test]
+fn spool_empties_behind_a_sink_that_is_slower_than_the_writes() {
+    let (mut source, load) = loading();
+    let note = "x".repeat(700);
+    (0..100).for_each(|_| source.transaction(1, &[&note]));
+    source.writer.finish_load(load);
+
+    // Each second, the source writes ten records of changes, and the sink processes eight records.
+    let mut report = source.report(1, LoadState::Receiving);
+    for _ in 0..600 {
+        source.now += Duration::from_secs(1);
+        report.sequence = source
+            .report(1, LoadState::Receiving)
+            .sequence
+            .min(report.sequence + 8);
+        source.writer.observe(std::slice::from_ref(&report), source.now);
+        for table in [1, 2].repeat(5) {
+            source.transaction(table, &[&note]);
+        }
+        source.poll();
+    }
+    assert!(!source.writer.is_loading(load));
+}
+
+#[test]
+fn small_transactions_share_records_while_every_sink_is_behind_during_a_load() {
+    for (has_current_sink, expected) in [(false, 2), (true, 20)] {
+        let (mut source, _) = loading();
+        let behind = source.report(1, LoadState::Receiving);
+        source.transaction(2, &["a"]);
+        source.poll();
+        source.now += Duration::from_secs(2);
+
+        let mut records = 0;
+        for _ in 0..20 {
+            let mut reports = vec![behind.clone()];
+            reports.extend(has_current_sink.then(|| source.report(1, LoadState::None)));
+            source.writer.observe(&reports, source.now);
+            source.transaction(2, &["b"]);
+            records += source.poll().len();
+            source.now += Duration::from_millis(100);
+        }
+        assert_eq!(records, expected);
+    }
+}
+
+#[test]
 fn hung_sink_delays_the_load_of_another_only_once_and_asks_again_later() {
     let (mut source, load) = loading();
     let hung = source.report(2, LoadState::Wanted);

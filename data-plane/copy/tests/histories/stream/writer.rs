@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use towpath_connect::copy::{CopyReport, LoadState};
+use towpath_connect::copy::{CopyReport, LoadState, TableReport, TableState};
 use towpath_copy::messages::entry::Kind;
 use towpath_copy::messages::{Batch, Catalog, Commit, Problem, Table};
 use towpath_copy::source::Settings;
@@ -67,6 +67,41 @@ fn small_transactions_share_a_batch_without_the_open_one() {
     assert_eq!(source.offset, Some(103));
     source.commit();
     assert_eq!(source.events(), ["104: t2 c"]);
+}
+
+#[test]
+fn unlogged_table_is_named_only_while_a_sink_may_show_its_old_rows() {
+    let cases = [
+        (TableState::Live, 0, true),
+        (TableState::Parked, 7, true),
+        (TableState::Parked, 0, false),
+    ];
+    for (state, behind_since, is_named) in cases {
+        let mut source = Source::new(1000);
+        let mut report = source.report(2, LoadState::None);
+        report.tables = [TableReport {
+            id: 2,
+            state,
+            behind_since,
+            ..TableReport::default()
+        }]
+        .into();
+        source.writer.observe(&[report], source.now);
+
+        source.begin();
+        source.insert(1, "a");
+        source.writer.skip_unlogged(2);
+        source.commit();
+
+        let Some(Kind::Transaction(transaction)) = source.poll().remove(0).entries.remove(0).kind else {
+            panic!("the batch starts with the transaction");
+        };
+        assert_eq!(
+            transaction.skipped_tables == [2],
+            is_named,
+            "{state:?} {behind_since}"
+        );
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@ use towpath_postgres_wire::{Cell, Lsn, Message, Received, Relation, Tuple};
 
 use super::Session;
 use super::upserts::{KeyedChanges, MatchingKeys, Unsent, Upserts};
+use crate::auto_backfill::survey::Surveyed;
 use crate::captured::updated_cells;
 use crate::database::is_true;
 use crate::ordered::layouts::Mapping;
@@ -27,6 +28,8 @@ pub(super) struct Relations {
     /// The tables with a partition that was announced without `REPLICA IDENTITY FULL`. Later changes do not name
     /// their partition, so a table stays here.
     partly_logged: HashSet<u32>,
+    /// A version of the tables, and those of them whose changes the server does not send.
+    unlogged: (u64, Vec<u32>),
     xid: u32,
     has_changes: bool,
     buffer: BytesMut,
@@ -108,6 +111,9 @@ impl Session {
             }
             Message::Begin { final_lsn, xid, .. } => self.begin(final_lsn, xid).await?,
             Message::Commit { end_lsn, time } => {
+                if self.relations.has_changes {
+                    self.skip_unlogged_tables();
+                }
                 self.writer.commit(end_lsn.0, time);
                 if std::mem::take(&mut self.relations.has_changes) {
                     self.relations.deferred.changed = Some(end_lsn);
@@ -158,6 +164,29 @@ impl Session {
         self.relations.xid = xid;
         // A commit record can start exactly where the previous one ends.
         self.writer.begin(commit.0 + 1, xid.into())
+    }
+
+    /// Tells the sinks that the open transaction may have changed the tables whose changes the server does not send.
+    fn skip_unlogged_tables(&mut self) {
+        let (version, oids) = &mut self.relations.unlogged;
+        if std::mem::replace(version, self.tables.version) != self.tables.version {
+            let definitions = &self.tables.reading.definitions;
+            let is_unlogged = |table: &Surveyed| {
+                // A table that rejects writes is about to be dropped from the publication.
+                table.publication.is_none()
+                    || definitions.survey.publication_action(table) == Some("DROP")
+                    || table.relations().any(|relation| !relation.is_logged)
+            };
+            let unlogged = definitions
+                .tables
+                .iter()
+                .filter(|(_, table)| !table.flaws.is_empty() && is_unlogged(&table.surveyed));
+            *oids = unlogged.map(|(oid, _)| *oid).collect();
+        }
+
+        for &oid in &*oids {
+            self.writer.skip_unlogged(oid.into());
+        }
     }
 
     /// Does what is due once the writer has been given a position between transactions.

@@ -59,6 +59,8 @@ pub(crate) struct Replica {
     /// The next scan. A replica has no journal, so it skips the changes during its scans.
     pub(crate) request: Option<ScanRequest>,
     pub(crate) refusals: u32,
+    /// The transactions that may have changed the table without sending its changes.
+    pub(crate) skips: u32,
     /// Why the source last ended a load early, if it said so.
     pub(crate) interruption: String,
 }
@@ -259,6 +261,9 @@ impl Follower {
         match entry {
             Kind::Catalog(catalog) => self.define(catalog),
             Kind::Transaction(transaction) if transaction.position > self.commit.position => {
+                for id in &transaction.skipped_tables {
+                    self.by_id(*id).skips += 1;
+                }
                 self.change(&transaction.changes, layouts, LoadState::None);
             }
             Kind::Start(_) | Kind::Transaction(_) => {}
