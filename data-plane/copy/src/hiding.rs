@@ -1,5 +1,10 @@
 //! Recognizes the tables that can have another table's hidden data, such as a backup or a migration's shadow table.
 //! No log says where a table's rows came from, so this compares the names of tables and columns.
+//!
+//! Hidden data is *lost* if its table or column has disappeared from its name between two reads of the catalog. It may
+//! have had any name meanwhile, so a table that has appeared in that time is suspected unless it is clearly unrelated.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use crate::keys::shell_word;
 use crate::messages::{Problem, Secrets, Table};
@@ -17,6 +22,8 @@ pub struct Outline {
     table: String,
     stems: Vec<String>,
     columns: Vec<String>,
+    /// A hash of each column's type, or nothing if the types are unknown.
+    types: Vec<u64>,
 }
 
 impl Outline {
@@ -26,7 +33,15 @@ impl Outline {
             table: table.to_owned(),
             stems: stems(table),
             columns: columns.into_iter().map(Into::into).collect(),
+            types: Vec::new(),
         }
+    }
+
+    #[must_use]
+    pub fn with_types(mut self, types: impl IntoIterator<Item = impl Hash>) -> Self {
+        let hasher = BuildHasherDefault::<DefaultHasher>::new();
+        self.types = types.into_iter().map(|one| hasher.hash_one(one)).collect();
+        self
     }
 
     pub(crate) fn from_table(table: &Table) -> Self {
@@ -58,8 +73,33 @@ impl Outline {
         {
             return Vec::new();
         }
-        let is_new = |index: &usize| original.position(&self.columns[*index]).is_none();
-        (0..self.columns.len()).filter(is_new).collect()
+        self.own_columns(original)
+    }
+
+    /// Like [`Self::receivers`], for a lost column.
+    pub fn receivers_of_lost(&self, original: &Self, column: &str) -> Vec<usize> {
+        match self.position(column) {
+            Some(index) => vec![index],
+            None if self.is_unrelated(original) => Vec::new(),
+            None => self.own_columns(original),
+        }
+    }
+
+    /// Whether the table's name, its columns' names and their types all show that it lacks the data of a lost table.
+    pub fn is_unrelated(&self, original: &Self) -> bool {
+        let shared = self.count_shared(original);
+        !self.is_namesake(original)
+            && 2 * shared < self.columns.len()
+            && 2 * shared <= original.columns.len()
+            && !self.types.starts_with(&original.types)
+    }
+
+    /// Whether the table looks like a backup of an excluded one: it has only columns of `excluded`, including one that
+    /// is not common. `orders` is no backup of `orders_audit`, which is named after it.
+    pub fn is_backup_of(&self, excluded: &Self, is_common: impl Fn(&str) -> bool) -> bool {
+        self.count_shared(excluded) == self.columns.len()
+            && !excluded.table.contains(&self.table)
+            && !self.columns.iter().all(|column| is_common(column))
     }
 
     /// Whether the table can have the rows of `original`, whose row condition reads the `tested` columns. Unrelated
@@ -71,6 +111,12 @@ impl Outline {
         !tested.is_empty()
             && tested.iter().all(|column| self.position(column).is_some())
             && self.count_shared(original) == self.columns.len()
+    }
+
+    /// The indexes of the columns that `original` lacks.
+    fn own_columns(&self, original: &Self) -> Vec<usize> {
+        let is_own = |index: &usize| original.position(&self.columns[*index]).is_none();
+        (0..self.columns.len()).filter(is_own).collect()
     }
 
     fn is_namesake(&self, original: &Self) -> bool {
@@ -177,6 +223,37 @@ mod tests {
             ("other users id name role", &[]),
         ] {
             assert_eq!(outline(table).receivers(&users, "email"), expected, "{table}");
+        }
+    }
+
+    #[test]
+    fn lost_column_can_be_in_any_table_that_is_not_unrelated() {
+        let users = outline("s users id name email").with_types([1, 2, 2]);
+        for (table, types, expected) in [
+            ("s invitations id email token sender", &[1, 3, 3, 3][..], &[1][..]),
+            ("s saved id mail", &[1, 2], &[1]),
+            ("s saved a id name mail b", &[3, 1, 2, 2, 3], &[0, 3, 4]),
+            ("other users_old a b", &[3, 3], &[0, 1]),
+            ("s people key title mail age", &[1, 2, 2, 1], &[0, 1, 2, 3]),
+            ("s orders id total status", &[1, 4, 2], &[]),
+            ("s names id name", &[1, 2], &[]),
+        ] {
+            let found = outline(table).with_types(types);
+            assert_eq!(found.receivers_of_lost(&users, "email"), expected, "{table}");
+        }
+    }
+
+    #[test]
+    fn backup_of_an_excluded_table_has_an_uncommon_column_and_none_of_its_own() {
+        let excluded = outline("s keys_audit id token at");
+        for (table, expected) in [
+            ("s saved id token", true),
+            ("s visits id at", false),
+            ("s invitations id token sender", false),
+            ("s keys id token", false),
+        ] {
+            let found = outline(table).is_backup_of(&excluded, |column| ["id", "at"].contains(&column));
+            assert_eq!(found, expected, "{table}");
         }
     }
 

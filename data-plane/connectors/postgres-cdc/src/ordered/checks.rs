@@ -8,13 +8,14 @@ use std::time::Duration;
 use futures::{TryFutureExt, try_join};
 use tokio::time::{Instant, sleep};
 use towpath_cdc::TableId;
+use towpath_cdc::filter::Filters;
 use towpath_connect::{ConnectorError, Finding, Result};
-use towpath_postgres_wire::{Connection, Lsn};
+use towpath_postgres_wire::{Connection, Lsn, Tuple};
 
 use super::definitions::{Definitions, field, grouped};
 use crate::auto_backfill::inheritance::Children;
 use crate::auto_backfill::{CatalogSnapshot, update_publication};
-use crate::database::{BEGIN_CHECK, Database, is_true, parsed};
+use crate::database::{BEGIN_CHECK, Database, is_true, joined, parsed};
 use crate::on_demand::visibility::{Gate, HORIZON, Horizon};
 use crate::settings::Creation;
 
@@ -39,6 +40,14 @@ const WRITERS: &str = "WITH locks AS (SELECT * FROM pg_locks WHERE granted) SELE
 
 const TABLES: &str = "SELECT c.oid, n.nspname, c.relname, c.relispartition OR c.relpersistence = 't' \
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p')";
+
+/// A table that a rule excludes.
+#[derive(Clone)]
+pub(super) struct Excluded {
+    pub(super) name: TableId,
+    /// The name and the type's OID of each column.
+    pub(super) columns: Vec<(String, u64)>,
+}
 
 /// A snapshot, and its place in the log.
 #[derive(Clone)]
@@ -72,13 +81,20 @@ pub(super) struct Reading {
     /// All tables, including those that are not copied.
     pub(super) existing: BTreeSet<u64>,
     /// The tables that a rule excludes, apart from partitions.
-    pub(super) excluded: BTreeMap<u32, TableId>,
+    pub(super) excluded: BTreeMap<u32, Excluded>,
     /// See [`WRITERS`].
     pub(super) writers: HashMap<u32, Vec<u32>>,
     pub(super) inheritance: Option<Finding>,
     checksum: Option<String>,
     /// Whether a lock or a missing privilege kept the publication or a definition from being completed.
     needs_retry: bool,
+}
+
+impl Reading {
+    /// Whether the table exists, even if it is not copied.
+    pub(super) fn has_table(&self, oid: u32) -> bool {
+        self.existing.contains(&u64::from(oid))
+    }
 }
 
 pub(super) struct Checks {
@@ -234,7 +250,7 @@ async fn checksum(database: &Database) -> Result<Option<String>> {
     let sql = format!(
         "WITH temporaries AS (SELECT oid FROM pg_class WHERE relpersistence = 't') \
          SELECT concat_ws(' ', rolsuper, rolinherit, rolbypassrls, {}) FROM pg_roles WHERE rolname = current_user",
-        crate::database::joined(sums)
+        joined(sums)
     );
     let rows = database.connection.pipelined(&sql).await?;
     Ok(rows.first().and_then(|row| parsed(row, 0)))
@@ -302,18 +318,11 @@ async fn try_read(
         grouped(connection, WRITERS, |row| field(row, 1)),
         connection.pipelined(TABLES).err_into(),
     )?;
+    let excluded = read_excluded(connection, &existing, &settings.common.filters).await?;
     database.connection.end_reading().await?;
 
-    let names = existing.iter().filter(|row| !is_true(row, 3)).map(|row| {
-        let name = TableId {
-            namespace: field(row, 1),
-            name: field(row, 2),
-        };
-        (field(row, 0), name)
-    });
-    let filters = &settings.common.filters;
     let reading = Reading {
-        excluded: names.filter(|(_, name)| filters.excludes_table(name)).collect(),
+        excluded,
         needs_retry: needs_publishing || !definitions.incomplete.is_empty(),
         existing: existing.iter().map(|row| field(row, 0)).collect(),
         definitions,
@@ -322,4 +331,35 @@ async fn try_read(
         checksum,
     };
     Ok(Some((moment, reading)))
+}
+
+/// Describes the excluded tables among the rows of [`TABLES`].
+async fn read_excluded(
+    connection: &Connection,
+    tables: &[Tuple],
+    filters: &Filters,
+) -> Result<BTreeMap<u32, Excluded>> {
+    let names = tables.iter().filter(|row| !is_true(row, 3)).map(|row| {
+        let name = TableId {
+            namespace: field(row, 1),
+            name: field(row, 2),
+        };
+        (field::<u32>(row, 0), name)
+    });
+    let names = Vec::from_iter(names.filter(|(_, name)| filters.excludes_table(name)));
+    if names.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+
+    let sql = format!(
+        "SELECT attrelid, attname, atttypid FROM pg_attribute WHERE attrelid = ANY ('{{{}}}'::oid[]) \
+         AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
+        joined(names.iter().map(|(oid, _)| oid.to_string()))
+    );
+    let mut columns = grouped(connection, &sql, |row| (field(row, 1), field(row, 2))).await?;
+    let describe = |(oid, name)| {
+        let columns = columns.remove(&oid).unwrap_or_default();
+        (oid, Excluded { name, columns })
+    };
+    Ok(names.into_iter().map(describe).collect())
 }

@@ -58,6 +58,8 @@ struct Source {
     /// Whether `pg_upgrade` can explain the hold.
     may_be_upgraded: bool,
     commits: CommitRequests,
+    /// The `hidden` field of the last durable offset.
+    durable_hidden: Option<Arc<str>>,
     has_unstored_gap: bool,
     counts: EventCounts,
     metrics: Arc<Metrics>,
@@ -86,9 +88,11 @@ impl Source {
             &settings.common.metric_tags,
         ));
         let monitor = Monitor::new(&settings);
+        let offset = Offset::parse(&stored)?;
 
         Ok(Self {
-            offset: Offset::parse(&stored)?,
+            durable_hidden: offset.hidden.clone(),
+            offset,
             before_switch: Position::from_offset(&stored).ok(),
             resyncs: Resync::parse_all(&stored, SIGNALS)?,
             backlog: Backlog::watch(
@@ -216,6 +220,11 @@ impl Source {
             &self.offset.tables,
             self.offset.changed.0,
         );
+        // No log has the renames of hidden data, so a crash must not lose them. One request is not enough, because a
+        // run's first records can lack an offset.
+        if !records.is_empty() && self.offset.hidden != self.durable_hidden {
+            self.context.request_commit();
+        }
         Ok(records)
     }
 
@@ -315,8 +324,12 @@ impl SourceTask for OrderedTask {
     }
 
     async fn commit(&mut self, durable: &[(Arc<OffsetMap>, OffsetMap)]) -> Result<()> {
-        if let (Some(session), Some((_, offset))) = (self.session(), durable.last()) {
-            session.confirm(&Offset::parse(offset)?);
+        if let (Some(source), Some((_, offset))) = (&mut self.0, durable.last()) {
+            let offset = Offset::parse(offset)?;
+            if let Some(session) = &mut source.session {
+                session.confirm(&offset);
+            }
+            source.durable_hidden = offset.hidden;
         }
         Ok(())
     }

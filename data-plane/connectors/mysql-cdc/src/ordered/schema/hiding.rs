@@ -11,6 +11,7 @@ use super::Reload;
 use super::definition::{EXCLUDED, Treatment};
 use super::server::Scope;
 use super::state::Entry;
+use super::surveys::Shown;
 use super::tables::Tables;
 
 /// What the rules do to the columns of a table.
@@ -26,8 +27,11 @@ pub(super) struct Treated {
 pub(super) struct Originals(Vec<Original>);
 
 struct Original {
+    name: TableId,
     outline: Outline,
     hidden: Vec<Column>,
+    /// The hidden columns that are [lost](towpath_copy::hiding).
+    lost: Vec<String>,
     condition: Option<conditions::Mark>,
     tested: Vec<String>,
 }
@@ -48,7 +52,9 @@ impl Originals {
     pub(super) fn new(tables: &Tables) -> Self {
         let originals = tables.entries().values().filter(|entry| entry.has_secrets());
         let original = |entry: &Entry| Original {
+            name: entry.name.clone(),
             outline: entry.outline(),
+            lost: Vec::new(),
             hidden: Vec::from_iter(
                 entry
                     .shape
@@ -63,12 +69,31 @@ impl Originals {
         Self(originals.map(original).collect())
     }
 
+    /// Notes the hidden columns that have disappeared without a logged statement, as in a gap of the binlog. `shown`
+    /// returns what a survey has found, unless a statement has mentioned the table.
+    pub(super) fn note_losses<'a>(&mut self, shown: impl Fn(&TableId) -> Option<&'a Shown>) {
+        for original in &mut self.0 {
+            let is_lost = |name: &&String| match shown(&original.name) {
+                Some(Shown::Table(shape)) => shape.column(name).is_none(),
+                Some(Shown::Missing | Shown::OtherObject) => true,
+                Some(Shown::Flawed(_) | Shown::Locked) | None => false,
+            };
+            let names = original.hidden.iter().map(|column| &column.name);
+            original.lost = names.filter(is_lost).cloned().collect();
+        }
+    }
+
     /// Passes the hidden columns and the row condition of each original on to a new table that resembles it.
     pub(super) fn pass_on(&self, entry: &mut Entry, scope: &Scope) {
         let outline = entry.outline();
         for original in &self.0 {
             for source in &original.hidden {
-                for index in outline.receivers(&original.outline, &source.name) {
+                let receivers = if original.lost.contains(&source.name) {
+                    outline.receivers_of_lost(&original.outline, &source.name)
+                } else {
+                    outline.receivers(&original.outline, &source.name)
+                };
+                for index in receivers {
                     inherit(&mut entry.shape.columns[index], source);
                 }
             }
@@ -99,7 +124,8 @@ impl Entry {
 
     fn outline(&self) -> Outline {
         let columns = self.shape.columns.iter().map(|column| &column.name);
-        Outline::new(&self.name.namespace, &self.name.name, columns)
+        let types = self.shape.columns.iter().map(|column| &column.r#type.name);
+        Outline::new(&self.name.namespace, &self.name.name, columns).with_types(types)
     }
 
     /// Mutes the table if the rule for one of its columns was removed. The rule may have moved to a name that the

@@ -64,7 +64,11 @@ pub(super) fn adopt(tables: &mut Tables, children: &Children, survey: CatalogSna
     };
 
     // The tables that exist when a pipeline is created are the user's choice.
-    let originals = tables.is_complete().then(|| Originals::new(tables));
+    let mut originals = tables.is_complete().then(|| Originals::new(tables));
+    if let Some(originals) = &mut originals {
+        let is_mentioned = |name: &TableId| mentioned.has_table(&tables.key(name));
+        originals.note_losses(|name| survey.tables.get(name).filter(|_| !is_mentioned(name)));
+    }
     let scope = Arc::clone(tables.scope());
 
     if survey.is_listing && !tables.surveys().has_listed() {

@@ -370,6 +370,40 @@ fn hidden_column_stays_hidden_under_a_new_name_until_a_rule_hides_or_allows_it()
 }
 
 #[test]
+fn column_that_is_renamed_and_moved_without_logged_statements_stays_hidden() {
+    let renamed = TABLE.replace("a varchar", "c varchar");
+    for is_dropped in [true, false] {
+        let mut schema = surveyed(TABLE, &[MASK]);
+        schema.request_survey();
+        let parse = |sql: &str| schema.tables.scope().parse("db", sql);
+        let tables = [
+            (
+                name("t"),
+                if is_dropped {
+                    Shown::Missing
+                } else {
+                    parse(&renamed)
+                },
+            ),
+            (name("u"), parse(&renamed)),
+            (
+                name("jobs"),
+                parse("CREATE TABLE jobs (id int PRIMARY KEY, runs int, name text)"),
+            ),
+        ];
+        schema.adopt(CatalogSnapshot {
+            tables: tables.into(),
+            is_listing: true,
+            time_ms: 1,
+        });
+        schema.publish();
+
+        assert!(schema.table("u").withheld.unwrap().fix.contains("`db.u.c`"));
+        assert_eq!(schema.table("jobs").withheld, None);
+    }
+}
+
+#[test]
 fn removed_rule_reveals_its_data_only_after_the_earlier_statements() {
     for rule in [MASK, ("copy.where", "t: b = 1")] {
         let stored = surveyed(TABLE, &[rule]).stored();

@@ -1,33 +1,26 @@
 //! Keeps hidden columns, rows and tables hidden when their values get other names. It does no I/O.
 
+mod excluded;
+mod stored;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use towpath_cdc::TableId;
 use towpath_cdc::filter::Filters;
 use towpath_cdc::hidden::{Hiding, Mark, update_marks};
 use towpath_copy::conditions::{self, Conditions};
-use towpath_copy::hiding::{Outline, exposure, keeps_exclusion, stems};
+use towpath_copy::hiding::{Outline, exposure};
 use towpath_copy::messages::{Problem, Secrets};
 
+use self::excluded::ExcludedTables;
 use crate::ordered::checks::Reading;
 use crate::ordered::definitions::{Definition, oid_of};
-
-/// Above this size, the offset omits the names of the columns that are not hidden.
-const MAX_STORED_BYTES: usize = 128 << 10;
-
-/// A table's name without its schema, each attribute's name and mark, and the columns that its condition tests. Tables
-/// of different schemas often share one.
-type StoredShape = (String, Vec<(String, Option<Mark>)>, Vec<String>);
-/// A table's OID, its schema, the index of its shape, and its condition.
-type StoredTable = (u32, String, usize, Option<conditions::Mark>);
-type Stored = (Vec<StoredShape>, Vec<StoredTable>, Vec<(u32, String, String)>);
 
 /// What the offset remembers of the existing tables that have something to hide, even if they are not copied.
 #[derive(Default)]
 pub(in crate::ordered) struct HiddenTables {
     tables: BTreeMap<u32, Hidden>,
-    /// The last name under which each table was excluded.
-    excluded: BTreeMap<u32, TableId>,
+    excluded: ExcludedTables,
 }
 
 #[derive(Clone, Default)]
@@ -37,8 +30,20 @@ struct Hidden {
     columns: Vec<String>,
     /// The mark of each attribute.
     marks: Vec<Option<Mark>>,
+    /// The type's OID of each attribute that is not dropped.
+    types: Vec<u64>,
     condition: Option<conditions::Mark>,
     tested: Vec<String>,
+}
+
+/// A table whose hidden data a new table can have received.
+struct Original {
+    table: Hidden,
+    outline: Outline,
+    /// The columns that are [lost](towpath_copy::hiding).
+    lost: Vec<String>,
+    /// Whether the table or a tested column is lost.
+    has_lost_rows: bool,
 }
 
 /// What hiding means for a copied table.
@@ -73,7 +78,10 @@ impl HiddenTables {
         let definitions = &reading.definitions.tables;
         let new = Vec::from_iter(definitions.iter().filter(|(oid, _)| !known.contains(oid)));
         // A new table can have been filled before or after the other changes, and its original can be gone.
-        let mut originals = Vec::from_iter(self.tables.values().filter(|_| !new.is_empty()).cloned());
+        let to_original = |(oid, table): (&u32, &Hidden)| Original::new(*oid, table, reading, known);
+        let mut originals = Vec::from_iter(self.tables.iter().filter(|_| !new.is_empty()).map(to_original));
+        let later = Vec::from_iter(new.iter().map(|(oid, _)| **oid).filter(|_| !known.is_empty()));
+        let exclusions = self.excluded.apply(reading, &later, filters);
 
         let mut verdicts = BTreeMap::new();
         for (&oid, definition) in definitions {
@@ -88,8 +96,7 @@ impl HiddenTables {
             let stored = relations.find_map(|one| filtered.get(&one.storage.oid).copied());
             table.condition = table.condition.or(stored);
 
-            let is_later = !known.is_empty() && !known.contains(&oid);
-            if let Some(origin) = self.take_exclusion(oid, &table.name, is_later, filters) {
+            if let Some(origin) = exclusions.get(&oid) {
                 table
                     .marks
                     .fill(Some(Mark::new(format!("{origin}.*"), Hiding::Whole)));
@@ -98,46 +105,23 @@ impl HiddenTables {
             self.keep(oid, table);
         }
 
-        originals.extend(self.tables.values().filter(|_| !new.is_empty()).cloned());
-        let originals = Vec::from_iter(originals.iter().map(|original| (original, original.outline())));
+        originals.extend(self.tables.iter().filter(|_| !new.is_empty()).map(to_original));
         for (&oid, definition) in new {
             let mut table = self.tables.remove(&oid).unwrap_or_default();
             table.describe(definition);
             let own = table.outline();
-            for (original, outline) in &originals {
+            for original in &originals {
                 // The tables that exist when a pipeline is created are the user's choice.
-                if !known.is_empty() || original.name == table.name {
-                    table.inherit(&own, original, outline);
+                if !known.is_empty() || original.table.name == table.name {
+                    table.inherit(&own, original);
                 }
             }
             verdicts.insert(oid, table.judge(definition, filters, conditions));
             self.keep(oid, table);
         }
 
-        let exists = |oid: &u32| reading.existing.contains(&u64::from(*oid));
-        self.tables.retain(|oid, _| exists(oid));
-        self.excluded.retain(|oid, _| exists(oid));
-        self.excluded.extend(reading.excluded.clone());
+        self.tables.retain(|oid, _| reading.has_table(*oid));
         verdicts
-    }
-
-    /// Returns the excluded table whose rows a copied table can have.
-    fn take_exclusion(
-        &mut self,
-        oid: u32,
-        name: &TableId,
-        is_later: bool,
-        filters: &Filters,
-    ) -> Option<TableId> {
-        if let Some(earlier) = self.excluded.remove(&oid) {
-            return (earlier != *name && keeps_exclusion(&earlier.name, &name.name)).then_some(earlier);
-        }
-        let stems = if is_later { stems(&name.name) } else { Vec::new() };
-        let mut namesakes = stems.into_iter().map(|stem| TableId {
-            namespace: name.namespace.clone(),
-            name: stem,
-        });
-        namesakes.find(|namesake| filters.excludes_table(namesake))
     }
 
     fn keep(&mut self, oid: u32, table: Hidden) {
@@ -145,87 +129,43 @@ impl HiddenTables {
             self.tables.insert(oid, table);
         }
     }
+}
 
-    /// Returns `None` if there is nothing to store.
-    pub(in crate::ordered) fn encode(&self) -> Option<String> {
-        if self.tables.is_empty() && self.excluded.is_empty() {
-            return None;
-        }
-        let text = self.encode_columns(true);
-        Some(if text.len() > MAX_STORED_BYTES {
-            self.encode_columns(false)
-        } else {
-            text
-        })
-    }
-
-    fn encode_columns(&self, has_all_names: bool) -> String {
-        let mut indexes = BTreeMap::new();
-        let mut stored = Stored::default();
-        for (&oid, table) in &self.tables {
-            let schema = &table.name.namespace;
-            let column = |(name, mark): (&String, &Option<Mark>)| {
-                let name = if has_all_names || mark.is_some() {
-                    name.clone()
-                } else {
-                    String::new()
-                };
-                let mut mark = mark.clone();
-                // A name that starts with a dot is in the table's own schema.
-                if let Some(mark) = mark
-                    .as_mut()
-                    .filter(|mark| mark.name.starts_with(&format!("{schema}.")))
-                {
-                    mark.name.drain(..schema.len());
-                }
-                (name, mark)
-            };
-            let columns = table.columns.iter().zip(&table.marks).map(column).collect();
-            let shape: StoredShape = (table.name.name.clone(), columns, table.tested.clone());
-            let index = *indexes.entry(shape).or_insert_with_key(|shape| {
-                stored.0.push(shape.clone());
-                stored.0.len() - 1
-            });
-            stored.1.push((oid, schema.clone(), index, table.condition));
-        }
-
-        let excluded = self.excluded.iter();
-        stored.2 = Vec::from_iter(excluded.map(|(oid, id)| (*oid, id.namespace.clone(), id.name.clone())));
-        serde_json::to_string(&stored).expect("lists of strings and numbers are valid JSON")
-    }
-
-    pub(in crate::ordered) fn decode(text: &str) -> Option<Self> {
-        let (shapes, tables, excluded): Stored = serde_json::from_str(text).ok()?;
-        let table = |(oid, namespace, index, condition): StoredTable| {
-            let (name, columns, tested) = shapes.get(index)?.clone();
-            let (columns, mut marks): (_, Vec<Option<Mark>>) = columns.into_iter().unzip();
-            for mark in marks
-                .iter_mut()
-                .flatten()
-                .filter(|mark| mark.name.starts_with('.'))
-            {
-                mark.name.insert_str(0, &namespace);
-            }
-            let hidden = Hidden {
-                name: TableId { namespace, name },
-                columns,
-                marks,
-                condition,
-                tested,
-            };
-            Some((oid, hidden))
+impl Original {
+    fn new(oid: u32, table: &Hidden, reading: &Reading, known: &BTreeSet<u32>) -> Self {
+        let definitions = &reading.definitions.tables;
+        let has_name = |one: &&Definition| one.surveyed.listed.id == table.name;
+        // A new table of this name counts in any schema, as when one tenant's schema is dropped and another created.
+        let replaces = |(oid, one): &(&u32, &Definition)| {
+            !known.contains(oid) && one.surveyed.listed.id.name == table.name.name
         };
-        let excluded = excluded.into_iter();
-        Some(Self {
-            tables: tables.into_iter().map(table).collect::<Option<_>>()?,
-            excluded: excluded
-                .map(|(oid, namespace, name)| (oid, TableId { namespace, name }))
-                .collect(),
-        })
+        let holder = definitions
+            .get(&oid)
+            .filter(has_name)
+            .or_else(|| definitions.values().find(has_name))
+            .or_else(|| Some(definitions.iter().find(replaces)?.1));
+
+        let is_unselected = reading.has_table(oid) && !definitions.contains_key(&oid);
+        let holder = holder.map(|one| Hidden::from_definition(one).columns);
+        let is_lost =
+            |column: &String| !is_unselected && holder.as_ref().is_none_or(|all| !all.contains(column));
+        let marked = table.marked_columns().map(|(column, _)| column);
+        Self {
+            lost: marked.filter(|column| is_lost(column)).cloned().collect(),
+            has_lost_rows: (holder.is_none() && !is_unselected) || table.tested.iter().any(is_lost),
+            outline: table.outline(),
+            table: table.clone(),
+        }
     }
 }
 
 impl Hidden {
+    fn from_definition(definition: &Definition) -> Self {
+        let mut table = Self::default();
+        table.describe(definition);
+        table
+    }
+
     /// Takes the table's current names.
     fn describe(&mut self, definition: &Definition) {
         self.name.clone_from(&definition.surveyed.listed.id);
@@ -238,11 +178,13 @@ impl Hidden {
         let names = attributes.map(|(one, _)| (!one.column.is_dropped()).then(|| one.name.clone()));
         self.columns = names.map(Option::unwrap_or_default).collect();
         self.marks.resize(self.columns.len(), None);
+        let columns = definition.surveyed.own.attributes.iter().map(|one| one.column);
+        self.types = Vec::from_iter(columns.filter(|one| !one.is_dropped()).map(|one| one.type_oid));
     }
 
     fn outline(&self) -> Outline {
         let columns = self.columns.iter().filter(|name| !name.is_empty());
-        Outline::new(&self.name.namespace, &self.name.name, columns)
+        Outline::new(&self.name.namespace, &self.name.name, columns).with_types(&self.types)
     }
 
     fn marked_columns(&self) -> impl Iterator<Item = (&String, &Mark)> {
@@ -267,19 +209,27 @@ impl Hidden {
         self.condition = self.condition.or(partition.condition);
     }
 
-    /// Hides what this new table can have received from `original`. `own` and `outline` are their outlines.
-    fn inherit(&mut self, own: &Outline, original: &Self, outline: &Outline) {
-        for (column, mark) in original.marked_columns() {
-            for index in own.receivers(outline, column) {
+    /// Hides what this new table can have received from `original`. `own` is this table's outline.
+    fn inherit(&mut self, own: &Outline, original: &Original) {
+        let Original { table, outline, .. } = original;
+        for (column, mark) in table.marked_columns() {
+            let receivers = if original.lost.contains(column) {
+                own.receivers_of_lost(outline, column)
+            } else {
+                own.receivers(outline, column)
+            };
+            for index in receivers {
                 self.mark(&own.columns()[index], mark);
             }
         }
+
         if self.condition.is_none()
-            && original.condition.is_some()
-            && own.may_have_rows_of(outline, &original.tested)
+            && table.condition.is_some()
+            && (own.may_have_rows_of(outline, &table.tested)
+                || (original.has_lost_rows && !own.is_unrelated(outline)))
         {
-            self.condition = original.condition;
-            self.tested.clone_from(&original.tested);
+            self.condition = table.condition;
+            self.tested.clone_from(&table.tested);
         }
     }
 

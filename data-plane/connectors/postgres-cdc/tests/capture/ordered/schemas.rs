@@ -370,6 +370,10 @@ async fn hidden_data_under_another_name_is_withheld_until_a_rule_hides_or_allows
             "CREATE TABLE tokens_old (LIKE tokens INCLUDING ALL); INSERT INTO tokens_old TABLE tokens",
             "tokens_old",
         ),
+        (
+            "CREATE TABLE u AS TABLE tokens; ALTER TABLE u ADD PRIMARY KEY (id)",
+            "u",
+        ),
     ] {
         let mut database = Database::create(
             "CREATE TABLE t (id int PRIMARY KEY, secret text); CREATE TABLE tokens (id int PRIMARY KEY, token text); \
@@ -397,6 +401,75 @@ async fn hidden_data_under_another_name_is_withheld_until_a_rule_hides_or_allows
         follower.catch_up(&mut database).await;
         assert_eq!(follower.replica(parked).lines(), ["1 x"], "{sql}");
     }
+}
+
+#[tokio::test]
+async fn data_that_is_renamed_and_moved_unseen_is_withheld_but_an_unrelated_table_is_not() {
+    const COLUMN: (&str, &str) = ("column.exclude.list", "public.t.secret");
+    const MOVE: &str = "CREATE TABLE u (LIKE v INCLUDING ALL); INSERT INTO u TABLE v";
+    for (rule, before, after) in [
+        (COLUMN, "RENAME secret TO code", "DROP TABLE v"),
+        (COLUMN, "RENAME secret TO code", "ALTER TABLE v DROP code"),
+        (
+            COLUMN,
+            "RENAME secret TO code; ALTER TABLE v RENAME state TO kind",
+            "DROP TABLE v",
+        ),
+        (
+            ("copy.where", "t: state = 1"),
+            "RENAME state TO kind",
+            "DROP TABLE v",
+        ),
+        (
+            ("table.exclude.list", "public.t"),
+            "ADD extra int",
+            "DROP TABLE v",
+        ),
+    ] {
+        let mut database = Database::create(
+            "CREATE TABLE t (id int PRIMARY KEY, state int, secret text); INSERT INTO t VALUES (1, 0, 'x'); \
+             CREATE TABLE other (id int PRIMARY KEY)",
+        )
+        .await;
+        database.set(&[rule]);
+        let mut follower = Follower::start(&mut database).await;
+        follower.catch_up(&mut database).await;
+        follower.kill();
+
+        let sql = format!("ALTER TABLE t RENAME TO v; ALTER TABLE v {before}; {MOVE}; {after}");
+        database.sql(&sql).await;
+        database
+            .sql("CREATE TABLE jobs (id int PRIMARY KEY, name text, runs int); INSERT INTO jobs VALUES (1, 'a', 2)")
+            .await;
+        for _ in 0..2 {
+            follower.restart(&mut database).await;
+            follower.catch_up(&mut database).await;
+            assert!(follower.replica("u").table.withheld.is_some(), "{sql}");
+            assert_eq!(follower.replica("u").lines(), [""; 0], "{sql}");
+            assert_eq!(follower.replica("jobs").lines(), ["1 a 2"], "{sql}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn tables_that_are_rebuilt_under_their_names_are_not_withheld() {
+    const TABLES: &str = "CREATE TABLE users (id int PRIMARY KEY, email text); CREATE TABLE tags (id int PRIMARY KEY, name text); \
+        CREATE TABLE tags_audit (LIKE tags); CREATE TABLE posts (id int PRIMARY KEY, state int)";
+    let mut database = Database::create(TABLES).await;
+    database.set(&[
+        ("column.exclude.list", "public.users.email"),
+        ("table.exclude.list", "public.tags_audit"),
+        ("copy.where", "posts: state = 1"),
+    ]);
+    let mut follower = Follower::start(&mut database).await;
+    follower.catch_up(&mut database).await;
+    follower.kill();
+
+    database
+        .sql(&format!("DROP TABLE users, tags, tags_audit, posts; {TABLES}"))
+        .await;
+    follower.restart(&mut database).await;
+    follower.assert_equal(&mut database).await;
 }
 
 #[tokio::test]
