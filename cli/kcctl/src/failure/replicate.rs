@@ -40,7 +40,7 @@ pub(crate) enum ReplicateError {
     #[error(transparent)]
     Variable(#[from] crate::passwords::VariableError),
     #[error(transparent)]
-    LocalCertificate(#[from] crate::libpq::LocalCertificateError),
+    Libpq(#[from] crate::libpq::LibpqError),
     #[error(
         "the data directory has connector \"{0}\" of another pipeline; check NAME and `--data-dir`, or run \
          several pipelines with `towpath server --no-kafka`"
@@ -96,7 +96,7 @@ impl ReplicateError {
                 | Self::KafkaConnect
                 | Self::Setting(_)
                 | Self::Variable(_)
-                | Self::LocalCertificate(_)
+                | Self::Libpq(_)
                 | Self::Refused { is_usage: true, .. }
                 | Self::NoTerminal { .. }
         )

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
-    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, VARY,
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, HOST, ORIGIN, VARY,
 };
 use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 use towpath_java_regex::Pattern;
@@ -109,9 +109,24 @@ impl Cors {
 /// Whether a browser has sent the request for a page that is neither on this machine nor allowed by `cors`.
 pub(crate) fn is_from_other_site(headers: &HeaderMap, cors: Option<&Cors>) -> bool {
     let is_allowed = |origin: &str| is_local(origin) || cors.is_some_and(|cors| cors.allows(origin));
-    headers
-        .get(ORIGIN)
-        .is_some_and(|origin| !origin.to_str().is_ok_and(is_allowed))
+    let is_other = |name, is_own: &dyn Fn(&str) -> bool| {
+        let header: Option<&HeaderValue> = headers.get(name);
+        header.is_some_and(|value| !value.to_str().is_ok_and(is_own))
+    };
+
+    // After DNS rebinding, a page's own domain leads here, and browsers send no `Origin` with its reads.
+    let is_own_host = |host: &str| {
+        let origins = ["http", "https"].map(|scheme| format!("{scheme}://{host}"));
+        !is_domain(&origins[0]) || origins.iter().any(|origin| is_allowed(origin))
+    };
+    is_other(ORIGIN, &is_allowed) || is_other(HOST, &is_own_host)
+}
+
+/// Whether anyone could have registered the origin's host.
+fn is_domain(origin: &str) -> bool {
+    let uri = origin.parse::<Uri>().unwrap_or_default();
+    uri.host()
+        .is_none_or(|host| host.contains('.') && host.trim_matches(['[', ']']).parse::<IpAddr>().is_err())
 }
 
 fn is_local(origin: &str) -> bool {
@@ -166,6 +181,24 @@ mod tests {
             assert_eq!(is_from_other_site(&headers, cors.as_ref()), is_other, "{origin}");
         }
         assert!(!is_from_other_site(&HeaderMap::new(), None));
+    }
+
+    #[test]
+    fn only_an_unlisted_domain_is_another_sites_host() {
+        let cors = Cors::new("https://ui.test", "");
+        for (host, is_other) in [
+            ("localhost:8083", false),
+            ("connect.localhost", false),
+            ("10.0.0.7:8083", false),
+            ("[::1]:8083", false),
+            ("connect:8083", false),
+            ("ui.test", false),
+            ("other.test:8083", true),
+            ("127.0.0.1.other.test", true),
+        ] {
+            let headers = HeaderMap::from_iter([(HOST, HeaderValue::from_static(host))]);
+            assert_eq!(is_from_other_site(&headers, cors.as_ref()), is_other, "{host}");
+        }
     }
 
     fn preflight(cors: &Cors, origin: &str) -> HeaderMap {
